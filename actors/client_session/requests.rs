@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use actix::prelude::*;
-use quorate_core::kv::{Command, ReadOp, WriteOp};
+use quorate_core::kv::{Command, ReadOp, WriteOp, require_leases};
 use quorate_core::types::{Index, Moment};
 use quorate_core::wire::client::{Consistency, ErrorCode, Failure, LeaseOp, Op, Request, Success};
 
@@ -98,6 +98,9 @@ impl ClientSessionActor {
             | Op::DeleteRange(_)
             | Op::Transaction(_) => {
                 let Some(op) = WriteOp::from_op(&op) else { return };
+                if let Err(failure) = require_leases(&op) {
+                    return self.answer(id, Err(failure), ctx);
+                }
                 let op = numbered(op);
                 let value_bytes = self.shared.limits.value_bytes;
                 let command = Command::Write { session, id, acked, value_bytes, op };

@@ -116,13 +116,17 @@ pub(super) async fn list(
 async fn list_keys(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
     let guest = web.guest(request).await?;
     no_body(body).await?;
-    let known = [&["prefix", "after", "limit"][..], &FRESHNESS].concat();
+    let known = [&["prefix", "after", "limit", "revision"][..], &FRESHNESS].concat();
     let params = Params::of(request, &known)?;
     let entries = match params.number("limit")? {
         None | Some(0) => USUALLY_LISTED,
         Some(limit) => usize::try_from(limit).unwrap_or(MOST_LISTED).min(MOST_LISTED),
     };
     let min_revision = params.number("min_revision")?.unwrap_or(0);
+    let revision = params.number("revision")?.unwrap_or(0);
+    if revision != 0 && revision < min_revision {
+        return Err(bad_request("`revision` is lower than `min_revision`: leave one out"));
+    }
     let prefix = params.bytes("prefix").unwrap_or_default();
     let permit = guest.permit(&Op::Range(Range::of(KeyRange::prefix(prefix.clone()))))?;
     let (sender, answer) = oneshot::channel();
@@ -130,6 +134,7 @@ async fn list_keys(request: &HttpRequest, web: &Web, body: web::Payload) -> Answ
         prefix,
         after: params.bytes("after"),
         page: Page { entries, ..web.shared.page },
+        revision,
         reply: sender,
     };
     send(web, &permit, way(&params, web)?, question);

@@ -68,7 +68,8 @@ impl Revisions {
             revisions.insert(NEVER);
         }
         match (op, revisions.first()) {
-            (Op::Put(put), Some(revision)) if only && revisions.len() == 1 => {
+            // A swap cannot carry a lease.
+            (Op::Put(put), Some(revision)) if only && revisions.len() == 1 && put.lease == 0 => {
                 let expect = Expect::ModRevision(*revision);
                 Op::CompareAndSwap(CompareAndSwap { key: put.key, expect, value: Some(put.value) })
             }

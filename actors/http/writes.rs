@@ -5,7 +5,7 @@ use actix_web::http::header::{
 };
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::Bytes;
-use quorate_core::kv::{Command, WriteOp};
+use quorate_core::kv::{Command, WriteOp, require_leases};
 use quorate_core::wire::client::{Append, Delete, ErrorCode, Failure, LeaseOp, Op, Put, Success};
 use serde_json::json;
 use tokio::time::timeout;
@@ -156,6 +156,7 @@ impl Web {
         let Some(op) = WriteOp::from_op(&revisions.guard(key, op)) else {
             return Err(Failure::new(ErrorCode::Internal, "not a write"));
         };
+        require_leases(&op)?;
         let value_bytes = self.shared.limits.value_bytes;
         let command = Command::Write { session, id, acked: 0, value_bytes, op };
         self.propose(permit, &command).await?.result.map(unwrap)

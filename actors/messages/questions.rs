@@ -55,6 +55,8 @@ pub enum Question {
         after: Option<Bytes>,
         /// How many.
         page: Page,
+        /// The revision to read at; 0 is now.
+        revision: u64,
         /// Who waits.
         reply: oneshot::Sender<Result<Listing, Failure>>,
     },

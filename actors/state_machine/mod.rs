@@ -90,8 +90,8 @@ impl StateMachineActor {
                 asked.inspect(|asked| self.view.age.complete_as_of(*asked));
                 answers.add(reply, Outcome { index, result: self.read(&op) });
             }
-            Question::List { prefix, after, page, reply } => {
-                drop(reply.send(Ok(self.state.list(&prefix, after.as_deref(), page))));
+            Question::List { prefix, after, page, revision, reply } => {
+                drop(reply.send(self.state.list_at(&prefix, after.as_deref(), page, revision)));
             }
             Question::State { reply } => drop(reply.send(Ok(self.state.point_in_time()))),
             Question::NextId { session, reply } => {

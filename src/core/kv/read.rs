@@ -12,7 +12,7 @@ use super::state::{MANY, StateMachine};
 use super::transaction::Scan;
 use crate::types::Index;
 use crate::wire::client::{
-    Consistency, ErrorCode, Failure, Get, KeyValue, OpResult, Range, Success,
+    Consistency, ErrorCode, Failure, Get, KeyRange, KeyValue, OpResult, Range, Success,
 };
 
 /// How much of a list is read at a time.
@@ -83,7 +83,7 @@ impl ReadOp {
 /// A page of the keys of a prefix, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listing {
-    /// The store's revision at the read.
+    /// The revision at which the entries were read.
     pub revision: u64,
     /// The applied index at the read.
     pub index: Index,
@@ -226,6 +226,27 @@ impl StateMachine {
             entries.push(entry);
         }
         Listing { revision: self.revision(), index: self.applied.index, entries, more }
+    }
+
+    /// As [`list`](Self::list), at a revision, which the listing names; 0 is now.
+    ///
+    /// # Errors
+    /// As [`get`](Self::get).
+    pub fn list_at(
+        &self,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        page: Page,
+        revision: u64,
+    ) -> Result<Listing, Failure> {
+        let Some(past) = self.past(revision)? else { return Ok(self.list(prefix, after, page)) };
+        let keys = KeyRange::from(prefix);
+        let keys = match after {
+            Some(after) if after >= prefix => keys.behind(after),
+            Some(_) | None => keys,
+        };
+        let Scanned { entries, more, .. } = past.scan(&Scan::from(&Range::of(keys)), page, 0);
+        Ok(Listing { revision, index: self.applied.index, entries, more })
     }
 
     /// How long it may be until a lease ends, by the cluster clock; `None` without any.

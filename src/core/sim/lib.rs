@@ -10,6 +10,7 @@ pub mod history;
 pub mod invariants;
 pub mod known;
 pub mod ledger;
+mod line;
 pub mod observer;
 pub mod oracle;
 pub mod plan;

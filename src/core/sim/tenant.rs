@@ -11,6 +11,7 @@ use quorate_core::wire::client::{
 };
 
 use crate::chance::Chance;
+use crate::line;
 
 /// What all keys that hang on leases begin with.
 const PREFIX: &str = "lease";
@@ -24,7 +25,7 @@ const MOST_LEASES: usize = 3;
 /// Whether a key may go with a lease. The checkers of histories do not judge those.
 #[must_use]
 pub fn is_leased(key: &[u8]) -> bool {
-    key.starts_with(PREFIX.as_bytes())
+    key.starts_with(PREFIX.as_bytes()) || key.starts_with(line::PREFIX.as_bytes())
 }
 
 /// What one client knows of its leases and of the past.
@@ -89,6 +90,10 @@ impl Tenant {
         if self.leases.len() > MOST_LEASES {
             // Nobody renews it any more.
             self.forget(lease);
+        }
+        if self.chance.percent(15) {
+            let value = self.token();
+            return line::call(&mut self.chance, lease, value);
         }
         match self.chance.below(20) {
             0..8 => Op::Lease(LeaseOp::KeepAlive(lease)),

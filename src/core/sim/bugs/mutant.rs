@@ -268,6 +268,10 @@ mutants! {
     RenewedLeasesEndAtTheirOldDeadline,
     /// A lease that waits for the clock's next advance, in a snapshot, never ends.
     SnapshotsForgetRenewals,
+    /// A place in a line can be written without a lease.
+    PlacesNeedNoLease,
+    /// A transaction within a transaction can write a place in a line without a lease.
+    NestedPlacesNeedNoLease,
     /// A new leader counts the time that the one before has counted, in entries that it has not applied.
     NewLeadersCountTimeAgain,
     /// A key that is put on another lease goes with the first one.

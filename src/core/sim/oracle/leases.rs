@@ -2,7 +2,7 @@
 //! clock behind its last renewal; its keys go with it, all at one revision.
 
 use bytes::Bytes;
-use quorate_core::wire::client::{ErrorCode, Lease as Told, OpResult, Success};
+use quorate_core::wire::client::{ErrorCode, KeyValue, Lease as Told, OpResult, Success};
 
 use super::{Oracle, refused};
 
@@ -59,6 +59,12 @@ impl Oracle {
     pub fn expired_at(&self, index: u64) -> impl Iterator<Item = u64> + '_ {
         let newest = self.expired.iter().rev().skip_while(move |(at, _)| *at > index);
         newest.take_while(move |(at, _)| *at == index).map(|(_, lease)| *lease)
+    }
+
+    /// The entries whose keys begin with the prefix.
+    pub fn entries_under(&self, prefix: &'static str) -> impl Iterator<Item = &KeyValue> {
+        let entries = self.data.range(Bytes::from(prefix)..).map(|(_, entry)| entry);
+        entries.take_while(|entry| entry.key.starts_with(prefix.as_bytes()))
     }
 
     /// How many keys went with a lease; `None` where there is no such lease.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::kv::{Command, Page, ReadOp, WriteOp, drawn};
+use quorate_core::kv::{Command, Page, ReadOp, WriteOp, drawn, require_leases};
 use quorate_core::order::Place;
 use quorate_core::raft::{Input, Refusal};
 use quorate_core::types::{ChangeRefusal, Index, NodeId, Ticket};
@@ -110,6 +110,9 @@ impl World {
             }
         };
         if let Some(op) = WriteOp::from_op(&op) {
+            if let Err(failure) = require_leases(&op) {
+                return self.answer(conn, id, &Err(failure));
+            }
             known.kept_alive = now;
             let op = numbered(op, Chance::stream(self.plan.seed, "lease", conn, id));
             let value_bytes = self.plan.knobs.value_bytes;

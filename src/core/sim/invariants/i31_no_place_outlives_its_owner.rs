@@ -1,0 +1,78 @@
+//! I31: no place in a line outlives its owner by more than its time to live.
+//!
+//! Every place has a lease, and no client sees a place after that lease's time has passed without a
+//! renewal. Time is the cluster's clock, which stands still during an outage. Broken by a door that lets
+//! a place without a lease into the log, and by a lease that ends late or leaves its keys.
+
+use std::collections::BTreeMap;
+
+use quorate_core::client::Outcome;
+use quorate_core::wire::client::{KeyValue, Success};
+
+use super::Invariant;
+use crate::facts::Fact;
+use crate::known::Known;
+use crate::line::PREFIX;
+
+/// Places end with their owners.
+#[derive(Debug, Default)]
+pub(super) struct NoPlaceOutlivesItsOwner {
+    /// The lease of each place that exists, by the revision that wrote the place.
+    places: BTreeMap<u64, u64>,
+    /// The index at which the time of a place was over, by the revision that wrote the place.
+    expired: BTreeMap<u64, u64>,
+}
+
+impl NoPlaceOutlivesItsOwner {
+    fn executed(&mut self, known: &Known, index: u64) -> Result<(), String> {
+        for lease in known.oracle.expired_at(index) {
+            let owned = self.places.iter().filter(|(_, owner)| **owner == lease);
+            self.expired.extend(owned.map(|(revision, _)| (*revision, index)));
+        }
+        self.places.clear();
+        for KeyValue { key, lease, mod_revision, .. } in known.oracle.entries_under(PREFIX) {
+            if *lease == 0 {
+                return Err(format!("entry {index} leaves the place {key:?} without a lease"));
+            }
+            self.places.insert(*mod_revision, *lease);
+        }
+        Ok(())
+    }
+
+    fn seen(&self, place: &KeyValue, index: u64) -> Result<(), String> {
+        match self.expired.get(&place.mod_revision) {
+            Some(end) if *end <= index => Err(format!(
+                "the place {:?} is read at index {index}; its time to live was over at {end}",
+                place.key
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
+impl Invariant for NoPlaceOutlivesItsOwner {
+    fn id(&self) -> &'static str {
+        "I31"
+    }
+
+    fn claim(&self) -> &'static str {
+        "no place in a line outlives its owner by more than its time to live"
+    }
+
+    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+        match fact {
+            Fact::Applied { .. } => {
+                known.newly_executed.map_or(Ok(()), |index| self.executed(known, index))
+            }
+            Fact::Completed {
+                outcome: Outcome::Done(Success::Range { index, entries, .. }),
+                ..
+            } => {
+                let mut places =
+                    entries.iter().filter(|entry| entry.key.starts_with(PREFIX.as_bytes()));
+                places.try_for_each(|place| self.seen(place, *index))
+            }
+            _ => Ok(()),
+        }
+    }
+}
