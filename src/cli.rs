@@ -23,6 +23,7 @@ pub mod members;
 pub mod node;
 mod out_file;
 pub mod output;
+pub mod parsing;
 pub mod past;
 pub mod playground;
 pub mod range;
@@ -33,6 +34,8 @@ mod released;
 pub mod restore;
 pub mod say;
 pub mod status;
+mod table;
+mod token_file;
 pub mod tokens;
 pub mod txn;
 pub mod watch;
@@ -52,7 +55,12 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
     let Cli { common, command } = cli;
     if !matches!(command, Command::Node(_)) {
         let level = if common.verbose { "debug" } else { "error" };
-        env_logger::Builder::new().parse_filters(level).init();
+        let lines = env_logger::Target::Pipe(Box::new(say::Lines::default()));
+        env_logger::Builder::new()
+            .parse_filters(level)
+            .target(lines)
+            .write_style(say::style())
+            .init();
     }
     if !matches!(command, Command::Node(_) | Command::Cluster | Command::Playground(_)) {
         crate::signals::end_as_first_process();
@@ -111,12 +119,17 @@ fn execute(common: &Common, command: Command) -> Result<(), Failed> {
         Command::Certs { command } => certs::certs(common, &command),
         Command::Completions { shell } => {
             let mut words = Cli::command();
-            clap_complete::generate(shell, &mut words, "quorate", &mut std::io::stdout());
-            Ok(())
+            // Into memory: the generator panics when its reader is gone.
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut words, "quorate", &mut script);
+            output::print_bytes(&script, true)
         }
         Command::Man => clap_mangen::Man::new(Cli::command())
             .render(&mut std::io::stdout())
             .or_else(output::unread_is_fine),
+        Command::Version if common.json() => {
+            print_line(serde_json::json!({"version": env!("CARGO_PKG_VERSION")}))
+        }
         Command::Version => print_line(format_args!("quorate {}", env!("CARGO_PKG_VERSION"))),
     }
 }

@@ -18,16 +18,19 @@ use quorate_core::types::NodeId;
 
 mod check;
 mod environment;
+mod hosts;
 pub mod keys;
 mod print;
 mod read;
 mod report;
+mod secrets;
 #[cfg(test)]
 mod tests;
 
 use check::Check;
 pub use check::address_of;
 pub use environment::environment;
+pub use hosts::host_fault;
 use keys::{Kind, find};
 pub use print::{explain, print, shipped};
 use read::{Read, Set, Value};
@@ -143,7 +146,7 @@ pub struct Node {
 }
 
 /// A configuration that can be used.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Config {
     /// `[cluster]`.
     pub cluster: Cluster,
@@ -172,6 +175,13 @@ pub struct Config {
     file: String,
     folder: PathBuf,
     values: BTreeMap<&'static str, Set>,
+}
+
+/// Leaves out the secret.
+impl std::fmt::Debug for Config {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str(&print(self, false))
+    }
 }
 
 impl Config {
@@ -206,6 +216,9 @@ impl Config {
         node: Option<NodeId>,
     ) -> Result<(Self, Vec<Warning>), ConfigErrors> {
         let source = Source { name, text };
+        if let Some(problem) = secrets::unquotable(&source) {
+            return Err(ConfigErrors { file: name.to_owned(), problems: vec![problem] });
+        }
         let mut read = Read::default();
         read.file(&source);
         read.environment(env);

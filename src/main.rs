@@ -4,9 +4,8 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
 use clap::error::{ContextKind, ErrorKind};
-use quorate::cli::{self, args::Cli, output::exit, say::say, words};
+use quorate::cli::{self, output::exit, parsing, say::say, words};
 
 /// A put allocates and frees a dozen times on each node, much of it in batches that glibc's caches
 /// are too short for (docs/benchmarks.md).
@@ -16,7 +15,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     let (words, takes_values) = words::marked(std::env::args_os());
-    let cli = match Cli::try_parse_from(words) {
+    let cli = match parsing::parse(words) {
         Ok(cli) => cli,
         Err(error) if takes_values && error.kind() == ErrorKind::UnknownArgument => {
             return unknown_word(&error);
@@ -65,7 +64,8 @@ fn wrong_usage(error: &clap::Error) -> ExitCode {
         let _ = error.print();
         return ExitCode::SUCCESS;
     }
-    let text = error.to_string();
+    // Before it is split into lines: a key has several.
+    let text = quorate_net::secrets::redact(&error.to_string());
     if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
         say(text.trim_end());
         return ExitCode::from(u8::try_from(exit::USAGE).unwrap_or(2));

@@ -2,10 +2,12 @@
 //! the token that it shows. It is found out once, before anything is dialled.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use quorate_client::Security;
 use quorate_core::types::NodeId;
+use quorate_net::tls::pem::{self, Content};
 use quorate_net::tls::{self, Files, Keyring, Pair, Role};
 use ureq::tls::{ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig, parse_pem};
 
@@ -15,12 +17,25 @@ use super::output::{Failed, exit};
 use crate::config::Config;
 
 static SECURITY: OnceLock<Security> = OnceLock::new();
+/// An address was given as `https://` or `wss://`.
+static ONLY_TLS: AtomicBool = AtomicBool::new(false);
 static TOKEN: OnceLock<String> = OnceLock::new();
 
 /// How nodes are dialled.
 #[must_use]
 pub fn security() -> Security {
-    SECURITY.get().cloned().unwrap_or_default()
+    let mut security = SECURITY.get().cloned().unwrap_or_default();
+    if let Security::Tls { or_clear, .. } = &mut security {
+        *or_clear &= !ONLY_TLS.load(Ordering::Relaxed);
+    }
+    security
+}
+
+/// Rules out the fallback of `tls.mode = "accept"` where one of the addresses asks for TLS.
+pub(super) fn respect_schemes(addresses: &[String]) {
+    if addresses.iter().any(|address| address.contains("https://") || address.contains("wss://")) {
+        ONLY_TLS.store(true, Ordering::Relaxed);
+    }
 }
 
 /// The token to show, if there is one.
@@ -32,19 +47,7 @@ pub fn token() -> Option<&'static str> {
 /// Reads the token's file, as editors and `echo` leave it.
 fn prepare_token(trust: &Trust) -> Result<(), Failed> {
     let Some(file) = &trust.token_file else { return Ok(()) };
-    let shown = file.display();
-    let unusable = |why: &dyn std::fmt::Display| {
-        let text = format!("the token's file {shown}: {why}. It holds one token and nothing else");
-        Failed::new(exit::CONFIG, "token", text)
-    };
-    let text = std::fs::read_to_string(file).map_err(|error| unusable(&error))?;
-    let token = text.trim_start_matches('\u{feff}').trim();
-    let is_one = token.bytes().all(|byte| byte.is_ascii_graphic());
-    if token.is_empty() || !is_one {
-        let why = if token.is_empty() { "it is empty" } else { "it has more than one word" };
-        return Err(unusable(&why));
-    }
-    let _ = TOKEN.set(token.to_owned());
+    let _ = TOKEN.set(super::token_file::read(file)?);
     Ok(())
 }
 
@@ -71,6 +74,7 @@ pub(super) fn is_needed(command: &Command) -> bool {
 /// # Errors
 /// When the files that are named cannot be used.
 pub(super) fn prepare(common: &Common) -> Result<(), Failed> {
+    respect_schemes(&common.endpoints);
     prepare_token(&common.trust)?;
     let own = own(&common.trust)?;
     let found = match &common.trust.ca {
@@ -136,11 +140,9 @@ fn of_config(config: &Config, own: Option<Pair>) -> Result<Security, Failed> {
 }
 
 fn of_files(ca: PathBuf, own: Option<Pair>, or_clear: bool) -> Result<Security, Failed> {
-    let keyring = Keyring::open(Files { ca, own }, Role::Client).map_err(|why| {
-        let text =
-            format!("{why}. It is to hold the CA of the nodes: `quorate certs init` makes one");
-        Failed::new(exit::CONFIG, "certificates", text)
-    })?;
+    let hint = if ca.exists() { "" } else { ". Name the file with the CA of the nodes" };
+    let keyring = Keyring::open(Files { ca, own }, Role::Client)
+        .map_err(|why| Failed::new(exit::CONFIG, "certificates", why + hint))?;
     Ok(Security::Tls { keyring: Arc::new(keyring), or_clear })
 }
 
@@ -153,14 +155,14 @@ pub(super) fn http_tls() -> TlsConfig {
     let files = keyring.files();
     let roots = certificates(&files.ca);
     let own = files.own.as_ref().and_then(|pair| {
-        let key = PrivateKey::from_pem(&std::fs::read(&pair.key).ok()?).ok()?;
+        let key = PrivateKey::from_pem(pem::read(&pair.key, Content::Key).ok()?.as_bytes()).ok()?;
         Some(ClientCert::new_with_certs(&certificates(&pair.certificate), key))
     });
     builder.root_certs(RootCerts::new_with_certs(&roots)).client_cert(own).build()
 }
 
 fn certificates(file: &Path) -> Vec<ureq::tls::Certificate<'static>> {
-    let pem = std::fs::read(file).unwrap_or_default();
+    let pem = pem::read(file, Content::Certificates).unwrap_or_default().into_bytes();
     let certificate = |item| match item {
         Ok(PemItem::Certificate(certificate)) => Some(certificate),
         _ => None,
@@ -177,7 +179,8 @@ pub(super) fn scheme(address: &str) -> &'static str {
         Security::Tls { or_clear: true, .. } => {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             let dialled = runtime.map(|runtime| runtime.block_on(tls::dial(address, 0, &security)));
-            dialled.and_then(|dialled| dialled).is_ok_and(|stream| stream.is_encrypted())
+            // A refused certificate is no reason to send the token in the clear.
+            !matches!(dialled, Ok(Ok(stream)) if !stream.is_encrypted())
         }
     };
     if encrypted { "https" } else { "http" }

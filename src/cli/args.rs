@@ -74,7 +74,7 @@ pub enum Format {
     Jsonl,
     /// The value's bytes, always unchanged
     Raw,
-    /// A table
+    /// Lists and the results of `txn` in columns; other results as text
     Table,
 }
 
@@ -294,7 +294,7 @@ pub struct PutArgs {
     /// Print the value that was there before
     #[arg(long)]
     pub previous: bool,
-    /// Remove the key after this time, such as 30s, 5m or 2h; a bare number is milliseconds
+    /// Remove the key after this time, such as 30s, 5m or 2h
     #[arg(long, value_name = "TIME", value_parser = milliseconds, conflicts_with = "lease")]
     pub ttl: Option<u64>,
     /// Remove the key when this lease ends
@@ -360,7 +360,7 @@ pub struct DelArgs {
     /// The keys
     #[arg(required_unless_present = "prefix")]
     pub keys: Vec<String>,
-    /// All keys that begin so, at once
+    /// All keys that begin so: up to 10,000 at once, more in several steps
     #[arg(long, conflicts_with = "keys")]
     pub prefix: Option<String>,
     /// With `--prefix`: do not ask

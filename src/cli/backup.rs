@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 use std::fs::File;
-use std::io::{BufReader, BufWriter, IntoInnerError, Read, Write};
+use std::io::{BufRead, BufReader, BufWriter, IntoInnerError, Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use quorate_core::kv::StateMachine;
-use quorate_core::kv::backup::{Head, Reader, Writer};
+use quorate_core::kv::backup::{Head, MAGIC, Reader, Writer};
 use serde_json::json;
 
 use super::access::{plain, refused};
@@ -17,6 +17,7 @@ use super::args::{BackupCommand, Common};
 use super::connect::{endpoints, http_get};
 use super::out_file::OutFile;
 use super::output::{Failed, exit, print_line};
+use super::records::start::packer;
 use super::say::say;
 
 /// `backup ...`
@@ -80,10 +81,26 @@ fn filled(mut from: impl Read) -> impl FnMut(&mut [u8]) -> Result<(), String> {
     }
 }
 
+/// Whether a CR precedes every LF at the start of a file, which is unlikely in binary data.
+fn was_copied_as_text(file: &Path) -> bool {
+    // A pipe cannot be read again.
+    let read = || super::connect::read_bounded(File::open(file)?, 1 << 20);
+    let Some(Ok(bytes)) = file.is_file().then(read) else { return false };
+    let mut line_ends = bytes.windows(2).filter(|pair| pair[1] == b'\n').peekable();
+    bytes.starts_with(MAGIC) && line_ends.peek().is_some() && line_ends.all(|pair| pair[0] == b'\r')
+}
+
 fn damaged(file: &Path, what: &str) -> Failed {
+    let hint = if was_copied_as_text(file) {
+        ". Its line ends were changed on the way: copy it in binary mode"
+    } else if what.contains("checksum") || what.contains("damaged") {
+        ". If it was copied in text mode, which changes line ends, copy it in binary mode"
+    } else {
+        ""
+    };
     let file =
         if file == Path::new("-") { "standard input".into() } else { file.to_string_lossy() };
-    let text = format!("damaged backup: {file}: {what}");
+    let text = format!("damaged backup: {file}: {what}{hint}");
     Failed::new(exit::DAMAGED, "damaged", text)
 }
 
@@ -92,13 +109,18 @@ type Filling = Box<dyn FnMut(&mut [u8]) -> Result<(), String>>;
 
 /// Opens a backup; `-` is standard input.
 fn open(file: &Path) -> Result<Reader<Filling>, Failed> {
-    let filling: Filling = if file == Path::new("-") {
-        Box::new(filled(std::io::stdin().lock()))
+    let mut source: Box<dyn BufRead> = if file == Path::new("-") {
+        Box::new(std::io::stdin().lock())
     } else {
         let from = File::open(file);
         let from = from.map_err(|error| Failed::file(&file.to_string_lossy(), &error))?;
-        Box::new(filled(BufReader::new(from)))
+        Box::new(BufReader::new(from))
     };
+    if let Some((kind, command)) = source.fill_buf().ok().and_then(packer) {
+        let what = format!("it is {kind}: unpack it, as in `{command} FILE | quorate restore -`");
+        return Err(damaged(file, &what));
+    }
+    let filling: Filling = Box::new(filled(source));
     Reader::new(filling).map_err(|what| damaged(file, &what))
 }
 

@@ -85,13 +85,17 @@ impl From<CellArgs> for Cells {
     }
 }
 
+fn open(file: &str, cells: CellArgs) -> Result<Records, Failed> {
+    Ok(Records::open(file, cells.into())?.with_header(cells.header))
+}
+
 /// Reads a file to its end before anything is written: one wrong record is no reason to write half of
 /// the others. What comes through a pipe is gone once it is read.
-async fn read_once(file: &str, cells: Cells, limits: Limits) -> Result<(), Failed> {
+async fn read_once(file: &str, cells: CellArgs, limits: Limits) -> Result<(), Failed> {
     if !std::fs::metadata(file).is_ok_and(|metadata| metadata.is_file()) {
         return Ok(());
     }
-    let records = Records::open(file, cells)?.silent().within(limits);
+    let records = open(file, cells)?.silent().within(limits);
     // The session goes on meanwhile.
     let read = tokio::task::spawn_blocking(move || {
         records.into_iter().find_map(Result::err).map_or(Ok(()), Err)
@@ -109,15 +113,14 @@ async fn read_once(file: &str, cells: Cells, limits: Limits) -> Result<(), Faile
 /// # Errors
 /// When a record is wrong, or a write fails or is unknown; what was written before stays.
 pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
-    let cells = Cells::from(args.cells);
-    let records = Records::open(&args.file, cells)?;
+    let records = open(&args.file, args.cells)?;
     let client = builder(common)?
         .deadline(Duration::from_millis(args.retry_for_ms))
         .window(args.outstanding.max(1) as u64)
         .connect()
         .await?;
     let limits = client.connection().await?.limits;
-    read_once(&args.file, cells, limits).await?;
+    read_once(&args.file, args.cells, limits).await?;
     let records = records.within(limits);
     let mut pass = Pass::new("importing", records.total, common.quiet || common.json());
     let mut coming = Some(ahead::read(records));
@@ -143,6 +146,9 @@ pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
     }
     pass.bar.finish_and_clear();
     let _ = client.close().await;
+    if wrong.is_none() && common.quiet && !common.json() {
+        return Ok(());
+    }
     let Some(wrong) = wrong else { return summary(common, "imported", &pass, &json!({})) };
     let message = format!(
         "{}. The {} records before it are written, and none behind it",
@@ -213,6 +219,8 @@ fn summary(common: &Common, verb: &str, pass: &Pass, more: &Value) -> Result<(),
 /// What `verify` found.
 #[derive(Default)]
 struct Findings {
+    /// Each is reported as a line of JSON.
+    json: bool,
     missing: u64,
     different: u64,
     /// Written more or less often than the file has the key.
@@ -224,7 +232,7 @@ impl Findings {
         let count = kind(self);
         *count += 1;
         if *count <= 10 {
-            say(format_args!("quorate: {}: {what}", escape(key)));
+            super::output::warn(self.json, &format!("{}: {what}", escape(key)));
         }
     }
 }
@@ -235,7 +243,7 @@ impl Findings {
 /// Exit code 1 where something is missing or different.
 pub async fn verify(common: &Common, args: &VerifyArgs) -> Result<(), Failed> {
     let mut expected: BTreeMap<Bytes, (Bytes, u64)> = BTreeMap::new();
-    let mut records = Records::open(&args.file, args.cells.into())?;
+    let mut records = open(&args.file, args.cells)?;
     for record in records.by_ref() {
         let record = record?;
         let slot = expected.entry(record.key).or_default();
@@ -245,7 +253,7 @@ pub async fn verify(common: &Common, args: &VerifyArgs) -> Result<(), Failed> {
         builder(common)?.sessionless(true).window(args.outstanding.max(1) as u64).connect().await?;
     let total = expected.len() as u64;
     let mut pass = Pass::new("verifying", Some(total), common.quiet || common.json());
-    let mut findings = Findings::default();
+    let mut findings = Findings { json: common.json(), ..Findings::default() };
     let mut waiting: VecDeque<(Record, u64, Pending)> = VecDeque::new();
     let mut left = expected.into_iter();
     loop {
@@ -269,7 +277,7 @@ pub async fn verify(common: &Common, args: &VerifyArgs) -> Result<(), Failed> {
     }
     pass.bar.finish_and_clear();
     let _ = client.close().await;
-    let Findings { missing, different, rewritten } = findings;
+    let Findings { missing, different, rewritten, .. } = findings;
     let found = json!({"missing": missing, "different": different, "rewritten": rewritten});
     summary(common, "verified", &pass, &found)?;
     if missing + different + rewritten == 0 {

@@ -8,6 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_core::types::NodeId;
 use quorate_net::tls::certificate::{judge_issuer, member_name};
+use quorate_net::tls::pem::{self, Content};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, date_time_ymd,
@@ -16,7 +17,7 @@ use rcgen::{
 use super::args::{CertsCommand, Common, Span};
 use super::connect::load;
 use super::output::{Failed, exit, print_line};
-use crate::config::{Config, Node};
+use crate::config::{Config, Node, host_fault};
 
 const DAY: u64 = 86_400;
 /// How long a CA is valid, and what it signs, where nobody says otherwise.
@@ -29,17 +30,49 @@ const DAYS: u32 = 397;
 /// When a file is there already, or cannot be written.
 pub fn certs(common: &Common, command: &CertsCommand) -> Result<(), Failed> {
     let config = load(common)?;
-    match command {
-        CertsCommand::Init { span } => init(&config, *span),
+    let mut made = Made::default();
+    let done = match command {
+        CertsCommand::Init { span } => init(&config, *span, &mut made),
         CertsCommand::Node { ids, host, span } => {
             let nodes = ids.iter().map(|id| config.node(NodeId(*id)));
             let nodes = nodes.collect::<Result<Vec<_>, _>>();
             let nodes = nodes.map_err(|text| Failed::new(exit::USAGE, "no_such_node", text))?;
+            let hosts = given_hosts(host)?;
             let ca = Ca::open(&config)?;
-            nodes.into_iter().try_for_each(|one| node(&config, &ca, one, host, *span))
+            nodes.into_iter().try_for_each(|one| node(&config, &ca, one, &hosts, *span, &mut made))
         }
-        CertsCommand::Client { name, span } => client(&config, name, *span),
+        CertsCommand::Client { name, span } => client(&config, name, *span, &mut made),
+    };
+    // Files that were written before a failure are listed, too.
+    let printed = made.print(common);
+    done.and(printed)
+}
+
+/// The files that were written, and what to do next.
+#[derive(Default)]
+struct Made {
+    files: Vec<String>,
+    next: Option<String>,
+}
+
+impl Made {
+    fn print(&self, common: &Common) -> Result<(), Failed> {
+        if common.json() && !self.files.is_empty() {
+            return print_line(serde_json::json!({"files": self.files}));
+        }
+        self.files.iter().chain(&self.next).try_for_each(print_line)
     }
+}
+
+/// The names of `--host`, each of which may be a list.
+fn given_hosts(words: &[String]) -> Result<Vec<String>, Failed> {
+    let checked = |host: &str| match host_fault(host.strip_prefix("*.").unwrap_or(host)) {
+        None => Ok(host.trim_matches(['[', ']']).trim_end_matches('.').to_owned()),
+        Some(fault) => Err(Failed::usage(format!(
+            "--host \"{host}\" {fault}: write a name or an IP address, such as db.example"
+        ))),
+    };
+    words.iter().flat_map(|word| word.split(',')).map(str::trim).map(checked).collect()
 }
 
 /// Where the CA is. One file serves all nodes, whatever it is called.
@@ -48,28 +81,30 @@ fn ca_file(config: &Config) -> PathBuf {
     config.file(&config.tls.ca, first)
 }
 
-fn init(config: &Config, span: Span) -> Result<(), Failed> {
+fn init(config: &Config, span: Span, made: &mut Made) -> Result<(), Failed> {
     let file = ca_file(config);
     let pair = key_pair()?;
-    let made = ca_params(config, span.days.unwrap_or(CA_DAYS))
+    let signed = ca_params(config, span.days.unwrap_or(CA_DAYS))
         .self_signed(&pair)
         .map_err(|error| failed(&error))?;
-    let mut text = made.pem();
+    let mut text = signed.pem();
     if span.renew {
         // What the old one has signed is trusted until it is replaced, too.
-        text.push_str(&std::fs::read_to_string(&file).map_err(|error| not_read(&file, &error))?);
+        text.push_str(&read(&file, Content::Certificates)?);
     }
     write(
         &[(file.with_extension("key"), pair.serialize_pem(), 0o600), (file.clone(), text, 0o644)],
         span.renew,
+        made,
     )?;
     let ids: Vec<String> = config.nodes.iter().map(|node| node.id.to_string()).collect();
     let renew = if span.renew { " --renew" } else { "" };
-    print_line(format_args!(
+    made.next = Some(format!(
         "Next: quorate certs node {}{renew}. Whoever has {} can join the cluster: keep it where no node runs",
         ids.join(" "),
         file.with_extension("key").display()
-    ))
+    ));
+    Ok(())
 }
 
 /// The one name that a cluster's CAs have: what they sign bears it, and no certificate need be read for that.
@@ -90,11 +125,11 @@ struct Ca {
 impl Ca {
     fn open(config: &Config) -> Result<Self, Failed> {
         let file = ca_file(config);
-        let pem = std::fs::read(&file).map_err(|error| not_read(&file, &error))?;
+        let pem = read(&file, Content::Certificates)?.into_bytes();
         let key = file.with_extension("key");
-        let text = std::fs::read_to_string(&key).map_err(|error| not_read(&key, &error))?;
-        let pair = KeyPair::from_pem(&text).map_err(|error| {
-            Failed::new(exit::CONFIG, "certificates", format!("{}: {error}", key.display()))
+        let pair = KeyPair::from_pem(&read(&key, Content::Key)?).map_err(|_| {
+            let text = format!("{} is not a key that `quorate certs init` made", key.display());
+            Failed::new(exit::CONFIG, "certificates", text)
         })?;
         Ok(Self { file, pem, issuer: Issuer::new(ca_params(config, 1), pair) })
     }
@@ -119,7 +154,14 @@ impl Ca {
     }
 }
 
-fn node(config: &Config, ca: &Ca, node: &Node, more: &[String], span: Span) -> Result<(), Failed> {
+fn node(
+    config: &Config,
+    ca: &Ca,
+    node: &Node,
+    more: &[String],
+    span: Span,
+    made: &mut Made,
+) -> Result<(), Failed> {
     let (id, tls, cluster) = (node.id, &config.tls, &config.cluster.name);
     let days = span.days.unwrap_or(DAYS);
     let name = format!("node {id} of {cluster}");
@@ -141,7 +183,7 @@ fn node(config: &Config, ca: &Ca, node: &Node, more: &[String], span: Span) -> R
         (file(&tls.peer_key), peer_key, 0o600),
         (file(&tls.peer_cert), peer, 0o644),
     ];
-    write(&files, span.renew)
+    write(&files, span.renew, made)
 }
 
 /// What clients call a node: the hosts of its addresses, and this machine's own names where it listens on them.
@@ -164,7 +206,7 @@ fn hosts(node: &Node) -> Vec<String> {
     hosts
 }
 
-fn client(config: &Config, name: &str, span: Span) -> Result<(), Failed> {
+fn client(config: &Config, name: &str, span: Span, made: &mut Made) -> Result<(), Failed> {
     let fine = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     if name.is_empty() || name.len() > 64 || name.starts_with('.') || !name.chars().all(fine) {
         return Err(Failed::usage("a client's name is 1 to 64 letters, digits, -, _ and ."));
@@ -172,12 +214,13 @@ fn client(config: &Config, name: &str, span: Span) -> Result<(), Failed> {
     let ca = Ca::open(config)?;
     let (signed, key) = ca.sign(valid(name, span.days.unwrap_or(DAYS)))?;
     let file = |end: &str| ca.file.with_file_name(format!("client-{name}.{end}"));
-    write(&[(file("key"), key, 0o600), (file("pem"), signed, 0o644)], span.renew)?;
-    print_line(format_args!(
+    write(&[(file("key"), key, 0o600), (file("pem"), signed, 0o644)], span.renew, made)?;
+    made.next = Some(format!(
         "To use it: --ca {} --cert {}, or QUORATE_CA and QUORATE_CERT",
         ca.file.display(),
         file("pem").display()
-    ))
+    ));
+    Ok(())
 }
 
 /// A certificate for that many days. It begins yesterday, for machines whose clocks are behind.
@@ -199,7 +242,7 @@ fn key_pair() -> Result<KeyPair, Failed> {
 }
 
 /// Writes files, each whole or not at all, and none where one of them is there.
-fn write(files: &[(PathBuf, String, u32)], renew: bool) -> Result<(), Failed> {
+fn write(files: &[(PathBuf, String, u32)], renew: bool, made: &mut Made) -> Result<(), Failed> {
     if let Some((file, ..)) =
         files.iter().find(|(file, ..)| !renew && file.symlink_metadata().is_ok())
     {
@@ -212,7 +255,7 @@ fn write(files: &[(PathBuf, String, u32)], renew: bool) -> Result<(), Failed> {
     for (file, text, mode) in files {
         let written = write_one(file, text, *mode, renew);
         written.map_err(|error| Failed::file(&file.to_string_lossy(), &error))?;
-        print_line(file.display())?;
+        made.files.push(file.display().to_string());
     }
     Ok(())
 }
@@ -230,9 +273,9 @@ fn write_one(file: &Path, text: &str, mode: u32, renew: bool) -> std::io::Result
     kept.map(drop).map_err(|error| error.error)
 }
 
-fn not_read(file: &Path, error: &std::io::Error) -> Failed {
-    let text = format!("{}: {error}. `quorate certs init` makes the CA that signs", file.display());
-    Failed::new(exit::CONFIG, "certificates", text)
+fn read(file: &Path, content: Content) -> Result<String, Failed> {
+    let hint = if file.exists() { "" } else { ". `quorate certs init` makes the CA that signs" };
+    pem::read(file, content).map_err(|why| Failed::new(exit::CONFIG, "certificates", why + hint))
 }
 
 fn failed(error: &rcgen::Error) -> Failed {

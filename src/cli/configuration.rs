@@ -3,6 +3,9 @@
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 
+use quorate_net::secrets::redact;
+use serde_json::json;
+
 use super::args::{Common, ConfigCommand};
 use super::connect::{self, BUILT_IN_DATA};
 use super::node::tls::judged;
@@ -18,6 +21,9 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
     match command {
         ConfigCommand::Init => init(common),
         ConfigCommand::Explain { key } => match crate::config::explain(key) {
+            Some(text) if common.json() => {
+                print_line(json!({"key": key, "explanation": text.trim_end()}))
+            }
             Some(text) => print_line(text.trim_end()),
             None => {
                 let names = crate::config::keys::KEYS.iter().map(|known| known.name);
@@ -29,6 +35,13 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
         },
         ConfigCommand::Check => {
             let (config, warnings) = connect::load_for(common, None)?;
+            if common.json() {
+                let warnings: Vec<_> = warnings.iter().map(|it| redact(&it.to_string())).collect();
+                return print_line(json!({
+                    "file": config.name(), "cluster": config.cluster.name, "nodes": config.nodes.len(),
+                    "warnings": warnings, "certificates": judged(&config)?,
+                }));
+            }
             warn(&warnings);
             let certificates = judged(&config)?;
             print_line(format_args!(
@@ -42,13 +55,13 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
         ConfigCommand::Print { origin } => {
             let (config, warnings) = connect::load_for(common, None)?;
             warn(&warnings);
-            let text = crate::config::print(&config, *origin);
+            let text = redact(&crate::config::print(&config, *origin));
             if !common.json() {
                 return print_line(text.trim_end());
             }
             let table: toml::Table = toml::from_str(&text)
                 .map_err(|error| Failed::new(exit::INTERNAL, "internal", error.to_string()))?;
-            print_line(serde_json::json!(table))
+            print_line(json!(table))
         }
     }
 }
@@ -70,6 +83,9 @@ fn init(common: &Common) -> Result<(), Failed> {
         _ => Failed::file(&name, &error),
     })?;
     made.write_all(text.as_bytes()).map_err(|error| Failed::file(&name, &error))?;
+    if common.json() {
+        return print_line(json!({"files": [name]}));
+    }
     print_line(format_args!(
         "{name} is written: three nodes on this machine. Begin with `quorate cluster`"
     ))

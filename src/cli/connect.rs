@@ -1,6 +1,6 @@
 //! From the command line to a client: which addresses, which deadlines.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::time::Duration;
 
@@ -19,6 +19,8 @@ use crate::config::{Config, Warning, address_of, shipped};
 const DEFAULT_ENDPOINTS: [&str; 3] = ["127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103"];
 /// Where the nodes of the configuration that is built in keep their data, beside whoever starts them.
 pub const BUILT_IN_DATA: &str = "quorate-data";
+/// The most that `limits.value_bytes` can be set to.
+const LONGEST_VALUE_BYTES: u64 = 64 << 20;
 
 /// The addresses to try: `--endpoints` (or its variable), else those in the configuration,
 /// else the default.
@@ -36,9 +38,15 @@ pub fn endpoints(common: &Common) -> Result<Vec<String>, Failed> {
     Ok(config.nodes.iter().map(|node| node.client_advertise.clone()).collect())
 }
 
-/// What to say where no node was reached, and nobody had said where they are.
+/// Adds a hint where a failure comes from a setting that is missing: the token, or the endpoints.
 #[must_use]
 pub fn explained(common: &Common, failed: Failed) -> Failed {
+    let has_unread_token = access::token().is_none() && std::env::var_os("QUORATE_TOKEN").is_some();
+    if failed.exit == exit::NOT_PERMITTED && has_unread_token {
+        let hint =
+            "QUORATE_TOKEN is not read: write the token to a file, and set QUORATE_TOKEN_FILE";
+        return Failed { message: format!("{}. {hint}", failed.message), ..failed };
+    }
     let guessed = common.endpoints.is_empty()
         && common.config.is_none()
         && !is_there(common.config_file())
@@ -60,6 +68,14 @@ pub fn explained(common: &Common, failed: Failed) -> Failed {
 /// # Errors
 /// When one is no `host:port`, or there is none.
 pub fn addresses(place: &str, written: &[String]) -> Result<Vec<String>, Failed> {
+    let all = written.join(",");
+    let secret = quorate_net::secrets::kind_in(&all);
+    if let Some(kind) = secret.or(all.contains('@').then_some("a user or a password")) {
+        return Err(Failed::usage(format!(
+            "{place} holds {kind}: write HOST:PORT and nothing else"
+        )));
+    }
+    access::respect_schemes(written);
     let mut addresses: Vec<String> = Vec::new();
     for address in written.iter().flat_map(|text| text.split_whitespace()) {
         let (encrypted, address) = bare(address);
@@ -167,7 +183,14 @@ pub fn builder(common: &Common) -> Result<Builder, Failed> {
 /// see all data where it does.
 #[must_use]
 pub fn http_agent() -> Agent {
-    Agent::config_builder().proxy(None).tls_config(access::http_tls()).build().into()
+    // A redirect must not lead out of TLS.
+    let only_tls = matches!(access::security(), Security::Tls { or_clear: false, .. });
+    Agent::config_builder()
+        .https_only(only_tls)
+        .proxy(None)
+        .tls_config(access::http_tls())
+        .build()
+        .into()
 }
 
 /// A single request for a page of a node over HTTP.
@@ -207,10 +230,29 @@ pub fn key(text: &str, escapes: &Escapes) -> Result<Bytes, Failed> {
 /// # Errors
 /// When an escape is wrong, or the file cannot be read.
 pub fn value(text: Option<&str>, escapes: &Escapes) -> Result<Bytes, Failed> {
+    let bytes = read_value(text, escapes)?;
+    if bytes.len() as u64 > LONGEST_VALUE_BYTES {
+        let text = format!(
+            "the value has more than {LONGEST_VALUE_BYTES} bytes, the highest limit that \
+             limits.value_bytes allows"
+        );
+        return Err(Failed::new(exit::USAGE, "too_large", text));
+    }
+    Ok(bytes)
+}
+
+/// Reads at most one byte more than `most`: the source may have no end.
+pub(super) fn read_bounded(source: impl Read, most: u64) -> io::Result<Bytes> {
+    let mut bytes = Vec::new();
+    source.take(most + 1).read_to_end(&mut bytes)?;
+    Ok(bytes.into())
+}
+
+fn read_value(text: Option<&str>, escapes: &Escapes) -> Result<Bytes, Failed> {
+    let read_file = |path| read_bounded(std::fs::File::open(path)?, LONGEST_VALUE_BYTES);
     match text {
         None | Some("-") => {
-            let mut bytes = Vec::new();
-            std::io::Read::read_to_end(&mut std::io::stdin().lock(), &mut bytes)
+            let bytes = read_bounded(io::stdin().lock(), LONGEST_VALUE_BYTES)
                 .map_err(|error| Failed::file("standard input", &error))?;
             // A variable that is not set leaves no word behind, and jobs have no standard input.
             if text.is_none() && bytes.is_empty() {
@@ -218,10 +260,10 @@ pub fn value(text: Option<&str>, escapes: &Escapes) -> Result<Bytes, Failed> {
                     "there is no VALUE, and standard input is empty. Write '' for an empty value";
                 return Err(Failed::usage(text));
             }
-            Ok(bytes.into())
+            Ok(bytes)
         }
         Some(text) => match text.strip_prefix('@') {
-            Some(path) => std::fs::read(path).map(Bytes::from).map_err(|error| {
+            Some(path) => read_file(path).map_err(|error| {
                 let Failed { message, .. } = Failed::file(path, &error);
                 let text =
                     format!("{message}. If \"{text}\" is meant itself: --escaped '\\x40{path}'");

@@ -7,6 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_core::wire::client::Success;
 use quorate_core::wire::client::{ErrorCode, KeyValue, Leader};
+use quorate_net::secrets::redact;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::{Map, Value, json};
 
@@ -96,7 +97,9 @@ impl Failed {
             return;
         }
         if json {
-            let error = json!({"code": self.code, "message": self.message, "leader": self.leader});
+            // Before it is encoded, so that the JSON stays whole.
+            let message = redact(&self.message);
+            let error = json!({"code": self.code, "message": message, "leader": self.leader});
             say(json!({ "error": error }));
         } else {
             say(format_args!("quorate: {}", self.message));
@@ -147,6 +150,20 @@ impl From<quorate_client::Error> for Failed {
     }
 }
 
+/// Writes a warning to stderr, as a line of JSON where asked.
+pub fn warn(json: bool, message: &str) {
+    if json {
+        say(json!({"warning": {"message": redact(message)}}));
+    } else {
+        say(format_args!("quorate: {message}"));
+    }
+}
+
+/// Whether a character breaks the line or changes the direction of the text after it.
+fn changes_layout(character: char) -> bool {
+    matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 /// Bytes for a terminal: printable text as it is, the rest as `\xNN`.
 #[must_use]
 pub fn escape(bytes: &[u8]) -> String {
@@ -157,7 +174,7 @@ pub fn escape(bytes: &[u8]) -> String {
                 '\\' => out.push_str("\\\\"),
                 '\n' => out.push_str("\\n"),
                 '\t' => out.push_str("\\t"),
-                control if control.is_control() => {
+                control if control.is_control() || changes_layout(control) => {
                     let mut buffer = [0; 4];
                     for byte in control.encode_utf8(&mut buffer).bytes() {
                         let _ = write!(out, "\\x{byte:02x}");
@@ -183,6 +200,8 @@ pub fn unescape(text: &str) -> Result<Vec<u8>, Failed> {
     while let Some((plain, after)) = rest.split_once('\\') {
         out.extend_from_slice(plain.as_bytes());
         let wrong = || {
+            // The rest of the value may be a secret.
+            let after: String = after.chars().take(3).collect();
             Failed::usage(format!("\"\\{after}\" is no escape: \\xNN, \\n, \\r, \\t and \\\\ are"))
         };
         let mut characters = after.chars();
@@ -248,6 +267,9 @@ pub fn print_list<T>(
     as_json: impl Fn(&T) -> Value,
     in_words: impl Fn(&T) -> String,
 ) -> Result<(), Failed> {
+    if !common.json() && common.output == Format::Table {
+        return super::table::print(&all.iter().map(as_json).collect::<Vec<_>>());
+    }
     if !common.json() {
         return all.iter().try_for_each(|one| print_line(in_words(one)));
     }

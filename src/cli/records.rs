@@ -4,6 +4,7 @@
 mod cells;
 mod json;
 mod objects;
+mod origin;
 pub(super) mod start;
 
 use std::fs::File;
@@ -15,9 +16,10 @@ use quorate_client::Limits;
 
 pub use cells::Cells;
 use objects::Objects;
+use origin::Origin;
 use start::Form;
 
-use super::output::{Failed, exit};
+use super::output::{Failed, escape, exit};
 use super::say::say;
 
 /// A line that is longer is none of ours: the longest value may have 64 MiB, and a byte of it six
@@ -46,7 +48,12 @@ pub struct Records {
     /// Remarks are for people, once.
     quiet: bool,
     /// Those that were made.
-    remarks: Vec<&'static str>,
+    remarks: Vec<String>,
+    origin: Origin,
+    /// The next line that is not blank names the columns.
+    skip_header: bool,
+    /// Whether every record so far looks like base64; `None` before the first one.
+    all_encoded: Option<bool>,
     /// Bytes read so far.
     pub read: u64,
     /// Bytes there are, where that is known.
@@ -93,8 +100,26 @@ impl Records {
         };
         let read = mark as u64;
         let name = name.to_owned();
-        let (limits, line, quiet, remarks) = (None, 0, false, Vec::new());
-        Ok(Self { name, form, cells, limits, line, quiet, remarks, read, total })
+        Ok(Self {
+            name,
+            form,
+            cells,
+            limits: None,
+            line: 0,
+            quiet: false,
+            remarks: Vec::new(),
+            origin: Origin::default(),
+            skip_header: false,
+            all_encoded: None,
+            read,
+            total,
+        })
+    }
+
+    /// Skips the first line of a table, if `header` is set.
+    #[must_use]
+    pub fn with_header(self, header: bool) -> Self {
+        Self { skip_header: header, ..self }
     }
 
     /// Makes no remarks.
@@ -115,15 +140,16 @@ impl Records {
     }
 
     /// Says what may be meant otherwise, once.
-    fn remark(&mut self, what: &'static str) {
-        if !self.quiet && !self.remarks.contains(&what) {
-            self.remarks.push(what);
+    fn remark(&mut self, what: &str) {
+        if !self.quiet && !self.remarks.iter().any(|made| made == what) {
+            self.remarks.push(what.to_owned());
             say(format_args!("quorate: {}:{}: {what}", self.name, self.line));
         }
     }
 
     fn judged(&mut self, record: Result<Record, String>) -> Result<Record, Failed> {
         let record = record.map_err(|what| self.wrong(&what))?;
+        self.all_encoded = Some(self.all_encoded != Some(false) && origin::looks_encoded(&record));
         match self.limits.and_then(|limits| beyond(&record, &limits)) {
             Some(what) => Err(self.wrong(&what)),
             None => Ok(record),
@@ -131,9 +157,9 @@ impl Records {
     }
 
     fn object(&mut self, text: &[u8]) -> Result<Record, Failed> {
-        let read = json::record(text);
+        let read = json::record(text, &mut self.origin);
         if matches!(read, Ok((_, true))) {
-            self.remark("keys with a lease stay until they are removed: there are no leases yet");
+            self.remark("leases are not imported: such keys stay until they are removed, or written with put --ttl");
         }
         self.judged(read.map(|(record, _)| record))
     }
@@ -161,7 +187,7 @@ impl Records {
     /// The record that begins with this line.
     fn parse(&mut self, mut line: Vec<u8>) -> Result<Record, Failed> {
         let text = line.trim_ascii_start();
-        if line.first() == Some(&b'{') || text.starts_with(b"{\"") {
+        if is_object(&line) {
             return self.object(text);
         }
         let first = self.line;
@@ -177,10 +203,16 @@ impl Records {
         if line.last() == Some(&b'\r') {
             line.pop();
         }
-        if first == 1 && line.eq_ignore_ascii_case(b"key\tvalue") {
-            self.remark("key<tab>value is taken for a record like the others");
-        }
         let record = cells::record(&line, self.cells);
+        if let Ok(record) = &record
+            && first == 1
+            && cells::looks_like_header(record)
+        {
+            let key = escape(&record.key);
+            self.remark(&format!(
+                "\"{key}\" is taken for a record like the others: --header skips the line"
+            ));
+        }
         if let (Ok(record), Cells::Undecided, false) = (&record, self.cells, self.quiet) {
             cells::doubts(record).into_iter().for_each(|doubt| self.remark(doubt));
         }
@@ -192,6 +224,10 @@ impl Records {
 pub(super) fn without_at(file: &str) -> &str {
     let is_there = |name: &str| Path::new(name).exists();
     file.strip_prefix('@').filter(|name| !is_there(file) && is_there(name)).unwrap_or(file)
+}
+
+fn is_object(line: &[u8]) -> bool {
+    line.starts_with(b"{") || line.trim_ascii_start().starts_with(b"{\"")
 }
 
 /// Nothing but spaces; a tab would stand between an empty key and an empty value.
@@ -216,8 +252,22 @@ impl Iterator for Records {
     type Item = Result<Record, Failed>;
 
     fn next(&mut self) -> Option<Self::Item> {
+        let next = self.next_record();
+        if next.is_none() && self.all_encoded == Some(true) {
+            self.remark(
+                "all keys and values look like base64, and are taken as text. To decode them, name \
+                 the fields key_base64 and value_base64, or import etcd's whole answer",
+            );
+        }
+        next
+    }
+}
+
+impl Records {
+    fn next_record(&mut self) -> Option<Result<Record, Failed>> {
         if let Text::Objects(objects) = &mut self.form {
             let found = objects.next();
+            self.origin.in_etcd_answer = objects.in_answer();
             (self.line, self.read) = (objects.line(), objects.read());
             return match found {
                 Ok(Some(text)) => Some(self.object(&text)),
@@ -230,6 +280,7 @@ impl Iterator for Records {
                 Ok(None) => return None,
                 Err(failed) => return Some(Err(failed)),
                 Ok(Some(line)) if is_blank(&line) => {}
+                Ok(Some(line)) if std::mem::take(&mut self.skip_header) && !is_object(&line) => {}
                 Ok(Some(line)) => return Some(self.parse(line)),
             }
         }

@@ -7,11 +7,14 @@
 //!
 //! A reader that stands still is worse than none: whoever writes waits for it. The lines of nodes
 //! go through [`Lines`], which does not wait for long.
+//!
+//! Both remove secrets, so a message may quote whatever the user typed.
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 
 use env_logger::WriteStyle;
+use quorate_net::secrets::redact;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
@@ -29,7 +32,7 @@ pub fn say(line: impl Display) {
 /// Writes a question, whose answer is typed behind it, to standard error, or drops it.
 pub fn ask(question: impl Display) {
     // At once, so that lines of several processes do not run into each other.
-    let text = question.to_string();
+    let text = redact(&question.to_string());
     let _ = io::stderr().lock().write_all(text.as_bytes());
 }
 
@@ -54,10 +57,8 @@ impl Lines {
         // What is closed or broken keeps nobody waiting, either.
         ready != Ok(0)
     }
-}
 
-impl Write for Lines {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+    fn write_piece(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if !self.has_room() {
             self.dropped += 1;
             return Ok(bytes.len());
@@ -65,9 +66,25 @@ impl Write for Lines {
         if self.dropped > 0 {
             say(format_args!("({} lines were dropped: nobody read them)", self.dropped));
             self.dropped = 0;
-            return self.write(bytes);
+            return self.write_piece(bytes);
         }
         io::stderr().write(bytes.get(..PIECE).unwrap_or(bytes))
+    }
+}
+
+impl Write for Lines {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let text = redact(&String::from_utf8_lossy(bytes));
+        let mut rest = text.as_bytes();
+        while !rest.is_empty() {
+            match self.write_piece(rest) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(written) => rest = &rest[written..],
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 
 use super::args::{AuthCommand, Common, CreateArgs, Escapes, TokenCommand};
 use super::connect::{builder, key};
-use super::output::{Failed, escape, exit, insert_bytes, print_line, print_list};
+use super::output::{Failed, escape, exit, insert_bytes, print_line, print_list, warn};
 use super::say::say;
+use super::token_file::Destination;
 
 /// `auth`
 ///
@@ -18,7 +19,10 @@ use super::say::say;
 pub async fn auth(common: &Common, command: &AuthCommand) -> Result<(), Failed> {
     let client = builder(common)?.connect().await?;
     match command {
-        AuthCommand::Init { name, accept } => init(common, &client, name, *accept).await,
+        AuthCommand::Init { name, accept, out } => {
+            let out = Destination::open(common, out.as_deref())?;
+            init(common, &client, name, *accept, out).await
+        }
         AuthCommand::Mode { mode: Some(mode) } => Ok(client.set_access(*mode).await?),
         AuthCommand::Mode { mode: None } => {
             let mode = client.tokens().await?.mode.as_str();
@@ -28,7 +32,13 @@ pub async fn auth(common: &Common, command: &AuthCommand) -> Result<(), Failed> 
 }
 
 /// The token is printed before anybody is asked for one.
-async fn init(common: &Common, client: &Client, name: &str, accept: bool) -> Result<(), Failed> {
+async fn init(
+    common: &Common,
+    client: &Client,
+    name: &str,
+    accept: bool,
+    out: Destination,
+) -> Result<(), Failed> {
     let Tokens { mode, tokens } = client.tokens().await?;
     if mode != Mode::Off {
         let text = "tokens are asked for already: `quorate token create` makes others";
@@ -42,7 +52,7 @@ async fn init(common: &Common, client: &Client, name: &str, accept: bool) -> Res
         return Err(Failed::new(exit::NO, "exists", text));
     }
     let secret = client.create_token(name, Grant::all(), None).await?;
-    print_token(common, name, &secret)?;
+    out.write(name, &secret)?;
     // Whoever shows none is not answered any more.
     let client = builder(common)?.token(secret).connect().await?;
     client.set_access(if accept { Mode::Accept } else { Mode::Require }).await?;
@@ -54,14 +64,6 @@ async fn init(common: &Common, client: &Client, name: &str, accept: bool) -> Res
     Ok(())
 }
 
-fn print_token(common: &Common, name: &str, secret: &str) -> Result<(), Failed> {
-    if common.json() {
-        print_line(json!({"name": name, "token": secret}))
-    } else {
-        print_line(secret)
-    }
-}
-
 /// `token`
 ///
 /// # Errors
@@ -70,6 +72,10 @@ pub async fn token(common: &Common, command: &TokenCommand) -> Result<(), Failed
     let client = builder(common)?.connect().await?;
     match command {
         TokenCommand::Create(args) => create(common, &client, args).await,
+        TokenCommand::Revoke { name } if quorate_net::secrets::kind_in(name).is_some() => {
+            let text = "give the token's name, not a secret: `quorate token list` shows the names";
+            Err(Failed::new(exit::NO, "not_found", text))
+        }
         TokenCommand::Revoke { name } => Ok(client.revoke_token(name).await?),
         TokenCommand::List => {
             let tokens = client.tokens().await?.tokens;
@@ -80,6 +86,13 @@ pub async fn token(common: &Common, command: &TokenCommand) -> Result<(), Failed
 
 async fn create(common: &Common, client: &Client, args: &CreateArgs) -> Result<(), Failed> {
     let prefixes = prefixes(&args.prefix, &args.escapes)?;
+    for prefix in &args.prefix {
+        if let Some(doubt) = doubt(prefix) {
+            let text =
+                format!("--prefix {prefix}: {doubt}, so the token is only for keys that have it");
+            warn(common.json(), &text);
+        }
+    }
     let grant = Grant { role: args.role, prefixes };
     let end = args.ttl.map(|ttl| SystemTime::now().checked_add(Duration::from_millis(ttl)));
     let ends_at = match end {
@@ -87,8 +100,22 @@ async fn create(common: &Common, client: &Client, args: &CreateArgs) -> Result<(
         Some(end) => end,
         None => None,
     };
+    let out = Destination::open(common, args.out.as_deref())?;
     let secret = client.create_token(&args.name, grant, ends_at).await?;
-    print_token(common, &args.name, &secret)
+    out.write(&args.name, &secret)
+}
+
+/// What in a prefix is taken literally, and was probably not meant so.
+fn doubt(prefix: &str) -> Option<&'static str> {
+    Some(match prefix {
+        _ if prefix.contains('*') => "a star is not a wildcard",
+        _ if prefix.starts_with(['"', '\'', '“', '„', '‘']) => {
+            "the quote is part of the prefix"
+        }
+        _ if prefix.contains(',') => "a comma does not make a list (repeat --prefix)",
+        _ if prefix.trim() != prefix => "the space is part of the prefix",
+        _ => return None,
+    })
 }
 
 /// An empty one is a variable that was not set, and would stand for all keys.

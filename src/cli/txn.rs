@@ -6,10 +6,13 @@ mod parse;
 use quorate_core::wire::client::Success;
 use serde_json::{Map, Value, json};
 
-use super::args::{Common, TxnArgs};
-use super::connect::{builder, value};
+use super::args::{Common, Format, TxnArgs};
+use super::connect::{builder, read_bounded};
 use super::output::{Failed, entry_json, exit, print_bytes, print_line};
 use super::records::without_at;
+
+/// Longer than the text of any transaction that a node accepts.
+const LONGEST_BYTES: u64 = 512 << 20;
 
 /// `txn`
 ///
@@ -18,9 +21,15 @@ use super::records::without_at;
 /// hold, also if that made something else be done.
 pub async fn txn(common: &Common, args: &TxnArgs) -> Result<(), Failed> {
     let text = match without_at(&args.file) {
-        "-" => value(Some("-"), &Default::default())?,
-        file => std::fs::read(file).map_err(|error| Failed::file(file, &error))?.into(),
+        "-" => read_bounded(std::io::stdin().lock(), LONGEST_BYTES)
+            .map_err(|error| Failed::file("standard input", &error))?,
+        file => std::fs::File::open(file)
+            .and_then(|file| read_bounded(file, LONGEST_BYTES))
+            .map_err(|error| Failed::file(file, &error))?,
     };
+    if text.len() as u64 > LONGEST_BYTES {
+        return Err(Failed::usage(format!("the transaction has more than {LONGEST_BYTES} bytes")));
+    }
     // Its conditions would hold, whatever they should have been.
     if text.trim_ascii().is_empty() {
         return Err(Failed::usage("there is no transaction: what was read is empty"));
@@ -36,6 +45,8 @@ pub async fn txn(common: &Common, args: &TxnArgs) -> Result<(), Failed> {
             "index": result.index,
             "results": result.results.iter().map(result_json).collect::<Vec<_>>(),
         }))?;
+    } else if common.output == Format::Table {
+        super::table::print(&rows("", &result.results))?;
     } else {
         result.results.iter().try_for_each(print_result)?;
     }
@@ -47,6 +58,32 @@ pub async fn txn(common: &Common, args: &TxnArgs) -> Result<(), Failed> {
     }
     let text = "a condition did not hold: what is asked for in that case was done";
     Err(Failed::new(exit::NO, "condition_false", text))
+}
+
+/// A row for each result, or for each key that it read, with the number of its operation.
+fn rows(outer: &str, results: &[Success]) -> Vec<Value> {
+    let mut all = Vec::new();
+    for (number, result) in (1..).zip(results) {
+        let step = format!("{outer}{number}");
+        let found: Vec<Value> = match result {
+            Success::Get { entry: Some(entry), .. } => vec![entry_json(entry).into()],
+            Success::Range { entries, .. } if !entries.is_empty() => {
+                entries.iter().map(|entry| entry_json(entry).into()).collect()
+            }
+            Success::Get { .. } => vec![json!({"count": 0})],
+            Success::Range { count, .. } => vec![json!({"count": count})],
+            Success::Transaction { succeeded, .. } => vec![json!({"succeeded": succeeded})],
+            other => vec![result_json(other)],
+        };
+        for mut row in found {
+            row["step"] = step.as_str().into();
+            all.push(row);
+        }
+        if let Success::Transaction { results, .. } = result {
+            all.extend(rows(&format!("{step}."), results));
+        }
+    }
+    all
 }
 
 /// What the command for a single operation prints.

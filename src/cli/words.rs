@@ -67,7 +67,7 @@ pub(super) fn milliseconds(word: &str) -> Result<u64, String> {
 
 /// The same, or 0 for not at all.
 pub(super) fn waiting(word: &str) -> Result<u64, String> {
-    if word == "0" { Ok(0) } else { milliseconds(word) }
+    if matches!(word, "0" | "0ms" | "0s" | "0m" | "0h" | "0d") { Ok(0) } else { milliseconds(word) }
 }
 
 /// A write: its session and its id there, `SESSION:ID`.

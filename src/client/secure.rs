@@ -4,16 +4,33 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_core::wire::client::ErrorCode;
+use quorate_net::secrets;
 use quorate_net::tls::{Files, Keyring, Pair, Role, Security};
 
 use crate::Error;
 
 /// What a [`Builder`](crate::Builder) was told.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Told {
     pub(crate) ca: Option<PathBuf>,
     pub(crate) own: Option<Pair>,
     pub(crate) security: Option<Security>,
+}
+
+/// A program may have passed a key in place of its file name.
+impl std::fmt::Debug for Told {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { ca, own, security } = self;
+        out.write_str(&secrets::redact(&format!("{:?}", (ca, own, security))))
+    }
+}
+
+/// Refuses an endpoint with a secret in it, which every later error would repeat.
+fn refuse_secret(endpoint: &str) -> Result<(), Error> {
+    let kind = secrets::kind_in(endpoint).or(endpoint.contains('@').then_some("a password"));
+    let Some(kind) = kind else { return Ok(()) };
+    let text = format!("an endpoint holds {kind}: write HOST:PORT, and use Builder::token");
+    Err(Error::refused(ErrorCode::BadRequest, &text))
 }
 
 impl Told {
@@ -23,6 +40,7 @@ impl Told {
         let refused = |text: &str| Error::refused(ErrorCode::BadRequest, text);
         let (mut encrypted, mut clear) = (false, false);
         for endpoint in endpoints {
+            refuse_secret(endpoint)?;
             let Some((scheme, address)) = endpoint.split_once("://") else { continue };
             match scheme {
                 "https" | "wss" => encrypted = true,
@@ -35,8 +53,12 @@ impl Told {
             }
             *endpoint = address.trim_end_matches('/').to_owned();
         }
-        if let Some(security) = &self.security {
-            return Ok(security.clone());
+        match &self.security {
+            Some(Security::Tls { keyring, .. }) if encrypted => {
+                return Ok(Security::Tls { keyring: Arc::clone(keyring), or_clear: false });
+            }
+            Some(security) if !encrypted => return Ok(security.clone()),
+            Some(_) | None => {}
         }
         let Some(ca) = &self.ca else {
             let text = "an https:// endpoint needs the file of the CA that its certificate is from: Builder::ca";

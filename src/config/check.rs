@@ -8,9 +8,10 @@ use std::path::{Component, Path, PathBuf};
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::Limits;
 
-use super::Node;
+use super::hosts::{host_fault, origin_fault};
 use super::read::{RawNode, Read, Value};
 use super::report::{Problem, Source};
+use super::{Node, secrets};
 
 /// The checks over one file.
 pub(super) struct Check<'a> {
@@ -51,6 +52,16 @@ impl Check<'_> {
 
     fn at(&mut self, span: &Range<usize>, what: String, help: &str) {
         self.problems.push(self.source.told(span, what, help.to_owned()));
+    }
+
+    /// A problem with a node's field, shown in the file or at the variable that set it.
+    fn field(&mut self, raw: &RawNode, field: &str, what: String, help: &str) {
+        let span = raw.fields.get(field).map_or(&raw.span, |(_, span)| span);
+        let mut problem = self.source.told(span, what, help.to_owned());
+        if let Some(variable) = raw.variables.get(field) {
+            problem.place = format!("environment {variable}");
+        }
+        self.problems.push(problem);
     }
 
     fn warn(&mut self, place: String, what: String, help: &str) {
@@ -125,6 +136,18 @@ impl Check<'_> {
         self.space();
         self.join();
         self.name();
+        self.allowed("http.allowed_hosts", host_fault, "write each name alone, as db.example");
+        self.allowed("http.allowed_origins", origin_fault, "write each as https://ui.example");
+    }
+
+    /// Entries are compared literally. One in another form lets nobody in, so it is only a warning.
+    fn allowed(&mut self, name: &str, fault: fn(&str) -> Option<&'static str>, help: &str) {
+        let Some(set) = self.read.values.get(name) else { return };
+        let Value::List(entries) = &set.value else { return };
+        for (entry, fault) in entries.iter().filter_map(|entry| Some((entry, fault(entry)?))) {
+            let what = format!("{name}: \"{entry}\" {fault}, and is compared literally");
+            self.warn(set.origin.clone(), what, help);
+        }
     }
 
     /// They are asked at a node's first start only, which refuses them. Later they harm nobody.
@@ -193,10 +216,14 @@ impl Check<'_> {
             return None;
         };
         let path = self.folder.join(file);
-        match read_secret(&path) {
+        match secrets::read(&path) {
             Ok(secret) => Some((path, secret)),
             Err(why) => {
-                let what = format!("cluster.secret_file = \"{file}\" {why}");
+                let what = if secrets::may_be_the_secret(file, self.folder) {
+                    format!("cluster.secret_file takes a file name, not the secret, and {why}")
+                } else {
+                    format!("cluster.secret_file = \"{file}\" {why}")
+                };
                 let help = "make one: head -c 32 /dev/urandom | base64 > FILE && chmod 600 FILE";
                 self.key("cluster.secret_file", what, help.to_owned());
                 None
@@ -278,40 +305,51 @@ impl Check<'_> {
         })
     }
 
-    /// No shell reads the file: `~` and `$HOME` are folders of these names here.
+    /// No shell reads the path: `~`, `$HOME`, quotes and spaces would name a new, empty store. A
+    /// folder of such a name that exists may hold data, and stays usable.
     fn folder_of(&mut self, raw: &RawNode) {
-        let Some((dir, span)) = raw.fields.get("data_dir") else { return };
-        if dir.trim().is_empty() {
-            self.at(span, "data_dir is empty".to_owned(), "write data_dir = \"data/nN\"");
-        } else if dir.starts_with(['~', '$']) && !self.folder.join(dir).exists() {
-            let what = format!("data_dir = \"{dir}\" would be a folder of that very name");
-            self.at(span, what, "write the whole path, as in /home/ann/quorate/n1");
+        let Some((dir, _)) = raw.fields.get("data_dir") else { return };
+        let is_stray = |c: char| c.is_whitespace() || "\"'`“”„‘’\u{feff}\u{200b}".contains(c);
+        let help = if dir.trim().is_empty() {
+            let help = "write data_dir = \"data/nN\"";
+            return self.field(raw, "data_dir", "data_dir is empty".to_owned(), help);
+        } else if dir.trim_matches(is_stray) != dir || dir.contains(" #") {
+            "remove the quotes, spaces, line end or comment around the path"
+        } else if dir.starts_with(['~', '$']) || dir.contains("/$") || dir.contains("${") {
+            "write the whole path, as in /home/ann/quorate/n1"
+        } else {
+            return;
+        };
+        if !self.folder.join(dir).exists() {
+            let what = format!("data_dir = {dir:?} would be a folder of that very name");
+            self.field(raw, "data_dir", what, help);
         }
     }
 
     /// An address to listen on.
     fn listen(&mut self, raw: &RawNode, field: &str) -> Option<String> {
-        let Some((address, span)) = raw.fields.get(field) else {
+        let Some((address, _)) = raw.fields.get(field) else {
             let what = format!("this node has no {field} address");
             self.at(&raw.span, what, &format!("add {field} = \"host:port\""));
             return None;
         };
         let id = raw.id.as_ref().map_or("?".to_owned(), |id| id.0.to_string());
         if let Err(why) = address_of(address) {
-            self.at(span, format!("node {id}: {field} = \"{address}\" {why}"), "write host:port");
+            let what = format!("node {id}: {field} = \"{address}\" {why}");
+            self.field(raw, field, what, "write host:port");
             return None;
         }
         if everywhere(address) {
             if !raw.insecure_listen && !self.is_protected(field) {
                 let what = format!("node {id} listens on {address} without encryption");
                 let help = "anyone who can reach this machine could read and write. Use a private address, or say insecure_listen = true";
-                self.at(span, what, help);
+                self.field(raw, field, what, help);
             }
             if !raw.fields.contains_key(&format!("{field}_advertise")) {
                 let what = format!(
                     "node {id} listens on all addresses and does not say which one to dial"
                 );
-                self.at(span, what, &format!("add {field}_advertise = \"host:port\""));
+                self.field(raw, field, what, &format!("add {field}_advertise = \"host:port\""));
             }
         }
         Some(address.clone())
@@ -328,7 +366,7 @@ impl Check<'_> {
         let name = format!("{field}_advertise");
         let (address, span) = raw.fields.get(&name)?;
         if let Err(why) = address_of(address) {
-            self.at(span, format!("{name} = \"{address}\" {why}"), "write host:port");
+            self.field(raw, &name, format!("{name} = \"{address}\" {why}"), "write host:port");
         }
         if everywhere(address) {
             let what = format!("{name} = \"{address}\" leads whoever dials it to himself");
@@ -361,7 +399,7 @@ impl Check<'_> {
     fn twice(&mut self, raws: &[RawNode]) {
         let mut seen: BTreeMap<(&str, String), usize> = BTreeMap::new();
         for raw in raws {
-            let id = raw.id.iter().map(|(id, span)| (("[[node]] id", id.to_string()), span));
+            let id = raw.id.iter().map(|(id, span)| (("[[node]] id", id.to_string()), None, span));
             let fields = raw.fields.iter().filter_map(|(field, (text, span))| {
                 let kind = match field.as_str() {
                     "client" | "peer" => "address",
@@ -370,18 +408,17 @@ impl Check<'_> {
                 };
                 // The same folder, however it is written.
                 let text = if kind == "data_dir" { plain(text) } else { text.clone() };
-                Some(((kind, text), span))
+                Some(((kind, text), Some(field), span))
             });
-            for (what, span) in id.chain(fields) {
+            for (what, field, span) in id.chain(fields) {
                 let (line, _) = self.source.position(span.start);
                 if let Some(first) = seen.get(&what) {
                     let (kind, text) = what;
                     let what = format!("{kind} {text} appears twice (first at line {first})");
-                    self.problems.push(self.source.told(
-                        span,
-                        what,
-                        "each node has its own".to_owned(),
-                    ));
+                    match field {
+                        Some(field) => self.field(raw, field, what, "each node has its own"),
+                        None => self.at(span, what, "each node has its own"),
+                    }
                 } else {
                     seen.insert(what, line);
                 }
@@ -442,18 +479,4 @@ pub fn address_of(address: &str) -> Result<(), &'static str> {
         Ok(_) => Ok(()),
         Err(_) => Err("has no port from 1 to 65535"),
     }
-}
-
-fn read_secret(path: &Path) -> Result<Vec<u8>, String> {
-    use std::os::unix::fs::PermissionsExt;
-    let secret = std::fs::read(path).map_err(|error| format!("cannot be read: {error}"))?;
-    let secret = secret.trim_ascii().to_vec();
-    if secret.len() < 32 {
-        return Err(format!("holds {} bytes, at least 32 are needed", secret.len()));
-    }
-    let mode = path.metadata().map_err(|error| error.to_string())?.permissions().mode() & 0o777;
-    if mode & 0o077 != 0 {
-        return Err(format!("may be read by others (mode {mode:o})"));
-    }
-    Ok(secret)
 }

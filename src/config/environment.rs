@@ -21,10 +21,10 @@ pub fn environment() -> Result<BTreeMap<String, String>, ConfigErrors> {
         match value.into_string() {
             Ok(value) => drop(ours.insert(name, value)),
             Err(_) if !is_read(&name) => {}
-            Err(value) => problems.push(Problem {
+            Err(_) => problems.push(Problem {
                 warning: false,
                 offset: usize::MAX,
-                place: format!("environment {name}={value:?}"),
+                place: format!("environment {name}"),
                 what: "is not UTF-8".to_owned(),
                 excerpt: None,
                 help: None,

@@ -9,6 +9,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::keys::{KEYS, Key, Kind, LATER, NODE_KEYS, find, nearest};
 use super::report::{Problem, Source};
+use super::secrets::{HIDDEN, is_secret_name, quotable};
 
 /// A key's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +34,8 @@ pub(super) struct Set {
 pub(super) struct RawNode {
     pub(super) span: Range<usize>,
     pub(super) fields: BTreeMap<String, (String, Range<usize>)>,
+    /// The variable that a field comes from, where it is not from the file.
+    pub(super) variables: BTreeMap<String, String>,
     pub(super) id: Option<(i64, Range<usize>)>,
     pub(super) dial: Vec<(String, String, Range<usize>)>,
     pub(super) insecure_listen: bool,
@@ -152,7 +155,7 @@ impl Read {
                 continue;
             };
             let full = path.replace("__", ".").to_ascii_lowercase();
-            let place = format!("environment {name}=\"{text}\"");
+            let place = format!("environment {name}=\"{}\"", shown(&full, text));
             self.word(&full, text, &place, format!("environment {name}"));
         }
     }
@@ -173,6 +176,7 @@ impl Read {
             let Some(field) = name.strip_prefix("QUORATE_NODE_") else { continue };
             let field = field.to_ascii_lowercase();
             if is_node_text(&field) {
+                raw.variables.insert(field.clone(), name.clone());
                 raw.fields.insert(field, (text.clone(), raw.span.clone()));
             } else if let Some(problem) = nearly_read(name, &field) {
                 self.problems.push(problem);
@@ -183,7 +187,12 @@ impl Read {
     /// Takes in `--set KEY=VALUE`.
     pub(super) fn flags(&mut self, flags: &[(String, String)]) {
         for (full, text) in flags {
-            self.word(full, text, &format!("--set {full}={text}"), "--set".to_owned());
+            self.word(
+                full,
+                text,
+                &format!("--set {full}={}", shown(full, text)),
+                "--set".to_owned(),
+            );
         }
     }
 
@@ -217,6 +226,12 @@ impl Read {
             }
         }
     }
+}
+
+/// The value of a variable or a flag, as a report may quote it.
+fn shown(key: &str, value: &str) -> String {
+    let is_secret = is_secret_name(key) || quorate_net::secrets::kind_in(value).is_some();
+    if is_secret { HIDDEN.to_owned() } else { quotable(value) }
 }
 
 fn sections() -> impl Iterator<Item = &'static str> {
@@ -300,7 +315,7 @@ fn unknown<'a>(
         }
         None => "no such key; `quorate config print` lists all".to_owned(),
     };
-    source.shown(span, format!("unknown key `{name}`"), remark)
+    source.shown(span, format!("unknown key `{}`", quotable(name)), remark)
 }
 
 fn integer(value: &DeValue<'_>) -> Option<i64> {
@@ -366,6 +381,10 @@ fn in_range(key: &Key, value: Value) -> Result<Value, String> {
         (Kind::Choice(words), Value::Text(text)) if !words.contains(&text.as_str()) => {
             Err(format!("= \"{text}\" is none of its words"))
         }
+        (Kind::File(_), Value::Text(text)) => match quorate_net::secrets::kind_in(text) {
+            Some(kind) => Err(format!("holds {kind} in place of a file name")),
+            None => Ok(value),
+        },
         _ => Ok(value),
     }
 }

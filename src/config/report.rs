@@ -3,6 +3,8 @@
 use std::fmt;
 use std::ops::Range;
 
+use super::secrets::quotable;
+
 /// Everything that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigErrors {
@@ -61,7 +63,7 @@ impl Source<'_> {
     /// A problem at a place, with its line shown.
     pub(super) fn shown(&self, span: &Range<usize>, what: String, remark: String) -> Problem {
         let (number, column) = self.position(span.start);
-        let line = self.text.lines().nth(number - 1).unwrap_or("").to_owned();
+        let line = quotable(self.text.lines().nth(number - 1).unwrap_or(""));
         let length = self.text.get(span.clone()).unwrap_or("").lines().next().unwrap_or("");
         let width = length.chars().count().max(1);
         let excerpt = Some(Excerpt { number, line, column, width, remark });

@@ -17,6 +17,9 @@ pub struct CellArgs {
     /// In lines `KEY<tab>VALUE`, quotes belong to the cells
     #[arg(long, group = "cells")]
     pub plain: bool,
+    /// The first line of a table names its columns: skip it
+    #[arg(long)]
+    pub header: bool,
 }
 
 /// `import`

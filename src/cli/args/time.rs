@@ -10,7 +10,7 @@ use crate::cli::words::{milliseconds, waiting, write_id};
 pub enum LeaseCommand {
     /// Make a lease, and print its number: `quorate put --lease NUMBER ..` hangs keys on it
     Grant {
-        /// How long it lasts without being kept alive, such as 10s, 5m or 2h; a bare number is milliseconds
+        /// How long it lasts without being kept alive, such as 10s, 5m or 2h
         #[arg(value_name = "TIME", value_parser = milliseconds)]
         ttl: u64,
     },

@@ -1,5 +1,7 @@
 //! The words of tokens.
 
+use std::path::PathBuf;
+
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use quorate_core::wire::client::{Mode, Role};
@@ -18,6 +20,9 @@ pub enum AuthCommand {
         /// Serve those without a token, too, until `quorate auth mode require`
         #[arg(long)]
         accept: bool,
+        /// Write the token to this new file, which only its owner can read
+        #[arg(long, value_name = "FILE")]
+        out: Option<PathBuf>,
     },
     /// Show whether tokens are asked for, or change that
     Mode {
@@ -57,6 +62,9 @@ pub struct CreateArgs {
     /// How long it is worth something, such as 8h or 90d [default: until it is revoked]
     #[arg(long, value_name = "TIME", value_parser = milliseconds)]
     pub ttl: Option<u64>,
+    /// Write the token to this new file, which only its owner can read
+    #[arg(long, value_name = "FILE")]
+    pub out: Option<PathBuf>,
     /// How words become bytes
     #[command(flatten)]
     pub escapes: Escapes,

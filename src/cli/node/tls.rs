@@ -23,14 +23,26 @@ pub(super) fn keyrings(config: &Config, node: &Node) -> Result<Tls, Failed> {
         let own =
             Pair { certificate: config.file(certificate, node.id), key: config.file(key, node.id) };
         let files = Files { ca: config.file(&tls.ca, node.id), own: Some(own) };
-        Keyring::open(files, role).map(Arc::new).map_err(|why| unusable(node, &why))
+        Keyring::open(files, role).map(Arc::new).map_err(|why| {
+            if config.file(certificate, node.id).exists() {
+                return unusable(why);
+            }
+            unusable(format!(
+                "{why}. With tls.mode, node {0} needs certificates: `quorate certs init` once, then \
+                 `quorate certs node {0}`",
+                node.id
+            ))
+        })
     };
     let clients_prove = tls.client_certificates;
     let clients = open(&tls.client_cert, &tls.client_key, Role::Server { clients_prove })?;
     let peers = open(&tls.peer_cert, &tls.peer_key, Role::Member)?;
     if let Some(own) = peers.own() {
         judge_member(&own, &config.cluster.name, node.id.0)
-            .map_err(|why| unusable(node, &format!("tls.peer_cert: {why}")))?;
+            .map_err(|why| unusable(format!("tls.peer_cert: {why}")))?;
+    }
+    for why in [&clients, &peers].into_iter().filter_map(|keyring| unknown_issuer(keyring)) {
+        log::warn!("tls: {why}");
     }
     Ok(Some(Keyrings { clients, peers, also_clear: tls.mode == "accept" }))
 }
@@ -55,15 +67,31 @@ fn judged_of(config: &Config, node: &Node) -> Result<String, Failed> {
     let (file, until) = (first.file.display(), day(first.at));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     if first.at <= now {
-        return Err(unusable(node, &format!("the certificate in {file} ended on {until}")));
+        return Err(unusable(format!(
+            "the certificate in {file} ended on {until}: `quorate certs node {id} --renew` makes a new one"
+        )));
+    }
+    if let Some(why) = keyrings.as_ref().and_then(|tls| unknown_issuer(&tls.peers)) {
+        return Err(unusable(why));
+    }
+    // Not an error: clients may trust another CA than the nodes do.
+    if let Some(why) = keyrings.as_ref().and_then(|tls| unknown_issuer(&tls.clients)) {
+        return Ok(format!("n{id}: warning: clients that trust only tls.ca will refuse it: {why}"));
     }
     Ok(format!("n{id}: its certificates are valid until {until}"))
 }
 
-fn unusable(node: &Node, why: &str) -> Failed {
-    let text = format!(
-        "{why}. With tls.mode, node {0} needs certificates: `quorate certs init` once, then `quorate certs node {0}`",
-        node.id
-    );
-    Failed::new(exit::CONFIG, "certificates", text)
+fn unknown_issuer(keyring: &Keyring) -> Option<String> {
+    let Files { ca, own } = keyring.files();
+    let own = own.as_ref().filter(|_| keyring.has_unknown_issuer())?;
+    Some(format!(
+        "{} is not signed by tls.ca ({}): add the intermediate certificate after it, as in \
+         fullchain.pem, or its CA to tls.ca",
+        own.certificate.display(),
+        ca.display()
+    ))
+}
+
+fn unusable(why: String) -> Failed {
+    Failed::new(exit::CONFIG, "certificates", why)
 }

@@ -15,7 +15,7 @@ use chaos::Chaos;
 use ears::{Said, listen_to_keys, listen_to_pages};
 use play::Play;
 use stage::{MOST, Stage, somewhere};
-use words::{Deed, parse};
+use words::{Deed, Who, parse};
 
 mod chaos;
 mod ears;
@@ -133,11 +133,6 @@ async fn run(
         if let (Some(chaos), true) = (args.chaos, program.is_empty()) {
             program.extend(chaos.next(&play.stage.ids(), &mut random));
         }
-        if has_script && program.is_empty() {
-            // What was begun last is seen to its end.
-            tokio::time::sleep_until(next).await;
-            return Ok(());
-        }
         tokio::select! {
             () = &mut told => return Ok(()),
             Some(Said { deed, reply }) = said.recv() => {
@@ -152,12 +147,31 @@ async fn run(
                 reply.map(|reply| reply.send(play.take_told()));
             }
             _ = looks.tick() => play.look_after_nodes(),
-            () = tokio::time::sleep_until(next), if !program.is_empty() => match program.pop_front() {
-                Some(Deed::Quit) => return Ok(()),
+            () = tokio::time::sleep_until(next), if has_script || !program.is_empty() => match program.pop_front() {
+                Some(Deed::Quit) | None => return Ok(()),
                 Some(Deed::Wait(time)) => next = Instant::now() + time,
-                Some(deed) => play.act(deed).await?,
-                None => {}
+                Some(deed) => {
+                    if has_script {
+                        require_nodes(deed, &play.stage.ids())?;
+                    }
+                    play.act(deed).await?;
+                }
             },
         }
+    }
+}
+
+/// A script that names a node which does not exist cannot do what it says.
+fn require_nodes(deed: Deed, ids: &[u64]) -> Result<(), Failed> {
+    let require = |who| match who {
+        Who::Node(id) if !ids.contains(&id) => {
+            Err(Failed::new(exit::USAGE, "script", format!("the script stops: there is no n{id}")))
+        }
+        Who::Node(_) | Who::Leader => Ok(()),
+    };
+    match deed {
+        Deed::To(who, _) => require(who),
+        Deed::Cut { from, to, .. } => require(from).and(require(to)),
+        _ => Ok(()),
     }
 }

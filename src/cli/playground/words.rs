@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use crate::cli::say::say;
+use crate::cli::words::waiting;
+
 /// A node, by its number or by what it does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Who {
@@ -168,13 +171,15 @@ fn trouble(word: &str) -> Result<Trouble, String> {
     known.ok_or_else(|| format!("a disk is not \"{word}\": say slow, full, fails or well"))
 }
 
-/// `200ms`, `5s`, or seconds.
+/// A time as all commands take it, except that a bare number is seconds.
 fn span(word: &str) -> Result<Duration, String> {
-    let (number, unit) = match word.strip_suffix("ms") {
-        Some(number) => (number, 1),
-        None => (word.strip_suffix('s').unwrap_or(word), 1_000),
+    let millis = match word.parse::<u64>() {
+        Ok(0) | Err(_) => waiting(word).ok(),
+        Ok(seconds) => {
+            say(format_args!("quorate: {word} is read as {word} s: write {word}s, or {word}ms"));
+            seconds.checked_mul(1_000)
+        }
     };
-    let millis = number.parse::<u64>().ok().and_then(|number| number.checked_mul(unit));
     let span = millis.map(Duration::from_millis).filter(|span| *span <= LONGEST);
     span.ok_or_else(|| format!("\"{word}\" is no time up to an hour: say 200ms, or 5s"))
 }

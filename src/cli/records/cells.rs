@@ -21,6 +21,11 @@ pub enum Cells {
 
 /// The record in a line.
 pub(super) fn record(line: &[u8], cells: Cells) -> Result<Record, String> {
+    if !line.contains(&b'\t') && line.iter().any(|byte| b",;".contains(byte)) {
+        let text = "no tab, so it looks like CSV: save it as tab-separated text, and import that \
+                    with --quoted";
+        return Err(text.to_owned());
+    }
     if cells == Cells::Quoted {
         return quoted(line);
     }
@@ -57,6 +62,15 @@ fn holds_lines(value: &[u8]) -> bool {
     pieces.peek().is_some() && pieces.all(|piece| piece.contains(&b'\t'))
 }
 
+/// Whether a table's first record looks like the names of its columns.
+pub(super) fn looks_like_header(record: &Record) -> bool {
+    let is_one_of = |cell: &[u8], names: &[&str]| {
+        names.iter().any(|name| cell.trim_ascii().eq_ignore_ascii_case(name.as_bytes()))
+    };
+    is_one_of(&record.key, &["key", "keys", "name", "id", "path", "setting", "parameter"])
+        || is_one_of(&record.value, &["value", "values", "content", "wert", "valeur", "valor"])
+}
+
 /// What is stored as it stands, and may have been meant otherwise.
 pub(super) fn doubts(record: &Record) -> Vec<&'static str> {
     let is_text = [&record.key, &record.value].iter().all(|cell| std::str::from_utf8(cell).is_ok());
@@ -73,12 +87,13 @@ pub(super) fn doubts(record: &Record) -> Vec<&'static str> {
     doubts
 }
 
-/// Whether a cell looks as if a table's writer had quoted it: that is done only to cells with a quote, a tab
-/// or a line end in them, or to all. So a value `"text"` is one as it stands, where its key has no quotes.
+/// Whether a cell looks as if a table's writer had quoted it: that is done only to cells with a quote, a tab,
+/// a line end or (by Excel) a list separator in them, or to all.
+/// So a value `"text"` is one as it stands, where its key has no quotes.
 fn is_quoted(cell: &[u8], also_without_need: bool) -> bool {
     let Some(inner) = cell.strip_prefix(b"\"") else { return false };
     match inner.strip_suffix(b"\"") {
-        Some(inner) => also_without_need || inner.contains(&b'"') || inner.contains(&b'\t'),
+        Some(inner) => also_without_need || inner.iter().any(|byte| b"\"\t,;".contains(byte)),
         None => true,
     }
 }

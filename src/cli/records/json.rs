@@ -6,6 +6,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 use super::Record;
+use super::origin::Origin;
 use crate::cli::meant::meant;
 
 /// What a record has.
@@ -33,13 +34,14 @@ const NO_RECORD: &str = "an object without \"key\" and \"value\". If its members
 type Object = Map<String, Value>;
 
 /// The record, and whether it had a lease where it comes from.
-pub(super) fn record(text: &[u8]) -> Result<(Record, bool), String> {
+pub(super) fn record(text: &[u8], origin: &mut Origin) -> Result<(Record, bool), String> {
     let text = std::str::from_utf8(text).map_err(|_| NO_UTF8)?;
     let value: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
     let object = value.as_object().ok_or("a record is a JSON object")?;
-    if is_of_etcd(object) {
+    let has_lease = object.get("lease").is_some_and(|it| !it.is_null() && it != 0 && it != "0");
+    if origin.is_etcd(object, text) {
         let (key, value) = (decoded(object, "key")?, decoded(object, "value")?);
-        return Ok((Record { key, value }, object.contains_key("lease")));
+        return Ok((Record { key, value }, has_lease));
     }
     for (key, value, flags) in [("key", "value", "flags"), ("Key", "Value", "Flags")] {
         if object.contains_key(flags) {
@@ -50,16 +52,7 @@ pub(super) fn record(text: &[u8]) -> Result<(Record, bool), String> {
         }
     }
     judge(object)?;
-    Ok((Record { key: field(object, "key")?, value: field(object, "value")? }, false))
-}
-
-/// Whether it is one of the `kvs` that `etcdctl get -w json` writes, with the key and the value in base64.
-/// The lines of `quorate get` and `range` have the same numbers, and always a `lease`, which is null.
-fn is_of_etcd(object: &Object) -> bool {
-    let numbers = ["create_revision", "mod_revision", "version"];
-    numbers.iter().all(|name| object.get(*name).is_some_and(Value::is_number))
-        && !object.get("lease").is_some_and(Value::is_null)
-        && !object.contains_key("key_base64")
+    Ok((Record { key: field(object, "key")?, value: field(object, "value")? }, has_lease))
 }
 
 /// A field in base64; what is empty is left out or null.

@@ -31,6 +31,11 @@ impl Objects {
         self.line
     }
 
+    /// Whether the newest object is one of the `kvs` of etcd's answer.
+    pub(super) fn in_answer(&self) -> bool {
+        self.in_answer
+    }
+
     /// How many bytes were read.
     pub(super) fn read(&self) -> u64 {
         self.read
@@ -76,7 +81,16 @@ impl Objects {
                         text.truncate(1);
                         self.in_answer = true;
                     }
-                    b"\"kvs\"" if self.in_answer => return Ok(None),
+                    b"\"kvs\"" => {
+                        self.in_answer = true;
+                        return Ok(None);
+                    }
+                    // The first field where they are sorted. Its name stays, for the message about
+                    // an object that is not etcd's.
+                    b"\"count\"" if !self.in_answer => {
+                        self.value(&mut Vec::new())?;
+                        text.push(b'0');
+                    }
                     _ if self.in_answer => {
                         self.value(&mut Vec::new())?;
                         text.truncate(1);

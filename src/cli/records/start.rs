@@ -14,13 +14,15 @@ pub(super) enum Form {
     Objects,
 }
 
+const ZIP: &str = "a ZIP archive";
+
 /// Kinds of files that hold no text, by their first bytes, and what makes text of them.
 const PACKED: [(&[u8], &str, &str); 5] = [
     (b"\x1f\x8b", "gzip", "zcat"),
     (b"\x28\xb5\x2f\xfd", "zstd", "zstdcat"),
     (b"\xfd7zXZ", "xz", "xzcat"),
     (b"BZh", "bzip2", "bzcat"),
-    (b"PK\x03\x04", "a ZIP archive or a spreadsheet", "unzip -p"),
+    (b"PK\x03\x04", ZIP, "unzip -p"),
 ];
 
 /// The beginning of a source: up to its first line's end.
@@ -43,7 +45,17 @@ pub(super) fn head(source: &mut impl BufRead) -> io::Result<Vec<u8>> {
 /// The form, and how many bytes of a mark lie before the text; or what is in the way, to be said behind
 /// the file's name.
 pub(super) fn judge(head: &[u8]) -> Result<(Form, usize), String> {
-    if let Some((_, kind, command)) = PACKED.iter().find(|(magic, ..)| head.starts_with(magic)) {
+    const SAVE: &str = "save it as tab-separated text, and import that with --quoted";
+    if head.starts_with(b"\xd0\xcf\x11\xe0") {
+        return Err(format!("is a spreadsheet: {SAVE}"));
+    }
+    if head.starts_with(quorate_core::kv::backup::MAGIC) {
+        return Err("is a backup: `quorate restore` reads it".to_owned());
+    }
+    if let Some((kind, command)) = packer(head) {
+        if kind == ZIP {
+            return Err(format!("is a spreadsheet ({SAVE}) or {ZIP} (unpack it first)"));
+        }
         return Err(format!("is {kind}: {command} FILE | quorate import"));
     }
     if is_utf16(head) {
@@ -53,11 +65,18 @@ pub(super) fn judge(head: &[u8]) -> Result<(Form, usize), String> {
     let text = head.get(mark..).unwrap_or_default().trim_ascii();
     let inner = |open| text.strip_prefix(open).map(<[u8]>::trim_ascii_start);
     let in_array = inner(b"[").is_some_and(|inner| inner.is_empty() || inner.starts_with(b"{"));
-    let spread =
-        inner(b"{").is_some_and(|inner| inner.is_empty() || inner.starts_with(b"\"header\""));
+    let answer_starts: [&[u8]; 3] = [b"\"header\"", b"\"count\"", b"\"kvs\""];
+    let is_answer = |inner: &[u8]| answer_starts.iter().any(|name| inner.starts_with(name));
+    let spread = inner(b"{").is_some_and(|inner| inner.is_empty() || is_answer(inner));
     let empty_array = text == b"[]";
     let form = if in_array || spread || empty_array { Form::Objects } else { Form::Lines };
     Ok((form, mark))
+}
+
+/// The kind of a compressed file, and the command that unpacks it.
+pub(crate) fn packer(head: &[u8]) -> Option<(&'static str, &'static str)> {
+    let found = PACKED.iter().find(|(magic, ..)| head.starts_with(magic));
+    found.map(|(_, kind, command)| (*kind, *command))
 }
 
 /// Half of all bytes are zero where letters are ASCII.

@@ -116,3 +116,17 @@ fn a_wrong_record_is_named_by_its_line() {
     assert!(said("{\"bar\":\"test\"}").contains("to_entries"));
     assert!(said("{\"key\":\"a\",\"ttl\":5,\"value\":\"1\"}").contains("\"ttl\""));
 }
+
+#[test]
+fn own_lines_with_a_lease_are_text_and_those_of_etcd_are_base64() {
+    let sorted = |key: &str, lease: u64| {
+        format!(
+            r#"{{"create_revision":2,"key":"{key}","lease":{lease},"mod_revision":2,"value":"MQ==","version":1}}"#
+        )
+    };
+    assert_eq!(read(&sorted("jobs", 7)), pairs(&[("jobs", "MQ==")]));
+    assert_eq!(read(&sorted("a/b", 7)), pairs(&[("a/b", "MQ==")]));
+    assert_eq!(read(&sorted("YQ==", 7_587_848_875_239_219_977)), pairs(&[("a", "1")]));
+    let chosen_lease = r#"{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"MQ==","lease":7}"#;
+    assert_eq!(read(chosen_lease), pairs(&[("a", "1")]));
+}

@@ -90,6 +90,11 @@ pub fn date(seconds: u64) -> (u64, u8, u8) {
     (year + era * 400 + u64::from(month <= 2), small(month), small(day))
 }
 
+/// Whether DER is as long as its first bytes say.
+pub(super) fn is_whole(mut der: &[u8]) -> bool {
+    within(&mut der, SEQUENCE).is_some()
+}
+
 /// The next element of DER: its tag and its content.
 fn element<'a>(rest: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
     let (&[tag, short], after) = rest.split_first_chunk::<2>()?;

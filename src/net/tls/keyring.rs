@@ -10,11 +10,14 @@ use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::sign::CertifiedKey;
 use rustls::{
-    ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig, SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig,
+    SignatureScheme,
 };
 
 use super::certificate;
+use super::pem::{self, Content};
 
 /// A certificate and its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +77,7 @@ struct Held {
     ends: Vec<End>,
 }
 
-/// The files' bytes: what makes a keyring another one.
+/// The files as strict PEM: what makes a keyring another one.
 #[derive(PartialEq, Eq)]
 struct Read {
     ca: Vec<u8>,
@@ -145,6 +148,22 @@ impl Keyring {
         self.held(|held| held.ends.clone())
     }
 
+    /// Whether the chain that this side shows fails to lead to a CA that it trusts itself.
+    #[must_use]
+    pub fn has_unknown_issuer(&self) -> bool {
+        let error = self.held(|held| {
+            let roots = roots(&held.read.ca, &self.files.ca).ok()?;
+            let chain = certificates(&held.read.own.as_ref()?.0);
+            let (first, rest) = chain.split_first()?;
+            let first = ParsedCertificate::try_from(first).ok()?;
+            let algorithms = provider().signature_verification_algorithms.all;
+            let now = UnixTime::now();
+            verify_server_cert_signed_by_trust_anchor(&first, &roots, rest, now, algorithms).err()
+        });
+        let Some(Error::InvalidCertificate(why)) = error else { return false };
+        matches!(why, CertificateError::UnknownIssuer | CertificateError::BadSignature)
+    }
+
     fn held<T>(&self, look: impl FnOnce(&Held) -> T) -> T {
         look(&self.held.read().unwrap_or_else(PoisonError::into_inner))
     }
@@ -152,12 +171,12 @@ impl Keyring {
 
 impl Read {
     fn of(files: &Files) -> Result<Self, String> {
-        let read = |file: &Path| {
-            std::fs::read(file).map_err(|error| format!("{}: {error}", file.display()))
-        };
-        let own = files.own.as_ref();
-        let own = own.map(|pair| Ok::<_, String>((read(&pair.certificate)?, read(&pair.key)?)));
-        Ok(Self { ca: read(&files.ca)?, own: own.transpose()? })
+        let certificates = |file| pem::read(file, Content::Certificates).map(String::into_bytes);
+        let ca = certificates(&files.ca)?;
+        let Some(pair) = &files.own else { return Ok(Self { ca, own: None }) };
+        let chain = certificates(&pair.certificate)?;
+        let key = pem::read(&pair.key, Content::Key)?.into_bytes();
+        Ok(Self { ca, own: Some((chain, key)) })
     }
 }
 
@@ -208,27 +227,53 @@ pub fn provider() -> Arc<CryptoProvider> {
 
 type Own = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
+/// The certificates of a text that [`pem::read`] has checked.
+fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
+    CertificateDer::pem_slice_iter(pem).flatten().collect()
+}
+
 fn roots(pem: &[u8], file: &Path) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(pem) {
-        let added = certificate.map_err(|error| error.to_string());
-        let added = added.and_then(|ca| roots.add(ca).map_err(|error| error.to_string()));
-        added.map_err(|error| format!("{}: {error}", file.display()))?;
-    }
-    if roots.is_empty() {
-        return Err(format!("{} holds no certificate", file.display()));
+    for (number, ca) in (1..).zip(certificates(pem)) {
+        let damaged =
+            |error| format!("{}: certificate {number} is damaged: {error}", file.display());
+        roots.add(ca).map_err(damaged)?;
     }
     Ok(roots)
 }
 
 fn own(chain: &[u8], key: &[u8], pair: &Pair) -> Result<Own, String> {
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain).collect();
-    let chain = chain.map_err(|error| format!("{}: {error}", pair.certificate.display()))?;
-    if chain.is_empty() {
-        return Err(format!("{} holds no certificate", pair.certificate.display()));
+    let chain_file = pair.certificate.display();
+    let key_file = pair.key.display();
+    let unsupported = || {
+        format!(
+            "{key_file} holds a key of an unsupported type or size: use RSA of 2048 to 4096 bits, \
+             ECDSA P-256 or P-384, or Ed25519"
+        )
+    };
+    let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| unsupported())?;
+    let signer = provider().key_provider.load_private_key(key.clone_key());
+    let signer = signer.map_err(|_| unsupported())?;
+    let chain = certificates(chain);
+    match chain.first().and_then(|first| webpki::EndEntityCert::try_from(first).err()) {
+        Some(webpki::Error::UnsupportedCertVersion) => {
+            return Err(format!("{chain_file} is X.509 version 1: sign it with a subjectAltName"));
+        }
+        Some(error) => return Err(format!("{chain_file} is not a valid certificate: {error}")),
+        None => {}
     }
-    let key = PrivateKeyDer::from_pem_slice(key);
-    Ok((chain, key.map_err(|error| format!("{}: {error}", pair.key.display()))?))
+    let fits = |certificate: &CertificateDer<'static>| {
+        CertifiedKey::new(vec![certificate.clone()], Arc::clone(&signer)).keys_match().is_ok()
+    };
+    match chain.iter().position(fits) {
+        Some(0) => Ok((chain, key)),
+        Some(_) => Err(format!(
+            "{chain_file} is in the wrong order: the certificate of {key_file} comes first, then its CAs"
+        )),
+        None => {
+            Err(format!("{key_file} does not match {chain_file}: it is another certificate's key"))
+        }
+    }
 }
 
 fn client(

@@ -12,6 +12,7 @@ use crate::{Stream, connect};
 
 pub mod certificate;
 mod keyring;
+pub mod pem;
 mod reason;
 #[cfg(test)]
 mod tests;

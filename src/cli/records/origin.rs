@@ -1,0 +1,62 @@
+//! Tells etcd's records, whose keys and values are base64, from Quorate's, which are text.
+//!
+//! Both have the same field names. Without a lease etcd leaves `lease` out and Quorate writes null.
+//! With a lease, the other records, the lease's number and the order of the fields decide.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Map, Value};
+
+/// All leases of Quorate are below this. etcd puts a member's id in the top bits of its own.
+const LEASES_BELOW: u64 = 1 << 53;
+const NUMBERS: [&str; 3] = ["create_revision", "mod_revision", "version"];
+
+/// What the records so far show about the store that wrote the file.
+#[derive(Default)]
+pub(super) struct Origin {
+    /// The next record is in the `kvs` of an answer of etcd.
+    pub(super) in_etcd_answer: bool,
+    /// Whether the last record that left no doubt was etcd's.
+    last_was_etcd: Option<bool>,
+}
+
+impl Origin {
+    /// Whether etcd wrote this object, which was parsed from `text`.
+    pub(super) fn is_etcd(&mut self, object: &Map<String, Value>, text: &str) -> bool {
+        if let Some(certain) = self.certainly_etcd(object) {
+            self.last_was_etcd = Some(certain);
+            return certain;
+        }
+        let order = ["\"key\"", "\"create_revision\"", "\"version\"", "\"lease\""];
+        let has_etcd_order = order.map(|name| text.find(name)).is_sorted();
+        has_etcd_order || self.last_was_etcd.unwrap_or(false)
+    }
+
+    fn certainly_etcd(&self, object: &Map<String, Value>) -> Option<bool> {
+        let numbers_are = |kind: fn(&Value) -> bool| {
+            NUMBERS.iter().all(|name| object.get(*name).is_some_and(kind))
+        };
+        // Over HTTP etcd writes its numbers as strings.
+        if self.in_etcd_answer || numbers_are(Value::is_string) {
+            return Some(true);
+        }
+        let only_ours = ["key_base64", "value_base64", "revision"];
+        if !numbers_are(Value::is_number) || only_ours.iter().any(|it| object.contains_key(*it)) {
+            return Some(false);
+        }
+        let mut texts = ["key", "value"].into_iter().filter_map(|name| object.get(name)?.as_str());
+        match object.get("lease") {
+            None => Some(true),
+            Some(Value::Null) => Some(false),
+            Some(lease) if lease.as_u64().is_none_or(|lease| lease >= LEASES_BELOW) => Some(true),
+            Some(_) => texts.any(|text| STANDARD.decode(text).is_err()).then_some(false),
+        }
+    }
+}
+
+/// Whether a record looks like etcd's after a filter removed everything but key and value.
+pub(super) fn looks_encoded(record: &super::Record) -> bool {
+    let key = STANDARD.decode(&record.key);
+    key.is_ok_and(|key| key.iter().all(u8::is_ascii_graphic))
+        && STANDARD.decode(&record.value).is_ok()
+}

@@ -1,0 +1,70 @@
+//! Files, variables and arguments as people have them: each gives the right result or a message
+//! that names the cause, and no message repeats a secret.
+
+#![expect(clippy::unwrap_used, reason = "tests")]
+
+use std::path::Path;
+use std::process::{Command, Output};
+
+use quorate_harness::Cluster;
+use tempfile::TempDir;
+
+#[path = "inputs/certificates.rs"]
+mod certificates;
+#[path = "inputs/commands.rs"]
+mod commands;
+#[path = "inputs/secrets.rs"]
+mod secrets;
+
+const QUORATE: &str = env!("CARGO_BIN_EXE_quorate");
+
+/// A running node without TLS, and a folder to run commands in.
+struct Place {
+    cluster: Cluster,
+    folder: TempDir,
+}
+
+impl Place {
+    fn new() -> Self {
+        Self::with("")
+    }
+
+    fn with(settings: &str) -> Self {
+        let cluster = Cluster::start(Path::new(QUORATE), 1, settings);
+        let place = Self { cluster, folder: tempfile::tempdir().unwrap() };
+        std::fs::copy(&place.cluster.config, place.folder.path().join("config.toml")).unwrap();
+        place.ok("quorate --timeout-ms 60000 ls");
+        place
+    }
+
+    fn run(&self, script: &str) -> Output {
+        let programs = Path::new(QUORATE).parent().unwrap().display();
+        let mut shell = Command::new("sh");
+        shell.env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()));
+        shell.env("NODE", self.cluster.endpoint(1)).current_dir(self.folder.path());
+        shell.args(["-ec", script]).output().unwrap()
+    }
+
+    /// All that a script prints, which must succeed.
+    fn ok(&self, script: &str) -> String {
+        let output = self.run(script);
+        assert!(output.status.success(), "{script}: {}", printed(&output));
+        printed(&output)
+    }
+
+    /// All that a script prints, which must fail and name this cause.
+    fn refused(&self, script: &str, cause: &str) -> String {
+        let output = self.run(script);
+        let said = printed(&output);
+        assert!(!output.status.success() && said.contains(cause), "{script}: {said}");
+        said
+    }
+
+    fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
+        std::fs::write(self.folder.path().join(name), bytes).unwrap();
+    }
+}
+
+fn printed(output: &Output) -> String {
+    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
+}

@@ -1,0 +1,90 @@
+//! Certificates and keys in the forms that editors and other tools leave.
+
+use quorate_net::tls::pem::{self, Content};
+use rcgen::{CertifiedKey, KeyPair};
+
+use super::Place;
+
+fn generate() -> CertifiedKey<KeyPair> {
+    rcgen::generate_simple_self_signed(["db.example".to_owned()]).unwrap()
+}
+
+fn read(bytes: impl AsRef<[u8]>, content: Content) -> Result<String, String> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, bytes).unwrap();
+    pem::read(file.path(), content)
+}
+
+#[test]
+fn every_section_counts_however_the_file_was_saved() {
+    let two_cas = generate().cert.pem() + &generate().cert.pem();
+    let key = generate().signing_key.serialize_pem();
+    for (text, content) in [(two_cas, Content::Certificates), (key, Content::Key)] {
+        let expected = read(&text, content).unwrap();
+        assert_eq!(expected.replace('\n', ""), text.replace('\n', ""));
+        for line_end in ["\r\n", "\r", "\\n", "\\r\\n", " ", "", "\n    "] {
+            let saved = format!("\u{feff}\"{}\"", text.replace('\n', line_end));
+            assert_eq!(read(&saved, content).unwrap(), expected, "{line_end:?}");
+            let utf16: Vec<u8> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            assert_eq!(read(utf16, content).unwrap(), expected, "{line_end:?}");
+        }
+    }
+}
+
+#[test]
+fn a_ca_that_is_commented_out_is_not_trusted() {
+    let kept = generate().cert.pem();
+    let both = format!("# {}{kept}", generate().cert.pem());
+    assert_eq!(read(both, Content::Certificates), read(kept, Content::Certificates));
+}
+
+#[test]
+fn a_file_that_cannot_be_used_is_refused_by_its_cause() {
+    let made = generate();
+    let good = made.cert.pem();
+    let key = made.signing_key.serialize_pem();
+    for (text, cause) in [
+        (String::new(), "is empty"),
+        (key.clone(), "swapped"),
+        (format!("{}{good}", &good[..200]), "cut short"),
+        (format!("{good}{}", &good[200..]), "cut short"),
+        (good.replace("-----", "—–") + &good, "dashes"),
+        (good.replace(good.lines().nth(2).unwrap(), ""), "lines are missing"),
+        (good.replace("CERTIFICATE", "CERTIFICATE REQUEST"), "request"),
+        (good.replace("CERTIFICATE", "TRUSTED CERTIFICATE") + &good, "openssl x509"),
+        (made.signing_key.public_key_pem(), "public key"),
+    ] {
+        let said = read(text, Content::Certificates).unwrap_err();
+        assert!(said.contains(cause), "{cause}: {said}");
+    }
+    assert!(read(made.cert.der(), Content::Certificates).unwrap_err().contains("is DER"));
+    let encrypted = key.replace("PRIVATE", "ENCRYPTED PRIVATE");
+    assert!(read(encrypted, Content::Key).unwrap_err().contains("encrypted"));
+}
+
+#[test]
+fn config_check_names_a_wrong_order_a_wrong_key_and_an_unknown_issuer() {
+    let place = Place::new();
+    let check = "quorate --set tls.mode=require config check";
+    place.ok(
+        "quorate certs init; quorate certs node 1; cat certs/ca.pem certs/node-1/peer.pem >both",
+    );
+    assert!(place.ok(check).contains("valid until"));
+    let said = place.refused(&format!("{check} --set tls.peer_cert=both"), "wrong order");
+    assert!(!said.contains("certs init"), "{said}");
+    place.refused(&format!("{check} --set tls.peer_key=certs/ca.key"), "does not match");
+    place.write("other", generate().cert.pem());
+    place.refused(&format!("{check} --set tls.ca=other"), "not signed by tls.ca");
+}
+
+#[test]
+fn a_certificate_is_made_only_for_host_names() {
+    let place = Place::new();
+    place.ok("quorate certs init");
+    for (host, cause) in [("https://a.example", "scheme"), ("a.example:1", "port"), ("", "empty")] {
+        place.refused(&format!("quorate certs node 1 --host '{host}'"), cause);
+    }
+    place.ok("quorate certs node 1 --host 'a.example,b.example,*.c.example,::2'");
+    let der = place.ok("grep -v -- ----- certs/node-1/client.pem | base64 -d");
+    assert!(der.contains("b.example") && !der.contains(",b.example"));
+}
