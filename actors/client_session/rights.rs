@@ -1,5 +1,7 @@
 //! What a connection's token is worth: looked at with each request, and again before an answer goes out.
 
+#![warn(clippy::wildcard_enum_match_arm)]
+
 use actix::prelude::*;
 use quorate_core::kv::ReadOp;
 use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success};
@@ -33,12 +35,11 @@ impl ClientSessionActor {
             return Some(Err(failure.clone()));
         }
         if let Ok(Success::Lease(lease)) = &mut result
-            && let Some(keys) = &mut lease.keys
+            && lease.keys.is_some()
         {
-            let all = keys.len();
-            keys.retain(|key| self.caller.reads(key));
+            let is_theirs = self.caller.restrict(lease);
             if let Some(lease) = self.renewing.remove(&id) {
-                return self.renew(id, lease, all == keys.len(), ctx);
+                return self.renew(id, lease, is_theirs, ctx);
             }
         }
         Some(result)
@@ -65,14 +66,25 @@ impl ClientSessionActor {
 
 /// Whether it was read for whoever asks. What a write gave it gave when it was executed.
 fn is_read(success: &Success) -> bool {
-    matches!(
-        success,
+    match success {
         Success::Get { .. }
-            | Success::Range { .. }
-            | Success::Lease(_)
-            | Success::Leases(_)
-            | Success::Tokens(_)
-            | Success::Resolved(_)
-            | Success::Status(_)
-    )
+        | Success::Range { .. }
+        | Success::Lease(_)
+        | Success::Leases(_)
+        | Success::Tokens(_)
+        | Success::Resolved(_)
+        | Success::Status(_) => true,
+        Success::Put { .. }
+        | Success::Append { .. }
+        | Success::Delete { .. }
+        | Success::CompareAndSwap { .. }
+        | Success::Increment { .. }
+        | Success::DeleteRange { .. }
+        | Success::Transaction { .. }
+        | Success::Compact { .. }
+        | Success::Hello(_)
+        | Success::Empty
+        | Success::Members(_)
+        | Success::Watch { .. } => false,
+    }
 }

@@ -8,7 +8,7 @@ use quorate_core::watch::Bounds;
 use quorate_core::wire::client::Limits;
 
 use crate::raft::RaftActor;
-use crate::shared::levels::{NUMBERS, draw};
+use crate::shared::levels::{draw, numbers_sessions};
 use crate::shared::metrics::Metrics;
 use crate::shared::strangers::Strangers;
 use crate::shared::view::View;
@@ -43,7 +43,7 @@ impl Shared {
     /// The command that makes a session, and the session's number: 0 where it gets the index of its
     /// entry, which it does as long as members are there that read nothing else.
     pub(crate) fn new_session(&self) -> (Command, u64) {
-        let number = if self.view.members_reach(NUMBERS) { draw() } else { 0 };
+        let number = if numbers_sessions(&self.view) { draw() } else { 0 };
         let command = Command::OpenSession {
             ttl_ms: self.limits.session_ttl_ms,
             window: self.limits.window,

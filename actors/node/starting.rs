@@ -51,6 +51,8 @@ pub(super) fn start_actors(start: Start) -> Running {
     // The gauge counts what the log grows from here on.
     view.log_bytes.store(start.log_store.bytes(), Ordering::Relaxed);
     view.access.wait_for(awaited);
+    let has_met = |node| start.incarnations.known(node, Index(0)).is_some();
+    view.levels.start(settings.id, &node.status().membership, has_met);
     view.watch_disk();
     tls::look_after(&settings.tls);
     let incarnations: Arc<Mutex<dyn Incarnations>> =

@@ -69,20 +69,19 @@ impl RaftActor {
 
     /// A leader sees to it that the store has a number and a history, once all members can read that.
     pub(super) fn found_store(&mut self, ctx: &mut Context<Self>) {
-        let (store, history) = (&self.view.store, &self.view.history_bytes);
-        let (store, history) = (store.load(Ordering::Relaxed), history.load(Ordering::Relaxed));
-        let is_lacking = store == 0 || history != self.history_bytes;
-        if !is_lacking || !self.view.members_reach(levels::NUMBERS) {
-            return;
-        }
-        if !self.pacemaker.founds_store(self.view.clock.now(), self.view.leads(), is_lacking) {
-            return;
-        }
-        let name = Command::NameStore { number: levels::draw() };
+        let store = self.view.store.load(Ordering::Relaxed);
+        let history = self.view.history_bytes.load(Ordering::Relaxed);
+        self.view.levels.follow(store, self.node.has_applied_what_was_before());
+        let name = (store == 0).then(|| Command::NameStore { number: levels::draw() });
         let keep = Command::KeepHistory { bytes: self.history_bytes };
-        let lacks = [(store == 0, name), (history != self.history_bytes, keep)];
-        let lacks = lacks.into_iter().filter(|(is_lacking, _)| *is_lacking);
-        let commands: Vec<Bytes> = lacks.map(|(_, command)| command.encode()).collect();
+        let lacks = name.into_iter().chain((history != self.history_bytes).then_some(keep));
+        let readable = lacks.filter(|command| levels::all_read(command, &self.view));
+        let commands: Vec<Bytes> = readable.map(|command| command.encode()).collect();
+        if commands.is_empty()
+            || !self.pacemaker.founds_store(self.view.clock.now(), self.view.leads(), true)
+        {
+            return;
+        }
         let tickets = self.propose_itself(commands, ctx);
         if self.node.refused().iter().any(|(refused, _)| tickets.contains(refused)) {
             self.pacemaker.founding_refused();
@@ -137,6 +136,9 @@ impl Handler<Renew> for RaftActor {
         }
         if !self.view.leads() {
             let failure = refusals::not_leader(&self.view);
+            return renewals.into_iter().for_each(|(_, question)| question.refuse(failure.clone()));
+        }
+        if let Some(failure) = levels::renewals_postponed(&self.view) {
             return renewals.into_iter().for_each(|(_, question)| question.refuse(failure.clone()));
         }
         self.renewals.0.extend(renewals);

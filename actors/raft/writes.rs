@@ -13,6 +13,7 @@ use quorate_core::wire::client::Failure;
 use super::{RaftActor, Waiting};
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Proposal, Propose};
+use crate::shared::levels;
 use crate::shared::refusals::{held_up, leaving};
 
 /// The writes that are awaited again, of the connections that have any.
@@ -78,7 +79,7 @@ impl Awaited {
         &mut known.order
     }
 
-    /// Why a command is refused before it is proposed. `low`: why every write is.
+    /// Why a command is refused before it is proposed. `low`: why it is, whatever its order.
     fn refusal(
         &mut self,
         proposal: &Proposal,
@@ -102,7 +103,8 @@ impl RaftActor {
     /// What of it may be proposed; the rest is refused.
     fn admitted(&mut self, proposals: Vec<Proposal>) -> Vec<Proposal> {
         let low = self.view.write_refusal();
-        let nothing = low.is_none() && self.awaited.known.is_empty();
+        let nothing =
+            low.is_none() && self.awaited.known.is_empty() && self.view.levels.allows_everything();
         // Who does not lead refuses everything, and says who does.
         if nothing || self.node.status().role != RoleKind::Leader {
             return proposals;
@@ -110,7 +112,9 @@ impl RaftActor {
         let now = self.view.clock.now();
         let mut admitted = Vec::with_capacity(proposals.len());
         for proposal in proposals {
-            match self.awaited.refusal(&proposal, now, low.as_ref()) {
+            let postponed = levels::postponed(&proposal.command, &self.view);
+            let refusal = self.awaited.refusal(&proposal, now, low.as_ref().or(postponed.as_ref()));
+            match refusal.or(postponed) {
                 None => admitted.push(proposal),
                 Some(failure) => self.awaited.refused.push((proposal.reply, failure)),
             }

@@ -1,10 +1,12 @@
 //! A line in the log for each act of an operator: who, from where, what, and how it ended.
 
+#![warn(clippy::wildcard_enum_match_arm)]
+
 use std::net::IpAddr;
 
 use quorate_core::types::Index;
 use quorate_core::wire::client::rights::told;
-use quorate_core::wire::client::{Failure, Op};
+use quorate_core::wire::client::{Failure, LeaseOp, Op};
 
 use crate::shared::caller::Caller;
 
@@ -19,7 +21,25 @@ impl Act {
             Op::Admin(admin) => format!("{} {admin:?}", op.name()),
             Op::Access(access) => told(access),
             Op::Compact { revision } => format!("{} {revision}", op.name()),
-            _ => return None,
+            Op::Hello(_)
+            | Op::Ping
+            | Op::Bye
+            | Op::Put(_)
+            | Op::Append(_)
+            | Op::Get(_)
+            | Op::Delete(_)
+            | Op::CompareAndSwap(_)
+            | Op::Increment(_)
+            | Op::Range(_)
+            | Op::DeleteRange(_)
+            | Op::Transaction(_)
+            | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::KeepAlive(_) | LeaseOp::Revoke(_))
+            | Op::Lease(LeaseOp::Info(_) | LeaseOp::List(_))
+            | Op::Resolve { .. }
+            | Op::Watch(_)
+            | Op::Status
+            | Op::Members
+            | Op::Tokens => return None,
         };
         Some(Self::named(&what, by, from))
     }

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_core::wire::client::{ErrorCode, Failure, Grant, Mode, Op, TokenHash};
+use quorate_core::wire::client::{ErrorCode, Failure, Grant, Lease, Mode, Op, TokenHash};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
@@ -100,9 +100,12 @@ impl Caller {
         self.grant.as_ref().is_none_or(|grant| !grant.is_for_all_keys())
     }
 
-    /// Whether they may read a key.
-    pub(crate) fn reads(&self, key: &[u8]) -> bool {
-        self.grant.as_ref().is_some_and(|grant| grant.has_key(key))
+    /// See [`Grant::restrict`].
+    pub(crate) fn restrict(&self, lease: &mut Lease) -> bool {
+        match &self.grant {
+            Some(grant) => grant.restrict(lease),
+            None => lease.keys.take().is_none(),
+        }
     }
 }
 

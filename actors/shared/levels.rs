@@ -1,78 +1,110 @@
-//! Nodes of different versions in one cluster: what each can read. A node that meets an entry or a
-//! snapshot that it cannot read must stop, so while a cluster is upgraded node by node the new ones
-//! write what the old ones read.
+//! The members' levels ([`quorate_core::levels`]), shared between the actors.
 //!
-//! Each side of a connection between nodes says its level in a header of the websocket's upgrade,
-//! which version 0.1.0 neither sends nor looks at: who sends none is at level 0. Of whom nothing is
-//! known yet it is taken that it reads all: or one member that is down for long would hold up the
-//! others.
+//! Each side of a connection between nodes sends its level in a header of the websocket's upgrade.
+//! Version 0.1.0 neither sends nor reads it, so a node without the header is at level 0.
 
-use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use quorate_core::kv::drawn;
+use bytes::Bytes;
+use quorate_core::kv::{Command, drawn};
+use quorate_core::levels::{Levels as Known, V0_1, of_command};
 use quorate_core::types::{Membership, NodeId};
-use quorate_core::wire::client::{ErrorCode, Failure, Op, Transaction};
-
+use quorate_core::wire::client::{Failure, Op};
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, http};
 
 use crate::shared::view::View;
 
-/// What this version reads. 0: all that version 0.1.0 writes. 1: numbers of sessions that were
-/// drawn, the store's own number, leases, a history that all share, questions about writes, and tokens, too.
-pub const LEVEL: u64 = 1;
+pub use quorate_core::levels::LEVEL;
 
-/// From this level on sessions and stores have numbers that were drawn.
-pub(crate) const NUMBERS: u64 = 1;
-
-/// From this level on the log may bear leases, a history that all nodes share, and questions about writes.
-const LEASES: u64 = 1;
-
-/// Why an operation must wait until the last node of version 0.1.0 is upgraded, if it must.
-pub(crate) fn too_new(op: &Op, view: &View) -> Option<Failure> {
-    (is_later(op) && !view.members_reach(LEASES)).then(|| {
-        let text =
-            "a node of this cluster is of version 0.1.0, which cannot do that: upgrade it first";
-        Failure::new(ErrorCode::Unsupported, text)
-    })
-}
-
-/// Whether version 0.1.0 cannot read what the log bears of it.
-fn is_later(op: &Op) -> bool {
-    match op {
-        Op::Put(put) => put.lease != 0,
-        Op::Resolve { .. } | Op::Lease(_) | Op::Compact { .. } | Op::Access(_) => true,
-        Op::Transaction(Transaction { success, failure, .. }) => {
-            success.iter().chain(failure).any(is_later)
-        }
-        _ => false,
-    }
-}
-
-/// The header that tells a node's level.
+/// The header that carries a node's level.
 pub const HEADER: &str = "x-quorate-level";
 
-/// The levels of the other nodes, as they last told.
+/// What this node knows of the members' levels.
 #[derive(Debug, Default)]
-pub struct Levels(Mutex<BTreeMap<NodeId, u64>>);
+pub struct Levels {
+    known: Mutex<Known>,
+    /// Spares requests the lock when no upgrade is under way.
+    allows_everything: AtomicBool,
+}
 
 impl Levels {
-    /// A node has proven who it is, and told its level or none.
+    /// Call it before any peer connects; see [`Known::at_start`].
+    pub(crate) fn start(&self, own: NodeId, members: &Membership, met: impl Fn(NodeId) -> bool) {
+        self.change(|known| *known = Known::at_start(own, members, met));
+    }
+
+    /// A node has proven who it is, and sent this header or none.
     pub(crate) fn learn(&self, node: NodeId, header: Option<&[u8]>) {
         let text = header.and_then(|value| std::str::from_utf8(value).ok());
-        let level = text.and_then(|text| text.parse().ok()).unwrap_or(0);
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.insert(node, level) != Some(level) && level < LEVEL {
+        let level = text.and_then(|text| text.parse().ok()).unwrap_or(V0_1);
+        if self.change(|known| known.learn(node, level)) && level < LEVEL {
             log::info!("peer: node {node} is of an older version: it is given only what it reads");
         }
     }
 
-    /// Whether all members read what that level has.
-    pub(crate) fn reach(&self, level: u64, members: &Membership) -> bool {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        members.ids().all(|id| known.get(&id).is_none_or(|known| *known >= level))
+    /// See [`Known::follow`].
+    pub(crate) fn follow(&self, store_number: u64, is_current: bool) {
+        if !self.allows_everything() {
+            self.change(|known| known.follow(store_number, is_current));
+        }
     }
+
+    /// Whether nothing is held back.
+    pub(crate) fn allows_everything(&self) -> bool {
+        self.allows_everything.load(Ordering::Relaxed)
+    }
+
+    /// Whether all members read that level.
+    pub(crate) fn reach(&self, level: u64, members: &Membership) -> bool {
+        self.lock().reach(level, members)
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Known) -> T) -> T {
+        let mut known = self.lock();
+        let result = change(&mut known);
+        self.allows_everything.store(known.allows_everything(), Ordering::Relaxed);
+        result
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Asks about the present members; `None` when nothing is held back.
+fn ask<T>(view: &View, question: impl FnOnce(&Known, &Membership) -> T) -> Option<T> {
+    if view.levels.allows_everything() {
+        return None;
+    }
+    let status = view.lock();
+    Some(question(&view.levels.lock(), &status.membership))
+}
+
+/// See [`Known::too_new`].
+pub(crate) fn too_new(op: &Op, view: &View) -> Option<Failure> {
+    ask(view, |known, members| known.too_new(op, members))?
+}
+
+/// See [`Known::postponed`].
+pub(crate) fn postponed(command: &Bytes, view: &View) -> Option<Failure> {
+    ask(view, |known, members| known.postponed(command, members))?
+}
+
+/// See [`Known::renewals_postponed`].
+pub(crate) fn renewals_postponed(view: &View) -> Option<Failure> {
+    ask(view, Known::renewals_postponed)?
+}
+
+/// See [`Known::numbers_sessions`].
+pub(crate) fn numbers_sessions(view: &View) -> bool {
+    ask(view, Known::numbers_sessions).unwrap_or(true)
+}
+
+/// Whether all members read a command that the leader wants to propose by itself.
+pub(crate) fn all_read(command: &Command, view: &View) -> bool {
+    view.members_reach(of_command(command))
 }
 
 /// A request to speak to another node, which tells it this one's level.
@@ -105,7 +137,8 @@ mod tests {
     fn new_forms_wait_for_members_that_are_known_to_be_old() {
         let member = |id| Member::voter(NodeId(id), String::new(), String::new());
         let (members, levels) = (Membership::of(vec![member(1), member(2)]), Levels::default());
-        assert!(levels.reach(1, &members), "of whom nothing is known");
+        levels.start(NodeId(1), &members, |_| false);
+        assert!(levels.reach(1, &members), "a founder that was never met");
         levels.learn(NodeId(3), None);
         assert!(levels.reach(1, &members), "who is no member does not count");
         for (header, reaches) in [(None, false), (Some("1"), true), (Some("x"), false)] {

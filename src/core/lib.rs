@@ -6,6 +6,7 @@
 //! * [`wire`]: MessagePack, between clients and nodes and between nodes.
 //! * [`wal`]: the write-ahead log's format and recovery, over the [`fs::Fs`] trait.
 //! * [`client`]: a client's session without I/O: ids, retries, failover.
+//! * [`levels`]: what may go into the log while members run different versions.
 //! * [`order`]: what keeps a connection's writes in order where some are refused.
 //!
 //! No clock, disk, socket, thread or randomness lives here: time is an argument, the disk is a
@@ -34,6 +35,7 @@
 pub mod client;
 pub mod fs;
 pub mod kv;
+pub mod levels;
 pub mod membership;
 pub mod order;
 pub mod raft;

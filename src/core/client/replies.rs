@@ -189,7 +189,8 @@ impl Session {
             ErrorCode::StaleRequest | ErrorCode::Internal if is_write => {
                 self.give_up(token, &failure.to_string());
             }
-            ErrorCode::Unauthenticated | ErrorCode::PermissionDenied => {
+            // Tokens change and nodes are upgraded: an earlier sending may have been taken.
+            ErrorCode::Unauthenticated | ErrorCode::PermissionDenied | ErrorCode::Unsupported => {
                 self.not_executed(token, failure);
             }
             // Refused for what the request is: an earlier sending was refused likewise.
@@ -198,8 +199,7 @@ impl Session {
             | ErrorCode::BadRequest
             | ErrorCode::TooLarge
             | ErrorCode::Compacted
-            | ErrorCode::NotFound
-            | ErrorCode::Unsupported => self.finish(token, Outcome::NotExecuted(failure)),
+            | ErrorCode::NotFound => self.finish(token, Outcome::NotExecuted(failure)),
         }
     }
 

@@ -311,3 +311,15 @@ fn refusals_of_what_the_request_is_are_final() {
     rig.refuse(id, ErrorCode::Internal);
     assert!(matches!(rig.outcome(token), Outcome::Unknown { session: 9, .. }));
 }
+
+/// During an upgrade one leader may take what the next one refuses.
+#[test]
+fn unsupported_says_nothing_of_an_earlier_sending() {
+    let mut rig = Rig::greeted(|_| {});
+    let token = rig.call(Op::Increment(Increment { key: "k".into(), by: 1 }));
+    let id = rig.ids()[0];
+    rig.refuse(id, ErrorCode::UnknownOutcome);
+    rig.after(100);
+    rig.refuse(id, ErrorCode::Unsupported);
+    assert!(matches!(rig.outcome(token), Outcome::Unknown { session: 9, .. }));
+}

@@ -78,6 +78,12 @@ impl Limits {
     pub fn longest_transfer(&self) -> Duration {
         Duration::from_millis(self.request_bytes / BYTES_EACH_MS)
     }
+
+    /// How often a node puts a sign of life into the log for a session that only reads or pings.
+    #[must_use]
+    pub fn keep_alive_interval(&self) -> Duration {
+        Duration::from_millis(self.session_ttl_ms) / 4
+    }
 }
 
 impl Default for Limits {

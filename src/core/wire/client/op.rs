@@ -10,6 +10,7 @@
 //! | the words | `Op` and `Success` in `wire/client.rs`; here; `encode.rs`; `decode/arguments.rs`; `replies.rs`; `names.rs`, if a transaction may have it |
 //! | the log and the state | `kv/write.rs`, `kv/data.rs`, `kv/record.rs` |
 //! | who may | `rights.rs`, whose test misses it where it is forgotten |
+//! | upgrades and the audit log | `levels/needs.rs`; `actors/shared/audit.rs` |
 //! | who asks | `src/client` (`answers`, `handle`, `store`, `txn`); `src/cli/args.rs`, `src/cli/keys.rs`, `src/cli/txn` |
 //! | the proof | `sim/habits.rs`, which asks for it; `sim/oracle.rs`, written from the page; `sim/history` |
 //! | the judges of real processes | `tests/harness/history.rs`, `tests/second_opinion` |

@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 
 use super::{
-    AccessOp, ErrorCode, Failure, Grant, KeyRange, LeaseOp, Op, Role, Transaction, WatchOp, Watched,
+    AccessOp, ErrorCode, Failure, Grant, KeyRange, Lease, LeaseOp, Op, Role, Transaction, WatchOp,
+    Watched,
 };
 
 /// How much of a key is shown to who may not use it, and to the log.
@@ -98,6 +99,15 @@ impl Grant {
             None => Ok(()),
             Some(need) => Err(self.refusal(name, &need)),
         }
+    }
+
+    /// Removes the keys that its holder may not read from an answer about a lease. Returns whether
+    /// the holder may renew the lease: only if all its keys are the holder's.
+    pub fn restrict(&self, lease: &mut Lease) -> bool {
+        let Some(keys) = &mut lease.keys else { return true };
+        let all = keys.len();
+        keys.retain(|key| self.has_key(key));
+        keys.len() == all
     }
 
     fn refusal(&self, name: &str, need: &Need) -> Failure {

@@ -1,0 +1,71 @@
+use super::*;
+use crate::types::Member;
+use crate::wire::client::{Put, Transaction};
+
+fn members() -> Membership {
+    let member = |id| Member::voter(NodeId(id), String::new(), String::new());
+    Membership::of(vec![member(1), member(2)])
+}
+
+/// Node 1 after a restart, before node 2 has connected.
+fn restarted() -> Levels {
+    Levels::at_start(NodeId(1), &members(), |_| true)
+}
+
+fn put(lease: u64) -> Op {
+    Op::Put(Put { lease, ..Put::default() })
+}
+
+#[test]
+fn a_transaction_needs_the_highest_level_in_any_branch_at_any_depth() {
+    let then = |op| Op::Transaction(Transaction { success: vec![op], ..Transaction::default() });
+    let or = |op| Op::Transaction(Transaction { failure: vec![op], ..Transaction::default() });
+    assert_eq!(of_op(&then(or(put(0)))), V0_1);
+    assert_eq!(of_op(&then(or(put(7)))), V0_2);
+    assert_eq!(of_op(&or(then(put(7)))), V0_2);
+}
+
+#[test]
+fn a_member_that_is_down_during_an_upgrade_counts_as_old() {
+    let mut levels = restarted();
+    levels.follow(0, true);
+    assert!(!levels.reach(V0_2, &members()));
+    assert!(!levels.numbers_sessions(&members()));
+    assert_eq!(levels.too_new(&put(0), &members()), None);
+    let failure = levels.too_new(&put(7), &members()).unwrap();
+    assert_eq!(failure.code, ErrorCode::Unsupported);
+    assert!(failure.message.starts_with("node 2 does not answer"), "{failure}");
+    levels.learn(NodeId(2), LEVEL);
+    assert!(levels.reach(V0_2, &members()));
+}
+
+#[test]
+fn a_member_that_is_down_after_an_upgrade_causes_no_final_refusal() {
+    let mut levels = restarted();
+    let command = Command::Resolve { session: 1, id: 1 }.encode();
+    assert_eq!(levels.too_new(&put(7), &members()), None);
+    assert!(levels.postponed(&command, &members()).unwrap().code.is_refusal());
+    levels.follow(99, true);
+    assert_eq!(levels.too_new(&put(7), &members()), None);
+    assert_eq!(levels.postponed(&command, &members()), None);
+}
+
+#[test]
+fn a_new_cluster_does_not_wait_for_a_member_that_never_started() {
+    assert!(Levels::at_start(NodeId(1), &members(), |_| false).reach(LEVEL, &members()));
+}
+
+#[test]
+fn a_node_that_joined_assumes_nothing_of_members_that_it_never_met() {
+    let levels = Levels::at_start(NodeId(1), &Membership::default(), |_| false);
+    assert!(!levels.reach(V0_2, &members()));
+}
+
+#[test]
+fn a_report_from_before_the_upgrade_was_complete_is_dropped() {
+    let mut levels = restarted();
+    levels.learn(NodeId(2), V0_1);
+    assert!(levels.too_new(&put(7), &members()).is_some());
+    levels.follow(99, false);
+    assert!(levels.allows_everything());
+}
