@@ -16,6 +16,9 @@ use quorate_client::{
 };
 use quorate_harness::Cluster;
 
+#[path = "programs/version_0_2_0.rs"]
+mod version_0_2_0;
+
 const SOON: Duration = Duration::from_secs(20);
 
 /// What a program does about each way to fail.

@@ -12,6 +12,9 @@ use quorate_harness::{Cluster, Setup};
 use serde_json::Value;
 use tempfile::TempDir;
 
+#[path = "released/version_0_2_0.rs"]
+mod version_0_2_0;
+
 /// What a cluster had stored when it ended.
 struct Stored {
     /// Where its log was, which is also the directory's name in the archive.
@@ -35,8 +38,9 @@ const SESSION: u64 = 3;
 const LAST_WRITE: u64 = 490;
 
 /// Takes a directory or a file of the archive out of it, into `to`.
-fn unpack(name: &str, to: &Path) {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/0.1.0.tar.gz");
+fn unpack(version: &str, name: &str, to: &Path) {
+    let archive =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{version}.tar.gz"));
     let mut tar = Command::new("tar");
     let done = tar.arg("-xzf").arg(archive).arg("-C").arg(to).arg(name).status().unwrap();
     assert!(done.success(), "tar: {done}");
@@ -57,11 +61,11 @@ fn path(path: &Path) -> &str {
 
 /// A cluster on copies of what is stored, and nothing started. The log has the members' addresses
 /// of then, so the nodes are told where to dial each other.
-fn on_copies(stored: &Stored) -> Cluster {
+fn on_copies(version: &str, name: &str, log: &str) -> Cluster {
     let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
-    let cluster = Setup::new(program, 3).more(&format!("log = \"{}\"\n", stored.log)).prepare();
+    let cluster = Setup::new(program, 3).more(&format!("log = \"{log}\"\n")).prepare();
     let mut text = std::fs::read_to_string(&cluster.config).unwrap();
-    text = text.replace("name = \"test\"", "name = \"bb\"");
+    text = text.replace("name = \"test\"", &format!("name = \"{name}\""));
     for id in cluster.ids() {
         let others = cluster.ids().into_iter().filter(|other| *other != id);
         let dial = others.map(|other| format!("{other} = \"{}\"", cluster.addresses_of(other).0));
@@ -71,9 +75,9 @@ fn on_copies(stored: &Stored) -> Cluster {
     }
     std::fs::write(&cluster.config, text).unwrap();
     let copies = TempDir::new_in(cluster.dir.path()).unwrap();
-    unpack(stored.log, copies.path());
+    unpack(version, log, copies.path());
     for id in cluster.ids() {
-        let copy = copies.path().join(stored.log).join(format!("n{id}"));
+        let copy = copies.path().join(log).join(format!("n{id}"));
         std::fs::rename(copy, cluster.data_dir(id)).unwrap();
     }
     cluster
@@ -82,14 +86,14 @@ fn on_copies(stored: &Stored) -> Cluster {
 /// All keys and values that were stored, as `quorate export` prints them.
 fn keys() -> String {
     let dir = TempDir::new().unwrap();
-    unpack("keys.jsonl", dir.path());
+    unpack("0.1.0", "keys.jsonl", dir.path());
     std::fs::read_to_string(dir.path().join("keys.jsonl")).unwrap()
 }
 
 /// What the log and the checkpoint of each node make together is the state that was, by its hash.
 fn each_node_holds_the_state(cluster: &Cluster, stored: &Stored) {
     let copies = TempDir::new().unwrap();
-    unpack(stored.log, copies.path());
+    unpack("0.1.0", stored.log, copies.path());
     for (id, (index, hash)) in cluster.ids().into_iter().zip(stored.ends) {
         let dir = copies.path().join(stored.log).join(format!("n{id}"));
         let backup = copies.path().join(format!("n{id}.backup"));
@@ -114,24 +118,24 @@ async fn retry(cluster: &Cluster, stored: &Stored) {
 }
 
 /// Gives the members the addresses that they have now.
-async fn move_members(cluster: &Cluster) {
+async fn move_members(cluster: &Cluster, options: &[&str]) {
     for id in cluster.ids() {
         let leader = cluster.leader().await;
         let (peer, client) = cluster.addresses_of(id);
         let (leader, id) = (&cluster.addresses[&leader], id.to_string());
         let set = ["member", "set", &id, "--peer", &peer, "--client", &client];
-        run(&cluster.config, &[&["--endpoints", leader][..], &set].concat());
+        run(&cluster.config, &[&["--endpoints", leader][..], options, &set].concat());
     }
 }
 
 async fn a_cluster_goes_on_with(stored: &Stored) {
-    let mut cluster = on_copies(stored);
+    let mut cluster = on_copies("0.1.0", "bb", stored.log);
     each_node_holds_the_state(&cluster, stored);
     for id in cluster.ids() {
         cluster.start_node(id);
     }
     retry(&cluster, stored).await;
-    move_members(&cluster).await;
+    move_members(&cluster, &[]).await;
     assert_eq!(run(&cluster.config, &["export"]), keys());
     let client = cluster.client().await;
     assert_eq!(client.get("once").await.unwrap().revision, REVISION);
@@ -160,7 +164,7 @@ async fn a_cluster_whose_log_is_in_sled_goes_on_with_what_0_1_0_stored() {
 /// The path of a backup of the archive, in that directory.
 fn backup(stored: &Stored, dir: &TempDir) -> PathBuf {
     let name = format!("{}.backup", stored.log);
-    unpack(&name, dir.path());
+    unpack("0.1.0", &name, dir.path());
     dir.path().join(name)
 }
 
