@@ -228,9 +228,10 @@ impl Handler<Fetch> for LogStoreActor {
     fn handle(&mut self, Fetch(fetch): Fetch, _: &mut Self::Context) {
         let raft::Fetch { peer, after, to, entries, bytes } = fetch;
         let found = self.store.fetch(after, to, entries, bytes).unwrap_or_else(|error| {
-            log::warn!(
-                "log: {error}. Node {peer} gets a snapshot instead of what is behind {after}"
-            );
+            if peer == self.view.node() {
+                fail(&error);
+            }
+            log::warn!("log: {error}. Node {peer} gets a snapshot instead");
             None
         });
         self.fetched.do_send(Fetched { peer, after, found });

@@ -14,6 +14,9 @@ use quorate_client::Client;
 use quorate_core::wire::client::Status;
 use quorate_harness::{Cluster, wait_for};
 
+#[path = "snapshots/memory.rs"]
+mod memory;
+
 /// Checkpoints after a thousand entries, with a short tail, in small files. Nothing is kept for who is
 /// away.
 const SMALL: &str = "

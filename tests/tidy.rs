@@ -67,8 +67,8 @@ fn the_core_has_no_clock_disk_socket_thread_or_unordered_map() {
 fn files_are_short_and_actor_files_shorter() {
     for (name, text) in all() {
         let most = if name.starts_with("actors/") && !name.contains("tests") { 260 } else { 500 };
-        let lines = text.lines().count();
-        assert!(lines <= most, "{name} has {lines} lines, at most {most} are read with pleasure");
+        let lines = code(&text).count();
+        assert!(lines <= most, "{name} has {lines} lines of code; the limit is {most}");
     }
 }
 

@@ -87,6 +87,7 @@ fn replay(state: &mut StateMachine, found: Recovered) -> Result<(), Position> {
         settled: found.settled,
         hard_state: found.hard_state,
         base: found.base,
+        unloaded: found.unloaded,
         entries: found.entries,
         state: state.position(),
         state_membership: state.membership().cloned(),

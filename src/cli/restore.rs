@@ -5,8 +5,8 @@ use std::path::Path;
 use quorate_core::kv::backup::Head;
 use quorate_core::kv::{CheckpointStore, StateMachine};
 use quorate_core::store::StoreError;
-use quorate_core::types::{HardState, Index, NodeId};
-use quorate_core::wal::{Identity, Options};
+use quorate_core::types::{HardState, NodeId};
+use quorate_core::wal::{Identity, Keep, Options};
 
 use super::args::{Common, RestoreArgs};
 use super::backup::read;
@@ -132,7 +132,7 @@ fn fill(
         },
     };
     let begin = || {
-        let (mut log, _) = logs::open(dir, &config.storage.log, options, Index(0))?;
+        let (mut log, _) = logs::open(dir, &config.storage.log, options, Keep::ALL)?;
         log.reset(state.position())?;
         log.save_hard_state(HardState { term: state.position().term, vote: None })?;
         log.sync()

@@ -1,5 +1,7 @@
 //! The nouns of the dissertation, as types. Two bare `u64` never meet in one signature.
 
+mod unloaded;
+
 use std::fmt;
 use std::ops::{Add, Sub};
 use std::time::Duration;
@@ -7,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub use self::unloaded::Unloaded;
 pub use crate::membership::{Change, ChangeRefusal, Member, MemberRole, Membership};
 
 macro_rules! number {

@@ -4,8 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_core::store::{LogStore, StoreError};
-use quorate_core::types::Index;
-use quorate_core::wal::{self, Options, Recovered, Wal};
+use quorate_core::wal::{self, Keep, Options, Recovered, Wal};
 
 use super::disk::Disk;
 use super::sled_log::SledLog;
@@ -22,8 +21,7 @@ pub fn kept_in(data_dir: &Path) -> Option<&'static str> {
     names.any(|entry| entry.path().extension() == Some("wal".as_ref())).then_some("segments")
 }
 
-/// Opens the log of a data directory, or begins one, in the home that `storage.log` names. A durable
-/// checkpoint holds everything up to `settled`, of which no entries need be given.
+/// Opens the log of a data directory, or begins one, in the home that `storage.log` names.
 ///
 /// # Errors
 /// As [`Wal::open`] and [`SledLog::open`].
@@ -31,13 +29,13 @@ pub fn open(
     data_dir: &Path,
     home: &str,
     options: Options,
-    settled: Index,
+    keep: Keep,
 ) -> Result<(Box<dyn LogStore>, Recovered), StoreError> {
     if home == "sled" {
-        let (log, found) = SledLog::open(&data_dir.join("log"), options.identity, settled)?;
+        let (log, found) = SledLog::open(&data_dir.join("log"), options.identity, keep)?;
         return Ok((Box::new(log), found));
     }
-    let (log, found) = Wal::open_behind(Arc::new(Disk::new(data_dir)), options, settled)?;
+    let (log, found) = Wal::open_keeping(Arc::new(Disk::new(data_dir)), options, keep)?;
     Ok((Box::new(log), found))
 }
 
@@ -48,7 +46,7 @@ pub fn open(
 /// As [`open`].
 pub fn inspect(data_dir: &Path, options: Options) -> Result<Recovered, StoreError> {
     if kept_in(data_dir) == Some("sled") {
-        return open(data_dir, "sled", options, Index(0)).map(|(_, found)| found);
+        return open(data_dir, "sled", options, Keep::ALL).map(|(_, found)| found);
     }
     wal::inspect(&Disk::new(data_dir), &options)
 }

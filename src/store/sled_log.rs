@@ -31,7 +31,7 @@ use std::path::Path;
 
 use quorate_core::store::{Fetched, LogStore, StoreError};
 use quorate_core::types::{Entry, HardState, Index, Position};
-use quorate_core::wal::{Identity, Recovered, Terms};
+use quorate_core::wal::{Identity, Keep, Recovered, Terms};
 
 use self::format::{Extent, META, Meta, Staged};
 use super::sled_db::{Db, NotOpened, quietly};
@@ -59,8 +59,7 @@ pub struct SledLog {
 }
 
 impl SledLog {
-    /// Opens the log in a directory, or begins one, and reads it back. A durable checkpoint holds
-    /// everything up to `settled`, of which no entries are given.
+    /// Opens the log in a directory, or begins one, and reads it back.
     ///
     /// # Errors
     /// `Foreign` where it is somebody else's, `Damaged` where it cannot be read, or something
@@ -68,9 +67,9 @@ impl SledLog {
     pub fn open(
         path: &Path,
         identity: Identity,
-        settled: Index,
+        keep: Keep,
     ) -> Result<(Self, Recovered), StoreError> {
-        let opening = || read::open(path, CACHE_BYTES, &identity, settled);
+        let opening = || read::open(path, CACHE_BYTES, &identity, keep);
         let refused = |panic: String| read::refused(path, NotOpened::of_panic(path, &panic));
         quietly(opening).unwrap_or_else(|panic| Err(refused(panic)))
     }

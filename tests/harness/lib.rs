@@ -34,6 +34,7 @@ pub mod history;
 pub mod judge;
 pub mod ledger;
 pub mod load;
+mod memory;
 pub mod nemesis;
 pub mod observer;
 pub mod plan;

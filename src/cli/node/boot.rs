@@ -8,7 +8,7 @@ use quorate_core::kv::StateMachine;
 use quorate_core::raft::Boot;
 use quorate_core::store::{LogStore, StoreError};
 use quorate_core::types::{Index, Membership, NodeId};
-use quorate_core::wal::{Identity, Options, Recovered};
+use quorate_core::wal::{Identity, Keep, Options, Recovered};
 
 use super::open_files;
 use super::settings::{cluster_id, membership, settings};
@@ -45,7 +45,8 @@ pub fn prepare(config: &Config, node: &Node, join: &[String]) -> Result<Start, F
     let mut settings = settings(config, node, &data);
     open_files::fit(&mut settings.queues);
     let mut opened = open_checkpoints(config, node)?;
-    let (log_store, boot) = recover(config, node, &mut data, first, &mut opened)?;
+    let keep = Keep { after: opened.1.applied(), bytes: settings.raft.piece_bytes() };
+    let (log_store, boot) = recover(config, node, &mut data, first, &mut opened, keep)?;
     let (checkpoints, state) = opened;
     let (checkpoints, incarnations) =
         (Box::new(checkpoints.beside_other_work()), Box::new(Known(data)));
@@ -171,6 +172,7 @@ fn recover(
     data: &mut DataDir,
     first: Membership,
     opened: &mut Opened,
+    keep: Keep,
 ) -> Result<(Box<dyn LogStore>, Boot), Failed> {
     let started = Instant::now();
     let identity =
@@ -180,13 +182,13 @@ fn recover(
     if is_lost(data, had_log, false) {
         return Err(lost(node));
     }
-    let (mut log, recovered) = open_log(config, node, identity, opened.1.applied())?;
+    let (mut log, recovered) = open_log(config, node, identity, keep)?;
     tell_torn(&recovered);
     if opened.1.applied() < recovered.base.index {
         take_back(config, node, opened, recovered.base.index)?;
     }
     let state = &opened.1;
-    let nothing = recovered.entries.is_empty() && recovered.base.index == Index(0);
+    let nothing = log.last_index() == Index(0);
     let empty = nothing && state.applied() == Index(0);
     // A checkpoint does not replace the log: the vote and what was acknowledged since are lost.
     if is_lost(data, had_log, nothing) {
@@ -205,7 +207,7 @@ fn recover(
     }
     log::info!(
         "log: {} entries behind {}, term {}, recovered in {} ms",
-        boot.entries.len(),
+        boot.last().index.0 - boot.base.index.0,
         boot.base,
         boot.hard_state.term,
         started.elapsed().as_millis()
@@ -230,7 +232,7 @@ fn open_log(
     config: &Config,
     node: &Node,
     identity: Identity,
-    settled: Index,
+    keep: Keep,
 ) -> Result<(Box<dyn LogStore>, Recovered), Failed> {
     let wanted = config.storage.log.as_str();
     let there = logs::kept_in(&node.data_dir).unwrap_or(wanted);
@@ -247,7 +249,7 @@ fn open_log(
         preallocate_bytes: config.storage.preallocate_bytes,
         identity,
     };
-    logs::open(&node.data_dir, wanted, options, settled).map_err(|error| damaged(node, &error))
+    logs::open(&node.data_dir, wanted, options, keep).map_err(|error| damaged(node, &error))
 }
 
 fn tell_torn(recovered: &Recovered) {
@@ -270,6 +272,7 @@ fn reconcile(
         hard_state: recovered.hard_state,
         settled: recovered.settled,
         base: recovered.base,
+        unloaded: recovered.unloaded,
         entries: recovered.entries,
         state: state.position(),
         state_membership: state.membership().cloned(),

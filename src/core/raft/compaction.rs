@@ -94,6 +94,7 @@ impl Node {
     pub(super) fn capture(&mut self, now: Moment) -> bool {
         let Compaction { capturing, asked, rests_until, rest_ends_at, .. } = self.compaction;
         let due = self.has_for_checkpoint(if now < rests_until { rest_ends_at } else { 100 });
+        let due = due && !self.is_loading();
         if capturing || self.awaits_state() || !(due || asked) {
             return false;
         }
@@ -271,6 +272,7 @@ impl Node {
         self.log.set_base_membership(membership);
         self.commit = self.commit.max(position.index);
         self.applying.jump(position.index);
+        self.loading.piece.clear();
         self.compaction.checkpoint = self.compaction.checkpoint.max(position.index);
         self.compaction.bytes = 0;
         self.compaction.comes = None;

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::types::{Entry, HardState, Index, Membership, NodeId, Payload, Position, Settled, Term};
+use crate::types::{
+    Entry, HardState, Index, Membership, NodeId, Payload, Position, Settled, Term, Unloaded,
+};
 
 /// A node's settings. Every bound has a default that holds on a laptop and on a server.
 #[derive(Clone, Debug)]
@@ -87,6 +89,12 @@ impl Config {
     /// A learner that lacks no more entries than these is caught up.
     pub const CAUGHT_UP: u64 = 1_000;
 
+    /// The most bytes of its own log that a node reads into memory at a time, at a start.
+    #[must_use]
+    pub fn piece_bytes(&self) -> usize {
+        (self.memory_bytes / 4).min(4 << 20)
+    }
+
     /// How long a lease lasts from the moment at which its round was sent.
     #[must_use]
     pub fn lease(&self) -> Duration {
@@ -103,7 +111,9 @@ pub struct Boot {
     pub hard_state: HardState,
     /// The last entry of the compacted prefix; zero when nothing is compacted.
     pub base: Position,
-    /// The log behind `base`.
+    /// The entries after `base` that were left on disk.
+    pub unloaded: Unloaded,
+    /// The entries after those.
     pub entries: Vec<Entry>,
     /// What the disk holds up to `base`.
     pub settled: Settled,
@@ -130,7 +140,7 @@ impl Boot {
     /// The last entry of the log, or its base.
     #[must_use]
     pub fn last(&self) -> Position {
-        self.entries.last().map_or(self.base, Entry::position)
+        self.entries.last().map(Entry::position).or(self.unloaded.last()).unwrap_or(self.base)
     }
 
     /// Judges a log and a checkpoint together. A checkpoint is of committed entries, so where
@@ -145,14 +155,14 @@ impl Boot {
         let held = if index == self.base.index {
             Some(self.base.term)
         } else {
-            let place = index.0.checked_sub(self.base.index.0 + 1);
-            let place = place.and_then(|place| usize::try_from(place).ok());
-            place.and_then(|place| self.entries.get(place)).map(|entry| entry.term)
+            let loaded = || self.entries.iter().find(|entry| entry.index == index);
+            self.unloaded.term_at(index).or_else(|| loaded().map(|entry| entry.term))
         };
         // A state from before the log's beginning says nothing of the log.
         let reset = index >= self.base.index && held != Some(term);
         if reset {
             self.base = self.state;
+            self.unloaded = Unloaded::default();
             self.entries.clear();
             self.settled = Settled::default();
         }

@@ -187,11 +187,11 @@ impl Effects {
     }
 }
 
-/// What a follower lacks, and memory does not hold any more: entries in `(after, to]`. They are
-/// committed.
+/// Entries in `(after, to]` that memory does not hold. The disk answers before it reports any later
+/// `Persist`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fetch {
-    /// The follower.
+    /// The follower that lacks them, or this node itself, which stops if they cannot be read.
     pub peer: NodeId,
     /// The entry before the first one wanted.
     pub after: Index,

@@ -61,7 +61,7 @@ impl Node {
         let within = |index: Index, most: u64| {
             let index = index.max(self.log.begin());
             // Most often memory has no more than that in all, and nothing need be added up.
-            let few = index >= self.log.base().index && self.log.bytes() as u64 <= most;
+            let few = index >= self.log.before_memory().index && self.log.bytes() as u64 <= most;
             if few || self.log.bytes_behind(index) <= most { index } else { nobody }
         };
         let most = self.config.catch_up_bytes;
@@ -97,10 +97,13 @@ impl Node {
     /// follower needs a snapshot. One that was away gets that also where the state is shorter than what
     /// it lacks of the log: it is less to send and to store, and far less to do, as each key comes once.
     pub(super) fn fetch_for(&mut self, now: Moment, peer: NodeId, after: Index, added: Index) {
-        let (begin, to) = (self.log.begin(), self.log.base().index);
+        let begin = self.log.begin();
+        let to = self.log.before_memory().index;
         let there = (begin..to).contains(&after) && after >= added;
         let shorter = |state_bytes| self.log.bytes_behind(after) > state_bytes;
-        let is_long = self.compaction.state_bytes.is_some_and(shorter);
+        // A snapshot holds only what is applied.
+        let is_long =
+            after < self.log.base().index && self.compaction.state_bytes.is_some_and(shorter);
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(progress) = leader.progress.get_mut(&peer) else { return };
         let may_choose = is_long && progress.returns;
@@ -120,11 +123,12 @@ impl Node {
     pub(super) fn fetches_wait(&self, now: Moment) -> Duration {
         let Role::Leader(leader) = &self.role else { return Duration::ZERO };
         let since = leader.progress.values().filter_map(|progress| progress.fetching);
-        since.map(|(_, since)| now.since(since)).max().unwrap_or_default()
+        let since = since.map(|(_, since)| since).chain(self.loading.asked);
+        since.map(|since| now.since(since)).max().unwrap_or_default()
     }
 
-    /// The disk has answered. All that it was asked for is committed, so it is as right in a later
-    /// term as in the one that asked.
+    /// The disk has answered. Committed entries are as right in a later term as in the one that
+    /// asked. Unloaded ones may not be committed, and are sent only if the log still has them.
     pub(super) fn fetched(
         &mut self,
         now: Moment,
@@ -132,7 +136,11 @@ impl Node {
         after: Index,
         found: Option<Fetched>,
     ) {
-        let (term, commit) = (self.term(), self.commit);
+        if peer == self.config.id {
+            return self.loaded(after, found);
+        }
+        let term = self.term();
+        let commit = self.commit;
         let Role::Leader(leader) = &mut self.role else { return };
         let round = leader.round;
         let Some(progress) = leader.progress.get_mut(&peer) else { return };
@@ -152,7 +160,9 @@ impl Node {
         };
         let last = last_of(prev, &entries);
         assert!(prev.index == after, "entries behind {prev} instead of {after}");
-        assert!(last.index <= commit, "{last} was read for node {peer}, beyond the commit");
+        if last.index > self.log.base().index && self.log.term_at(last.index) != Some(last.term) {
+            return;
+        }
         let bytes = entries.iter().map(Entry::weight).sum();
         progress.sent(last.index, bytes, round, now);
         self.send(peer, Message::AppendEntries { term, prev, commit, entries });

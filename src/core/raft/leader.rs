@@ -228,7 +228,8 @@ impl Node {
             // before its last coming is not replayed to it, or it would take itself for that one.
             let added = self.membership.member(peer).map_or(Index(0), |member| member.added);
             let known = self.log.term_at(prev_index).filter(|_| prev_index >= added);
-            let Some(prev_term) = known else {
+            let in_memory = prev_index >= self.log.before_memory().index;
+            let Some(prev_term) = known.filter(|_| in_memory) else {
                 self.fetch_for(now, peer, prev_index, added);
                 break;
             };

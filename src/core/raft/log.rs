@@ -1,27 +1,28 @@
 //! The log in memory: the newest entries, and how far they are durable.
 //!
 //! ```text
-//!   1 ......... begin | ....... base | entries ............... last
-//!   in a checkpoint   | on disk only | on disk, and in memory
+//!   1 ......... begin | ....... base | unloaded ......... | entries ........... last
+//!   in a checkpoint   | on disk only | on disk, and terms | on disk, and in memory
 //! ```
 //!
-//! What only the disk has is applied, and is read again at a start, or for a follower that lacks some
-//! of it.
+//! Entries up to `base` are applied, and are read again only for a follower that lacks them.
+//! Unloaded entries exist only after a start, until they are applied (`loading.rs`).
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::types::{Entry, Index, Membership, Payload, Position, Settled, Term};
+use crate::types::{Entry, Index, Membership, Payload, Position, Settled, Term, Unloaded};
 
 /// The entries behind `base`, contiguous.
 #[derive(Debug)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub(crate) struct Log {
-    /// The last entry that is not in memory any more; zero when all are.
+    /// The last entry that was applied and dropped from memory; zero if there is none.
     base: Position,
     /// The last entry that the disk may let go of, at or below `base`.
     begin: Index,
     /// The one in effect at `base`, where it is known.
     base_membership: Option<Membership>,
+    unloaded: Unloaded,
     entries: VecDeque<Entry>,
     /// The bytes of `entries`.
     bytes: usize,
@@ -30,7 +31,7 @@ pub(crate) struct Log {
     /// How many they were when the base was at some earlier entries, the oldest first. The first is at
     /// or before `begin`.
     milestones: VecDeque<(Index, u64)>,
-    /// Where the memberships in `entries` are.
+    /// Where the memberships after `base` are.
     memberships: BTreeMap<Index, Membership>,
     /// Everything up to here is on this node's disk.
     durable: Index,
@@ -45,6 +46,7 @@ impl Log {
         base: Position,
         settled: Settled,
         base_membership: Option<Membership>,
+        unloaded: Unloaded,
         entries: Vec<Entry>,
     ) -> Self {
         let begin = Index(base.index.0 - settled.entries);
@@ -54,11 +56,13 @@ impl Log {
             base_membership,
             entries: VecDeque::with_capacity(entries.len()),
             bytes: 0,
-            passed: settled.bytes,
+            passed: settled.bytes + unloaded.bytes,
             milestones: VecDeque::from([(begin, 0), (base.index, settled.bytes)]),
-            memberships: BTreeMap::new(),
+            memberships: unloaded.memberships.clone(),
+            unloaded,
             durable: base.index,
         };
+        log.pass_milestone();
         for entry in entries {
             log.append(entry);
         }
@@ -77,13 +81,18 @@ impl Log {
     }
 
     /// The entry before the first one in memory.
+    pub(crate) fn before_memory(&self) -> Position {
+        self.unloaded.last().unwrap_or(self.base)
+    }
+
+    /// The earliest entry whose term is known. It is committed.
     pub(crate) fn base(&self) -> Position {
         self.base
     }
 
     /// The last entry, or `base` when there is none.
     pub(crate) fn last(&self) -> Position {
-        self.entries.back().map_or(self.base, Entry::position)
+        self.entries.back().map_or_else(|| self.before_memory(), Entry::position)
     }
 
     /// Everything up to here is on this node's disk.
@@ -99,10 +108,10 @@ impl Log {
 
     /// The term at an index: known within the log and at its base; 0 at index 0.
     pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
-        if index == self.base.index {
-            return Some(self.base.term);
+        if index <= self.base.index {
+            return (index == self.base.index).then_some(self.base.term);
         }
-        self.get(index).map(|entry| entry.term)
+        self.get(index).map(|entry| entry.term).or_else(|| self.unloaded.term_at(index))
     }
 
     /// The terms of the newest entries, as far as memory has them.
@@ -113,7 +122,7 @@ impl Log {
 
     /// The entry of that index, where memory has it.
     pub(crate) fn get(&self, index: Index) -> Option<&Entry> {
-        let offset = index.0.checked_sub(self.base.index.0 + 1)?;
+        let offset = index.0.checked_sub(self.before_memory().index.0 + 1)?;
         self.entries.get(usize::try_from(offset).ok()?)
     }
 
@@ -135,14 +144,16 @@ impl Log {
     /// Removes the entry at `from` and all behind it; says how many.
     pub(crate) fn truncate_from(&mut self, from: Index) -> u64 {
         assert!(from > self.base.index, "truncation of the compacted prefix at {from}");
-        let keep = usize::try_from(from.0 - self.base.index.0 - 1).unwrap_or(usize::MAX);
-        let removed = self.entries.len().saturating_sub(keep);
-        self.bytes -=
-            self.entries.range(keep.min(self.entries.len())..).map(Entry::weight).sum::<usize>();
-        self.entries.truncate(keep);
+        let removed = self.last().index.next().0.saturating_sub(from.0);
+        let kept = self.entries.partition_point(|entry| entry.index < from);
+        self.bytes -= self.entries.drain(kept..).map(|entry| entry.weight()).sum::<usize>();
+        self.unloaded.truncate_from(from, self.base);
+        for (at, _) in self.milestones.iter_mut().filter(|(at, _)| *at >= from) {
+            *at = from.previous();
+        }
         self.memberships.split_off(&from);
         self.durable = self.durable.min(from.previous());
-        removed as u64
+        removed
     }
 
     /// The entries in `(after, to]`, as many as fit into the bounds, at least one where there
@@ -154,8 +165,9 @@ impl Log {
         max: usize,
         max_bytes: usize,
     ) -> Vec<Entry> {
-        assert!(after >= self.base.index, "entries after {after} are compacted");
-        let skip = usize::try_from(after.0 - self.base.index.0).unwrap_or(usize::MAX);
+        let before = self.before_memory().index;
+        assert!(after >= before, "entries after {after} are compacted or unloaded");
+        let skip = usize::try_from(after.0 - before.0).unwrap_or(usize::MAX);
         let there = self.entries.range(skip.min(self.entries.len())..);
         let mut bytes = 0;
         let fits = there.clone().enumerate().take_while(|(place, entry)| {
@@ -170,7 +182,7 @@ impl Log {
     /// The bytes of the entries in `(after, to]`.
     pub(crate) fn weight(&self, after: Index, to: Index) -> usize {
         let place = |index: Index| {
-            let offset = index.0.saturating_sub(self.base.index.0);
+            let offset = index.0.saturating_sub(self.before_memory().index.0);
             usize::try_from(offset).unwrap_or(usize::MAX).min(self.entries.len())
         };
         self.entries.range(place(after)..place(to)).map(Entry::weight).sum()
@@ -179,7 +191,7 @@ impl Log {
     /// About how many bytes the entries behind `index` have, be they in memory or on disk only: at
     /// least as many as there are.
     pub(crate) fn bytes_behind(&self, index: Index) -> u64 {
-        if index >= self.base.index {
+        if index >= self.before_memory().index {
             return self.weight(index, self.last().index) as u64;
         }
         let place = self.milestones.partition_point(|(at, _)| *at <= index);
@@ -201,7 +213,7 @@ impl Log {
         }
         let fits = |(_, passed): &&(Index, u64)| self.passed - passed + weight <= bytes;
         let earliest = self.milestones.iter().find(fits);
-        earliest.map_or(self.base.index, |(at, _)| *at).max(counted)
+        earliest.map_or(self.before_memory().index, |(at, _)| *at).max(counted)
     }
 
     /// The last entry at or below `limit` in index and in term: where a log that holds `limit`
@@ -234,6 +246,9 @@ impl Log {
     /// more than so many, or more than so many bytes of them. The disk keeps them.
     pub(crate) fn forget(&mut self, limit: Index, entries: u64, bytes: usize) {
         let before = self.base.index;
+        if limit > before {
+            self.base = self.unloaded.remove_through(limit).unwrap_or(self.base);
+        }
         while let Some(first) = self.entries.front()
             && first.index <= limit
             && (self.entries.len() as u64 > entries || self.bytes > bytes)
@@ -250,12 +265,26 @@ impl Log {
         self.durable = self.durable.max(self.base.index);
     }
 
+    /// Unloads the oldest entries in memory, none after `limit`, until at most `bytes` are left.
+    pub(crate) fn unload(&mut self, limit: Index, bytes: usize) {
+        assert!(limit <= self.durable, "unloaded before it is durable");
+        while self.bytes > bytes
+            && let Some(first) = self.entries.front().filter(|first| first.index <= limit)
+        {
+            self.bytes -= first.weight();
+            self.passed += first.weight() as u64;
+            self.unloaded.push(first);
+            self.entries.pop_front();
+        }
+        self.pass_milestone();
+    }
+
     /// One for each of some 256 parts of what only the disk has.
     fn pass_milestone(&mut self) {
         let last = self.milestones.back().map_or(0, |(_, passed)| *passed);
         let first = self.milestones.front().map_or(0, |(_, passed)| *passed);
         if self.passed - last > (self.passed - first) / 256 {
-            self.milestones.push_back((self.base.index, self.passed));
+            self.milestones.push_back((self.before_memory().index, self.passed));
         }
     }
 
@@ -271,6 +300,7 @@ impl Log {
     pub(crate) fn reset(&mut self, base: Position) {
         self.base = base;
         self.begin = base.index;
+        self.unloaded = Unloaded::default();
         self.entries.clear();
         self.memberships.clear();
         self.bytes = 0;
@@ -333,7 +363,7 @@ mod tests {
         #[test]
         fn behaves_as_a_vec(base in 0u64..5, ops in ops()) {
             let start = Position { term: Term(1), index: Index(base) };
-            let mut log = Log::recovered(start, Settled::default(), None, vec![]);
+            let mut log = Log::recovered(start, Settled::default(), None, Unloaded::default(), vec![]);
             let mut model: Vec<(u64, u64)> = vec![];
             for op in ops {
                 let last = model.last().copied().unwrap_or((base, 1));
@@ -363,7 +393,13 @@ mod tests {
     #[test]
     fn a_slice_keeps_to_its_bounds_but_gives_at_least_one() {
         let entries = (1..=5).map(|index| entry(index, 1)).collect();
-        let log = Log::recovered(Position::default(), Settled::default(), None, entries);
+        let log = Log::recovered(
+            Position::default(),
+            Settled::default(),
+            None,
+            Unloaded::default(),
+            entries,
+        );
         assert_eq!(log.slice(Index(1), Index(4), 2, usize::MAX).len(), 2);
         assert_eq!(log.slice(Index(1), Index(4), 9, usize::MAX).len(), 3);
         assert_eq!(log.slice(Index(1), Index(4), 9, 1).len(), 1);

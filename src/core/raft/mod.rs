@@ -49,6 +49,7 @@
 //! | `members`, `transfer` | changes of members; leadership that is handed over |
 //! | `compaction`, `lagging` | checkpoints, trimming and snapshots; for whom the log is kept |
 //! | `notes` | what a node tells of itself, for logs and pictures |
+//! | `loading` | applying the entries that a start left on disk |
 //! | `log` | the entries in memory, and how far the disk has them |
 //!
 //! # Roles
@@ -138,6 +139,7 @@ mod fingerprint;
 mod follower;
 mod lagging;
 mod leader;
+mod loading;
 mod log;
 mod members;
 mod message;

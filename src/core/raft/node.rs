@@ -9,6 +9,7 @@ use super::compaction::Compaction;
 use super::config::{Boot, Config};
 use super::effects::{Apply, Effects, Fetch, Input, Install, Persist, Refusal};
 use super::leader::Leader;
+use super::loading::Loading;
 use super::log::Log;
 use super::message::Message;
 use super::notes::Note;
@@ -46,6 +47,7 @@ pub struct Node {
     pub(super) out: Outbox,
     pub(super) disk: Disk,
     pub(super) applying: Applying,
+    pub(super) loading: Loading,
     pub(super) compaction: Compaction,
     /// The reads for which a follower asks its leader.
     pub(super) asking: Asking,
@@ -160,7 +162,8 @@ impl Node {
     #[must_use]
     pub fn new(config: Config, boot: Boot, now: Moment) -> Self {
         let state = boot.state.index;
-        let log = Log::recovered(boot.base, boot.settled, boot.state_membership, boot.entries);
+        let members = boot.state_membership;
+        let log = Log::recovered(boot.base, boot.settled, members, boot.unloaded, boot.entries);
         assert!(log.last().term <= boot.hard_state.term, "the log is newer than the term");
         assert!(state <= log.last().index, "the log ends before the checkpoint: reconcile them");
         let promised = config.lease_reads;
@@ -198,6 +201,7 @@ impl Node {
                 keeps_more: true,
                 ..Compaction::default()
             },
+            loading: Loading::until(log.before_memory().index),
             asking: Asking::default(),
             campaign_asked: false,
             holds_more: false,
@@ -469,7 +473,7 @@ impl Node {
         {
             return None;
         }
-        let entries = self.log.slice(self.applying.handed, to, usize::MAX, room);
+        let entries = self.next_to_apply(now, to, room);
         let last = entries.last()?.index;
         let bytes = entries.iter().map(crate::types::Entry::weight).sum();
         self.applying.handed = last;

@@ -27,6 +27,7 @@ impl Node {
         self.log.durable() == last
             && self.applying.applied == last
             && self.disk.outstanding.is_empty()
+            && self.loading.asked.is_none()
             && self.asking.is_empty()
             && self.handed_over.is_none()
             && !self.awaits_state()

@@ -10,8 +10,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::format::{self, HEADER, Kind, RECORD, decode_entry, decode_record};
-use super::recover::io;
+use super::format::{self, HEADER, Kind, RECORD, decode_entry, decode_record, io};
 use super::write::Wal;
 use crate::store::{Fetched, StoreError};
 use crate::types::{Entry, Index};

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::Identity;
+use crate::store::StoreError;
 use crate::types::{Entry, HardState, Index, NodeId, Payload, Position, Term};
 
 /// The directory of the segments.
@@ -61,6 +62,12 @@ pub(super) fn is_spare(name: &str) -> bool {
 /// The sequence number in a segment's file name.
 pub(super) fn sequence_of(name: &str) -> Option<u64> {
     name.strip_suffix(".wal")?.parse().ok()
+}
+
+/// An error of the operating system, with the file that it concerns.
+pub(super) fn io(action: &'static str, path: &str, error: &std::io::Error) -> StoreError {
+    let full = error.kind() == std::io::ErrorKind::StorageFull;
+    StoreError::Io { action, path: path.to_owned(), error: error.to_string(), full }
 }
 
 /// What a record is.
@@ -224,14 +231,22 @@ fn checksum(record: &[u8], seed: u64) -> u64 {
     body.max(1)
 }
 
+/// The size of the record that begins with these bytes, if they look like a record's header.
+#[inline]
+pub(super) fn claimed_size(head: &[u8]) -> Option<usize> {
+    decode_head(head).map(|(_, length)| record_size(length))
+}
+
+/// A record's kind and the length of its payload.
+#[inline]
+fn decode_head(head: &[u8]) -> Option<(Kind, usize)> {
+    let [a, b, c, d, kind, 0, 0, 0, ..] = *head else { return None };
+    Some((Kind::of(kind)?, u32::from_le_bytes([a, b, c, d]) as usize))
+}
+
 /// The record at an offset, if there is a whole one.
 pub(super) fn decode_record(file: &Bytes, offset: usize, seed: u64) -> Option<Record> {
-    let head = file.get(offset..offset + RECORD)?;
-    let kind = Kind::of(*head.get(4)?)?;
-    if head.get(5..8)? != [0, 0, 0] {
-        return None;
-    }
-    let length = u32::from_le_bytes(head.get(..4)?.try_into().ok()?) as usize;
+    let (kind, length) = decode_head(file.get(offset..offset + RECORD)?)?;
     let size = record_size(length);
     let whole = file.get(offset..offset.checked_add(size)?)?;
     let written = number(whole, 24)?;

@@ -60,6 +60,7 @@
 
 mod fetch;
 mod format;
+mod reader;
 mod recover;
 mod replay;
 mod segment;
@@ -68,10 +69,10 @@ mod terms;
 mod tests;
 mod write;
 
-use crate::types::{Entry, HardState, Index, NodeId, Position, Settled};
+use crate::types::{Entry, HardState, NodeId, Position, Settled, Unloaded};
 
 pub use format::{decode_entry, encode_entry};
-pub use replay::{Replay, Replayed};
+pub use replay::{Keep, Replay, Replayed};
 pub use terms::Terms;
 pub use write::Wal;
 
@@ -105,7 +106,9 @@ pub struct Recovered {
     pub hard_state: HardState,
     /// The entry before the first one here; zero when nothing was removed.
     pub base: Position,
-    /// The entries behind `base`.
+    /// The entries after `base` that were left on disk.
+    pub unloaded: Unloaded,
+    /// The entries after those.
     pub entries: Vec<Entry>,
     /// What the disk holds up to `base`.
     pub settled: Settled,
@@ -121,7 +124,7 @@ pub fn inspect(
     fs: &dyn crate::fs::Fs,
     options: &Options,
 ) -> Result<Recovered, crate::store::StoreError> {
-    recover::recover(fs, options, Index(0)).map(|found| found.recovered)
+    recover::recover(fs, options, Keep::ALL).map(|found| found.recovered)
 }
 
 /// A tail that was being written when the node ended. Nothing in it was ever acknowledged.

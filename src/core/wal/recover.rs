@@ -1,14 +1,13 @@
 //! Reading the log back. A function of the disk's contents alone; what it finds is checked, and
 //! nothing that was synced is ever given up silently.
 
-use bytes::Bytes;
-
 use super::fetch::Places;
 use super::format::{
     self, BadHeader, HEADER, Header, Kind, RECORD, Record, decode_entry, decode_hard_state,
-    decode_index, decode_position, decode_record,
+    decode_index, decode_position, io,
 };
-use super::{Options, Recovered, Replay, Replayed, Terms, TornTail};
+use super::reader::Reader;
+use super::{Keep, Options, Recovered, Replay, Replayed, Terms, TornTail};
 use crate::fs::Fs;
 use crate::store::StoreError;
 use crate::types::{HardState, Index, Position};
@@ -60,13 +59,13 @@ pub(super) struct Tail {
     pub(super) torn: bool,
 }
 
-/// Reads everything. Entries up to `settled` are checked like the others, but not kept.
-pub(super) fn recover(fs: &dyn Fs, options: &Options, settled: Index) -> Result<Found, StoreError> {
+/// Reads and checks everything, and keeps some of the entries.
+pub(super) fn recover(fs: &dyn Fs, options: &Options, keep: Keep) -> Result<Found, StoreError> {
     let first = first(fs, options)?;
     let (leftovers, sequences): (Vec<u64>, Vec<u64>) =
         sequences(fs)?.into_iter().partition(|s| *s < first);
     check_numbers(first, &leftovers, &sequences)?;
-    let log = Replay::behind(Position::default(), settled);
+    let log = Replay::new(Position::default(), keep);
     let mut state = State { log, ..State::default() };
     let mut found = Found {
         recovered: Recovered::default(),
@@ -77,14 +76,13 @@ pub(super) fn recover(fs: &dyn Fs, options: &Options, settled: Index) -> Result<
         places: Places::new(options.segment_bytes),
         terms: Terms::default(),
     };
-    let mut room = Vec::new();
     for (place, sequence) in sequences.iter().enumerate() {
         let last = place + 1 == sequences.len();
-        let file = read(fs, &format::path(*sequence), room)?;
-        let bytes = file.len() as u64;
+        let file = Reader::open(fs, &format::path(*sequence))?;
+        let bytes = file.length as u64;
         let (path, sequence) = (format::path(*sequence), *sequence);
         let seed = format::seed(&options.identity, sequence);
-        let segment = Segment { path, sequence, file, last, seed };
+        let mut segment = Segment { path, sequence, file, last, seed };
         let Some(header) = segment.header(options)? else {
             if sequence == first && first > 1 {
                 return Err(segment.damaged(0, "its header is damaged"));
@@ -98,13 +96,11 @@ pub(super) fn recover(fs: &dyn Fs, options: &Options, settled: Index) -> Result<
         found.tail = Some(segment.read(header.reused, &mut state, &mut found)?);
         let (base, cuts_from) = (header.base, state.cuts_from);
         found.segments.push(Extent { sequence, base, bytes, cuts_from });
-        // Of a segment whose entries are all settled nothing is kept.
-        room = segment.file.try_into_mut().map(Vec::from).unwrap_or_default();
     }
     found.recovered.hard_state = state.hard_state;
-    let Replayed { terms, base, entries, settled } = state.log.finish();
-    (found.recovered.base, found.recovered.entries) = (base, entries);
-    (found.recovered.settled, found.terms) = (settled, terms);
+    let Replayed { terms, base, unloaded, entries, settled } = state.log.finish();
+    found.recovered = Recovered { base, unloaded, entries, settled, ..found.recovered };
+    found.terms = terms;
     Ok(found)
 }
 
@@ -114,8 +110,9 @@ fn first(fs: &dyn Fs, options: &Options) -> Result<u64, StoreError> {
     if !names.iter().any(|name| format::FIRST.ends_with(&format!("/{name}"))) {
         return Ok(1);
     }
-    let bytes = read(fs, format::FIRST, vec![])?;
-    format::decode_first(&options.identity, &bytes).ok_or_else(|| StoreError::Damaged {
+    let mut file = Reader::open(fs, format::FIRST)?;
+    let bytes = file.bytes(0, HEADER)?;
+    format::decode_first(&options.identity, bytes).ok_or_else(|| StoreError::Damaged {
         path: format::FIRST.to_owned(),
         offset: 0,
         what: "it does not name the first segment".to_owned(),
@@ -154,35 +151,6 @@ fn sequences(fs: &dyn Fs) -> Result<Vec<u64>, StoreError> {
         names.iter().filter_map(|name| format::sequence_of(name)).collect();
     sequences.sort_unstable();
     Ok(sequences)
-}
-
-/// A whole file, read into the memory of `bytes` if that is enough.
-fn read(fs: &dyn Fs, path: &str, mut bytes: Vec<u8>) -> Result<Bytes, StoreError> {
-    let file = fs.open(path, false).map_err(|error| io("open", path, &error))?;
-    let length = file.len().map_err(|error| io("read", path, &error))?;
-    let length = usize::try_from(length).unwrap_or(usize::MAX);
-    if bytes.capacity() < length {
-        bytes = vec![0; length];
-    }
-    bytes.resize(length, 0);
-    let mut done = 0;
-    while let Some(rest) = bytes.get_mut(done..)
-        && !rest.is_empty()
-    {
-        let count = file.read_at(done as u64, rest).map_err(|error| io("read", path, &error))?;
-        if count == 0 {
-            break;
-        }
-        done += count;
-    }
-    bytes.truncate(done);
-    Ok(bytes.into())
-}
-
-/// An operating system's error.
-pub(super) fn io(action: &'static str, path: &str, error: &std::io::Error) -> StoreError {
-    let full = error.kind() == std::io::ErrorKind::StorageFull;
-    StoreError::Io { action, path: path.to_owned(), error: error.to_string(), full }
 }
 
 /// What has been read so far.
@@ -239,7 +207,7 @@ impl State {
 struct Segment {
     path: String,
     sequence: u64,
-    file: Bytes,
+    file: Reader,
     last: bool,
     seed: u64,
 }
@@ -250,14 +218,16 @@ impl Segment {
     }
 
     /// The header; `None` for a last segment whose making was cut short.
-    fn header(&self, options: &Options) -> Result<Option<Header>, StoreError> {
-        let header = match Header::decode(&self.file) {
+    fn header(&mut self, options: &Options) -> Result<Option<Header>, StoreError> {
+        let header = match Header::decode(self.file.bytes(0, HEADER)?) {
             Ok(header) => header,
             Err(BadHeader::Format(format)) => {
                 let what = format!("it is of format {format}, which this version does not read");
                 return Err(StoreError::Foreign { path: self.path.clone(), what });
             }
-            Err(BadHeader::Damaged) if self.last && self.whole_records(0).next().is_none() => {
+            Err(BadHeader::Damaged)
+                if self.last && self.file.most_synced(0, self.seed)?.is_none() =>
+            {
                 return Ok(None);
             }
             Err(BadHeader::Damaged) => return Err(self.damaged(0, "its header is damaged")),
@@ -305,12 +275,17 @@ impl Segment {
     }
 
     /// Takes in the records; gives where writing goes on.
-    fn read(&self, reused: bool, state: &mut State, found: &mut Found) -> Result<Tail, StoreError> {
+    fn read(
+        &mut self,
+        reused: bool,
+        state: &mut State,
+        found: &mut Found,
+    ) -> Result<Tail, StoreError> {
         let mut offset = HEADER;
-        let mut chain = checksum_of_header(&self.file);
+        let mut chain = checksum_of_header(self.file.bytes(0, HEADER)?);
         let mut synced = 0;
         while !state.sealed
-            && let Some(record) = decode_record(&self.file, offset, self.seed)
+            && let Some(record) = self.file.record(offset, self.seed)?
             && record.chain == chain
         {
             state.take(&record).map_err(|what| self.damaged(offset, what))?;
@@ -322,7 +297,7 @@ impl Segment {
             synced = synced.max(record.synced);
         }
         let end = offset as u64;
-        let (sequence, length) = (self.sequence, self.file.len() as u64);
+        let (sequence, length) = (self.sequence, self.file.length as u64);
         if state.sealed {
             return Ok(Tail {
                 sequence,
@@ -337,7 +312,7 @@ impl Segment {
         if !self.last {
             return Err(self.damaged(offset, "it ends without a seal, and another segment follows"));
         }
-        let vouched = self.whole_records(offset).map(|record| record.synced).max();
+        let vouched = self.file.most_synced(offset, self.seed)?;
         if let Some(vouched) = vouched
             && vouched > offset as u64
         {
@@ -348,25 +323,14 @@ impl Segment {
                 ),
             ));
         }
-        let rest = || self.file.iter().skip(offset);
         // In a file that was another segment before, a whole end is followed by one empty header.
-        let whole = reused && rest().take(RECORD).all(|byte| *byte == 0) && vouched.is_none();
-        let torn = !whole && rest().any(|byte| *byte != 0);
+        let whole = reused && self.file.is_zero(offset, offset + RECORD)? && vouched.is_none();
+        let torn = !whole && !self.file.is_zero(offset, self.file.length)?;
         if torn {
             found.recovered.torn =
                 Some(TornTail { path: self.path.clone(), offset: offset as u64 });
         }
         Ok(Tail { sequence, sealed: false, vouched: synced, end, chain, length, torn })
-    }
-
-    /// Every whole record at or behind an offset, chained or not. Records begin at multiples
-    /// of eight.
-    fn whole_records(&self, from: usize) -> impl Iterator<Item = Record> + '_ {
-        let places = (from.next_multiple_of(8)..self.file.len()).step_by(8);
-        places.filter_map(|offset| {
-            let kind = self.file.get(offset + 4)?;
-            (*kind != 0).then(|| decode_record(&self.file, offset, self.seed))?
-        })
     }
 }
 

@@ -1,20 +1,43 @@
 //! A log that is read back at a start, entry by entry, wherever it was written.
 
-use super::Terms;
-use crate::types::{Entry, Index, Position, Settled};
+use std::collections::VecDeque;
 
-/// What has been read so far. Of what a durable checkpoint holds the entries are checked like the
-/// others, but not kept: there may be more of them than memory has room for.
+use super::Terms;
+use crate::types::{Entry, Index, Position, Settled, Unloaded};
+
+/// Which entries a start keeps in memory. The others are checked, too, and stay on disk.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Keep {
+    /// None up to here: a durable checkpoint holds them.
+    pub after: Index,
+    /// Of the rest, the newest that fit into this many bytes, but at least one.
+    pub bytes: usize,
+}
+
+impl Keep {
+    /// Every entry.
+    pub const ALL: Self = Self::after(Index(0));
+
+    /// Every entry after a checkpoint's last one.
+    #[must_use]
+    pub const fn after(after: Index) -> Self {
+        Self { after, bytes: usize::MAX }
+    }
+}
+
+/// What has been read so far.
 #[derive(Clone, Debug, Default)]
 pub struct Replay {
+    keep: Keep,
     terms: Terms,
-    /// The entry before the first of `entries`.
+    /// The entry before the first one that the checkpoint lacks.
     base: Position,
-    entries: Vec<Entry>,
-    /// Entries up to here are not kept.
-    settled: Index,
-    /// The bytes of those that were not.
+    /// The bytes of the entries up to `base`.
     settled_bytes: u64,
+    unloaded: Unloaded,
+    entries: VecDeque<Entry>,
+    /// The bytes of `entries`.
+    bytes: usize,
 }
 
 /// What was read.
@@ -22,20 +45,21 @@ pub struct Replay {
 pub struct Replayed {
     /// The terms of all of it.
     pub terms: Terms,
-    /// The entry before the first of `entries`.
+    /// The entry before the first one that the checkpoint lacks.
     pub base: Position,
-    /// What is not settled.
+    /// The entries after `base` that were left on disk.
+    pub unloaded: Unloaded,
+    /// The entries after those.
     pub entries: Vec<Entry>,
-    /// What is.
+    /// What the disk holds up to `base`.
     pub settled: Settled,
 }
 
 impl Replay {
-    /// Before the first entry of a log that begins behind `base`. A durable checkpoint holds everything up
-    /// to `settled`.
+    /// Begins to read a log whose first entry follows `base`.
     #[must_use]
-    pub fn behind(base: Position, settled: Index) -> Self {
-        Self { terms: Terms::behind(base), base, settled, ..Self::default() }
+    pub fn new(base: Position, keep: Keep) -> Self {
+        Self { terms: Terms::behind(base), base, keep, ..Self::default() }
     }
 
     /// The last entry, or the one before the first.
@@ -57,11 +81,18 @@ impl Replay {
             return Err("the entries' term falls");
         }
         self.terms.append(position);
-        if position.index <= self.settled {
+        if position.index <= self.keep.after {
             self.base = position;
             self.settled_bytes += entry.weight() as u64;
         } else {
-            self.entries.push(entry);
+            self.bytes += entry.weight();
+            while self.bytes > self.keep.bytes
+                && let Some(oldest) = self.entries.pop_front()
+            {
+                self.bytes -= oldest.weight();
+                self.unloaded.push(&oldest);
+            }
+            self.entries.push_back(entry);
         }
         Ok(())
     }
@@ -75,23 +106,24 @@ impl Replay {
             return Err("a truncation outside the log");
         }
         self.terms.truncate_from(from);
-        let keep = from.0.saturating_sub(self.base.index.0 + 1);
-        self.entries.truncate(usize::try_from(keep).unwrap_or(usize::MAX));
+        let kept = self.entries.partition_point(|entry| entry.index < from);
+        self.bytes -= self.entries.drain(kept..).map(|entry| entry.weight()).sum::<usize>();
+        self.unloaded.truncate_from(from, self.base);
         self.base = self.base.min(self.terms.last());
         Ok(())
     }
 
     /// The log goes on behind there, and what was before does not count.
     pub fn begin_anew(&mut self, base: Position) {
-        *self = Self::behind(base, self.settled);
+        *self = Self::new(base, self.keep);
     }
 
     /// The end.
     #[must_use]
     pub fn finish(self) -> Replayed {
-        let Self { terms, base, entries, settled_bytes, .. } = self;
+        let Self { terms, base, unloaded, entries, settled_bytes, .. } = self;
         let settled =
             Settled { entries: base.index.0 - terms.begin().index.0, bytes: settled_bytes };
-        Replayed { terms, base, entries, settled }
+        Replayed { terms, base, unloaded, entries: entries.into(), settled }
     }
 }

@@ -3,8 +3,8 @@
 use std::io;
 
 use super::Options;
-use super::format::{self, HEADER, Header, Kind, RECORD, encode_record, record_size};
-use super::recover::{Extent, Tail, checksum_of_header, io};
+use super::format::{self, HEADER, Header, Kind, RECORD, encode_record, io, record_size};
+use super::recover::{Extent, Tail, checksum_of_header};
 use crate::fs::{File, Fs};
 use crate::store::StoreError;
 use crate::types::{Index, Position};

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use super::fetch::Places;
 use super::format::{
     self, HEADER, Header, Kind, encode_entry, encode_hard_state, encode_position, encode_record,
-    record_size,
+    io, record_size,
 };
-use super::recover::{Extent, Found, io, recover};
+use super::recover::{Extent, Found, recover};
 use super::segment::{Segment, Spare};
-use super::{Options, Recovered, Terms};
+use super::{Keep, Options, Recovered, Terms};
 use crate::fs::Fs;
 use crate::store::{Fetched, LogStore, StoreError};
 use crate::types::{Entry, HardState, Index, Position};
@@ -63,22 +63,21 @@ impl Wal {
     /// `Foreign` where it is somebody else's, `Damaged` where something that was durable once
     /// is not there any more, `Io` where the disk fails. Nothing is changed then.
     pub fn open(fs: Arc<dyn Fs>, options: Options) -> Result<(Self, Recovered), StoreError> {
-        Self::open_behind(fs, options, Index(0))
+        Self::open_keeping(fs, options, Keep::ALL)
     }
 
-    /// As `open`, but of what a durable checkpoint holds, up to `settled`, no entries are given: there may
-    /// be more of them than memory has room for.
+    /// As `open`, but returns only some of the entries: all of them may not fit into memory.
     ///
     /// # Errors
     /// As `open`.
-    pub fn open_behind(
+    pub fn open_keeping(
         fs: Arc<dyn Fs>,
         options: Options,
-        settled: Index,
+        keep: Keep,
     ) -> Result<(Self, Recovered), StoreError> {
         fs.create_dir(format::DIR).map_err(|error| io("create", format::DIR, &error))?;
         let Found { recovered, tail, next_sequence, mut segments, places, terms, leftovers } =
-            recover(&*fs, &options, settled)?;
+            recover(&*fs, &options, keep)?;
         let reopened = match (&tail, segments.last()) {
             (Some(tail), Some(extent)) => Segment::reopen(&*fs, &options, tail, extent)?,
             (_, _) => None,

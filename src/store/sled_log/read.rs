@@ -5,8 +5,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use quorate_core::store::StoreError;
-use quorate_core::types::Index;
-use quorate_core::wal::{Identity, Recovered, Replay, Replayed};
+use quorate_core::wal::{Identity, Keep, Recovered, Replay, Replayed};
 
 use super::SledLog;
 use super::format::{
@@ -31,7 +30,7 @@ pub(super) fn open(
     path: &Path,
     cache_bytes: u64,
     identity: &Identity,
-    settled: Index,
+    keep: Keep,
 ) -> Result<(SledLog, Recovered), StoreError> {
     make_dir(path).map_err(|error| io_error("create", path, &error))?;
     let watermark = Watermark::open(&path.join(WATERMARK))?;
@@ -51,7 +50,7 @@ pub(super) fn open(
     let meta = get(META)?.ok_or_else(|| damaged(path, "its beginning is missing"))?;
     let meta = Meta::decode(&meta).ok_or_else(|| damaged(path, "its beginning is unreadable"))?;
     check_mark(path, &meta, &watermark.newest())?;
-    read(path, db, watermark, meta, settled)
+    read(path, db, watermark, meta, keep)
 }
 
 /// Why sled does not open the log, or does not read it.
@@ -71,7 +70,7 @@ fn begin(path: &Path, db: Db, identity: &Identity) -> Result<(SledLog, Recovered
     batch.insert(META, meta.encode());
     db.db.apply_batch(batch).map_err(|error| db.failed("write", error))?;
     db.sync()?;
-    let (log, _) = Found::new(meta, Index(0)).into_log(db, watermark, meta)?;
+    let (log, _) = Found::new(meta, Keep::ALL).into_log(db, watermark, meta)?;
     Ok((log, Recovered::default()))
 }
 
@@ -120,9 +119,9 @@ fn read(
     db: Db,
     watermark: Watermark,
     meta: Meta,
-    settled: Index,
+    keep: Keep,
 ) -> Result<(SledLog, Recovered), StoreError> {
-    let mut found = Found::new(meta, settled);
+    let mut found = Found::new(meta, keep);
     for item in db.db.scan_prefix([RECORD]) {
         let (key, piece) = item.map_err(|error| refused(path, NotOpened::of(path, error)))?;
         let taken = found.piece(&key, &piece, &watermark.newest());
@@ -152,9 +151,9 @@ struct Found {
 }
 
 impl Found {
-    fn new(meta: Meta, settled: Index) -> Self {
+    fn new(meta: Meta, keep: Keep) -> Self {
         Self {
-            log: Replay::behind(meta.base, settled),
+            log: Replay::new(meta.base, keep),
             first: meta.first,
             next: meta.first,
             chain: None,
@@ -231,9 +230,10 @@ impl Found {
         meta: Meta,
     ) -> Result<(SledLog, Recovered), StoreError> {
         let bytes = db.bytes()?;
-        let Replayed { terms, base, entries, settled } = self.log.finish();
+        let Replayed { terms, base, unloaded, entries, settled } = self.log.finish();
         let hard_state = meta.hard_state;
-        let recovered = Recovered { hard_state, base, entries, settled, ..Recovered::default() };
+        let recovered =
+            Recovered { hard_state, base, unloaded, entries, settled, ..Recovered::default() };
         let log = SledLog {
             db,
             watermark,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_core::store::{LogStore, StoreError};
 use quorate_core::types::{Entry, HardState, Index, NodeId, Payload, Position, Term};
-use quorate_core::wal::{Identity, Options, Recovered, Wal};
+use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal};
 use tempfile::TempDir;
 
 use crate::store::disk::Disk;
@@ -25,7 +25,7 @@ pub(super) fn open(dir: &Path) -> Result<(SledLog, Recovered), StoreError> {
 fn open_behind(dir: &Path, settled: Index) -> Result<(SledLog, Recovered), StoreError> {
     let deadline = Instant::now() + Duration::from_secs(10);
     loop {
-        match SledLog::open(dir, IDENTITY, settled) {
+        match SledLog::open(dir, IDENTITY, Keep::after(settled)) {
             Err(StoreError::Io { error, .. })
                 if error.contains("lock") && Instant::now() < deadline =>
             {
@@ -106,7 +106,7 @@ fn the_log_of_another_is_refused_and_so_is_one_without_its_watermark() {
     let dir = TempDir::new().unwrap();
     written(dir.path(), 2);
     let other = Identity { incarnation: 78, ..IDENTITY };
-    let refused = SledLog::open(dir.path(), other, Index(0)).map(drop);
+    let refused = SledLog::open(dir.path(), other, Keep::ALL).map(drop);
     assert!(matches!(refused, Err(StoreError::Foreign { .. })), "{refused:?}");
     std::fs::remove_file(dir.path().join("watermark")).unwrap();
     let refused = open(dir.path()).map(drop);
@@ -290,7 +290,7 @@ impl Mirror {
         // Now and then there is a checkpoint, and nothing of what it holds is given.
         let has_checkpoint = self.synced.entries.len() % 2 == 1;
         let settled = Index(if has_checkpoint { self.synced.trimmed } else { 0 });
-        let (wal, in_segments) = Wal::open_behind(disk, options, settled).unwrap();
+        let (wal, in_segments) = Wal::open_keeping(disk, options, Keep::after(settled)).unwrap();
         let (sled, in_sled) = open_behind(&self.dir.path().join("sled-log"), settled).unwrap();
         assert!(in_segments.base.index >= settled && in_sled.base.index >= settled);
         self.synced.check("segments", &in_segments);

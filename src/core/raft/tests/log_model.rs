@@ -4,7 +4,9 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use crate::raft::log::Log;
-use crate::types::{Entry, Index, Member, Membership, NodeId, Payload, Position, Settled, Term};
+use crate::types::{
+    Entry, Index, Member, Membership, NodeId, Payload, Position, Settled, Term, Unloaded,
+};
 
 #[derive(Clone, Debug)]
 enum Op {
@@ -216,7 +218,7 @@ proptest! {
     ) {
         let base_membership = (base > 0).then(|| Membership::of(vec![]));
         let base = Position { term: Term(base.min(1)), index: Index(base) };
-        let mut log = Log::recovered(base, Settled::default(), base_membership.clone(), vec![]);
+        let mut log = Log::recovered(base, Settled::default(), base_membership.clone(), Unloaded::default(), vec![]);
         let mut model = Model {
             base,
             begin: base.index,
@@ -239,7 +241,7 @@ proptest! {
         model.durable = model.last().index.0;
         model.begin = model.base.index;
         let membership = model.base_membership.clone();
-        let again = Log::recovered(model.base, Settled::default(), membership, model.entries.clone());
+        let again = Log::recovered(model.base, Settled::default(), membership, Unloaded::default(), model.entries.clone());
         model.is_told_by(&again);
     }
 }

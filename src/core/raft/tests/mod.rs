@@ -14,6 +14,7 @@ mod harness;
 mod lagging;
 mod learners;
 mod leases;
+mod loading;
 mod log_model;
 mod machine;
 mod members;

@@ -12,7 +12,7 @@ use quorate_core::store::{LogStore, StoreError};
 use quorate_core::types::{
     HardState, Index, Member, Membership, Moment, NodeId, Position, Term, Ticket,
 };
-use quorate_core::wal::{Identity, Options, Recovered, Wal, inspect};
+use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal, inspect};
 use quorate_core::watch::{Bounds, Publisher};
 
 use super::checkpoint::Checkpoint;
@@ -321,7 +321,8 @@ impl Machine {
         let mut all = inspect(&self.fs, &options)?;
         let settled =
             self.checkpoint.as_ref().map_or(Index(0), |checkpoint| checkpoint.position().index);
-        let opened = Wal::open_behind(Arc::new(self.fs.clone()), options, settled);
+        let keep = Keep { after: settled, bytes: self.config(plan).piece_bytes() };
+        let opened = Wal::open_keeping(Arc::new(self.fs.clone()), options, keep);
         let (mut wal, mut recovered) = opened?;
         if std::mem::take(&mut self.fresh) && !self.joins {
             let first = Boot::first(membership(plan.nodes));
@@ -336,6 +337,7 @@ impl Machine {
         let boot = Boot {
             hard_state: recovered.hard_state,
             base: recovered.base,
+            unloaded: recovered.unloaded,
             entries: recovered.entries,
             settled: recovered.settled,
             state: state.position(),

@@ -135,7 +135,11 @@ fn take(fs: &MemoryFs, wal: &mut Wal, model: &mut Model, step: &Step) {
         }
         Step::Reopen => {
             let settled = Index(model.trimmed);
-            let opened = Wal::open_behind(Arc::new(fs.clone()), options(5_000), settled);
+            let opened = Wal::open_keeping(
+                Arc::new(fs.clone()),
+                options(5_000),
+                crate::wal::Keep::after(settled),
+            );
             let (again, found) = opened.unwrap();
             *wal = again;
             let kept = usize::try_from(model.trimmed - model.base.index.0).unwrap();

@@ -1,0 +1,84 @@
+//! Reads a file of the log through a small window, so that recovery never holds a whole segment.
+
+use bytes::Bytes;
+
+use super::format::{self, RECORD, Record, io};
+use crate::fs::{File, Fs};
+use crate::store::StoreError;
+
+/// An open file, and the part of it that was read last.
+pub(super) struct Reader {
+    file: Box<dyn File>,
+    path: String,
+    /// The file's length.
+    pub(super) length: usize,
+    /// The fewest bytes that are read at a time.
+    step: usize,
+    window: Bytes,
+    /// The window's offset in the file.
+    start: usize,
+}
+
+impl Reader {
+    /// The window is a 256th of the file, so that the small files of tests have several, too.
+    pub(super) fn open(fs: &dyn Fs, path: &str) -> Result<Self, StoreError> {
+        let file = fs.open(path, false).map_err(|error| io("open", path, &error))?;
+        let length = file.len().map_err(|error| io("read", path, &error))?;
+        let length = usize::try_from(length).unwrap_or(usize::MAX);
+        let step = (length / 256).clamp(512, 1 << 20);
+        Ok(Self { file, path: path.to_owned(), length, step, window: Bytes::new(), start: 0 })
+    }
+
+    /// The `count` bytes at an offset; fewer only at the end of the file.
+    pub(super) fn bytes(&mut self, offset: usize, count: usize) -> Result<&[u8], StoreError> {
+        let left = self.length.saturating_sub(offset);
+        let count = count.min(left);
+        if offset < self.start || offset + count > self.start + self.window.len() {
+            let mut window = vec![0; count.max(self.step).min(left)];
+            let read = self.file.read_at(offset as u64, &mut window);
+            window.truncate(read.map_err(|error| io("read", &self.path, &error))?);
+            self.window = window.into();
+            self.start = offset;
+        }
+        let rest = self.window.get(offset - self.start..).unwrap_or_default();
+        Ok(rest.get(..count).unwrap_or(rest))
+    }
+
+    /// The record at an offset, if there is a whole one.
+    pub(super) fn record(
+        &mut self,
+        offset: usize,
+        seed: u64,
+    ) -> Result<Option<Record>, StoreError> {
+        let size = format::claimed_size(self.bytes(offset, RECORD)?);
+        let Some(size) = size.filter(|size| *size <= self.length - offset) else {
+            return Ok(None);
+        };
+        self.bytes(offset, size)?;
+        Ok(format::decode_record(&self.window, offset - self.start, seed))
+    }
+
+    /// The highest `synced` of the whole records from an offset on, chained or not; `None` if there
+    /// is no such record. Records begin at multiples of eight.
+    pub(super) fn most_synced(
+        &mut self,
+        from: usize,
+        seed: u64,
+    ) -> Result<Option<u64>, StoreError> {
+        let mut most = None;
+        for offset in (from.next_multiple_of(8)..self.length).step_by(8) {
+            most = most.max(self.record(offset, seed)?.map(|record| record.synced));
+        }
+        Ok(most)
+    }
+
+    /// Whether the file has only zeros in `[from, to)`.
+    pub(super) fn is_zero(&mut self, from: usize, to: usize) -> Result<bool, StoreError> {
+        for offset in (from..to.min(self.length)).step_by(self.step) {
+            if self.bytes(offset, self.step.min(to - offset))?.iter().any(|byte| *byte != 0) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
