@@ -14,6 +14,7 @@ pub mod cluster;
 pub mod configuration;
 pub mod connect;
 pub mod doctor;
+pub mod export;
 pub mod fsync;
 pub mod keys;
 pub mod lease;
@@ -62,7 +63,15 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
             .write_style(say::style())
             .init();
     }
-    if !matches!(command, Command::Node(_) | Command::Cluster | Command::Playground(_)) {
+    let handles_signals = matches!(
+        command,
+        Command::Node(_)
+            | Command::Cluster
+            | Command::Playground(_)
+            | Command::Lock(_)
+            | Command::Elect(_)
+    );
+    if !handles_signals {
         crate::signals::end_as_first_process();
     }
     let writes_config = matches!(command, Command::Config { command: ConfigCommand::Init });
@@ -110,7 +119,7 @@ fn execute(common: &Common, command: Command) -> Result<(), Failed> {
         Command::Doctor { directory: None } => block_on(doctor::cluster(common)),
         Command::Import(args) => block_on(bulk::import(common, &args)),
         Command::Verify(args) => block_on(bulk::verify(common, &args)),
-        Command::Export(args) => bulk::export(common, &args),
+        Command::Export(args) => block_on(export::export(common, &args)),
         Command::Bench(args) => block_on(bench::bench(common, &args)),
         Command::Fsync(args) => fsync::fsync(common, &args),
         Command::Config { command } => configuration::config(common, &command),

@@ -14,6 +14,7 @@ use quorate::cli::{self, output::exit, parsing, say::say, words};
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
+    cli::lock::become_job_if_asked();
     let (words, takes_values) = words::marked(std::env::args_os());
     let cli = match parsing::parse(words) {
         Ok(cli) => cli,

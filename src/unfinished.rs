@@ -90,7 +90,7 @@ fn remove(path: &Path) {
 
 /// The signals that this process was started to ignore, as `nohup` and a shell's `&` ask for: to
 /// listen to one is to end at it after all. proc(5), `SigIgn`: a bit for each, from signal 1 on.
-fn ignored() -> u64 {
+pub(crate) fn ignored() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)

@@ -15,6 +15,13 @@ use quorate_harness::proxy::{Place, Way};
 use quorate_harness::{Cluster, Running, Setup, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 
+#[path = "locks/commands.rs"]
+mod commands;
+#[path = "locks/lines.rs"]
+mod lines;
+#[path = "locks/lists.rs"]
+mod lists;
+
 /// The shortest lease that there is: what dies is soon gone.
 const SHORT: Duration = Duration::from_secs(1);
 

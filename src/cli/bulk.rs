@@ -1,4 +1,4 @@
-//! `import`, `verify` and `export`: many keys, pipelined, with a bar for whoever watches.
+//! `import` and `verify`: many keys, pipelined, with a bar for whoever watches.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -8,16 +8,12 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use quorate_client::{Client, Error, Limits, Pending};
 use quorate_core::wire::client::{Get, Op, Put, Success};
 use serde_json::{Value, json};
-use ureq::http::Response;
-use ureq::{Agent, Body};
 
-use super::access;
 use super::ahead::{self, Held};
-use super::args::{CellArgs, Common, ExportArgs, ImportArgs, VerifyArgs};
-use super::connect::{builder, endpoints, http_agent, key, shows_token};
-use super::output::{Failed, escape, exit, is_read, print_line};
+use super::args::{CellArgs, Common, ImportArgs, VerifyArgs};
+use super::connect::builder;
+use super::output::{Failed, escape, exit, print_line};
 use super::records::{Cells, Record, Records};
-use super::say::say;
 
 /// A bar on stderr, by bytes where the total is known; hidden where nobody watches.
 fn bar(total: Option<u64>, quiet: bool) -> ProgressBar {
@@ -311,123 +307,4 @@ fn compare(record: &Record, times: Option<u64>, answer: &Success, findings: &mut
         let what = format!("was written {} times", entry.version);
         findings.tell(|f| &mut f.rewritten, &record.key, &what);
     }
-}
-
-/// So many leaders may be named one after the other, while they change.
-const LEADERS: usize = 5;
-
-/// `export`: every key of a prefix as JSON lines, page by page. Each page is linearizable; a
-/// store that is written meanwhile is not seen at one point in time, and that is said.
-///
-/// # Errors
-/// When no node answers.
-pub fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
-    let prefix = key(&args.prefix, &args.escapes)?;
-    let endpoints = endpoints(common)?;
-    // It keeps its connection from page to page.
-    let agent = http_agent();
-    let mut after: Option<Vec<u8>> = None;
-    let mut revisions: Option<(u64, u64)> = None;
-    loop {
-        let page = page(common, &agent, &endpoints, &prefix, after.as_deref())?;
-        let revision = page.get("revision").and_then(Value::as_u64).unwrap_or(0);
-        revisions = Some((revisions.map_or(revision, |(first, _)| first), revision));
-        let entries = page.get("entries").and_then(Value::as_array).cloned().unwrap_or_default();
-        for entry in &entries {
-            print_line(export_line(entry))?;
-        }
-        let last = entries.last().and_then(|entry| bytes_of(entry, "key"));
-        match (page.get("more").and_then(Value::as_bool), last) {
-            (Some(true), Some(last)) if is_read() => after = Some(last),
-            _ => break,
-        }
-    }
-    if let Some((first, last)) = revisions
-        && first != last
-        && !common.quiet
-    {
-        say(format_args!(
-            "quorate: the store was written meanwhile: the pages are of revisions {first} to {last}"
-        ));
-    }
-    Ok(())
-}
-
-fn bytes_of(entry: &Value, name: &str) -> Option<Vec<u8>> {
-    use base64::Engine;
-    let text = entry.get(format!("{name}_base64"))?.as_str()?;
-    base64::engine::general_purpose::STANDARD.decode(text).ok()
-}
-
-/// Text where it is text, else base64: as `import` reads it.
-fn export_line(entry: &Value) -> Value {
-    let mut line = serde_json::Map::new();
-    for name in ["key", "value"] {
-        let encoded = format!("{name}_base64");
-        let (name, field) = match entry.get(name) {
-            Some(text) => (name.to_owned(), text.clone()),
-            None => (encoded.clone(), entry.get(&encoded).cloned().unwrap_or_default()),
-        };
-        line.insert(name, field);
-    }
-    line.into()
-}
-
-/// One page, from whichever endpoint answers; a follower redirects to the leader.
-fn page(
-    common: &Common,
-    agent: &Agent,
-    endpoints: &[String],
-    prefix: &[u8],
-    after: Option<&[u8]>,
-) -> Result<Value, Failed> {
-    let deadline = Instant::now() + Duration::from_millis(common.timeout_ms);
-    let after = after.map(|key| format!("&after={}", percent(key))).unwrap_or_default();
-    let query = format!("/v1/kv?limit=1000&prefix={}{after}", percent(prefix));
-    let mut last = String::from("no endpoint");
-    loop {
-        for endpoint in endpoints {
-            let url = format!("{}://{endpoint}{query}", access::scheme(endpoint));
-            let answer = follow(agent, url, Duration::from_millis(common.timeout_ms));
-            match answer {
-                Ok(mut response) => {
-                    let body = response.body_mut().with_config().limit(1 << 30).read_to_vec();
-                    let body = body.map_err(|error| {
-                        Failed::new(exit::UNREACHABLE, "unreachable", error.to_string())
-                    })?;
-                    return serde_json::from_slice(&body).map_err(|error| {
-                        Failed::new(exit::INTERNAL, "internal", error.to_string())
-                    });
-                }
-                Err(error) => {
-                    access::refused(&error).map_or(Ok(()), Err)?;
-                    last = format!("{endpoint}: {}", access::plain(&error));
-                }
-            }
-        }
-        if Instant::now() >= deadline {
-            let text = format!("no node answers: {last}. Nothing more was read");
-            return Err(Failed::new(exit::UNREACHABLE, "unreachable", text));
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
-/// Asks a node, and then the leader where it names one. ureq follows such an answer by itself, without the token (its
-/// `RedirectAuthHeaders`).
-fn follow(agent: &Agent, mut url: String, time: Duration) -> Result<Response<Body>, ureq::Error> {
-    for _ in 0..LEADERS {
-        let request = shows_token(agent.get(&url)).config().max_redirects(0);
-        let answer = request.timeout_global(Some(time)).build().call()?;
-        let leader = answer.headers().get("location").and_then(|url| url.to_str().ok());
-        match leader.filter(|_| answer.status().is_redirection()) {
-            Some(leader) => url = leader.to_owned(),
-            None => return Ok(answer),
-        }
-    }
-    Err(ureq::Error::TooManyRedirects)
-}
-
-fn percent(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("%{byte:02X}")).collect()
 }

@@ -1,32 +1,34 @@
 //! `lock`, `elect` and `observe`: commands that run on one machine at a time, and who it is.
 
-use std::convert::Infallible;
-use std::future::poll_fn;
-use std::io::IsTerminal;
-use std::os::unix::process::ExitStatusExt;
-use std::process::{ExitStatus, Stdio};
-use std::task::Poll;
 use std::time::Duration;
 
 use quorate_client::{Client, Contender, Error, Held, Lock};
-use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use serde_json::{Map, Value};
-use tokio::process::{Child, Command};
-use tokio::signal::unix::{self, SignalKind};
-use tokio::time::{sleep, timeout};
+use signal_hook::consts::{SIGINT, SIGTERM};
+use tokio::time::timeout;
 
 use super::args::{Common, ElectArgs, LockArgs};
 use super::connect::builder;
 use super::output::{Failed, escape, exit, insert_bytes, is_read, print_line, print_list};
-use crate::signals;
+use endings::Endings;
+
+mod descendants;
+mod detach;
+mod endings;
+mod job;
+
+pub use detach::become_job_if_asked;
+
+/// How long a command that got no turn waits to leave the line: long enough for a change of leader.
+const LEAVING: Duration = Duration::from_secs(3);
 
 /// `lock`
 ///
 /// # Errors
 /// The command's exit code; 75 where the lock was not to be had in time, or was lost.
 pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
-    // Locks are waited for, not requests.
-    let client = builder(common)?.connect().await?;
+    let mut endings = Endings::listen();
+    let client = unless_ended(&mut endings, builder(common)?.connect()).await?;
     let mut lock = client.lock(&args.name).slots(args.slots);
     if let Some(ttl) = args.ttl {
         lock = lock.ttl(Duration::from_millis(ttl));
@@ -35,21 +37,25 @@ pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
         lock = lock.holder(holder.clone());
     }
     if args.list {
-        return list(common, &lock).await;
+        return unless_ended(&mut endings, list(common, &lock)).await;
     }
     let ask = async {
         match args.wait {
-            Some(0) => lock.try_acquire().await,
             Some(wait) => lock.acquire_within(Duration::from_millis(wait)).await,
             None => lock.acquire().await.map(Some),
         }
     };
-    let Some(held) = wait(&client, ask).await? else {
+    let Some(held) = wait(&client, &mut endings, ask).await? else {
+        if !leave(&client).await {
+            let text =
+                format!("the lock \"{}\" was not acquired in time, and no node answers", args.name);
+            return Err(Failed::new(exit::OVERLOADED, "locked", text));
+        }
         let text =
             format!("somebody else has the lock \"{}\": `quorate lock {0} --list`", args.name);
         return Err(Failed::new(exit::OVERLOADED, "locked", text));
     };
-    let done = work(held, &args.command).await;
+    let done = work(held, &mut endings, &args.command).await;
     let _ = client.close().await;
     done
 }
@@ -59,13 +65,14 @@ pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
 /// # Errors
 /// As [`lock`].
 pub async fn elect(common: &Common, args: &ElectArgs) -> Result<(), Failed> {
-    let client = builder(common)?.connect().await?;
+    let mut endings = Endings::listen();
+    let client = unless_ended(&mut endings, builder(common)?.connect()).await?;
     let mut election = client.election(&args.name);
     if let Some(ttl) = args.ttl {
         election = election.ttl(Duration::from_millis(ttl));
     }
-    let held = wait(&client, election.campaign(args.value.clone())).await?;
-    let done = work(held, &args.command).await;
+    let held = wait(&client, &mut endings, election.campaign(args.value.clone())).await?;
+    let done = work(held, &mut endings, &args.command).await;
     let _ = client.close().await;
     done
 }
@@ -93,25 +100,42 @@ pub async fn observe(common: &Common, name: &str) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Waits for a turn. Who is told to stop meanwhile leaves the line, or the others would wait for the dead.
+/// Waits for a turn, and leaves the line if a signal or a failure comes first.
 async fn wait<T>(
     client: &Client,
+    endings: &mut Endings,
     turn: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Failed> {
+    let turn = unless_ended(endings, turn).await;
+    if turn.is_err() {
+        leave(client).await;
+    }
+    turn
+}
+
+/// Drops the work when a signal comes. The signal goes first, so that no job begins after it.
+async fn unless_ended<T, E: Into<Failed>>(
+    endings: &mut Endings,
+    work: impl Future<Output = Result<T, E>>,
+) -> Result<T, Failed> {
     tokio::select! {
-        turn = turn => Ok(turn?),
-        () = signals::stop() => {
-            let _ = timeout(Duration::from_secs(1), client.clone().close()).await;
-            Err(Failed::silent(128 + Signal::INT.as_raw()))
-        }
+        biased;
+        // Scripts rely on 130 for SIGTERM, too.
+        number = endings.next() => Err(Failed::silent(128 + if number == SIGTERM { SIGINT } else { number })),
+        done = work => done.map_err(Into::into),
     }
 }
 
+/// Closes the session, which follows the release of a place that was dropped. False if no node answers.
+async fn leave(client: &Client) -> bool {
+    matches!(timeout(LEAVING, client.clone().close()).await, Ok(Ok(())))
+}
+
 /// Does what is to be done while this is held, and releases it.
-async fn work(held: Held, command: &[String]) -> Result<(), Failed> {
+async fn work(held: Held, endings: &mut Endings, command: &[String]) -> Result<(), Failed> {
     let done = match command.split_first() {
-        Some((program, words)) => run(&held, program, words).await,
-        None => hold(&held).await,
+        Some((program, words)) => job::run(&held, endings, program, words).await,
+        None => hold(&held, endings).await,
     };
     // The work is done; what cannot be released ends by itself.
     let _ = held.release().await;
@@ -137,94 +161,15 @@ fn in_words(Contender { value, fence, lease, holds, .. }: &Contender) -> String 
 }
 
 /// Holds it until somebody ends this command.
-async fn hold(held: &Held) -> Result<(), Failed> {
+async fn hold(held: &Held, endings: &mut Endings) -> Result<(), Failed> {
     print_line(held.fence())?;
     tokio::select! {
-        () = signals::stop() => Ok(()),
+        number = endings.next() => match number {
+            SIGINT | SIGTERM => Ok(()),
+            _ => Err(Failed::silent(128 + number)),
+        },
         () = held.lost() => Err(lost("the lock was lost")),
     }
-}
-
-/// Runs the command, which ends before the lock can be anybody else's: it is asked to end when the lock counts as
-/// lost here, and killed with all that it started halfway between that and the end of its lease.
-async fn run(held: &Held, program: &str, words: &[String]) -> Result<(), Failed> {
-    let mut command = Command::new(program);
-    command.args(words).process_group(0);
-    command.env("QUORATE_FENCE", held.fence().to_string());
-    command.env("QUORATE_LOCK_KEY", escape(held.key()));
-    if std::io::stdin().is_terminal() {
-        // A terminal stops whoever reads it in another group than its own, and the lock would be held for ever.
-        command.stdin(Stdio::null());
-    }
-    let mut child = command.spawn().map_err(|error| Failed::file(program, &error))?;
-    // Asked for now: a child that has ended has no number any more, but what it started may go on.
-    let group = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
-    let status = tokio::select! {
-        status = child.wait() => status,
-        never = pass_on(group) => match never {},
-        () = held.lost() => {
-            end(&mut child, group, held.lease().ttl() / 20).await;
-            return Err(lost("the lock was lost, so the command was ended"));
-        }
-    };
-    status.map_err(|error| Failed::file(program, &error)).and_then(ended)
-}
-
-/// What would end or stop this process and leave the command without a lock, and what the command gets instead: a
-/// closed terminal's signal as it is, which it ignores under `nohup`, and none for Ctrl-Z.
-const PASSED_ON: [(Signal, Option<Signal>); 5] = [
-    (Signal::HUP, Some(Signal::HUP)),
-    (Signal::INT, Some(Signal::TERM)),
-    (Signal::QUIT, Some(Signal::TERM)),
-    (Signal::TERM, Some(Signal::TERM)),
-    (Signal::TSTP, None),
-];
-
-/// Passes on each signal that comes. The lock is watched over meanwhile, however long the command takes to end.
-async fn pass_on(group: Option<Pid>) -> Infallible {
-    let listen = |(from, to): (Signal, _)| {
-        let signals = unix::signal(SignalKind::from_raw(from.as_raw()));
-        (signals.expect("signals can be listened to"), to)
-    };
-    let mut all = PASSED_ON.map(listen);
-    poll_fn(|context| {
-        for (signals, to) in &mut all {
-            while let Poll::Ready(Some(())) = signals.poll_recv(context) {
-                if let Some(to) = to {
-                    signal(group, *to);
-                }
-            }
-        }
-        Poll::Pending
-    })
-    .await
-}
-
-/// Ends the command and all that it started: some of it may be left when the command itself has ended.
-async fn end(child: &mut Child, group: Option<Pid>, within: Duration) {
-    signal(group, Signal::TERM);
-    let all = async {
-        let _ = child.wait().await;
-        while group.is_some_and(|group| test_kill_process_group(group).is_ok()) {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    if timeout(within, all).await.is_err() {
-        signal(group, Signal::KILL);
-    }
-}
-
-/// To the command and all that it started.
-fn signal(group: Option<Pid>, signal: Signal) {
-    // One that has ended just now needs none.
-    let _ = group.map(|group| kill_process_group(group, signal));
-}
-
-/// As a shell tells it.
-fn ended(status: ExitStatus) -> Result<(), Failed> {
-    let code =
-        status.code().or(status.signal().map(|signal| 128 + signal)).unwrap_or(exit::INTERNAL);
-    if code == 0 { Ok(()) } else { Err(Failed::silent(code)) }
 }
 
 fn lost(text: &str) -> Failed {

@@ -4,7 +4,7 @@ use std::io::{IsTerminal, Write};
 
 use bytes::Bytes;
 use quorate_client::{
-    Client, Consistency, DeletedRange, Error, ErrorCode, Found, KeyRange, KeyValue, Range,
+    Client, Consistency, DeletedRange, Error, ErrorCode, Found, KeyRange, KeyValue, Pages, Range,
 };
 use serde_json::{Value, json};
 
@@ -80,37 +80,40 @@ pub async fn range(common: &Common, args: &RangeArgs) -> Result<(), Failed> {
     pages(common, args, &client, range).await
 }
 
-/// Asks for one page after the other. Each is a view of its own revision, and printed before the next one
-/// is asked for.
+/// Prints all pages, which are of one revision.
 async fn pages(
     common: &Common,
     args: &RangeArgs,
     client: &Client,
-    mut range: Range,
+    range: Range,
 ) -> Result<(), Failed> {
     let one_value = common.json() && common.output != Format::Jsonl;
-    let (mut left, mut is_first, mut unclear) = (args.limit.unwrap_or(u64::MAX), true, 0_u64);
-    loop {
-        range.limit = left;
-        let Found { revision, entries, more, .. } = client.page(range.clone()).await?;
-        left = left.saturating_sub(entries.len() as u64);
+    let mut pages = client.pages(Range { limit: args.limit.unwrap_or(0), ..range }).await?;
+    let mut is_first = true;
+    let mut unclear = 0;
+    if one_value {
+        print_part("{\"entries\":[")?;
+    }
+    while is_read()
+        && let Some(entries) = pages.next().await?
+    {
         if one_value {
-            // Not before there is an answer: who is refused prints nothing.
-            print_part(if is_first { "{\"entries\":[" } else { "" })?;
             print_elements(args, &entries, is_first)?;
             is_first = false;
         } else {
             print_entries(common, args, &entries)?;
         }
-        unclear += entries.iter().filter(|entry| is_unclear(entry, args.keys)).count() as u64;
-        match entries.last() {
-            Some(last) if more && left > 0 && is_read() => range = range.beyond(&last.key),
-            Some(_) | None if one_value => {
-                return print_line(format_args!("],\"more\":{more},\"revision\":{revision}}}"));
-            }
-            Some(_) | None => break,
-        }
+        unclear += entries.iter().filter(|entry| is_unclear(entry, args.keys)).count();
     }
+    if one_value {
+        let torn = if pages.is_torn() { ",\"torn\":true" } else { "" };
+        print_line(format_args!(
+            "],\"more\":{},\"revision\":{}{torn}}}",
+            pages.more(),
+            pages.revision()
+        ))?;
+    }
+    warn_if_torn(common, &pages);
     if unclear > 0 && !common.json() && !std::io::stdout().is_terminal() {
         say(format_args!(
             "{unclear} of these keys and values hold tabs or line ends, so the lines do not tell where they end: \
@@ -118,6 +121,17 @@ async fn pages(
         ));
     }
     Ok(())
+}
+
+/// Says so if the pages were not all of one revision.
+pub(super) fn warn_if_torn(common: &Common, pages: &Pages) {
+    if pages.is_torn() && !common.quiet {
+        say(format_args!(
+            "quorate: the store was written meanwhile and did not keep revision {}, so later pages are \
+             newer: raise storage.history_bytes, or use `quorate backup save`",
+            pages.revision()
+        ));
+    }
 }
 
 /// Whether a line does not tell the key from the value, or ends too early.

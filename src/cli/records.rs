@@ -13,6 +13,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use quorate_client::Limits;
+use quorate_core::kv::is_line_key;
 
 pub use cells::Cells;
 use objects::Objects;
@@ -252,7 +253,14 @@ impl Iterator for Records {
     type Item = Result<Record, Failed>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let next = self.next_record();
+        let mut next = self.next_record();
+        while matches!(&next, Some(Ok(record)) if is_line_key(&record.key)) {
+            self.remark(
+                "places in the lines of locks, elections and queues are left out: without their \
+                 owners they would block these for ever",
+            );
+            next = self.next_record();
+        }
         if next.is_none() && self.all_encoded == Some(true) {
             self.remark(
                 "all keys and values look like base64, and are taken as text. To decode them, name \

@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::process::{Command, Stdio};
 
 use bytes::Bytes;
-use quorate_client::{Client, Event, EventKind, Found, KeyRange, Range, Watch, Watched};
+use quorate_client::{Client, Event, EventKind, Watch, Watched, Watching};
 use serde_json::{Map, Value};
 
 use super::args::{Common, WatchArgs};
@@ -31,17 +31,16 @@ pub async fn watch(common: &Common, args: &WatchArgs) -> Result<(), Failed> {
         }
     };
     let client = builder(common)?.sessionless(true).start()?;
-    let from_revision = match args.from {
-        None if args.present => present(common, args, &client, &keys).await? + 1,
-        from => from.unwrap_or(0),
-    };
+    let from_revision = args.from.unwrap_or(0);
     let watch = Watch {
         from_revision,
         progress_ms: args.until_revision.map_or(0, |_| PROGRESS_MS),
         ..Watch::of(keys)
     };
     let until = args.until_revision.unwrap_or(u64::MAX);
-    let mut watching = if common.json() {
+    let mut watching = if args.present && args.from.is_none() {
+        present(common, args, &client, watch).await?
+    } else if common.json() {
         client.watch_omitting_long_previous(watch).await?
     } else {
         client.watch(watch).await?
@@ -62,39 +61,29 @@ pub async fn watch(common: &Common, args: &WatchArgs) -> Result<(), Failed> {
     }
 }
 
-/// Tells what is there, all of it as it was at one revision, which it gives: the watch goes on behind that.
+/// Shows the keys as they were at one revision, and gives the watch that goes on after it.
 async fn present(
     common: &Common,
     args: &WatchArgs,
     client: &Client,
-    keys: &Watched,
-) -> Result<u64, Failed> {
-    let keys = match keys {
-        Watched::Key(key) => {
-            KeyRange::Between { start: key.clone(), end: [key, &[0][..]].concat().into() }
-        }
-        Watched::Prefix(prefix) => KeyRange::Prefix(prefix.clone()),
-        Watched::Range { start, end } => {
-            KeyRange::Between { start: start.clone(), end: end.clone() }
-        }
-    };
-    let mut range = Range::of(keys);
-    loop {
-        let Found { revision, entries, more, .. } = client.page(range.clone()).await?;
-        if range.revision == 0 {
-            range.revision = revision;
-        }
-        let last = entries.last().map(|entry| entry.key.clone());
-        for entry in entries {
+    watch: Watch,
+) -> Result<Watching, Failed> {
+    let json = common.json();
+    let command = args.exec.clone();
+    let present = client.list_and_watch(Watch { return_previous: json, ..watch }).await?;
+    // On another thread, so that changes are received however slowly the output is read.
+    let shown = tokio::task::spawn_blocking(move || {
+        present.entries.into_values().try_for_each(|entry| {
             let revision = entry.mod_revision;
-            show(common, args, revision, Event { kind: EventKind::Put, entry, previous: None })
-                .await?;
-        }
-        match last {
-            Some(last) if more => range = range.beyond(&last),
-            Some(_) | None => return Ok(range.revision),
-        }
-    }
+            let event = Event { kind: EventKind::Put, entry, previous: None };
+            match &command {
+                Some(command) => execute(command, revision, &event),
+                None => print(json, revision, &event),
+            }
+        })
+    });
+    shown.await.map_err(|error| Failed::file("the keys", &error.into()))??;
+    Ok(present.changes)
 }
 
 async fn show(
@@ -108,12 +97,12 @@ async fn show(
         let run = tokio::task::spawn_blocking(move || execute(&command, revision, &event));
         return run.await.unwrap_or_else(|error| Err(Failed::file("the command", &error.into())));
     }
-    print(common, revision, &event)
+    print(common.json(), revision, &event)
 }
 
 /// An event as a line.
-fn print(common: &Common, revision: u64, event: &Event) -> Result<(), Failed> {
-    if common.json() {
+fn print(json: bool, revision: u64, event: &Event) -> Result<(), Failed> {
+    if json {
         return print_line(as_json(revision, event));
     }
     print_line(in_words(revision, event))

@@ -3,15 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::wire::client::{Event, EventKind, Events, KeyRange, KeyValue, Range, Watch};
+use quorate_core::wire::client::{Event, EventKind, Events, KeyRange, KeyValue, Watch};
 
-use crate::pages::Pages;
 use crate::store::watched;
 use crate::watching::Watching;
 use crate::{Client, Error};
-
-/// How often a watch tells how far it is, in milliseconds, while that matters.
-const PROGRESS_MS: u64 = 100;
 
 pub(crate) type Entries = BTreeMap<Bytes, KeyValue>;
 
@@ -70,45 +66,15 @@ pub(crate) async fn load(
     keys: &KeyRange,
     progress_ms: u64,
 ) -> Result<(Entries, u64, Watching), Error> {
+    let watch = Watch { progress_ms, ..Watch::of(watched(keys.clone())) };
     loop {
-        let (entries, first, last) = read(client, keys).await?;
-        let progress_ms = if first == last { progress_ms } else { PROGRESS_MS };
-        let watch =
-            Watch { from_revision: first + 1, progress_ms, ..Watch::of(watched(keys.clone())) };
-        match catch_up(client, watch, entries, last).await {
-            // The changes since the first page are not kept any more: a busy store, or another one.
+        match client.list_and_watch(watch.clone()).await {
+            Ok(present) => return Ok((present.entries, present.revision, present.changes)),
+            // The changes came faster than they were received, or the nodes have another store.
             Err(Error::Compacted { .. }) => {}
-            loaded => return loaded.map(|(entries, watching)| (entries, last, watching)),
+            Err(error) => return Err(error),
         }
     }
-}
-
-/// All pages, and the revisions of the first and the last one: the same, where it is kept for so long.
-async fn read(client: &Client, keys: &KeyRange) -> Result<(Entries, u64, u64), Error> {
-    let mut pages = Pages::new(client.clone(), Range::of(keys.clone()));
-    let (mut entries, mut first) = (Entries::new(), None);
-    while let Some(page) = pages.next().await? {
-        first.get_or_insert(pages.revision);
-        entries.extend(page.into_iter().map(|entry| (entry.key.clone(), entry)));
-    }
-    Ok((entries, first.unwrap_or(pages.revision), pages.revision))
-}
-
-/// Brings pages of several revisions to the last one.
-async fn catch_up(
-    client: &Client,
-    watch: Watch,
-    mut entries: Entries,
-    last: u64,
-) -> Result<(Entries, Watching), Error> {
-    let mut revision = watch.from_revision - 1;
-    let mut watching = client.watch(watch).await?;
-    while revision < last {
-        let events = watching.next().await?;
-        revision = events.revision;
-        apply(&mut entries, events);
-    }
-    Ok((entries, watching))
 }
 
 /// Applies what is newer than the entry that is there, and gives that.

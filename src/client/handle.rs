@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use crate::driver::{Command, Connection};
 use crate::error::result;
 use crate::outcomes::{Outcomes, Reply};
-use crate::watching::{Watches, Watching};
+use crate::watching::{BURST_BYTES, Watches, Watching};
 use crate::{
     Appended, Builder, Committed, Deleted, DeletedRange, Error, Found, Incremented, Read, Store,
     Swapped, Written, answers,
@@ -205,7 +205,13 @@ impl Client {
     }
 
     async fn begin_watch(&self, begin: Begin) -> Result<Watching, Error> {
-        self.watches.begin(begin, self.deadline.min(LONGEST_DEADLINE)).await
+        self.watches.begin(begin, 0, self.deadline.min(LONGEST_DEADLINE)).await
+    }
+
+    /// A watch that buffers bursts of events, instead of fetching them from the history again.
+    pub(crate) async fn watch_bursts(&self, watch: Watch) -> Result<Watching, Error> {
+        let begin = Begin { omit_long_previous: watch.return_previous, watch };
+        self.watches.begin(begin, BURST_BYTES, self.deadline.min(LONGEST_DEADLINE)).await
     }
 
     /// The state of the connected node.

@@ -1,18 +1,15 @@
 //! What somebody holds alone, for as long as its lease lasts.
 
 use std::future::Future;
-use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::wire::client::{EventKind, Watch, Watched};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::lease::{Lease, Lost, Term};
 use crate::task::Task;
+use crate::waiting::{PARTING, PAUSE, is_temporary};
 use crate::{Client, Committed, Error, Txn};
-
-/// How long one who is done waits for the release.
-const PARTING: Duration = Duration::from_secs(1);
 
 /// Why something that needs a lock was not done, or not to its end.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -138,11 +135,16 @@ impl Held {
     /// [`Lost`].
     pub async fn run<T>(self, work: impl AsyncFnOnce(&Self) -> T) -> Result<T, Lost> {
         let done = self.lease.during(work(&self)).await?;
-        // It is under way and goes on where nobody waits for it.
+        self.leave().await;
+        Ok(done)
+    }
+
+    /// Releases it and waits a moment for that, as the program may end next. The release goes on
+    /// after that moment.
+    pub(crate) async fn leave(self) {
         if let Ok(Err(error)) = timeout(PARTING, self.release()).await {
             log::info!("a lock is left to its lease: {error}");
         }
-        Ok(done)
     }
 
     /// Gives it to the next one. Dropping it does the same without waiting.
@@ -154,13 +156,29 @@ impl Held {
     }
 }
 
-/// Waits until the key is removed. Where the watch ends by itself, the renewals still tell.
+/// Ends the term when the key is removed. Where no watch is possible, renewals still notice a revoked lease.
 async fn heed(client: Client, key: Bytes, fence: u64, term: Term) {
-    let filters = vec![EventKind::Delete];
-    let watch = Watch { from_revision: fence + 1, filters, ..Watch::of(Watched::Key(key)) };
-    if let Ok(mut watching) = client.watch(watch).await
-        && watching.next().await.is_ok()
-    {
-        term.end();
+    let mut seen = fence;
+    while let Err(error) = removal(&client, &key, seen).await {
+        if !is_temporary(&error) {
+            return;
+        }
+        sleep(PAUSE).await;
+        // The removal may have left the history.
+        if let Ok(read) = client.get(key.clone()).await {
+            if read.entry.is_none_or(|entry| entry.create_revision != fence) {
+                break;
+            }
+            seen = read.revision;
+        }
     }
+    term.end();
+}
+
+/// Waits until the key is removed after that revision.
+async fn removal(client: &Client, key: &Bytes, revision: u64) -> Result<(), Error> {
+    let filters = vec![EventKind::Delete];
+    let watch =
+        Watch { from_revision: revision + 1, filters, ..Watch::of(Watched::Key(key.clone())) };
+    client.watch(watch).await?.next().await.map(drop)
 }

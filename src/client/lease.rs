@@ -8,10 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::wire::client::{ErrorCode, LeaseOp, Op};
-use tokio::sync::watch;
+use tokio::runtime::Handle;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::handle::stopped;
 use crate::task::Task;
+use crate::waiting::is_temporary;
 use crate::{Client, Error, LeaseInfo, Written};
 
 /// How long a lease lasts without being renewed, where nobody says otherwise.
@@ -19,6 +22,9 @@ pub const LEASE_TTL: Duration = Duration::from_secs(10);
 
 /// The longest pause behind a renewal that failed.
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+
+/// The longest outage after which a lease that was given up is still revoked.
+const LONGEST_OUTAGE: Duration = Duration::from_secs(3_600);
 
 /// What was held is held no longer: the lease ended, or could not be renewed in time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, thiserror::Error)]
@@ -60,6 +66,8 @@ pub struct Lease {
     term: Term,
     renewing: Task,
     released: bool,
+    /// A lease may be dropped outside of any runtime.
+    runtime: Handle,
 }
 
 impl Lease {
@@ -69,7 +77,15 @@ impl Lease {
         let ttl = Duration::from_millis(ttl_ms);
         let term = Term::new(sent + sure(ttl));
         let renewing = Task::spawn(renew(client.clone(), number, ttl, term.clone(), sent));
-        Ok(Self { client: client.clone(), number, ttl, term, renewing, released: false })
+        Ok(Self {
+            client: client.clone(),
+            number,
+            ttl,
+            term,
+            renewing,
+            released: false,
+            runtime: Handle::current(),
+        })
     }
 
     /// Its number, by which keys hang on it: [`Put::lease`](crate::Put::lease), [`Txn::put_on`](crate::Txn::put_on).
@@ -132,19 +148,29 @@ impl Lease {
     /// # Errors
     /// As [`Client::call`]; it then ends by itself after its time to live.
     pub async fn release(mut self) -> Result<(), Error> {
-        let revoking = self.end();
-        match revoking.await {
-            Err(error) if !is_gone(&error) => Err(error),
-            Ok(_) | Err(_) => Ok(()),
-        }
+        self.end().await.unwrap_or_else(|_| Err(stopped(true)))
     }
 
-    /// The request is under way when this returns.
-    fn end(&mut self) -> crate::Pending {
+    /// The request is under way when this returns, and is repeated through an outage: the lease's time
+    /// stands still then, so its keys would block others afterwards. Gives the first outcome.
+    fn end(&mut self) -> oneshot::Receiver<Result<(), Error>> {
         self.released = true;
         self.renewing.end();
         self.term.end();
-        self.client.submit(Op::Lease(LeaseOp::Revoke(self.number)), None)
+        let client = self.client.clone();
+        let revoke = Op::Lease(LeaseOp::Revoke(self.number));
+        let first = client.submit(revoke.clone(), None);
+        let (report, reported) = oneshot::channel();
+        self.runtime.spawn(async move {
+            let began = Instant::now();
+            let mut outcome = revoked(first).await;
+            let _ = report.send(outcome.clone());
+            while outcome.as_ref().is_err_and(is_temporary) && began.elapsed() < LONGEST_OUTAGE {
+                sleep(LONGEST_PAUSE).await;
+                outcome = revoked(client.submit(revoke.clone(), None)).await;
+            }
+        });
+        reported
     }
 }
 
@@ -156,8 +182,15 @@ impl Drop for Lease {
     }
 }
 
+async fn revoked(request: crate::Pending) -> Result<(), Error> {
+    match request.await {
+        Err(error) if !is_gone(&error) => Err(error),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
 /// Whether a lease does not exist any more.
-fn is_gone(error: &Error) -> bool {
+pub(crate) fn is_gone(error: &Error) -> bool {
     matches!(error, Error::NotExecuted { code: ErrorCode::NotFound, .. })
 }
 

@@ -78,6 +78,7 @@ mod line;
 mod lock;
 mod outcomes;
 mod pages;
+mod present;
 mod queue;
 mod secure;
 mod socket;
@@ -87,6 +88,7 @@ mod task;
 mod tests;
 mod txn;
 mod view;
+mod waiting;
 mod watching;
 
 pub use answers::{Appended, Deleted, DeletedRange, Found, Incremented, Read, Swapped, Written};
@@ -103,6 +105,8 @@ pub use lease::{LEASE_TTL, Lease, Lost};
 pub use line::Contender;
 pub use lock::Lock;
 pub use outcomes::{Outcomes, Tagged};
+pub use pages::Pages;
+pub use present::Present;
 pub use queue::{Queue, Taken};
 pub use quorate_core::client::Resume;
 pub use quorate_core::wire::client::{

@@ -6,14 +6,18 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::kv::is_line_key;
 use quorate_core::wire::client::{Events, KeyRange, KeyValue, Range, Watch, Watched};
 use tokio::time::sleep;
 
 use crate::held::Held;
-use crate::{Client, Error, EventKind};
+use crate::lease::is_gone;
+use crate::waiting::{Limit, PAUSE, is_temporary};
+use crate::{Client, Error, EventKind, Txn};
 
-/// The pause behind a failure while one waits.
-const PAUSE: Duration = Duration::from_millis(100);
+/// A waiter that gets no watch, as beyond the limit of a connection, polls: this much less often for
+/// each place before it, so that a long line does not keep the cluster busy.
+const PAUSE_PER_PLACE: Duration = Duration::from_millis(5);
 
 /// The length of the name that a lease gives to a key.
 const NUMBER: usize = 16;
@@ -50,13 +54,28 @@ impl Line {
 
     /// Waits until its turn has come, however long that takes. Who drops the future leaves the line.
     pub(crate) async fn acquire(&self, value: &Bytes) -> Result<Held, Error> {
-        loop {
-            let held = self.join(value).await?;
-            if self.wait(&held).await {
-                return Ok(held.heeding());
-            }
-            // Its lease was lost, and with it its place.
+        let mut held = self.join(value).await?;
+        self.wait_and_rejoin(&mut held, value).await?;
+        Ok(held.heeding())
+    }
+
+    /// Waits for its turn until the limit, and leaves the line if it has not come.
+    pub(crate) async fn acquire_until(
+        &self,
+        value: &Bytes,
+        limit: Limit,
+    ) -> Result<Option<Held>, Error> {
+        let first = limit.for_first_attempt();
+        let Some(mut held) = first.run(self.join(value)).await.transpose()? else {
+            return Ok(None);
+        };
+        let is_free = first.run(self.has_turn(&held)).await == Some(Ok(true));
+        if is_free || limit.run(self.wait_and_rejoin(&mut held, value)).await.transpose()?.is_some()
+        {
+            return Ok(Some(held.heeding()));
         }
+        held.leave().await;
+        Ok(None)
     }
 
     /// Holds at once, or not at all.
@@ -66,14 +85,36 @@ impl Line {
             return Ok(None);
         }
         let held = self.join(value).await?;
-        let (line, _) = self.read().await?;
-        let has_turn = self.ahead(&line, &held).is_some_and(|ahead| ahead.is_empty());
-        Ok(Some(held).filter(|held| has_turn && !held.is_lost()).map(Held::heeding))
+        if self.has_turn(&held).await? {
+            return Ok(Some(held.heeding()));
+        }
+        held.leave().await;
+        Ok(None)
     }
 
     pub(crate) async fn contenders(&self) -> Result<Vec<Contender>, Error> {
+        let (entries, _) = self.entries().await?;
+        Ok(contenders(in_order(&self.prefix, entries), self.slots))
+    }
+
+    async fn has_turn(&self, held: &Held) -> Result<bool, Error> {
         let (line, _) = self.read().await?;
-        Ok(contenders(line, self.slots))
+        Ok(self.ahead(&line, held).is_some_and(|ahead| ahead.is_empty()) && !held.is_lost())
+    }
+
+    /// Waits for its turn, with a new place whenever it loses one, as in an outage.
+    async fn wait_and_rejoin(&self, held: &mut Held, value: &Bytes) -> Result<(), Error> {
+        while !self.wait(held).await {
+            match self.join(value).await {
+                Ok(place) => *held = place,
+                Err(error) if is_temporary(&error) => {
+                    log::info!("{}: still waiting: {error}", self.prefix);
+                    sleep(PAUSE).await;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// Takes a place at the end.
@@ -90,7 +131,7 @@ impl Line {
             loop {
                 match self.step(held).await {
                     Ok(Some(has_turn)) => return has_turn,
-                    Ok(None) | Err(Error::Compacted { .. }) => {}
+                    Ok(None) => {}
                     Err(error) => {
                         log::info!("{}: still waiting: {error}", self.prefix);
                         sleep(PAUSE).await;
@@ -113,7 +154,14 @@ impl Line {
         };
         let filters = vec![EventKind::Delete];
         let watch = Watch { from_revision: revision + 1, filters, ..Watch::of(keys) };
-        let mut watching = self.client.watch(watch).await?;
+        let mut watching = match self.client.watch(watch).await {
+            Ok(watching) => watching,
+            Err(error) => {
+                let place = line.partition_point(|entry| entry.create_revision < held.fence());
+                sleep(PAUSE_PER_PLACE * u32::try_from(place).unwrap_or(u32::MAX)).await;
+                return Err(error);
+            }
+        };
         while ahead.len() >= self.slots {
             let Events { events, .. } = watching.next().await?;
             ahead.retain(|key| events.iter().all(|event| event.entry.key != key));
@@ -131,15 +179,43 @@ impl Line {
 
     /// All places, the first one first, and the revision at which it was so.
     async fn read(&self) -> Result<(Vec<KeyValue>, u64), Error> {
-        let range = Range::of(KeyRange::prefix(self.prefix.clone()));
-        let (entries, revision) = self.client.whole(range).await?;
-        Ok((in_order(&self.prefix, entries), revision))
+        loop {
+            let (entries, revision) = self.entries().await?;
+            let lacks_lease = |entry: &&KeyValue| {
+                entry.lease == 0
+                    && entry.key.len() == self.prefix.len() + NUMBER
+                    && is_line_key(&entry.key)
+            };
+            match entries.iter().find(lacks_lease) {
+                Some(place) => self.repair(place).await?,
+                None => return Ok((in_order(&self.prefix, entries), revision)),
+            }
+        }
+    }
+
+    async fn entries(&self) -> Result<(Vec<KeyValue>, u64), Error> {
+        self.client.whole(Range::of(KeyRange::prefix(self.prefix.clone()))).await
+    }
+
+    /// Older nodes accepted places without a lease. The owner may be alive and hold the lock, so the
+    /// place goes back on the lease that its key names, and is removed only if there is no such lease.
+    async fn repair(&self, place: &KeyValue) -> Result<(), Error> {
+        let unchanged = Txn::new().if_mod_revision(place.key.clone(), place.mod_revision);
+        let digits = String::from_utf8_lossy(&place.key[self.prefix.len()..]);
+        if let Ok(lease @ 1..) = u64::from_str_radix(&digits, 16) {
+            let attach = unchanged.clone().put_on(lease, place.key.clone(), place.value.clone());
+            match self.client.transaction(attach).await {
+                Err(error) if is_gone(&error) => {}
+                attached => return attached.map(drop),
+            }
+        }
+        self.client.transaction(unchanged.delete(place.key.clone())).await.map(drop)
     }
 }
 
 /// The places among the entries of a prefix. Another name may begin with this one and a `/`: its keys are longer.
 pub(crate) fn in_order(prefix: &str, entries: impl IntoIterator<Item = KeyValue>) -> Vec<KeyValue> {
-    let is_place = |entry: &KeyValue| entry.key.len() == prefix.len() + NUMBER;
+    let is_place = |entry: &KeyValue| entry.lease != 0 && entry.key.len() == prefix.len() + NUMBER;
     let mut line: Vec<KeyValue> = entries.into_iter().filter(is_place).collect();
     line.sort_by_key(|entry| entry.create_revision);
     line

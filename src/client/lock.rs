@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::timeout;
 
 use crate::held::{Held, LockError};
 use crate::line::{Contender, Line};
+use crate::waiting::Limit;
 use crate::{Client, Error};
 
 /// A lock by its name, which one program at a time holds; see [`Client::lock`].
@@ -113,17 +113,21 @@ impl Lock {
     /// Waits for the lock, however long that takes; dropping the future gives the place in the line away.
     ///
     /// # Errors
-    /// As [`Client::call`], where the line could not be joined.
+    /// As [`Client::call`], where the line could not be joined. Once in the line, it waits through outages.
     pub async fn acquire(&self) -> Result<Held, Error> {
         self.line.acquire(&self.holder).await
     }
 
-    /// Waits for the lock for so long at most; `None` where it was not to be had.
+    /// Waits for the lock for that time; `None` if its turn did not come. A free lock is taken however short the
+    /// time is: joining the line may take a second, and so may leaving it. Zero is [`try_acquire`](Self::try_acquire).
     ///
     /// # Errors
     /// As [`acquire`](Self::acquire).
     pub async fn acquire_within(&self, time: Duration) -> Result<Option<Held>, Error> {
-        timeout(time, self.acquire()).await.map_or(Ok(None), |held| held.map(Some))
+        if time.is_zero() {
+            return self.try_acquire().await;
+        }
+        self.line.acquire_until(&self.holder, Limit::after(time)).await
     }
 
     /// Takes the lock if nobody has it or waits for it; `None` otherwise.

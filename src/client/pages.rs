@@ -1,72 +1,182 @@
 //! A long range, page after page, as it was at one revision.
 
-use quorate_core::wire::client::{ErrorCode, KeyValue, Range};
+use std::collections::VecDeque;
 
+use bytes::Bytes;
+use quorate_core::wire::client::{Consistency, ErrorCode, KeyValue, Range, Watch};
+
+use crate::store::watched;
 use crate::{Client, Error, Found};
 
-/// Pages of a range that is read to its end.
+/// How many bytes [`Client::pages`] reads before it hands out the first page.
+const READ_AHEAD_BYTES: usize = 128 << 20;
+
+/// The most entries that are handed out at once from what was read ahead.
+const PAGE_ENTRIES: usize = 100;
+
+/// The pages of a range; see [`Client::pages`].
 #[derive(Debug)]
-pub(crate) struct Pages {
+pub struct Pages {
     client: Client,
+    /// The next request. Its limit is what is left of the caller's.
     next: Option<Range>,
-    /// The caller named the revision: what is not kept of it is an error.
+    ahead: VecDeque<KeyValue>,
+    /// The caller named the revision, so it is an error if that is not kept.
     is_fixed: bool,
-    /// Of the newest page; 0 before the first one.
-    pub(crate) revision: u64,
-    /// Whether pages are of several revisions.
-    pub(crate) is_torn: bool,
-}
-
-impl Pages {
-    pub(crate) fn new(client: Client, range: Range) -> Self {
-        let (is_fixed, revision) = (range.revision != 0, 0);
-        Self { client, next: Some(range), is_fixed, revision, is_torn: false }
-    }
-
-    /// The entries of the next page; `None` behind the last one.
-    pub(crate) async fn next(&mut self) -> Result<Option<Vec<KeyValue>>, Error> {
-        let Some(range) = self.next.clone() else { return Ok(None) };
-        let (range, page) = match self.client.page(range.clone()).await {
-            Err(error) if self.may_go_on(&error) => {
-                self.is_torn = true;
-                let newest = Range { revision: 0, ..range };
-                (newest.clone(), self.client.page(newest).await?)
-            }
-            page => (range, page?),
-        };
-        let Found { entries, more, revision, .. } = page;
-        self.revision = if range.revision == 0 { revision } else { range.revision };
-        let last = entries.last().filter(|_| more);
-        self.next = last.map(|last| Range { revision: self.revision, ..range.beyond(&last.key) });
-        Ok(Some(entries))
-    }
-
-    /// Whether the rest can be read at the newest revision: the first one is not kept, or the node is of a version
-    /// that keeps none.
-    fn may_go_on(&self, error: &Error) -> bool {
-        let is_kept = match error {
-            Error::Compacted { .. } => false,
-            Error::NotExecuted { code, .. } => *code != ErrorCode::Unsupported,
-            Error::Unknown { .. } | Error::Unreachable { .. } => true,
-        };
-        !is_kept && !self.is_fixed && self.revision != 0
-    }
+    revision: u64,
+    is_torn: bool,
+    more: bool,
 }
 
 impl Client {
-    /// All entries of a range at one revision, and that revision. Where the store changes so fast that it
-    /// does not keep a revision for as long as that takes, it is read again.
+    /// Reads a range of any length at one revision; its `limit` counts for all pages together.
+    ///
+    /// Up to 128 MiB are read before this returns. If the first page's revision leaves the history in
+    /// that time, the whole range is read into memory beside a watch, which needs no history. If it
+    /// leaves the history later, or no watch is possible, [`Pages::is_torn`] says so.
+    ///
+    /// # Errors
+    /// As [`Client::call`]; [`Error::Compacted`] if the range names a revision that is not kept.
+    pub async fn pages(&self, range: Range) -> Result<Pages, Error> {
+        Pages::read_ahead(self, range, READ_AHEAD_BYTES).await
+    }
+
+    /// All entries of a range and their revision, as by [`pages`](Self::pages).
     pub(crate) async fn whole(&self, range: Range) -> Result<(Vec<KeyValue>, u64), Error> {
-        loop {
-            let (mut pages, mut all) = (Pages::new(self.clone(), range.clone()), Vec::new());
-            while !pages.is_torn
-                && let Some(entries) = pages.next().await?
-            {
-                all.extend(entries);
-            }
-            if !pages.is_torn {
-                return Ok((all, pages.revision));
-            }
+        let mut pages = Pages::read_ahead(self, range, usize::MAX).await?;
+        let mut all = Vec::new();
+        while let Some(entries) = pages.next().await? {
+            all.extend(entries);
+        }
+        Ok((all, pages.revision))
+    }
+}
+
+impl Pages {
+    /// Pages that are read only when they are asked for.
+    pub(crate) fn new(client: Client, range: Range) -> Self {
+        Self {
+            client,
+            is_fixed: range.revision != 0,
+            revision: range.revision,
+            next: Some(range),
+            ahead: VecDeque::new(),
+            is_torn: false,
+            more: false,
         }
     }
+
+    /// The next entries; `None` after the last ones.
+    ///
+    /// # Errors
+    /// As [`Client::pages`].
+    pub async fn next(&mut self) -> Result<Option<Vec<KeyValue>>, Error> {
+        if self.ahead.is_empty() {
+            return self.read().await;
+        }
+        Ok(Some(self.ahead.drain(..self.ahead.len().min(PAGE_ENTRIES)).collect()))
+    }
+
+    /// The revision of the entries. A watch from the next one misses no change.
+    #[must_use]
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// Whether some pages so far are newer than [`revision`](Self::revision).
+    #[must_use]
+    pub fn is_torn(&self) -> bool {
+        self.is_torn
+    }
+
+    /// Whether the range has entries after those handed out, as when its limit is reached.
+    #[must_use]
+    pub fn more(&self) -> bool {
+        self.more || !self.ahead.is_empty()
+    }
+
+    async fn read_ahead(client: &Client, range: Range, most_bytes: usize) -> Result<Self, Error> {
+        let mut pages = Self::new(client.clone(), range.clone());
+        let mut bytes = 0;
+        while bytes < most_bytes
+            && !pages.is_torn
+            && let Some(entries) = pages.read().await?
+        {
+            bytes += entries.iter().map(memory_of).sum::<usize>();
+            pages.ahead.extend(entries);
+        }
+        if !pages.is_torn {
+            return Ok(pages);
+        }
+        match Self::beside_a_watch(client, range).await {
+            Err(error) if lacks_history(&error) => Ok(pages),
+            merged => merged,
+        }
+    }
+
+    async fn beside_a_watch(client: &Client, range: Range) -> Result<Self, Error> {
+        // Which keys are within the limit is known only after the changes are merged.
+        let unlimited = Range { limit: 0, ..range.clone() };
+        let present = client.present(&unlimited, Watch::of(watched(range.keys.clone()))).await?;
+        let mut entries: Vec<KeyValue> = present.entries.into_values().collect();
+        if range.reverse {
+            entries.reverse();
+        }
+        if range.keys_only {
+            entries.iter_mut().for_each(|entry| entry.value = Bytes::new());
+        }
+        let count = entries.len();
+        if range.limit != 0 {
+            entries.truncate(usize::try_from(range.limit).unwrap_or(usize::MAX));
+        }
+        Ok(Self {
+            next: None,
+            revision: present.revision,
+            more: entries.len() < count,
+            ahead: entries.into(),
+            ..Self::new(client.clone(), range)
+        })
+    }
+
+    async fn read(&mut self) -> Result<Option<Vec<KeyValue>>, Error> {
+        let Some(mut range) = self.next.clone() else { return Ok(None) };
+        let Found { entries, more, revision, .. } = match self.client.page(range.clone()).await {
+            Err(error) if lacks_history(&error) && !self.is_fixed && range.revision != 0 => {
+                range.revision = 0;
+                self.client.page(range.clone()).await?
+            }
+            page => page?,
+        };
+        if self.revision == 0 {
+            self.revision = revision;
+            range = not_before(Range { revision, ..range }, revision);
+        }
+        self.is_torn |= range.revision == 0 && revision != self.revision;
+        self.more = more;
+        let limit = range.limit.saturating_sub(entries.len() as u64);
+        let last = entries.last().filter(|_| more && (range.limit == 0 || limit > 0));
+        self.next = last.map(|last| Range { limit, ..range.beyond(&last.key) });
+        Ok(Some(entries))
+    }
+}
+
+/// Keeps a stale read from a node that has not reached the revision.
+pub(crate) fn not_before(mut range: Range, revision: u64) -> Range {
+    if range.consistency == Consistency::Stale {
+        range.min_revision = range.min_revision.max(revision);
+    }
+    range
+}
+
+/// About how many bytes an entry takes, with its share of the reply that its bytes point into.
+pub(crate) fn memory_of(entry: &KeyValue) -> usize {
+    2 * size_of::<KeyValue>() + entry.key.len() + entry.value.len()
+}
+
+/// Whether the revision is not kept, or the node keeps no history at all.
+fn lacks_history(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Compacted { .. } | Error::NotExecuted { code: ErrorCode::Unsupported, .. }
+    )
 }

@@ -4,18 +4,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::wire::client::{KeyRange, KeyValue, Range, Watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::held::{Held, LockError};
 use crate::pages::Pages;
 use crate::store::watched;
+use crate::waiting::{Limit, PAUSE, is_temporary};
 use crate::{Client, Committed, Error, Event, EventKind, Lease, Txn};
 
 /// The length of an item's number in its key: enough for all numbers.
 const NUMBER: usize = 19;
-
-/// The pause behind a failure while one waits.
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// What the key of an item's taker adds to that of the item.
 const TAKER: &str = "/taker";
@@ -90,34 +88,47 @@ impl Queue {
     /// # Errors
     /// As [`Client::call`], where the queue could not be looked at in the first place. Who waits outlives an outage.
     pub async fn take(&self) -> Result<Taken, Error> {
+        match self.look(&mut None).await? {
+            (Some(taken), _) => Ok(taken),
+            (None, revision) => self.take_after(revision).await,
+        }
+    }
+
+    /// Waits for an item and takes it; the queue had none at that revision.
+    async fn take_after(&self, mut revision: u64) -> Result<Taken, Error> {
         let mut lease = None;
-        let (mut taken, mut revision) = self.look(&mut lease).await?;
         loop {
-            if let Some(taken) = taken {
-                return Ok(taken);
+            // A watch that failed may have missed an item, so the queue is read in any case.
+            if let Err(error) = self.wait(revision).await {
+                log::info!("{}: still waiting: {error}", self.name);
+                sleep(PAUSE).await;
             }
-            let looked = async {
-                self.wait(revision).await?;
-                self.look(&mut lease).await
-            };
-            (taken, revision) = match looked.await {
-                Ok(looked) => looked,
-                Err(Error::Compacted { revision, .. }) => (None, revision),
-                Err(error) => {
-                    log::info!("{}: still waiting: {error}", self.name);
-                    sleep(PAUSE).await;
-                    (None, revision)
+            revision = loop {
+                match self.look(&mut lease).await {
+                    Ok((Some(taken), _)) => return Ok(taken),
+                    Ok((None, revision)) => break revision,
+                    Err(error) if is_temporary(&error) => sleep(PAUSE).await,
+                    Err(error) => return Err(error),
                 }
             };
         }
     }
 
-    /// As [`take`](Self::take), for so long at most; `None` where nothing came.
+    /// As [`take`](Self::take), for that time; `None` if nothing came. A free item is taken however short the time
+    /// is, which may take a second. Zero is [`try_take`](Self::try_take).
     ///
     /// # Errors
     /// As [`take`](Self::take).
     pub async fn take_within(&self, time: Duration) -> Result<Option<Taken>, Error> {
-        timeout(time, self.take()).await.map_or(Ok(None), |taken| taken.map(Some))
+        if time.is_zero() {
+            return self.try_take().await;
+        }
+        let limit = Limit::after(time);
+        match limit.for_first_attempt().run(self.look(&mut None)).await.transpose()? {
+            Some((None, revision)) => limit.run(self.take_after(revision)).await.transpose(),
+            Some((taken, _)) => Ok(taken),
+            None => Ok(None),
+        }
     }
 
     /// Takes the first item that nobody has; `None` where there is none.
@@ -151,20 +162,26 @@ impl Queue {
     /// Takes an item if there is one. Gives the revision at which it looked, too.
     async fn look(&self, lease: &mut Option<Lease>) -> Result<(Option<Taken>, u64), Error> {
         let mut pages = Pages::new(self.client.clone(), self.range());
-        let (mut first, mut free) = (None, None);
+        let mut free = None;
         while let Some(entries) = pages.next().await? {
-            let revision = *first.get_or_insert(pages.revision);
-            for KeyValue { key, .. } in entries {
+            for KeyValue { key, lease: owner, mod_revision, .. } in entries {
                 // An item is free where the key behind it is not its taker's.
                 let before = match Part::of(&self.name, &key) {
                     Part::Item => free.replace(key),
+                    // Older nodes accepted claims without a lease, which would never end.
+                    Part::Taker if owner == 0 => {
+                        let remove =
+                            Txn::new().if_mod_revision(key.clone(), mod_revision).delete(key);
+                        self.client.transaction(remove).await?;
+                        free.take()
+                    }
                     Part::Taker => free.take().and(None),
                     Part::Other => None,
                 };
                 if let Some(item) = before
                     && let Some(taken) = self.claim(item, lease).await?
                 {
-                    return Ok((Some(taken), revision));
+                    return Ok((Some(taken), pages.revision()));
                 }
             }
         }
@@ -172,7 +189,7 @@ impl Queue {
             Some(item) => self.claim(item, lease).await?,
             None => None,
         };
-        Ok((taken, first.unwrap_or(pages.revision)))
+        Ok((taken, pages.revision()))
     }
 
     /// Takes this item, unless somebody was faster; then the lease is left for the next one.

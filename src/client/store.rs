@@ -239,6 +239,8 @@ pub(crate) fn watched(keys: KeyRange) -> Watched {
 pub struct Scan {
     entries: BoxStream<'static, Result<KeyValue, Error>>,
     at: Arc<At>,
+    client: Client,
+    range: Range,
 }
 
 /// What the entries so far are of.
@@ -257,14 +259,14 @@ impl std::fmt::Debug for Scan {
 impl Scan {
     fn new(client: Client, range: Range) -> Self {
         let at = Arc::new(At::default());
-        let state = (Pages::new(client, range), Arc::clone(&at));
+        let state = (Pages::new(client.clone(), range.clone()), Arc::clone(&at));
         let pages = try_unfold(state, async |(mut pages, at)| {
             let Some(entries) = pages.next().await? else { return Ok::<_, Error>(None) };
-            at.revision.store(pages.revision, Ordering::Relaxed);
-            at.is_torn.store(pages.is_torn, Ordering::Relaxed);
+            at.revision.store(pages.revision(), Ordering::Relaxed);
+            at.is_torn.store(pages.is_torn(), Ordering::Relaxed);
             Ok(Some((futures_util::stream::iter(entries.into_iter().map(Ok)), (pages, at))))
         });
-        Self { entries: pages.try_flatten().boxed(), at }
+        Self { entries: pages.try_flatten().boxed(), at, client, range }
     }
 
     /// The next entry; `None` behind the last one.
@@ -272,15 +274,19 @@ impl Scan {
         self.entries.next().await
     }
 
-    /// All entries, in memory.
+    /// All remaining entries, in memory. If none was taken before, they are of one revision even where
+    /// the history is too short for that, as by [`Client::pages`].
     ///
     /// # Errors
     /// As [`Client::call`].
     pub async fn all(self) -> Result<Vec<KeyValue>, Error> {
+        if self.revision() == 0 {
+            return Ok(self.client.whole(self.range).await?.0);
+        }
         self.entries.try_collect().await
     }
 
-    /// The revision at which the newest entries were read; 0 before the first ones.
+    /// The revision of the first page; 0 before it is read. A watch from the next one misses no change.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.at.revision.load(Ordering::Relaxed)

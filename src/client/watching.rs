@@ -1,9 +1,9 @@
 //! Watches as a program has them: streams of events that go on by themselves.
 
 use std::collections::HashMap;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -20,11 +20,18 @@ use tokio::time::{Instant, timeout};
 use crate::Error;
 use crate::driver::sleep_until;
 use crate::handle::stopped;
+use crate::pages::memory_of;
 use crate::socket::{Event, Socket};
 
 /// The most replies with events that wait for a program. Then the watch pauses,
 /// and the node is asked for the rest when half of them are taken.
 const ROOM: usize = 128;
+
+/// How many bytes may wait, in any number of replies, for a watch that must not depend on the history.
+pub(crate) const BURST_BYTES: usize = 32 << 20;
+
+/// What a reply counts for without its events.
+const REPLY_BYTES: usize = 256;
 
 /// What a program is told, or why its watch has ended.
 type Item = Result<Events, Error>;
@@ -40,6 +47,7 @@ type Item = Result<Events, Error>;
 #[derive(Debug)]
 pub struct Watching {
     events: mpsc::Receiver<Item>,
+    waiting_bytes: Arc<AtomicUsize>,
     revision: u64,
     _ending: Ending,
 }
@@ -57,7 +65,9 @@ impl Watching {
     /// # Errors
     /// Why the watch has ended: [`Error::Compacted`] as a rule.
     pub async fn next(&mut self) -> Result<Events, Error> {
-        self.events.recv().await.unwrap_or_else(|| Err(stopped(false)))
+        poll_fn(|context| self.poll_next_unpin(context))
+            .await
+            .unwrap_or_else(|| Err(stopped(false)))
     }
 }
 
@@ -65,7 +75,11 @@ impl Stream for Watching {
     type Item = Item;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Item>> {
-        self.events.poll_recv(context)
+        let polled = self.events.poll_recv(context);
+        if let Poll::Ready(Some(Ok(events))) = &polled {
+            self.waiting_bytes.fetch_sub(bytes_of(events), Ordering::Relaxed);
+        }
+        polled
     }
 }
 
@@ -94,6 +108,22 @@ struct Listener {
     /// Hears its revision once it has begun.
     began: Option<oneshot::Sender<Result<u64, Error>>>,
     events: mpsc::Sender<Item>,
+    waiting_bytes: Arc<AtomicUsize>,
+    /// Below this many waiting bytes, more than [`ROOM`] replies may wait.
+    burst_bytes: usize,
+}
+
+impl Listener {
+    fn has_room(&self) -> bool {
+        let waiting = self.events.max_capacity() - self.events.capacity();
+        waiting < ROOM || self.waiting_bytes.load(Ordering::Relaxed) < self.burst_bytes
+    }
+}
+
+fn bytes_of(events: &Events) -> usize {
+    let entries = events.events.iter().map(|event| &event.entry);
+    let previous = events.events.iter().filter_map(|event| event.previous.as_ref()?.as_ref());
+    REPLY_BYTES + entries.chain(previous).map(memory_of).sum::<usize>()
 }
 
 /// What the handles of a client share of its watches. The task begins with the first one. Its queue
@@ -111,20 +141,33 @@ impl Watches {
         Arc::new(Self { config, security, next: AtomicU64::new(1), commands: OnceLock::new() })
     }
 
-    pub(crate) async fn begin(&self, begin: Begin, within: Duration) -> Result<Watching, Error> {
+    pub(crate) async fn begin(
+        &self,
+        begin: Begin,
+        burst_bytes: usize,
+        within: Duration,
+    ) -> Result<Watching, Error> {
         let commands = self.commands.get_or_init(|| {
             let (sender, receiver) = mpsc::unbounded_channel();
             tokio::spawn(Driver::new(self.config.clone(), self.security.clone(), receiver).run());
             sender
         });
         let token = self.next.fetch_add(1, Ordering::Relaxed);
-        let (sender, events) = mpsc::channel(ROOM);
+        let (sender, events) = mpsc::channel(ROOM + burst_bytes / REPLY_BYTES);
+        let waiting_bytes = Arc::new(AtomicUsize::new(0));
         let (began, beginning) = oneshot::channel();
-        let to = Listener { began: Some(began), events: sender };
+        let to = Listener {
+            began: Some(began),
+            events: sender,
+            waiting_bytes: Arc::clone(&waiting_bytes),
+            burst_bytes,
+        };
         let ending = Ending { token, commands: commands.clone() };
         drop(commands.send(Command::Follow { token, begin, to }));
         match timeout(within, beginning).await {
-            Ok(Ok(revision)) => Ok(Watching { events, revision: revision?, _ending: ending }),
+            Ok(Ok(revision)) => {
+                Ok(Watching { events, waiting_bytes, revision: revision?, _ending: ending })
+            }
             Ok(Err(_)) => Err(stopped(false)),
             Err(_) => {
                 let reason = "no node has begun the watch before the deadline".to_owned();
@@ -242,14 +285,17 @@ impl Driver {
     /// Tells a program, or pauses its watch until there is room.
     fn tell(&mut self, token: u64, events: Events) {
         let Some(listener) = self.listeners.get(&token) else { return };
-        if let Err(mpsc::error::TrySendError::Full(Ok(events))) =
-            listener.events.try_send(Ok(events))
+        if listener.has_room()
+            && let Ok(room) = listener.events.try_reserve()
         {
+            listener.waiting_bytes.fetch_add(bytes_of(&events), Ordering::Relaxed);
+            room.send(Ok(events));
+        } else if !listener.events.is_closed() {
             self.watcher.pause(token, &events);
             let to = listener.events.clone();
             self.paused.push(Box::pin(async move {
                 // Where nobody listens any more the watch is left anyway.
-                let _ = to.reserve_many(ROOM / 2).await;
+                let _ = to.reserve_many(to.max_capacity() - ROOM / 2).await;
                 token
             }));
         }
