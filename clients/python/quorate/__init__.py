@@ -1,4 +1,4 @@
-"""Quorate from Python: exactly-once writes, watches that go on, and locks that say when they are lost.
+"""The Python client of Quorate: exactly-once writes, watches that resume, and fenced locks.
 
 >>> import asyncio, quorate
 >>> async def main():
@@ -9,27 +9,33 @@
 >>> asyncio.run(main())
 10
 
-Without asyncio: `quorate.sync`. For tests: `quorate.testing`.
+`quorate.sync` is the blocking client. `quorate.testing` starts real nodes for tests.
 """
 
-from .client import Client, connect
+from .client import Client, Connecting, Consistency, connect
 from .errors import Compacted, Lost, NotExecuted, QuorateError, Unknown
-from .lease import Lease, Lock
+from .lease import Lease
+from .lock import Lock
+from .session import State
 from .txn import Committed, Txn
 from .watch import Change
-from .wire import Entry
+from .wire import Data, Entry
 
 __all__ = [
     "Change",
     "Client",
     "Committed",
     "Compacted",
+    "Connecting",
+    "Consistency",
+    "Data",
     "Entry",
     "Lease",
     "Lock",
     "Lost",
     "NotExecuted",
     "QuorateError",
+    "State",
     "Txn",
     "Unknown",
     "connect",

@@ -1,10 +1,28 @@
-"""Time limits. `asyncio.wait_for` can lose a cancellation before Python 3.12, and a task with it."""
+"""The clock of leases, and time limits that work alike in all supported versions of Python."""
 
+import asyncio
 import sys
+import time
 
+# `asyncio.wait_for` is not used: before Python 3.12 it can lose a cancellation.
 if sys.version_info >= (3, 11):
     from asyncio import timeout
+
+    WaitTimeoutError = asyncio.TimeoutError
 else:
     from async_timeout import timeout
 
-__all__ = ["timeout"]
+    class WaitTimeoutError(TimeoutError, asyncio.TimeoutError):
+        """Can be caught as either class. Python 3.11 made them one."""
+
+
+def now() -> float:
+    """Return seconds on a clock that keeps running while the machine is suspended."""
+    if sys.platform == "linux":
+        return time.clock_gettime(time.CLOCK_BOOTTIME)
+    if sys.platform == "darwin":
+        return time.clock_gettime(time.CLOCK_MONOTONIC)
+    return time.monotonic()
+
+
+__all__ = ["WaitTimeoutError", "now", "timeout"]

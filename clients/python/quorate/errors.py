@@ -1,8 +1,14 @@
-"""How a call fails: certainly not executed, or unknown."""
+"""The ways in which a call fails: certainly not executed, or with an unknown outcome."""
 
 from __future__ import annotations
 
-RETRIED = frozenset({"not_leader", "no_leader", "overloaded", "timeout", "session_expired", "unreachable"})
+from typing import Any
+
+CLOSED = "this client was closed"
+
+RETRIED = frozenset(
+    {"not_leader", "no_leader", "overloaded", "timeout", "session_expired", "unreachable"}
+)
 
 REFUSED = frozenset(
     {
@@ -18,11 +24,15 @@ REFUSED = frozenset(
 
 
 class QuorateError(Exception):
-    """Something that was asked of the cluster did not succeed."""
+    """The base class of the client's errors."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # By default pickle calls the constructor with `args`, which subclasses do not accept.
+        return (_restore, (type(self), self.args), vars(self))
 
 
-class NotExecuted(QuorateError):  # noqa: N818 - it says what happened, not that something is wrong
-    """It was not executed, and never will be."""
+class NotExecuted(QuorateError):  # noqa: N818 - named after the outcome
+    """The request was not executed, and never will be."""
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(f"{code}: {message}")
@@ -32,12 +42,12 @@ class NotExecuted(QuorateError):  # noqa: N818 - it says what happened, not that
 
     @property
     def may_retry(self) -> bool:
-        """Whether the same call may succeed a moment later. Nothing was done, so that does no harm."""
+        """Whether the same call may succeed a moment later. Trying again is safe."""
         return self.code in RETRIED
 
 
 class Compacted(NotExecuted):
-    """What was asked for is not kept any more."""
+    """The requested revision is no longer kept."""
 
     def __init__(self, message: str, revision: int) -> None:
         super().__init__("compacted", message)
@@ -46,7 +56,7 @@ class Compacted(NotExecuted):
 
 
 class Unknown(QuorateError):  # noqa: N818
-    """A write was sent and may have been executed, once, or not. `Client.resolve` finds out."""
+    """A write was executed once or not at all. `Client.resolve` finds out which."""
 
     def __init__(self, session: int, id: int, reason: str) -> None:  # noqa: A002 - the protocol's word
         super().__init__(f"outcome unknown (session {session}, id {id}): {reason}")
@@ -55,25 +65,40 @@ class Unknown(QuorateError):  # noqa: N818
 
 
 class Lost(QuorateError):  # noqa: N818
-    """A lease or a lock is held no longer: it could not be renewed in time, or somebody ended it."""
+    """A lease or a lock is no longer held: it was not renewed in time, or it was revoked."""
 
 
 def outcome(code: str) -> str:
-    """Say what a write that was sent once and refused so has come to; docs/protocol.md, section 3."""
+    """Return what an error code means for a write (docs/protocol.md, section 3)."""
     if code in ("not_leader", "no_leader", "overloaded"):
         return "again"
     if code in ("unknown_outcome", "timeout"):
         return "again in doubt"
     if code == "session_expired":
         return "expired"
-    # What a later version says is taken for the worst.
+    # A code of a later version may mean that the write was executed.
     return "not executed" if code in REFUSED else "unknown"
 
 
 def failed(error: dict[str, object]) -> NotExecuted:
-    """Say what a node has said."""
-    code, message = str(error.get("code", "internal")), str(error.get("message", ""))
+    """Turn a node's error into an exception."""
+    code = str(error.get("code", "internal"))
+    message = str(error.get("message", ""))
     revision = error.get("revision")
     if code == "compacted" and isinstance(revision, int):
         return Compacted(message, revision)
     return NotExecuted(code, message)
+
+
+def closed(reason: str = CLOSED) -> NotExecuted:
+    """Return the error of a client that can no longer be used."""
+    return NotExecuted("closed", reason)
+
+
+def is_temporary(error: BaseException) -> bool:
+    """Return whether an outage or an overload can explain the error."""
+    return isinstance(error, Unknown) or (isinstance(error, NotExecuted) and error.may_retry)
+
+
+def _restore(kind: type[QuorateError], args: tuple[Any, ...]) -> QuorateError:
+    return kind.__new__(kind, *args)

@@ -1,4 +1,4 @@
-"""Fixtures that pytest finds by itself."""
+"""Fixtures that pytest loads automatically."""
 
 from __future__ import annotations
 
@@ -11,6 +11,6 @@ from .testing import Cluster
 
 @pytest.fixture(scope="session")
 def quorate_cluster() -> Iterator[Cluster]:
-    """Serve one node for all tests of a run: `quorate_cluster.endpoints` is what `connect` takes."""
+    """Run one node for the whole test run. Pass `quorate_cluster.endpoints` to `connect`."""
     with Cluster() as cluster:
         yield cluster

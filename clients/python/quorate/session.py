@@ -1,354 +1,237 @@
-"""One client's session: what makes each write happen at most once, however often it is sent.
+"""Keeps a session connected to the leader, and carries its calls there.
 
-A task owns the connection. It sends what waits, matches the replies, and after a loss sends again what was not
-answered, under the same ids and in their order (docs/protocol.md, sections 4 and 10).
+One task owns the connection. After a reconnect it first sends the unanswered writes again,
+with the same ids and in the same order. `calls.py` does the bookkeeping.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections import deque
+import os
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any, Literal, TypeAlias
 
-from .clock import timeout
-from .errors import NotExecuted, QuorateError, Unknown, failed, outcome
-from .route import PATIENCE, ClientConnection, Route
-from .wire import Arguments, decode, encode, pack, request
+from .calls import Call, Calls
+from .clock import now
+from .errors import CLOSED, NotExecuted, QuorateError, closed, failed
+from .route import Route
+from .secret import Token
+from .tasks import CLEANUP_SECONDS, cancel, ignore_outcome, race
+from .transport import SILENCE_SECONDS, Socket, dial, explain, log
+from .wire import Arguments, Result, pack
 
-State: TypeAlias = 'Literal["connecting", "connected", "closed"]'
+State: TypeAlias = Literal["connecting", "connected", "closed"]
 
-READS = frozenset(
-    {
-        "get",
-        "range",
-        "status",
-        "members",
-        "ping",
-        "leases",
-        "lease_info",
-        "lease_keep_alive",
-        "resolve",
-        "tokens",
-    }
-)
-"""They may be sent any number of times."""
-MESSAGE = 1 << 20
-"""What is ready travels together, up to about so many bytes."""
-ENVELOPE = 32
-"""What may be around an operation."""
+CHECK_SECONDS = 0.25
+"""How often the connection is checked for silence."""
+FINAL_REFUSALS = frozenset({"unauthenticated", "permission_denied", "bad_request", "unsupported"})
+"""Answers to `hello` that every other node would give as well."""
 
 
-@dataclass(eq=False, slots=True)
-class Call:
-    """Something that was asked for, until there is an answer."""
-
-    name: str
-    op: bytes
-    """As it is sent."""
-    answer: asyncio.Future[dict[str, Any]]
-    id: int = 0
-    under_way: bool = False
-    """It was sent over this connection, and not answered."""
-    in_doubt: bool = False
-    """It was sent before and may have been executed."""
-
-    @property
-    def is_write(self) -> bool:
-        """Whether it must not be executed twice."""
-        return self.name not in READS
-
-
-class Session:
-    """The state of a client, and the task that keeps it connected."""
+class Session(Calls):
+    """The calls of a client, and the task that keeps it connected."""
 
     def __init__(
-        self, route: Route, token: str | None, told: Callable[[State], None] | None, sessionless: bool = False
+        self,
+        route: Route,
+        token: Token,
+        on_state: Callable[[State], None] | None,
+        sessionless: bool,
+        is_needed: Callable[[], bool],
     ) -> None:
-        self._route, self._token, self._told = route, token, told
-        self._none: int | None = 0 if sessionless else None
+        super().__init__(sessionless)
         self.state: State = "connecting"
-        self.number = self._none
-        self.limits: dict[str, int] = {}
         self.trouble = "no node has answered yet"
-        self._queue: deque[Call] = deque()
-        self._sent: dict[int, Call] = {}
-        self._open: set[int] = set()
-        self._last = 0
+        """The reason that is given when a call runs out of time."""
+        self._route = route
+        self._token = token
+        self._on_state = on_state
+        self._is_needed = is_needed
+        self._loop = asyncio.get_running_loop()
+        self._process = os.getpid()
         self._wake = asyncio.Event()
-        self._refused: dict[str, Any] | None = None
-        self._heard = self._written = 0.0
+        self._ping: Call | None = None
+        self._kept_alive_at = 0.0
         self._task = asyncio.create_task(self._run(), name="quorate session")
 
     @property
-    def endpoints(self) -> list[str]:
-        """All addresses that are known."""
-        return self._route.endpoints
+    def is_orphaned(self) -> bool:
+        """Whether its event loop has ended, or was left in the parent process."""
+        return self._loop.is_closed() or os.getpid() != self._process
 
-    async def call(self, name: str, arguments: Arguments, within: float) -> dict[str, Any]:
-        """Ask for something, and wait for its answer or its deadline."""
+    def check_usable(self) -> None:
+        """Refuse at once if no answer could ever reach the caller."""
+        if os.getpid() != self._process:
+            raise closed("this client was connected before a fork: connect again in this process")
+        if asyncio.get_running_loop() is not self._loop:
+            raise closed("this client belongs to another event loop: connect again in this one")
         if self.state == "closed":
-            raise NotExecuted("closed", "this client was closed")
-        if not within > 0:
-            raise ValueError(f"a deadline is some seconds, and not {within}")
-        loop = asyncio.get_running_loop()
-        call = Call(name, pack({name: arguments}), loop.create_future())
-        self._queue.append(call)
-        self._wake.set()
-        late = loop.call_later(within, self._late, call, within)
+            raise closed()
+
+    async def call(self, name: str, arguments: Arguments, deadline: float) -> Result:
+        """Send a request, and wait at most `deadline` seconds for its answer."""
+        self.check_usable()
+        if not deadline > 0:
+            raise ValueError(f"a deadline must be more than 0 seconds, not {deadline}")
+        call = self._submit(name, arguments)
+        timer = self._loop.call_later(deadline, self._on_deadline, call, deadline)
         try:
             return await call.answer
+        except asyncio.CancelledError as cancelled:
+            self._remove(call)
+            self._wake.set()
+            if call.is_write and call.id:
+                cancelled.__cause__ = self._unknown(call, "the call was cancelled")
+            raise
         finally:
-            late.cancel()
-            if not call.answer.done() or call.answer.cancelled():
-                self._give_up(call)
-
-    def forget(self, id: int) -> None:  # noqa: A002
-        """Let the cluster forget what it keeps of a write whose outcome was unknown."""
-        self._open.discard(id)
+            timer.cancel()
 
     async def close(self) -> None:
-        """End the session, and the task; what waits is told."""
-        if self.state == "closed":
-            return
-        if self.number and not self._refused:
+        """End the session and its task. Open calls fail."""
+        if self.number and not self._refusal:
             with contextlib.suppress(QuorateError):
                 await self.call("bye", {}, 1)
-        self._be("closed")
-        self._task.cancel()
-        with contextlib.suppress(asyncio.CancelledError):
-            await self._task
-        for call in [*self._sent.values(), *self._queue]:
-            self._end(call, "this client was closed")
-        self._sent.clear()
-        self._queue.clear()
+        self._mark_closed()
+        await cancel(self._task)
 
-    def _be(self, state: State) -> None:
-        if state != self.state:
-            self.state = state
-            if self._told:
-                self._told(state)
+    def _submit(self, name: str, arguments: Arguments) -> Call:
+        call = Call(name, pack({name: arguments}), self._loop.create_future())
+        self._enqueue(call)
+        self._wake.set()
+        return call
 
-    def _late(self, call: Call, within: float) -> None:
-        if not call.answer.done():
-            self._give_up(call)
-            self._end(call, f"no answer within {within:g} s: {self.trouble}")
+    def _on_deadline(self, call: Call, deadline: float) -> None:
+        self._fail(call, f"no answer within {deadline:g} s: {self.trouble}")
+        self._wake.set()
 
-    def _give_up(self, call: Call) -> None:
-        """Nobody waits for it any more. Its id is kept open, so that its outcome can be found out."""
-        if call in self._queue:
-            self._queue.remove(call)
-        if self._sent.pop(call.id, None) and call.is_write and (call.under_way or call.in_doubt):
-            self._open.add(call.id)
+    def _mark_closed(self) -> None:
+        self._set_state("closed")
+        for call in self._open_calls():
+            self._fail(call, CLOSED)
 
-    def _end(self, call: Call, why: str) -> None:
-        if call.answer.done():
+    def _set_state(self, state: State) -> None:
+        if self.state in (state, "closed"):
             return
-        if call.is_write and (call.under_way or call.in_doubt):
-            call.answer.set_exception(Unknown(self.number or 0, call.id, why))
-        else:
-            call.answer.set_exception(NotExecuted("unreachable", why))
+        self.state = state
+        try:
+            if self._on_state:
+                self._on_state(state)
+        except Exception:
+            log.exception("the `on_state` callback failed")
 
     async def _run(self) -> None:
-        while True:
-            nobody, address = True, self._route.next()
-            try:
-                async with self._route.dial(address) as socket:
-                    nobody = False
-                    if await self._greet(socket):
-                        self._be("connected")
-                        await self._serve(socket)
-            except Exception as error:  # whatever a node does, the next one is asked
-                self.trouble = f"{address}: {error or 'no answer'}"
-            finally:
-                self._lose()
-            self._be("connecting")
-            await asyncio.sleep(self._route.pause(nobody))
+        try:
+            await self._stay_connected()
+        except asyncio.CancelledError:
+            if self.state != "closed" and self._is_needed():
+                # The program cancels all its tasks, as `asyncio.run` does at its end.
+                # Those that hold or await a lock need a connection to give it up.
+                await race(self._stay_connected(), self._wait_for_cleanup())
+            self._mark_closed()
+            raise
 
-    async def _greet(self, socket: ClientConnection) -> bool:
-        arguments = {"session": self.number, "token": self._token, "client": "quorate-python/0.2.0"}
-        await socket.send(encode(0, "hello", arguments))
-        async with timeout(PATIENCE):
-            _, result = decode(await socket.recv(decode=False))[0]
+    async def _wait_for_cleanup(self) -> None:
+        until = now() + CLEANUP_SECONDS
+        while self._is_needed() and now() < until:  # noqa: ASYNC110 - brief, and only at exit
+            await asyncio.sleep(0.01)
+
+    async def _stay_connected(self) -> None:
+        while self.state != "closed":
+            address = self._route.next()
+            was_down = True
+            try:
+                async with dial(address, self._route.tls) as socket:
+                    was_down = False
+                    if await self._greet(socket):
+                        self._set_state("connected")
+                        await race(self._write(socket), self._read(socket), self._monitor(socket))
+            except Exception as error:  # Whatever one node does, the next one is tried.
+                reason = explain(error, self._route.tls is not None)
+                self.trouble = self._token.redact(f"{address}: {reason}")
+            finally:
+                self._on_disconnect()
+            if self.state == "connected":
+                log.info("reconnecting: %s", self.trouble)
+            self._set_state("connecting")
+            await asyncio.sleep(self._route.pause(was_down))
+
+    async def _greet(self, socket: Socket) -> bool:
+        """Open or resume the session. Return whether this node serves it."""
+        result = await socket.hello(self.number, self._token)
         if "ok" in result:
-            self.number, self.limits = result["ok"]["session"], result["ok"]["limits"]
+            self.number = result["ok"]["session"]
+            self.limits = result["ok"]["limits"]
             self.trouble = f"{result['ok']['cluster']} is slow to answer"
+            self._kept_alive_at = now()
             return True
-        error = result["error"]
-        self.trouble = f"{error['code']}: {error['message']}"
-        if error["code"] == "session_expired":
-            self._renew("the session has expired")
-        elif error["code"] in ("unauthenticated", "permission_denied", "bad_request", "unsupported"):
-            # No other node would say otherwise, and nobody is to wait for it.
-            for call in [*self._sent.values(), *self._queue]:
-                if not call.answer.done() and not call.in_doubt:
-                    call.answer.set_exception(failed(error))
-        self._route.hint((error.get("leader") or {}).get("address"))
+        refusal = self._note_error(result["error"])
+        if refusal.code == "session_expired":
+            self._on_expiry()
+        elif refusal.code in FINAL_REFUSALS:
+            for call in self._open_calls():
+                if not call.in_doubt:
+                    self._fail(call, self.trouble, failed(result["error"]))
         return False
 
-    async def _serve(self, socket: ClientConnection) -> None:
-        """Send and receive until the connection ends, or the node is to be left."""
-        loop = asyncio.get_running_loop()
-        self._heard = self._written = loop.time()
-        self._refused = None
-        writing = asyncio.create_task(self._write(socket))
-        reading = asyncio.create_task(self._read(socket))
-        try:
-            done, _ = await asyncio.wait({writing, reading}, return_when=asyncio.FIRST_COMPLETED)
-            for task in done:
-                task.result()
-        finally:
-            for task in (writing, reading):
-                task.cancel()
-            await asyncio.gather(writing, reading, return_exceptions=True)
+    def _note_error(self, error: dict[str, Any]) -> NotExecuted:
+        refusal = failed(error)
+        self.trouble = str(refusal)
+        self._route.hint((error.get("leader") or {}).get("address"))
+        return refusal
 
-    async def _write(self, socket: ClientConnection) -> None:
-        again = sorted(self._sent)
+    async def _write(self, socket: Socket) -> None:
+        """Send calls until the node says that another one must be asked."""
+        await self._send(socket, list(self._sent.values()))
         while True:
             self._wake.clear()
-            for part in self._ready(again):
-                await socket.send(part)
-            again = []
-            if self._refused and not any(call.under_way for call in self._sent.values()):
-                if self._refused["code"] != "overloaded":
-                    return
-                await asyncio.sleep(self._route.rest())
-                self._refused, again = None, sorted(self._sent)
-                continue
-            with contextlib.suppress(asyncio.TimeoutError):
-                async with timeout(self._patience()):
-                    await self._wake.wait()
-            self._look_after()
+            await self._send(socket, self._take_ready())
+            if not self._refusal or self._owed:
+                await self._wake.wait()
+            elif self._refusal == "overloaded":
+                await asyncio.sleep(self._route.back_off())
+                self._refusal = None
+                await self._send(socket, list(self._sent.values()))
+            else:
+                return
 
-    def _patience(self) -> float:
-        return min(PATIENCE / 2, self.limits.get("session_ttl_ms", 60_000) / 3_000)
+    async def _send(self, socket: Socket, calls: list[Call]) -> None:
+        if any(call.is_write or call.name == "ping" for call in calls):
+            self._kept_alive_at = now()
+        for message in self._messages(calls):
+            await socket.send(message)
 
-    def _look_after(self) -> None:
-        """Leave a node that is silent, and keep the session alive while nothing is written."""
-        now = asyncio.get_running_loop().time()
-        owed = any(call.under_way for call in self._sent.values())
-        if owed and now - self._heard > PATIENCE:
-            raise asyncio.TimeoutError(f"no answer for {PATIENCE:g} s")
-        is_idle = now - self._written > self.limits.get("session_ttl_ms", 60_000) / 3_000
-        is_slow = owed and now - self._heard > PATIENCE / 3
-        if (is_idle or is_slow) and not self._refused:
-            ping = Call("ping", pack({"ping": {}}), asyncio.get_running_loop().create_future())
-            # Nobody waits for it: that something comes is enough.
-            ping.answer.add_done_callback(lambda answer: answer.cancelled() or answer.exception())
-            self._queue.appendleft(ping)
-
-    def _has_room(self) -> bool:
-        writes = [number for number, call in self._sent.items() if call.is_write]
-        return not writes or self._last + 1 - min(writes) < self.limits.get("window", 1_024)
-
-    def _ready(self, again: list[int]) -> list[bytes]:
-        """Encode what may be sent now: first what is sent again, in the order of its ids."""
-        calls = [call for number in again if (call := self._sent.get(number))]
-        while self._queue and not self._refused and self._has_room():
-            call = self._queue.popleft()
-            if call.answer.done():
-                continue
-            if len(call.op) + ENVELOPE > (most := self.limits.get("request_bytes", MESSAGE)):
-                text = f"{call.name}: the request has {len(call.op)} bytes, the limit is {most}"
-                call.answer.set_exception(NotExecuted("too_large", text))
-                continue
-            self._last += 1
-            call.id = self._last
-            self._sent[call.id] = call
-            calls.append(call)
-        parts, acked = [bytearray()], self._acked()
-        for call in calls:
-            call.under_way = True
-            if len(parts[-1]) > MESSAGE:
-                parts.append(bytearray())
-            parts[-1] += request(call.id, call.op, acked)
-            if call.is_write or call.name == "ping":
-                self._written = asyncio.get_running_loop().time()
-        return [bytes(part) for part in parts if part]
-
-    def _acked(self) -> int:
-        """Give the id up to which everything was answered, or will never be asked about."""
-        window = self.limits.get("window", 1_024)
-        self._open = {number for number in self._open if number > self._last - window // 2}
-        return min([*self._sent, *self._open, self._last + 1]) - 1
-
-    async def _read(self, socket: ClientConnection) -> None:
+    async def _read(self, socket: Socket) -> None:
         while True:
-            message = await socket.recv(decode=False)
-            self._heard = asyncio.get_running_loop().time()
-            for id, result in decode(message):  # noqa: A001
-                self._answered(id, result)
+            for number, result in await socket.replies():
+                if "error" in result:
+                    self._note_error(result["error"])
+                else:
+                    self._route.succeeded()
+                    self.trouble = "the cluster is slow to answer"
+                self._on_reply(number, result)
             self._wake.set()
 
-    def _answered(self, id: int, result: dict[str, Any]) -> None:  # noqa: A002
-        call = self._sent.get(id)
-        if call is None:
-            return
-        call.under_way = False
-        if "ok" in result:
-            del self._sent[id]
-            self._route.succeeded()
-            self.trouble = "the cluster is slow to answer"
-            if not call.answer.done():
-                call.answer.set_result(result["ok"])
-            return
-        error = result["error"]
-        code = error["code"]
-        self.trouble = f"{code}: {error['message']}"
-        came_to = outcome(code)
-        if came_to in ("again", "again in doubt", "expired"):
-            call.in_doubt |= call.is_write and came_to == "again in doubt"
-            self._hold(error)
-            if not call.is_write:
-                self._queue_again(call)
-        else:
-            self._not_executed(call, error)
-
-    def _hold(self, error: dict[str, Any]) -> None:
-        """Send nothing new until what is under way was answered: the order of the writes depends on it."""
-        if self._refused is None or self._refused["code"] == "overloaded":
-            self._refused = error
-        self._route.hint((error.get("leader") or {}).get("address"))
-
-    def _queue_again(self, call: Call) -> None:
-        self._sent.pop(call.id, None)
-        call.id, call.under_way = 0, False
-        self._queue.appendleft(call)
-
-    def _not_executed(self, call: Call, error: dict[str, Any]) -> None:
-        del self._sent[call.id]
-        if call.answer.done():
-            return
-        if call.is_write and (call.in_doubt or outcome(error["code"]) == "unknown"):
-            call.answer.set_exception(Unknown(self.number or 0, call.id, self.trouble))
-        else:
-            call.answer.set_exception(failed(error))
-
-    def _lose(self) -> None:
-        """The connection is gone: what it owed is in doubt, and reads are asked anew."""
-        if self._refused and self._refused["code"] == "session_expired":
-            self._renew("the session has expired")
-        self._refused = None
-        for call in sorted(self._sent.values(), key=lambda call: call.id, reverse=True):
-            if call.is_write and call.under_way and self._none == 0:
-                # Without a session it would be executed twice.
-                self._end(call, "the connection was lost before the answer")
-                del self._sent[call.id]
-            elif call.is_write:
-                call.in_doubt |= call.under_way
-                call.under_way = False
+    async def _monitor(self, socket: Socket) -> None:
+        """Leave a silent node, and keep an idle session alive."""
+        idle_seconds = self.limits.get("session_ttl_ms", 60_000) / 3_000
+        # Counted in checks, not by the clock: a blocked event loop is not the node's fault.
+        silent_seconds = 0.0
+        while silent_seconds < SILENCE_SECONDS:
+            received = socket.received_bytes
+            unsent = socket.transport.get_write_buffer_size()
+            await asyncio.sleep(CHECK_SECONDS)
+            is_receiving = socket.received_bytes > received
+            is_sending = socket.transport.get_write_buffer_size() < unsent
+            if is_receiving or is_sending or not self._owed:
+                silent_seconds = 0.0
             else:
-                self._queue_again(call)
+                silent_seconds += CHECK_SECONDS
+            if silent_seconds > SILENCE_SECONDS / 3 or now() - self._kept_alive_at > idle_seconds:
+                self._send_ping()
+        raise TimeoutError(f"no answer for {SILENCE_SECONDS:g} s")
 
-    def _renew(self, why: str) -> None:
-        """The session is no more: what may have been executed in it stays unknown, the rest goes over."""
-        for call in sorted(self._sent.values(), key=lambda call: call.id, reverse=True):
-            if call.is_write and (call.in_doubt or call.under_way):
-                self._end(call, why)
-                del self._sent[call.id]
-            else:
-                self._queue_again(call)
-        self._open.clear()
-        self.number = self._none
+    def _send_ping(self) -> None:
+        if self._ping is None or self._ping.answer.done():
+            self._ping = self._submit("ping", {})
+            self._ping.answer.add_done_callback(ignore_outcome)

@@ -1,4 +1,4 @@
-"""The same without asyncio: calls that block, for scripts and threads.
+"""The blocking client, for scripts and threads.
 
 >>> from quorate import sync
 >>> with sync.connect("127.0.0.1:7101,127.0.0.1:7102") as db:
@@ -6,153 +6,214 @@
 ...     for change in db.watch(prefix="config/"):
 ...         print(change.kind, change.key)
 
-Any number of threads may share a client. Its connection lives on a thread of its own.
+Threads may share a client. Its connection runs on a background thread.
+After a fork, the child opens its own connection at its first call.
 """
 
 from __future__ import annotations
 
-import asyncio
+import contextlib
 import os
 import threading
-from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Iterator
+from collections.abc import Callable, Coroutine, Generator, Iterable
 from types import TracebackType
 from typing import Any, TypeVar
 
-from . import client as wrapped
-from .client import Consistency
+from . import client as asynchronous
+from .background import Background, PerProcess
+from .client import DEFAULT_ENDPOINTS, Consistency
 from .errors import Lost, NotExecuted, Unknown
-from .lease import Lock as AsyncLock
+from .lease import Lease as AsyncLease
+from .lock import Hold
+from .lock import Lock as AsyncLock
 from .session import State
 from .txn import Committed, Txn
 from .watch import Change
-from .wire import Data, Entry
+from .wire import Data, Entry, as_bytes
 
 T = TypeVar("T")
 
 
-class _Loop:
-    """An event loop on a thread of its own."""
+class Lease:
+    """A lease that is renewed in the background while its block is open. See `quorate.Lease`."""
 
-    def __init__(self) -> None:
-        self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._loop.run_forever, name="quorate", daemon=True)
-        self._thread.start()
-
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Wait for what is done there."""
-        if self._loop.is_closed():
-            work.close()
-            raise NotExecuted("closed", "this client was closed")
-        future = asyncio.run_coroutine_threadsafe(work, self._loop)
-        try:
-            return future.result()
-        except BaseException:
-            future.cancel()
-            raise
-
-    def end(self) -> None:
-        """End the thread."""
-        if self._thread.is_alive():
-            self._loop.call_soon_threadsafe(self._loop.stop)
-            self._thread.join()
-            self._loop.close()
-
-
-class Lock:
-    """A lock that is held. What is done under it is not interrupted: look at `is_lost`, or use `transaction`."""
-
-    def __init__(self, loop: _Loop, lock: AsyncLock) -> None:
-        self._loop, self._lock = loop, lock
+    def __init__(self, client: Client, ttl: float) -> None:
+        self.ttl = ttl
+        self._client = client
+        self._leases: PerProcess[AsyncLease] = PerProcess(lambda: client._client.lease(ttl))
 
     @property
-    def fence(self) -> int:
-        """Higher than that of everybody who held it before: other places can refuse a lower one."""
-        return self._lock.fence
+    def number(self) -> int:
+        """The number to pass as `lease=`."""
+        return self._leases.latest().number
 
     @property
     def is_lost(self) -> bool:
-        """Whether it is held no longer, or may be lost at any moment."""
+        """Whether it has ended, or may end at any moment. This sends no request."""
+        return self._leases.is_inherited or self._leases.get().is_lost
 
-        async def look() -> bool:
-            return self._lock.is_lost
+    def lost(self) -> None:
+        """Wait until it is lost or released."""
+        if not self.is_lost:
+            with contextlib.suppress(NotExecuted):
+                self._client._run(self._leases.get().lost())
 
-        return self._loop.run(look())
+    def put(self, key: Data, value: Data) -> int:
+        """Set a key that is removed when the lease ends. Return the revision."""
+        if self._leases.is_inherited:
+            raise Lost("this lease belongs to the parent process: nothing was done")
+        return self._client._run(self._leases.get().put(key, value))
 
-    def transaction(self, txn: Txn) -> Committed:
-        """Execute a transaction while this is held, or not at all (`Lost`), however late it arrives."""
-        return self._loop.run(self._lock.transaction(txn))
+    def release(self) -> None:
+        """End the lease and remove its keys. A forked child leaves its parent's lease alone."""
+        if not self._leases.is_inherited:
+            # A client that was closed has released it already.
+            with contextlib.suppress(NotExecuted):
+                self._client._run(self._leases.get().release())
 
-    def __enter__(self) -> Lock:
-        self._loop.run(self._lock.open(None))
+    def __enter__(self) -> Lease:
+        self._client._background.run(self._leases.get().__aenter__(), undo=AsyncLease.release)
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None) -> None:
-        was_lost = self.is_lost
-        self._loop.run(self._lock.release())
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
+    ) -> None:
+        self.release()
+
+
+class Lock:
+    """A lock for `with`. Threads may share one object. See `quorate.Lock`.
+
+    Losing the lock does not interrupt the block, which raises `Lost` at its end.
+    Inside the block, check `is_lost` or write through `transaction`.
+    """
+
+    def __init__(self, client: Client, make: Callable[[], AsyncLock]) -> None:
+        self._client = client
+        self._locks = PerProcess(make)
+
+    @property
+    def _lock(self) -> AsyncLock:
+        return self._locks.get()
+
+    @property
+    def _hold(self) -> Hold:
+        return self._locks.latest()._hold_of(threading.current_thread())
+
+    @property
+    def fence(self) -> int:
+        """A number above that of every earlier holder. Other systems can refuse lower ones."""
+        return self._hold.place.fence
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether it is no longer held, or may be lost at any moment. This sends no request."""
+        return self._locks.is_inherited or self._hold.place.is_lost
+
+    def transaction(self, txn: Txn) -> Committed:
+        """Execute a transaction only if the lock is held when it arrives. Else raise `Lost`."""
+        if self._locks.is_inherited:
+            raise Lost("this lock belongs to the parent process: nothing was done")
+        return self._client._run(self._hold.place.transaction(txn))
+
+    def __enter__(self) -> Lock:
+        lock = self._lock
+        taking = lock._take(threading.current_thread(), None, has_block=True)
+        self._client._background.run(taking, undo=lock._finish)
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
+    ) -> None:
+        was_lost = True
+        if not self._locks.is_inherited:
+            # A client that was closed has released it already.
+            with contextlib.suppress(NotExecuted):
+                was_lost = self._client._run(self._lock._finish(self._hold))
         if was_lost and kind is None:
             raise Lost("the lock was lost while it was held")
 
 
 class Client:
-    """A session with the cluster, as `quorate.Client`. Made by `connect`."""
+    """A session with the cluster, made by `connect`. See `quorate.Client`."""
 
-    def __init__(self, loop: _Loop, client: wrapped.Client) -> None:
-        self._loop, self._client = loop, client
+    def __init__(self, backgrounds: PerProcess[Background], deadline: float) -> None:
+        self._backgrounds = backgrounds
+        self._views = PerProcess(lambda: backgrounds.get().client.within(deadline))
+
+    @property
+    def _background(self) -> Background:
+        return self._backgrounds.get()
+
+    @property
+    def _client(self) -> asynchronous.Client:
+        return self._views.get()
+
+    def _run(self, work: Coroutine[Any, Any, T]) -> T:
+        return self._background.run(work)
 
     @property
     def state(self) -> State:
         """`connecting`, `connected` or `closed`."""
+        if self._backgrounds.is_inherited:
+            return "closed" if self._backgrounds.is_closed else "connecting"
         return self._client.state
 
-    def call(self, name: str, arguments: dict[str, Any], deadline: float | None = None) -> dict[str, Any]:
-        """Ask for any operation of docs/protocol.md, and give what its `ok` has."""
-        return self._loop.run(self._client.call(name, arguments, deadline))
+    def call(
+        self, name: str, arguments: dict[str, Any], deadline: float | None = None
+    ) -> dict[str, Any]:
+        """Send any operation of docs/protocol.md, and return its `ok` map."""
+        return self._run(self._client.call(name, arguments, deadline))
 
-    def get(self, key: Data, *, consistency: Consistency = "linearizable", revision: int = 0) -> Entry | None:
-        """Read a key, as of now or as of an old revision; `None` where there is none."""
-        return self._loop.run(self._client.get(key, consistency=consistency, revision=revision))
+    def get(
+        self, key: Data, *, consistency: Consistency = "linearizable", revision: int = 0
+    ) -> Entry | None:
+        """Read a key, now or at an old revision. Return `None` if it does not exist."""
+        return self._run(self._client.get(key, consistency=consistency, revision=revision))
 
     def put(self, key: Data, value: Data, *, lease: int = 0) -> int:
-        """Set a key; gives the revision."""
-        return self._loop.run(self._client.put(key, value, lease=lease))
+        """Set a key. Return the revision."""
+        return self._run(self._client.put(key, value, lease=lease))
 
     def append(self, key: Data, value: Data) -> int:
-        """Add bytes at the end of a value; gives its new length."""
-        return self._loop.run(self._client.append(key, value))
+        """Add bytes at the end of a value. Return its new length."""
+        return self._run(self._client.append(key, value))
 
     def increment(self, key: Data, by: int = 1) -> int:
-        """Add to a decimal number; gives the sum."""
-        return self._loop.run(self._client.increment(key, by))
+        """Add to a decimal number. Return the sum."""
+        return self._run(self._client.increment(key, by))
 
     def delete(self, key: Data) -> bool:
-        """Remove a key; whether it was there."""
-        return self._loop.run(self._client.delete(key))
+        """Remove a key. Return whether it existed."""
+        return self._run(self._client.delete(key))
 
-    def delete_range(self, *, prefix: Data | None = None, start: Data | None = None, end: Data | None = None) -> int:
-        """Remove keys, all at once; gives how many there were."""
-        return self._loop.run(self._client.delete_range(prefix=prefix, start=start, end=end))
+    def delete_range(
+        self, *, prefix: Data | None = None, start: Data | None = None, end: Data | None = None
+    ) -> int:
+        """Remove a range of keys at once. Return how many there were."""
+        return self._run(self._client.delete_range(prefix=prefix, start=start, end=end))
 
     def put_if(self, key: Data, value: Data, expect: Data | Entry | None) -> bool:
-        """Set a key if it is as expected: absent (`None`), of that value, or unchanged since that `Entry` was read."""
-        return self._loop.run(self._client.put_if(key, value, expect))
+        """Set a key if it is absent (`None`), has that value, or is unchanged since that entry."""
+        return self._run(self._client.put_if(key, value, expect))
 
     def delete_if(self, key: Data, expect: Data | Entry) -> bool:
         """Remove a key if it is as expected."""
-        return self._loop.run(self._client.delete_if(key, expect))
+        return self._run(self._client.delete_if(key, expect))
 
     def transaction(self, txn: Txn) -> Committed:
-        """Do several things at once, or none of them."""
-        return self._loop.run(self._client.transaction(txn))
+        """Execute several operations together or not at all."""
+        return self._run(self._client.transaction(txn))
 
     def resolve(self, unknown: Unknown) -> dict[str, Any] | None:
-        """Find out what became of a write whose outcome was unknown, as `quorate.Client.resolve` does."""
-        return self._loop.run(self._client.resolve(unknown))
+        """Find out whether a write was executed. See `quorate.Client.resolve`."""
+        return self._run(self._client.resolve(unknown))
 
     def scan(
         self, *, prefix: Data | None = None, start: Data | None = None, end: Data | None = None
-    ) -> Iterator[Entry]:
-        """Read all keys that begin so, or from `start` on and before `end`, however many there are."""
-        return self._each(self._client.scan(prefix=prefix, start=start, end=end))
+    ) -> Generator[Entry, None, None]:
+        """Yield the entries of a range in order. See `quorate.Client.scan`."""
+        return self._background.iterate(self._client.scan(prefix=prefix, start=start, end=end))
 
     def watch(
         self,
@@ -163,79 +224,81 @@ class Client:
         end: Data | None = None,
         from_revision: int = 0,
         previous: bool = False,
-    ) -> Iterator[Change]:
-        """Tell what becomes of a key, or of keys, as `quorate.Client.watch` does."""
+    ) -> Generator[Change, None, None]:
+        """Yield each change of a key or a range. See `quorate.Client.watch`."""
         changes = self._client.watch(
-            key=key, prefix=prefix, start=start, end=end, from_revision=from_revision, previous=previous
+            key=key,
+            prefix=prefix,
+            start=start,
+            end=end,
+            from_revision=from_revision,
+            previous=previous,
         )
-        return self._each(changes)
+        return self._background.iterate(changes)
 
-    def follow(self, prefix: Data) -> Iterator[Change]:
-        """Tell what is there, each key as a `put`, then each change."""
-        return self._each(self._client.follow(prefix))
+    def follow(self, prefix: Data) -> Generator[Change, None, None]:
+        """Yield each existing key as a `put`, then each change."""
+        return self._background.iterate(self._client.follow(prefix))
 
-    def _each(self, rows: AsyncGenerator[T, None]) -> Iterator[T]:
-        async def following() -> tuple[T | None, bool]:
-            try:
-                return await rows.__anext__(), True
-            except StopAsyncIteration:
-                return None, False
+    def read_all(self, *, prefix: Data) -> tuple[list[Entry], int]:
+        """Return all entries of a prefix at one revision, and that revision."""
+        return self._run(self._client.read_all(prefix=prefix))
 
-        try:
-            while True:
-                row, is_there = self._loop.run(following())
-                if not is_there:
-                    return
-                yield row  # type: ignore[misc]
-        finally:
-            self._loop.run(rows.aclose())
+    def lease(self, ttl: float = 10) -> Lease:
+        """Return a lease of `ttl` seconds, for `with db.lease() as lease`."""
+        return Lease(self, ttl)
 
-    def lock(self, name: str, *, ttl: float = 10, holder: Data | None = None, wait: float | None = None) -> Lock:
-        """Hold a lock while the block is open: `with db.lock("nightly") as lock`."""
-        return Lock(self._loop, self._client.lock(name, ttl=ttl, holder=holder, wait=wait))
+    def lock(
+        self, name: str, *, ttl: float = 10, holder: Data | None = None, wait: float | None = None
+    ) -> Lock:
+        """Return a lock, for `with db.lock("nightly") as lock`. See `quorate.Client.lock`."""
+        label = None if holder is None else as_bytes(holder)
+        return Lock(self, lambda: self._client.lock(name, ttl=ttl, holder=label, wait=wait))
 
     def members(self) -> list[dict[str, Any]]:
         """List the members: `id`, `peer`, `client` and `role`."""
-        return self._loop.run(self._client.members())
+        return self._run(self._client.members())
 
     def status(self) -> dict[str, Any]:
-        """Say how the node is that this client is connected to."""
-        return self._loop.run(self._client.status())
+        """Return the status of the node that this client is connected to."""
+        return self._run(self._client.status())
 
     def within(self, deadline: float) -> Client:
-        """Give the same client with another deadline: `db.within(0.5).get("a")`."""
-        return Client(self._loop, self._client.within(deadline))
+        """Return a view of this client with another deadline, as in `db.within(0.5).get("a")`."""
+        return Client(self._backgrounds, deadline)
 
     def close(self) -> None:
-        """End the session, and its thread. Twice does no harm."""
-        if self._client.state != "closed":
-            self._loop.run(self._client.close())
-        self._loop.end()
+        """End the session and its thread. A forked child leaves its parent's session alone."""
+        self._backgrounds.is_closed = True
+        if not self._backgrounds.is_inherited:
+            self._background.close()
 
     def __enter__(self) -> Client:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
+    ) -> None:
         self.close()
 
 
 def connect(
-    endpoints: str | Iterable[str] = wrapped.NEAR,
+    endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
     *,
     token: str | None = None,
     ca: str | os.PathLike[str] | None = None,
     deadline: float = 10,
+    sessionless: bool = False,
     on_state: Callable[[State], None] | None = None,
 ) -> Client:
-    """Connect to a cluster, as `quorate.connect` does."""
-    connecting = wrapped.connect(endpoints, token=token, ca=ca, deadline=deadline, on_state=on_state)
-    loop = _Loop()
-
-    async def connected() -> wrapped.Client:
-        return await connecting
-
+    """Connect to a cluster. See `quorate.connect`. `on_state` runs on the background thread."""
+    connecting = asynchronous.connect(
+        endpoints, token=token, ca=ca, deadline=deadline, sessionless=sessionless, on_state=on_state
+    )
+    client = Client(PerProcess(lambda: Background(connecting._make)), deadline)
     try:
-        return Client(loop, loop.run(connected()))
+        client.call("ping", {})
     except BaseException:
-        loop.end()
+        client.close()
         raise
+    return client

@@ -1,12 +1,12 @@
-"""Real nodes for tests: started in a moment, killed and started again, and gone with the test.
+"""Real nodes for tests, which can be killed and restarted.
 
 >>> with testing.Cluster(nodes=3) as cluster, sync.connect(cluster.endpoints) as db:
 ...     db.put("a", "1")
 ...     cluster.kill(1)
 ...     assert db.get("a").text == "1"
 
-With pytest the fixture `quorate_cluster` is there by itself: one node, for all tests of a run. The binary comes from
-`pip install quorate-client[server]`, from the path, or from where `QUORATE_BINARY` says.
+The pytest fixture `quorate_cluster` runs one node for the whole test run.
+The server is the file that `QUORATE_BINARY` names, or `quorate` beside Python or on the path.
 """
 
 from __future__ import annotations
@@ -18,76 +18,112 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 import urllib.request
+from concurrent.futures import Future
 from pathlib import Path
 from types import TracebackType
 
 PATIENCE = 30.0
-"""Nodes have a leader by then."""
+"""How many seconds a node may take to become ready."""
 
 
 def binary() -> str:
     """Find the server."""
     beside = Path(sys.executable).with_name("quorate")
-    found = os.environ.get("QUORATE_BINARY") or (str(beside) if beside.exists() else shutil.which("quorate"))
+    found = os.environ.get("QUORATE_BINARY") or (
+        str(beside) if beside.exists() else shutil.which("quorate")
+    )
     if not found:
         raise FileNotFoundError(
-            "there is no `quorate` here: pip install 'quorate-client[server]', or set QUORATE_BINARY"
+            "there is no `quorate` here: build it in its repository with "
+            "`cargo install --locked --path .`, or set QUORATE_BINARY"
         )
-    return found
+    # Nodes run in another folder.
+    return os.path.abspath(found) if os.sep in found else found
 
 
 def _addresses(count: int) -> list[str]:
-    """Give addresses that nobody listens on; held together, so that no two are the same."""
-    held = [socket.socket() for _ in range(count)]
+    """Return free addresses. All are bound at the same time, so that they differ."""
+    sockets = [socket.socket() for _ in range(count)]
     try:
-        for one in held:
-            one.bind(("127.0.0.1", 0))
-        return [f"127.0.0.1:{one.getsockname()[1]}" for one in held]
+        for bound in sockets:
+            bound.bind(("127.0.0.1", 0))
+        return [f"127.0.0.1:{bound.getsockname()[1]}" for bound in sockets]
     finally:
-        for one in held:
-            one.close()
+        for bound in sockets:
+            bound.close()
+
+
+def _no_first_start_wait() -> list[str]:
+    """Return the flags that let a new cluster begin without nodes that were never started."""
+    setting = "cluster.first_start_wait_ms"
+    probe = subprocess.run([binary(), "config", "explain", setting], capture_output=True)
+    # Older servers neither wait nor know the setting.
+    return ["--set", f"{setting}=0"] if probe.returncode == 0 else []
+
+
+def _spawn(folder: str, node: int, flags: list[str]) -> subprocess.Popen[bytes]:
+    """Start a node from its own thread: `--with-parent` ends it when that *thread* ends."""
+    command = [binary(), "--config", "config.toml", "node", "--with-parent", "--id", str(node)]
+    started: Future[subprocess.Popen[bytes]] = Future()
+
+    def run() -> None:
+        try:
+            with Path(folder, f"n{node}.log").open("ab") as log:
+                process = subprocess.Popen(command + flags, cwd=folder, stdout=log, stderr=log)
+        except Exception as error:
+            started.set_exception(error)
+        else:
+            started.set_result(process)
+            process.wait()
+
+    threading.Thread(target=run, name=f"test node {node}", daemon=True).start()
+    return started.result()
 
 
 class Cluster:
-    """Some nodes on this machine, numbered from 1, in a temporary folder. They are there while the block is open."""
+    """Local nodes in a temporary folder, numbered from 1. `more` is added to config.toml."""
 
     def __init__(self, nodes: int = 1, more: str = "") -> None:
-        clients, peers = _addresses(nodes), _addresses(nodes)
+        free = _addresses(2 * nodes)
+        clients = free[:nodes]
+        peers = free[nodes:]
         self._clients = dict(enumerate(clients, 1))
         rows = [
             f'[[node]]\nid = {id}\nclient = "{client}"\npeer = "{peer}"\ndata_dir = "n{id}"\n'
             for id, client, peer in zip(self._clients, clients, peers, strict=True)  # noqa: A001
         ]
-        small = "[storage]\npreallocate_bytes = 1_048_576\n"
-        self._config = '[cluster]\nname = "test"\n' + "".join(rows) + (more or small)
+        small_files = "[storage]\npreallocate_bytes = 1_048_576\n"
+        self._config = '[cluster]\nname = "test"\n' + "".join(rows) + (more or small_files)
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
+        self._never_started: set[int] = set()
         self._folder: tempfile.TemporaryDirectory[str] | None = None
 
     @property
     def endpoints(self) -> str:
-        """Where clients are served, as `connect` takes it."""
+        """The client addresses, in the form that `connect` takes."""
         return ",".join(self._clients.values())
 
     def start(self, node: int | None = None) -> None:
-        """Start a node that does not run, and wait until it listens; or all, and wait until they have a leader."""
+        """Start one node and wait until it listens, or start all and wait for a leader."""
         if self._folder is None:
             self._folder = tempfile.TemporaryDirectory(prefix="quorate-test-")
             Path(self._folder.name, "config.toml").write_text(self._config)
-        wanted = list(self._clients) if node is None else [node]
-        for one in wanted:
-            if one not in self._processes:
-                log = Path(self._folder.name, f"n{one}.log").open("ab")
-                command = [binary(), "--config", "config.toml", "node", "--with-parent", "--id", str(one)]
-                self._processes[one] = subprocess.Popen(command, cwd=self._folder.name, stdout=log, stderr=log)
-                log.close()
-        for one in wanted:
-            self._wait_for(one, "readyz" if node is None else "healthz")
+            self._never_started = set(self._clients)
+        numbers = list(self._clients) if node is None else [node]
+        self._never_started.difference_update(numbers)
+        flags = _no_first_start_wait() if self._never_started else []
+        for number in numbers:
+            if number not in self._processes:
+                self._processes[number] = _spawn(self._folder.name, number, flags)
+        for number in numbers:
+            self._wait_for(number, "readyz" if node is None else "healthz")
 
     def _wait_for(self, node: int, path: str) -> None:
         until = time.monotonic() + PATIENCE
-        # Asked directly, whatever proxy the environment names.
+        # Ignore any proxy that the environment names.
         ask = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
         while True:
             try:
@@ -99,15 +135,16 @@ class Cluster:
                 time.sleep(0.02)
 
     def log(self, node: int) -> str:
-        """Give what a node has said."""
+        """Return the log of a node."""
         folder = self._folder.name if self._folder else ""
         return Path(folder, f"n{node}.log").read_text(errors="replace")
 
     def kill(self, node: int) -> None:
-        """End a node as a crash does."""
+        """Kill a node, as a crash would."""
         process = self._processes.pop(node, None)
         if process is None:
-            raise ValueError(f"node {node} does not run: {', '.join(map(str, self._processes)) or 'none'} does")
+            running = ", ".join(map(str, self._processes)) or "none"
+            raise ValueError(f"node {node} does not run (running: {running})")
         process.send_signal(signal.SIGKILL)
         process.wait()
 
@@ -127,5 +164,7 @@ class Cluster:
             raise
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
+    ) -> None:
         self.stop()

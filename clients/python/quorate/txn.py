@@ -1,4 +1,4 @@
-"""Several things at once, or none of them."""
+"""Transactions: several operations that take effect together or not at all."""
 
 from __future__ import annotations
 
@@ -9,27 +9,28 @@ from .wire import Arguments, Data, as_bytes, keys_of
 
 
 class Txn:
-    """Conditions, what is done where they hold, and what is done `otherwise`.
+    """Conditions, the operations that run if all hold, and those that run `otherwise`.
 
     >>> transfer = Txn().if_value("ann", "100").put("ann", "70").increment("bob", 30)
     """
 
     def __init__(self) -> None:
         self._compare: list[Arguments] = []
-        self._lists: tuple[list[Arguments], list[Arguments]] = ([], [])
-        self._at = 0
+        self._success: list[Arguments] = []
+        self._failure: list[Arguments] = []
+        self._branch = self._success
 
     @property
     def arguments(self) -> Arguments:
-        """As they are sent."""
-        return {"compare": self._compare, "success": self._lists[0], "failure": self._lists[1]}
+        """The transaction in the form of the protocol."""
+        return {"compare": self._compare, "success": self._success, "failure": self._failure}
 
     def _if(self, key: Data, target: str, op: str, value: bytes | int) -> Txn:
         self._compare.append({"key": as_bytes(key), "target": target, "op": op, target: value})
         return self
 
-    def _do(self, name: str, arguments: Arguments) -> Txn:
-        self._lists[self._at].append({name: arguments})
+    def _add(self, name: str, arguments: Arguments) -> Txn:
+        self._branch.append({name: arguments})
         return self
 
     def if_value(self, key: Data, value: Data, op: str = "=") -> Txn:
@@ -49,50 +50,52 @@ class Txn:
         return self._if(key, "mod_revision", "=", mod_revision)
 
     def if_created_at(self, key: Data, create_revision: int) -> Txn:
-        """Only if the key is there since that revision: so a lock's key is compared."""
+        """Only if the key was created at that revision, and has not been deleted since."""
         return self._if(key, "create_revision", "=", create_revision)
 
     def otherwise(self) -> Txn:
-        """Say from here on what is done where a condition does not hold."""
-        self._at = 1
+        """Start the operations that run if a condition does not hold."""
+        self._branch = self._failure
         return self
 
     def put(self, key: Data, value: Data, *, lease: int = 0) -> Txn:
         """Set a key."""
         arguments = {"key": as_bytes(key), "value": as_bytes(value)}
-        return self._do("put", {**arguments, "lease": lease} if lease else arguments)
+        return self._add("put", {**arguments, "lease": lease} if lease else arguments)
 
     def append(self, key: Data, value: Data) -> Txn:
         """Add bytes at the end of a value."""
-        return self._do("append", {"key": as_bytes(key), "value": as_bytes(value)})
+        return self._add("append", {"key": as_bytes(key), "value": as_bytes(value)})
 
     def increment(self, key: Data, by: int = 1) -> Txn:
         """Add to a decimal number."""
-        return self._do("increment", {"key": as_bytes(key), "by": by})
+        return self._add("increment", {"key": as_bytes(key), "by": by})
 
     def delete(self, key: Data) -> Txn:
         """Remove a key."""
-        return self._do("delete", {"key": as_bytes(key)})
+        return self._add("delete", {"key": as_bytes(key)})
 
-    def delete_range(self, *, prefix: Data | None = None, start: Data | None = None, end: Data | None = None) -> Txn:
+    def delete_range(
+        self, *, prefix: Data | None = None, start: Data | None = None, end: Data | None = None
+    ) -> Txn:
         """Remove keys."""
-        return self._do("delete_range", keys_of(prefix=prefix, start=start, end=end))
+        return self._add("delete_range", keys_of(prefix=prefix, start=start, end=end))
 
     def get(self, key: Data) -> Txn:
-        """Read a key, as of that moment."""
-        return self._do("get", {"key": as_bytes(key)})
+        """Read a key, including the transaction's own earlier writes."""
+        return self._add("get", {"key": as_bytes(key)})
 
     def transaction(self, txn: Txn) -> Txn:
-        """Do another one inside, with conditions of its own."""
-        return self._do("transaction", txn.arguments)
+        """Nest a transaction that has its own conditions."""
+        return self._add("transaction", txn.arguments)
 
 
 @dataclass(frozen=True, slots=True)
 class Committed:
-    """What came of a transaction."""
+    """The result of a transaction."""
 
     succeeded: bool
     """Whether its conditions held."""
     revision: int
     results: list[dict[str, Any]]
-    """What each operation gave, as docs/protocol.md has it."""
+    """The result of each operation, as described in docs/protocol.md."""

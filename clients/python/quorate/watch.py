@@ -1,33 +1,36 @@
-"""What becomes of keys, told without an end: over any node, and on the next one where it is lost."""
+"""One watch: each change once and in order, resumed on another node when its node is lost."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator
+from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Literal
 
-from .clock import timeout
-from .errors import Compacted, NotExecuted, failed
-from .route import PATIENCE, ClientConnection, Route
-from .wire import Arguments, Entry, decode, encode, entry_or_none
+from .errors import Compacted, NotExecuted, closed
+from .route import Backoff
+from .watch_pool import WatchConnection, WatchPool
+from .wire import Arguments, Entry, Result, entry_or_none
 
-PROGRESS = 1_000
-"""So often, in milliseconds, a node says how far it has told everything."""
-ELSEWHERE = frozenset({"overloaded", "no_leader", "not_leader", "unsupported", "timeout", "internal"})
-"""Another node may say something else."""
+BUFFER_BYTES = 8 << 20
+"""How much may wait for a slow reader. Later changes are fetched from the nodes' history."""
+CHANGE_BYTES = 256
+"""About what a change takes in memory, besides its key and values."""
+NODE_ERRORS = frozenset({"compacted", "unsupported", "internal"})
+"""Errors that another node may not give, besides those that may be retried."""
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """What became of a key."""
+    """A put or a delete of one key."""
 
     kind: Literal["put", "delete"]
     entry: Entry
-    """As the change left it; of a `delete` the key and the revision that removed it."""
+    """The entry after the change. For a delete it has the key and the revision of the delete."""
     revision: int
     previous: Entry | None = None
-    """What was there before, where that was asked for."""
+    """The entry before the change, if that was requested."""
 
     @property
     def key(self) -> bytes:
@@ -36,92 +39,150 @@ class Change:
 
     @property
     def value(self) -> bytes:
-        """The new value; empty where the key was removed."""
+        """The new value. It is empty after a delete."""
         return self.entry.value
 
 
 class Watcher:
-    """Where a watch is, whatever becomes of its connections."""
+    """Receives changes in the background while its `with` block is open."""
 
-    def __init__(self, route: Route, token: str | None, wanted: Arguments, from_revision: int) -> None:
-        self._route, self._token, self._wanted = route, token, wanted
-        self._next = from_revision
+    def __init__(self, pool: WatchPool, arguments: Arguments, from_revision: int = 0) -> None:
+        self.next_revision = from_revision
+        """All changes before this revision have arrived. It is 0 until a node has named "now"."""
+        self.trouble = "no node has answered yet"
+        self._pool = pool
+        self._arguments = arguments
         self._store: int | None = None
-        self._refusals: dict[str, Compacted] = {}
-        self._socket: ClientConnection | None = None
-        self._is_released = False
+        self._buffer: deque[Change] = deque()
+        self._buffered_bytes = 0
+        self._consumer: Callable[[Change], None] | None = None
+        self._error: Exception | None = None
+        self._failures: dict[str, NotExecuted] = {}
+        """Why each address failed since the last progress."""
+        self._backoff = Backoff()
+        self._updated = asyncio.Event()
+        self._has_room = asyncio.Event()
+        self._has_room.set()
 
-    async def release(self) -> None:
-        """End it: whoever waits for a change is told."""
-        self._is_released = True
-        if self._socket:
-            await self._socket.close()
+    def __enter__(self) -> Watcher:
+        self._task = asyncio.create_task(self._run(), name="quorate watch")
+        self._task.add_done_callback(lambda _: self._fail(closed()))
+        self._pool.tasks.add(self._task)
+        self._task.add_done_callback(self._pool.tasks.discard)
+        return self
 
-    async def changes(self) -> AsyncGenerator[Change, None]:
-        """Tell each change once, in order. Ends with `Compacted` where no node keeps what is next."""
-        while not self._is_released:
-            nobody, address = True, self._route.next()
-            try:
-                async with self._route.dial(address) as socket:
-                    nobody, self._socket = False, socket
-                    await self._begin(socket)
-                    patience = PATIENCE
-                    while True:
-                        async with timeout(patience):
-                            told = await socket.recv(decode=False)
-                        patience = PROGRESS / 1_000 + PATIENCE
-                        for number, result in decode(told):
-                            for change in self._take(address, number, result):
-                                yield change
-            except NotExecuted as refused:
-                if refused.code not in ELSEWHERE:
-                    raise
-            except GeneratorExit:
-                raise
-            except Exception:
-                pass
-            await asyncio.sleep(self._route.pause(nobody))
-        raise NotExecuted("closed", "this client was closed")
+    def __exit__(self, *_: object) -> None:
+        if not self._task.get_loop().is_closed():
+            self._task.cancel()
 
-    async def _begin(self, socket: ClientConnection) -> None:
-        hello = {"session": 0, "token": self._token, "client": "quorate-python/0.2.0"}
-        watch = {**self._wanted, "from_revision": self._next, "progress_ms": PROGRESS}
-        await socket.send(encode(0, "hello", hello) + encode(1, "watch", watch))
+    async def next(self) -> Change:
+        """Wait for the next change. An error is raised after the changes that came before it."""
+        if self._pool.is_closed:
+            raise closed()
+        while not self._buffer:
+            await self._wait()
+        return self._pop()
 
-    def _know(self, store: int | None) -> None:
-        """Hear which store it is: another one has other revisions."""
-        if store and self._store and store != self._store:
-            raise Compacted("the cluster's data are others now: read them, and watch anew", 0)
-        self._store = store or self._store
+    async def reach(self, revision: int) -> None:
+        """Wait until the watch has begun, and all changes up to `revision` have arrived."""
+        while self.next_revision <= revision:
+            await self._wait()
 
-    def _refused(self, address: str, error: dict[str, Any]) -> None:
-        refusal = failed(error)
-        if isinstance(refusal, Compacted):
-            # Each node keeps what it has applied: only when all have forgotten it, is it gone.
-            self._refusals[address] = refusal
-            if len(self._refusals) < len(self._route.endpoints):
-                return
-            raise max(self._refusals.values(), key=lambda one: one.revision)
-        raise refusal
+    def divert(self, consumer: Callable[[Change], None] | None) -> None:
+        """Hand buffered and future changes straight to `consumer`. `None` buffers them again."""
+        self._consumer = consumer
+        while consumer and self._buffer:
+            consumer(self._pop())
 
-    def _take(self, address: str, number: int, result: dict[str, Any]) -> list[Change]:
-        if "error" in result:
-            self._refused(address, result["error"])
-            raise ConnectionError(address)
+    async def _wait(self) -> None:
+        if self._error:
+            raise self._error
+        self._updated.clear()
+        await self._updated.wait()
+
+    def _push(self, change: Change) -> None:
+        self._buffer.append(change)
+        self._buffered_bytes += _size(change)
+        if self._buffered_bytes >= BUFFER_BYTES:
+            self._has_room.clear()
+
+    def _pop(self) -> Change:
+        change = self._buffer.popleft()
+        self._buffered_bytes -= _size(change)
+        if self._buffered_bytes <= BUFFER_BYTES // 2:
+            self._has_room.set()
+        return change
+
+    def _fail(self, error: Exception) -> None:
+        self._error = self._error or error
+        self._updated.set()
+
+    async def _run(self) -> None:
+        try:
+            while not self._error:
+                await self._has_room.wait()
+                if connection := self._pool.connection(avoid=self._failures):
+                    await self._receive_from(connection)
+                else:
+                    self._end_round()
+                    await asyncio.sleep(self._backoff.next())
+        except Exception as error:
+            self._fail(error)
+
+    async def _receive_from(self, connection: WatchConnection) -> None:
+        arguments = {**self._arguments, "from_revision": self.next_revision}
+        subscription = connection.subscribe(arguments, self._on_result)
+        try:
+            await subscription.ended.wait()
+        finally:
+            connection.unsubscribe(subscription)
+        if error := subscription.error:
+            if not error.may_retry and error.code not in NODE_ERRORS:
+                raise error
+            self._failures[connection.address] = error
+            self.trouble = error.message
+
+    def _end_round(self) -> None:
+        """Every address has failed: give up if trying again cannot help."""
+        errors = list(self._failures.values())
+        self._failures.clear()
+        if compacted := [error for error in errors if isinstance(error, Compacted)]:
+            raise max(compacted, key=lambda error: error.revision)
+        if all(error.code == "unsupported" for error in errors):
+            raise errors[0]
+
+    def _on_result(self, result: Result) -> bool:
+        body = result["ok"] if "ok" in result else result["event"]
+        store = body.get("store") or self._store
+        if self._store not in (None, store):
+            self._fail(Compacted("the cluster's data were replaced: read them, and watch again", 0))
+            return False
+        self._store = store
         if "ok" in result:
-            if number == 1:
-                self._know(result["ok"].get("store"))
-                self._next = self._next or result["ok"]["revision"] + 1
-                self._refusals.clear()
-                self._route.succeeded()
-            return []
-        event = result["event"]
-        self._know(event.get("store"))
+            self.next_revision = self.next_revision or body["revision"] + 1
+        else:
+            self._on_event(body)
+        self._updated.set()
+        return self._has_room.is_set()
+
+    def _on_event(self, event: Result) -> None:
+        self._failures.clear()
+        self._backoff.reset()
         revision = event["revision"]
-        if revision < self._next:
-            return []
-        self._next = revision + 1
-        return [
-            Change(one["kind"], Entry.of(one["entry"]), revision, entry_or_none(one.get("previous")))
-            for one in event["events"]
+        if revision < self.next_revision:
+            return
+        changes = [
+            Change(
+                row["kind"], Entry.of(row["entry"]), revision, entry_or_none(row.get("previous"))
+            )
+            for row in event["events"]
         ]
+        self.next_revision = revision + 1
+        consume = self._consumer or self._push
+        for change in changes:
+            consume(change)
+
+
+def _size(change: Change) -> int:
+    previous = len(change.previous.value) if change.previous else 0
+    return CHANGE_BYTES + len(change.entry.key) + len(change.entry.value) + previous

@@ -1,4 +1,4 @@
-"""Requests and replies as they travel: docs/protocol.md, sections 2 and 5."""
+"""Encodes requests and decodes replies (docs/protocol.md, sections 2 and 5)."""
 
 from __future__ import annotations
 
@@ -8,26 +8,33 @@ from typing import Any, TypeAlias
 
 import msgpack
 
-Data: TypeAlias = "str | bytes"
-"""Keys and values are bytes; text stands for its UTF-8."""
+Data: TypeAlias = str | bytes | bytearray | memoryview
+"""A key or a value. Text is stored as UTF-8."""
+Arguments: TypeAlias = dict[str, Any]
+Result: TypeAlias = dict[str, Any]
 
-Arguments: TypeAlias = "dict[str, Any]"
+MAX_MESSAGE_BYTES = 160 << 20
+"""Enough for a transaction that reads two values of the largest size that nodes allow."""
 
-LONGEST = 64 << 20
-"""Messages of nodes are not longer."""
+
+class ProtocolError(Exception):
+    """The other side does not speak the protocol. Its bytes may echo a token, so none is shown."""
+
+    def __str__(self) -> str:
+        return "the answer is not a Quorate reply: is this the client address of a node?"
 
 
 def as_bytes(data: Data) -> bytes:
-    """Give the bytes that a key or a value stands for."""
+    """Return a key or a value as bytes. A mutable buffer is copied."""
     if isinstance(data, str):
         return data.encode()
     if isinstance(data, (bytes, bytearray, memoryview)):
         return bytes(data)
-    raise TypeError(f"keys and values are text or bytes, and no {type(data).__name__}: {data!r:.40}")
+    raise TypeError(f"keys and values are text or bytes, not {type(data).__name__}")
 
 
 def pack(value: Any) -> bytes:
-    """Encode a value; what cannot be sent is refused."""
+    """Encode a value as MessagePack."""
     packed: bytes = msgpack.packb(value, use_bin_type=True)
     return packed
 
@@ -42,16 +49,39 @@ def encode(number: int, name: str, arguments: Arguments, acked: int = 0) -> byte
     return request(number, pack({name: arguments}), acked)
 
 
-def decode(message: bytes) -> list[tuple[int, dict[str, Any]]]:
-    """Decode all replies of a message: each has an id, and `ok`, `error` or `event`."""
-    unpacker = msgpack.Unpacker(raw=False, strict_map_key=False, max_buffer_size=LONGEST)
+def decode(message: bytes) -> list[tuple[int, Result]]:
+    """Decode all replies of a message. Each has an id, and one of `ok`, `error` and `event`."""
+    # The buffer size also limits the lengths that arrays and maps may claim to have.
+    unpacker = msgpack.Unpacker(raw=False, strict_map_key=False, max_buffer_size=len(message))
     unpacker.feed(message)
-    return [(reply[0], reply[1]) for reply in unpacker]
+    replies: list[tuple[int, Result]] = []
+    try:
+        while not replies or unpacker.tell() < len(message):
+            replies.append(_checked(unpacker.unpack()))
+    except (msgpack.UnpackException, ValueError, TypeError):
+        raise ProtocolError from None
+    return replies
+
+
+def _checked(reply: Any) -> tuple[int, Result]:
+    if isinstance(reply, list) and len(reply) >= 2:
+        number = reply[0]
+        result = reply[1]
+        if isinstance(number, int) and isinstance(result, dict) and _is_result(result):
+            return number, result
+    raise ProtocolError
+
+
+def _is_result(result: Result) -> bool:
+    if "error" in result:
+        error = result["error"]
+        return isinstance(error, dict) and error.keys() >= {"code", "message"}
+    return isinstance(result.get("ok", result.get("event")), dict)
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A key as it was at some revision."""
+    """A key and its value at one revision."""
 
     key: bytes
     value: bytes
@@ -60,13 +90,13 @@ class Entry:
     mod_revision: int
     """The revision that wrote it last."""
     version: int
-    """How often it was written since."""
+    """How often it was written since it was created."""
     lease: int = 0
-    """The lease that it goes with; 0 for none."""
+    """The lease that it belongs to, or 0."""
 
     @classmethod
     def of(cls, row: dict[str, Any]) -> Entry:
-        """Take an entry out of a reply. Later versions may tell more of it."""
+        """Make an entry from a reply. Fields of later versions are ignored."""
         return cls(
             row["key"],
             row["value"],
@@ -82,29 +112,38 @@ class Entry:
         return self.value.decode()
 
     def json(self) -> Any:
-        """Give what the value says as JSON."""
+        """Parse the value as JSON."""
         return json.loads(self.value)
 
 
 def entry_or_none(row: dict[str, Any] | None) -> Entry | None:
-    """Take an entry out of a reply, where there is one."""
+    """Make an entry from a reply, if it has one."""
     return None if row is None else Entry.of(row)
 
 
 def keys_of(
-    key: Data | None = None, prefix: Data | None = None, start: Data | None = None, end: Data | None = None
+    key: Data | None = None,
+    prefix: Data | None = None,
+    start: Data | None = None,
+    end: Data | None = None,
 ) -> Arguments:
-    """Say which keys: one, those that begin so, or those from `start` on and before `end`."""
+    """Select keys: one key, a prefix, or the range from `start` up to but excluding `end`."""
     given = {"key": key, "prefix": prefix, "start": start}
     named = {name: as_bytes(data) for name, data in given.items() if data is not None}
     if len(named) != 1 or (end is not None and start is None):
-        raise TypeError("one of `key`, `prefix` and `start` says which keys; `end` goes with `start`")
+        raise TypeError(
+            "one of `key`, `prefix` and `start` says which keys; `end` goes with `start`"
+        )
     if end is not None:
         named["end"] = as_bytes(end)
     return named
 
 
-def behind(prefix: bytes) -> bytes | None:
-    """Give the first key behind all that begin so; `None` where there is no such key."""
+def prefix_end(prefix: bytes) -> bytes | None:
+    """Return the first key after all keys with this prefix, or `None` if there is none."""
     head = prefix.rstrip(b"\xff")
     return head[:-1] + bytes([head[-1] + 1]) if head else None
+
+
+behind = prefix_end
+"""Deprecated: use `prefix_end`."""

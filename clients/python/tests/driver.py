@@ -1,4 +1,4 @@
-"""Does what the scenarios say, with this client: a line of JSON for each thing to do, and one for what came of it."""
+"""Runs the shared scenarios: reads one JSON line for each step, and prints one for its result."""
 
 import asyncio
 import contextlib
@@ -11,8 +11,12 @@ import quorate
 
 class Driver:
     def __init__(self, endpoints):
-        self.endpoints, self.db = endpoints, None
-        self.unknown = self.changes = self.lock = self.lease = None
+        self.endpoints = endpoints
+        self.db = None
+        self.unknown = None
+        self.changes = None
+        self.lock = None
+        self.lease = None
 
     async def open(self, deadline=10_000):
         self.db = await quorate.connect(self.endpoints, deadline=deadline / 1_000)
@@ -43,7 +47,7 @@ class Driver:
         return await self.db.put_if(key, value, expect)
 
     async def put_if_unchanged(self, key, value, meanwhile):
-        """Read, have somebody else write perhaps, then write."""
+        """Read, optionally write in between, then write conditionally."""
         entry = await self.db.get(key)
         if meanwhile is not None:
             await self.db.put(key, meanwhile)
@@ -56,18 +60,25 @@ class Driver:
         return [f"{entry.key.decode()}={entry.text}" async for entry in self.db.scan(prefix=prefix)]
 
     async def fill(self, prefix, count):
-        await asyncio.gather(*[self.db.put(f"{prefix}{number:05}", str(number)) for number in range(count)])
+        await asyncio.gather(
+            *[self.db.put(f"{prefix}{number:05}", str(number)) for number in range(count)]
+        )
 
     async def count(self, prefix):
         return len([entry async for entry in self.db.scan(prefix=prefix)])
 
     async def transfer(self, source, target, balance, amount):
         """Both or neither, and only if the source has that balance."""
-        txn = quorate.Txn().if_value(source, balance).increment(source, -amount).increment(target, amount)
+        txn = (
+            quorate.Txn()
+            .if_value(source, balance)
+            .increment(source, -amount)
+            .increment(target, amount)
+        )
         return (await self.db.transaction(txn)).succeeded
 
     async def increments(self, key, count, at_once):
-        """Each is counted once, whatever becomes of the cluster: of unknown outcomes it is found out."""
+        """Count each increment once, resolving unknown outcomes."""
         left = iter(range(count))
 
         async def one_after_the_other():
@@ -76,7 +87,7 @@ class Driver:
                     try:
                         await self.db.increment(key)
                     except quorate.Unknown as unknown:
-                        if await self.found_out(unknown) is None:
+                        if await self.resolve_with_retries(unknown) is None:
                             continue
                     except quorate.NotExecuted as refused:
                         if not refused.may_retry:
@@ -86,7 +97,7 @@ class Driver:
 
         await asyncio.gather(*[one_after_the_other() for _ in range(at_once)])
 
-    async def found_out(self, unknown):
+    async def resolve_with_retries(self, unknown):
         while True:
             try:
                 return await self.db.resolve(unknown)
@@ -96,11 +107,15 @@ class Driver:
 
     async def order(self, key, count):
         """Writes of one client take effect in the order in which they were made."""
-        writes = [asyncio.ensure_future(self.db.append(key, f"{number},")) for number in range(count)]
+        writes = [
+            asyncio.ensure_future(self.db.append(key, f"{number},")) for number in range(count)
+        ]
         await asyncio.gather(*writes)
 
     async def resolve(self):
-        return "not executed" if await self.found_out(self.unknown) is None else "executed"
+        return (
+            "not executed" if await self.resolve_with_retries(self.unknown) is None else "executed"
+        )
 
     async def watch(self, prefix, from_revision=0):
         self.changes = self.db.watch(prefix=prefix, from_revision=from_revision)
@@ -118,7 +133,8 @@ class Driver:
 
     async def take_lock(self, name, ttl=10_000, wait=None):
         self.lock = self.db.lock(name, ttl=ttl / 1_000, wait=wait and wait / 1_000)
-        taken, self.given_up = asyncio.Event(), asyncio.Event()
+        taken = asyncio.Event()
+        self.given_up = asyncio.Event()
         self.held = asyncio.create_task(self.hold(taken))
         waiting = asyncio.create_task(taken.wait())
         await asyncio.wait({self.held, waiting}, return_when="FIRST_COMPLETED")
@@ -136,7 +152,7 @@ class Driver:
         await self.held
 
     async def lose_lock(self):
-        """Wait until what is done under it ends with `Lost`."""
+        """Wait until the lock's block ends with `Lost`."""
         await self.held
 
     async def send_holder_away(self):
@@ -153,14 +169,14 @@ class Driver:
         await self.lease.release()
 
     async def compact(self):
-        """Let all history before now go."""
+        """Drop all history."""
         await self.db.call("compact", {"revision": await self.db.put("compact", "")})
 
     async def state(self):
         return self.db.state
 
     async def tasks(self):
-        """Whatever a closed client leaves behind."""
+        """Count the client's tasks."""
         await asyncio.sleep(0)
         return len([task for task in asyncio.all_tasks() if task.get_name().startswith("quorate")])
 
@@ -179,30 +195,33 @@ class Driver:
         await self.db.close()
 
 
-def how(error):
+def describe(error):
     if isinstance(error, quorate.Compacted):
         return "compacted"
     if isinstance(error, quorate.NotExecuted):
         return f"not executed: {error.code}"
     if isinstance(error, quorate.Unknown):
         return "unknown"
-    return {quorate.Lost: "lost", asyncio.TimeoutError: "timeout"}.get(type(error), repr(error))
+    if isinstance(error, asyncio.TimeoutError):
+        return "timeout"
+    return "lost" if isinstance(error, quorate.Lost) else repr(error)
 
 
 async def do(driver, line):
-    wanted = json.loads(line)
-    name, *arguments = wanted["do"]
+    step = json.loads(line)
+    name, *arguments = step["do"]
     try:
-        came = {"ok": await getattr(driver, name.replace(" ", "_"))(*arguments)}
+        result = {"ok": await getattr(driver, name.replace(" ", "_"))(*arguments)}
     except Exception as error:
         if isinstance(error, quorate.Unknown):
             driver.unknown = error
-        came = {"fails": how(error)}
-    print(json.dumps({"tag": wanted["tag"], **came}), flush=True)
+        result = {"fails": describe(error)}
+    print(json.dumps({"tag": step["tag"], **result}), flush=True)
 
 
 async def main():
-    driver, tasks = Driver(sys.argv[1]), set()
+    driver = Driver(sys.argv[1])
+    tasks = set()
     reader = asyncio.StreamReader()
     loop = asyncio.get_running_loop()
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)

@@ -1,4 +1,4 @@
-"""What is Python's own: the blocking client, the fixture, and what is left behind."""
+"""Basic use of both clients and of the fixture."""
 
 import asyncio
 import os
@@ -22,7 +22,10 @@ def test_the_fixture_serves_a_node(quorate_cluster):
 
 def test_threads_share_a_blocking_client(quorate_cluster):
     with sync.connect(quorate_cluster.endpoints) as db:
-        threads = [threading.Thread(target=lambda: [db.increment("t") for _ in range(50)]) for _ in range(8)]
+        threads = [
+            threading.Thread(target=lambda: [db.increment("t") for _ in range(50)])
+            for _ in range(8)
+        ]
         for thread in threads:
             thread.start()
         for thread in threads:
@@ -60,7 +63,12 @@ def test_json_and_entries(quorate_cluster):
 def test_a_call_that_cannot_be_sent_is_refused_alone(quorate_cluster):
     async def main():
         async with quorate.connect(quorate_cluster.endpoints) as db:
-            long = quorate.Txn().put("1", bytes(900_000)).put("2", bytes(900_000)).put("3", bytes(900_000))
+            long = (
+                quorate.Txn()
+                .put("1", bytes(900_000))
+                .put("2", bytes(900_000))
+                .put("3", bytes(900_000))
+            )
             calls = [
                 db.put("i", "1"),
                 db.increment("c", 2**70),
@@ -77,7 +85,7 @@ def test_a_call_that_cannot_be_sent_is_refused_alone(quorate_cluster):
     asyncio.run(main())
 
 
-def test_close_ends_what_lasts(quorate_cluster):
+def test_close_ends_watches_leases_and_locks(quorate_cluster):
     async def main():
         db = await quorate.connect(quorate_cluster.endpoints)
         other = await quorate.connect(quorate_cluster.endpoints)
@@ -94,7 +102,8 @@ def test_close_ends_what_lasts(quorate_cluster):
                 await asyncio.sleep(60)
 
         holds = asyncio.Event()
-        watching, holding = asyncio.create_task(watch()), asyncio.create_task(hold())
+        watching = asyncio.create_task(watch())
+        holding = asyncio.create_task(hold())
         await holds.wait()
         await db.close()
         with pytest.raises(quorate.NotExecuted, match="closed"):
@@ -124,7 +133,7 @@ def test_mistakes_are_named(quorate_cluster):
         db.get("a")
 
 
-def test_nobody_there_is_told_in_time():
+def test_an_unreachable_cluster_is_reported_in_time():
     [address] = testing._addresses(1)
     with pytest.raises(quorate.NotExecuted, match="unreachable") as refused:
         sync.connect(address, deadline=0.3)

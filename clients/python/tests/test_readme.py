@@ -1,4 +1,4 @@
-"""Each example of the README runs as it stands."""
+"""Each example of the README runs as written."""
 
 import os
 import re
@@ -22,5 +22,7 @@ def test_an_example_runs(example, quorate_cluster, tmp_path):
     file = tmp_path / "test_example.py"
     file.write_text(named)
     runner = [sys.executable, "-m", "pytest", "-q"] if "def test_" in example else [sys.executable]
-    done = subprocess.run([*runner, file], capture_output=True, text=True, timeout=60, env=os.environ, check=False)
+    done = subprocess.run(
+        [*runner, file], capture_output=True, text=True, timeout=60, env=os.environ, check=False
+    )
     assert done.returncode == 0, done.stdout + done.stderr

@@ -1,4 +1,4 @@
-"""Frames as the node's own codec writes them: encoded and decoded alike, and taken for what they are."""
+"""The client encodes and decodes frames exactly as the node does."""
 
 import json
 from pathlib import Path
@@ -13,17 +13,17 @@ from quorate.route import Route, addresses
 ROWS = json.loads(Path(__file__).parents[2].joinpath("vectors.json").read_text())
 
 
-def said(value):
-    """The vectors' JSON as the values that it stands for."""
+def from_json(value):
+    """Convert a vector's JSON to Python values."""
     if isinstance(value, list):
-        return [said(item) for item in value]
+        return [from_json(item) for item in value]
     if not isinstance(value, dict):
         return value
     if value.keys() == {"bytes"}:
         return bytes.fromhex(value["bytes"])
     if value.keys() == {"integer"}:
         return int(value["integer"])
-    return {name: said(item) for name, item in value.items()}
+    return {name: from_json(item) for name, item in value.items()}
 
 
 def test_there_are_enough():
@@ -32,27 +32,29 @@ def test_there_are_enough():
 
 @pytest.mark.parametrize("row", [row for row in ROWS if row["kind"] == "request"])
 def test_a_request_has_the_same_bytes(row):
-    number, op, *acked = said(row["says"])
+    number, op, *acked = from_json(row["says"])
     [(name, arguments)] = op.items()
     assert wire.encode(number, name, arguments, *acked).hex() == row["hex"]
 
 
 @pytest.mark.parametrize("row", [row for row in ROWS if row["kind"] == "reply"])
-def test_a_reply_says_the_same_and_is_taken_for_what_it_is(row):
+def test_a_reply_is_decoded_and_classified(row):
     frame = bytes.fromhex(row["hex"])
     [(number, result)] = wire.decode(frame)
-    assert [number, result] == said(row["says"])
+    assert [number, result] == from_json(row["says"])
     assert wire.decode(frame + frame) == [(number, result)] * 2
     if "error" in result:
         assert outcome(result["error"]["code"]) == row["outcome"]
 
 
-def test_a_code_of_a_later_version_is_taken_for_the_worst():
+def test_a_code_of_a_later_version_means_an_unknown_outcome():
     assert outcome("of_tomorrow") == "unknown"
 
 
-@pytest.mark.parametrize("wrong", ["", "localhost", "a:0", "a:70000", "a b:1", "http://", ["a:1", "b"]])
-def test_what_is_no_address_is_refused_before_anything_is_dialled(wrong):
+@pytest.mark.parametrize(
+    "wrong", ["", "localhost", "a:0", "::1:7101", "a:70000", "a b:1", "http://", ["a:1", "b"]]
+)
+def test_an_invalid_address_is_refused_before_anything_is_dialled(wrong):
     with pytest.raises(ValueError, match="host:port"):
         addresses(wrong)
 
@@ -67,11 +69,13 @@ def test_each_address_is_tried_before_there_is_a_pause():
     assert route.pause(False) > 0, "two nodes may name each other for as long as they elect one"
 
 
-def test_the_key_behind_a_prefix():
-    assert (wire.behind(b"a/"), wire.behind(b"a\xff\xff"), wire.behind(b"\xff")) == (b"a0", b"b", None)
+def test_the_key_after_a_prefix():
+    assert wire.prefix_end(b"a/") == b"a0"
+    assert wire.prefix_end(b"a\xff\xff") == b"b"
+    assert wire.prefix_end(b"\xff") is None
 
 
 def test_long_values_are_whole():
     long = bytes(70_000)
-    [[_, op]] = list(msgpack.Unpacker().feed(b"") or []) or [msgpack.unpackb(wire.encode(1, "put", {"value": long}))]
+    _, op = msgpack.unpackb(wire.encode(1, "put", {"value": long}))
     assert op["put"]["value"] == long

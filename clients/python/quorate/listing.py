@@ -1,0 +1,186 @@
+"""Reads ranges of several pages while other clients write.
+
+Pages can be read at the revision of the first one, but only while the nodes keep it.
+Watching first needs no old revision: the changes that arrive are merged into the pages.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Iterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from .clock import timeout
+from .errors import Compacted, NotExecuted
+from .route import Backoff
+from .transport import SILENCE_SECONDS, log
+from .watch import Change, Watcher
+from .watch_pool import PROGRESS_SECONDS
+from .wire import Arguments, Entry, Result, prefix_end
+
+if TYPE_CHECKING:
+    from .client import Client
+
+NO_OLD_REVISION = frozenset({"compacted", "unsupported"})
+"""The revision is gone, or the node is of version 0.1.0 and cannot read old ones."""
+MERGE_ATTEMPTS = 5
+
+
+@dataclass(slots=True)
+class Listing:
+    """The entries of a prefix, by key."""
+
+    entries: dict[bytes, Entry]
+    revision: int
+    gap: Compacted | None = None
+    """Set if the watch fell behind. Then some entries may be older than `revision`."""
+
+    def in_order(self) -> list[Entry]:
+        """Return the entries, sorted by key."""
+        return [self.entries[key] for key in sorted(self.entries)]
+
+    def add(self, page: Result) -> None:
+        """Add the entries of a page."""
+        self.entries.update((row["key"], Entry.of(row)) for row in page["entries"])
+
+    def apply(self, change: Change) -> Entry | None:
+        """Apply a change, and return the entry that it replaces."""
+        previous = self.entries.pop(change.key, None)
+        if change.kind == "put":
+            self.entries[change.key] = change.entry
+        return previous
+
+
+async def scan(client: Client, keys: Arguments) -> AsyncGenerator[Entry, None]:
+    """Yield a range page by page, at one revision for as long as the nodes keep it."""
+    page = await client.call("range", keys)
+    revision = page["revision"]
+    while True:
+        for row in page["entries"]:
+            yield Entry.of(row)
+        if not page["more"]:
+            return
+        rest = _after(page, keys)
+        if old_page := await _page_at(client, rest, revision):
+            page = old_page
+        else:
+            log.info("revision %d is no longer kept: a scan continues at a newer one", revision)
+            page = await client.call("range", rest)
+            revision = page["revision"]
+
+
+async def read_all(client: Client, prefix: bytes) -> Listing:
+    """Read a prefix at one revision."""
+    keys = {"prefix": prefix}
+    page = await client.call("range", keys)
+    listing = Listing({}, page["revision"])
+    listing.add(page)
+    while page["more"]:
+        old_page = await _page_at(client, _after(page, keys), listing.revision)
+        if old_page is None:
+            return await _read_all_merged(client, keys)
+        page = old_page
+        listing.add(page)
+    return listing
+
+
+async def follow(client: Client, prefix: bytes) -> AsyncGenerator[Change, None]:
+    """Yield the entries of a prefix, then its changes. After a gap, yield what differs."""
+    keys = {"prefix": prefix}
+    known = Listing({}, 0)
+    backoff = Backoff()
+    while True:
+        try:
+            with client._watcher(keys) as watcher:
+                listing = await _list_and_merge(client, keys, watcher)
+                for change in _differences(known, listing):
+                    yield change
+                known = listing
+                while not known.gap:
+                    change = await watcher.next()
+                    if change.revision > known.revision:
+                        yield Change(
+                            change.kind, change.entry, change.revision, known.apply(change)
+                        )
+        except Compacted:
+            log.info("`follow` fell behind the nodes' history, and reads its keys again")
+        except NotExecuted as error:
+            has_begun = known.revision > 0
+            if not (has_begun and error.may_retry):
+                raise
+        await asyncio.sleep(backoff.next())
+
+
+def _after(page: Result, keys: Arguments) -> Arguments:
+    """Return the part of the range that comes after a page."""
+    start = page["entries"][-1]["key"] + b"\0"
+    end = prefix_end(keys["prefix"]) if "prefix" in keys else keys.get("end")
+    return {"start": start} if end is None else {"start": start, "end": end}
+
+
+async def _page_at(client: Client, keys: Arguments, revision: int) -> Result | None:
+    try:
+        return await client.call("range", {**keys, "revision": revision})
+    except NotExecuted as error:
+        if error.code in NO_OLD_REVISION:
+            return None
+        raise
+
+
+async def _read_all_merged(client: Client, keys: Arguments) -> Listing:
+    attempts = 0
+    while True:
+        with client._watcher(keys) as watcher:
+            listing = await _list_and_merge(client, keys, watcher)
+        if not listing.gap:
+            return listing
+        attempts += 1
+        if attempts == MERGE_ATTEMPTS:
+            reason = "these keys change faster than this client can read them"
+            raise Compacted(reason, listing.gap.revision)
+
+
+async def _list_and_merge(client: Client, keys: Arguments, watcher: Watcher) -> Listing:
+    """List a range. The watcher is left with every change after the listing's revision."""
+    await _reach(client, watcher, 0)
+    page = await client.call("range", keys)
+    listing = Listing({}, page["revision"])
+    listing.add(page)
+    if not page["more"]:
+        return listing
+    # Only the last change of each key counts, so memory does not grow with the writes.
+    latest: dict[bytes, Change] = {}
+    watcher.divert(lambda change: latest.update({change.key: change}))
+    while page["more"]:
+        page = await client.call("range", _after(page, keys))
+        listing.add(page)
+    try:
+        await _reach(client, watcher, page["revision"])
+    except Compacted as gap:
+        return Listing(listing.entries, page["revision"], gap)
+    watcher.divert(None)
+    for change in latest.values():
+        listing.apply(change)
+    listing.revision = watcher.next_revision - 1
+    return listing
+
+
+async def _reach(client: Client, watcher: Watcher, revision: int) -> None:
+    # A watch needs this long to notice a silent node, however short the deadline of calls is.
+    seconds = client._deadline + PROGRESS_SECONDS + SILENCE_SECONDS
+    try:
+        async with timeout(seconds):
+            await watcher.reach(revision)
+    except asyncio.TimeoutError:
+        reason = f"no answer within {seconds:g} s: {watcher.trouble}"
+        raise NotExecuted("unreachable", reason) from None
+
+
+def _differences(old: Listing, new: Listing) -> Iterator[Change]:
+    for entry in new.in_order():
+        previous = old.entries.get(entry.key)
+        if previous != entry:
+            yield Change("put", entry, entry.mod_revision, previous)
+    for key in sorted(old.entries.keys() - new.entries.keys()):
+        yield Change("delete", Entry(key, b"", 0, new.revision, 0), new.revision, old.entries[key])

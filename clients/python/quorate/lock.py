@@ -1,0 +1,209 @@
+"""Locks: taking one, holding it, and reporting that it was lost."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from dataclasses import dataclass
+from types import TracebackType
+from typing import TYPE_CHECKING, Any
+
+from .clock import WaitTimeoutError, now, timeout
+from .errors import Lost, is_temporary
+from .lease import Lease
+from .line import Place
+from .route import Backoff
+from .txn import Committed, Txn
+from .wire import Data, as_bytes
+
+if TYPE_CHECKING:
+    from .client import Client
+
+MIN_ASK_SECONDS = 1.0
+"""The least time for finding out whether the lock is free, however short `wait` is."""
+LEAVE_SECONDS = 1.0
+"""How long a waiter that gives up waits for its place to go. The rest is done in the background."""
+
+
+@dataclass(eq=False, slots=True)
+class Hold:
+    """One use of a lock, from taking it to releasing it."""
+
+    place: Place
+    owner: object = None
+    """The task or thread that took it."""
+    has_block: bool = False
+    is_released: bool = False
+    guard: asyncio.Task[None] | None = None
+    cancelled_task: asyncio.Task[Any] | None = None
+    """The task that was cancelled because the lock was lost."""
+    earlier_cancellations: int = 0
+
+    async def cancel_when_lost(self, task: asyncio.Task[Any] | None) -> None:
+        """Notice a loss at once, and cancel the task that works under the lock."""
+        await self.place.wait_until_lost()
+        if task and task.cancel():
+            self.cancelled_task = task
+
+    def undo_cancel(self) -> bool:
+        """Withdraw the lock's own cancellation. Return whether it was the only one."""
+        if self.cancelled_task and sys.version_info >= (3, 11):
+            return self.cancelled_task.uncancel() <= self.earlier_cancellations
+        return self.cancelled_task is not None
+
+    async def release(self) -> bool:
+        """Leave the line. Return whether the lock had been lost before."""
+        if self.is_released:
+            return False
+        self.is_released = True
+        was_lost = self.place.is_lost
+        if self.guard:
+            self.guard.cancel()
+        await self.place.lease.release()
+        return was_lost or self.place.lease._was_emptied
+
+
+class Lock:
+    """A fair lock with a name, shared with the clients of all other languages.
+
+    >>> async with db.lock("nightly") as lock:
+    ...     await lock.transaction(Txn().put("report", "done"))
+
+    If the lock is lost, the block is cancelled and raises `Lost`.
+    Several tasks may share one object: each waits for its turn. The lock is not reentrant.
+    """
+
+    def __init__(
+        self, client: Client, name: str, ttl: float, holder: Data, wait: float | None
+    ) -> None:
+        self._client = client
+        self._name = f"lock/{name}/"
+        self._ttl = ttl
+        self._holder = as_bytes(holder)
+        self._wait = wait
+        self._holds: dict[object, Hold] = {}
+        """By owner. There are several if a block that has lost the lock is still running."""
+        self._latest = Hold(self._new_place(), is_released=True)
+
+    @property
+    def fence(self) -> int:
+        """A number above that of every earlier holder. Other systems can refuse lower ones."""
+        return self._hold_of(_current_task()).place.fence
+
+    @property
+    def key(self) -> bytes:
+        """The holder's key in the line."""
+        return self._hold_of(_current_task()).place.key
+
+    @property
+    def lease(self) -> Lease:
+        """The lease of the holder's key."""
+        return self._hold_of(_current_task()).place.lease
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether it is no longer held, or may be lost at any moment. This sends no request."""
+        return self._hold_of(_current_task()).place.is_lost
+
+    async def transaction(self, txn: Txn) -> Committed:
+        """Execute a transaction only if the lock is held when it arrives. Else raise `Lost`."""
+        return await self._hold_of(_current_task()).place.transaction(txn)
+
+    async def acquire(self) -> None:
+        """Wait for the lock. Unlike `async with`, this cancels nothing if the lock is lost."""
+        await self._take(_current_task(), None, has_block=False)
+
+    async def release(self) -> None:
+        """Pass the lock on to the next waiter."""
+        hold = self._hold_of(_current_task())
+        if not hold.has_block:
+            self._forget(hold)
+        await hold.release()
+
+    async def open(self, task: asyncio.Task[Any] | None) -> None:
+        """Deprecated: use `async with`, or `acquire`."""
+        await self._take(_current_task(), task, has_block=False)
+
+    async def __aenter__(self) -> Lock:
+        task = _current_task()
+        await self._take(task, task, has_block=True)
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
+    ) -> None:
+        hold = self._hold_of(_current_task())
+        was_interrupted = hold.undo_cancel() and kind is asyncio.CancelledError
+        was_lost = await self._finish(hold)
+        if was_interrupted or (was_lost and kind is None):
+            raise Lost(f"{self._name} was lost while it was held") from error
+
+    def _hold_of(self, caller: object) -> Hold:
+        if hold := self._holds.get(caller):
+            return hold
+        # A helper task may work for any open block. It gets the oldest one, so that work
+        # which has lost the lock never writes with the fence of the next holder.
+        holds = list(self._holds.values())
+        blocks = (hold for hold in holds if hold.has_block and not hold.is_released)
+        return next(blocks, self._latest)
+
+    def _forget(self, hold: Hold) -> None:
+        if self._holds.get(hold.owner) is hold:
+            del self._holds[hold.owner]
+
+    async def _finish(self, hold: Hold) -> bool:
+        """End a block. Return whether the lock had been lost."""
+        self._forget(hold)
+        return await hold.release()
+
+    def _new_place(self) -> Place:
+        return Place(self._client, self._name.encode(), self._ttl)
+
+    async def _take(self, owner: object, task: asyncio.Task[Any] | None, has_block: bool) -> Hold:
+        if earlier := self._holds.get(owner):
+            if not earlier.is_released and (earlier.has_block or not earlier.place.is_lost):
+                raise RuntimeError(f"{self._name} is not reentrant: the caller already holds it")
+            await earlier.release()
+        hold = Hold(await self._wait_within_limit(), owner, has_block)
+        if task and sys.version_info >= (3, 11):
+            hold.earlier_cancellations = task.cancelling()
+        hold.guard = self._client._resources.spawn(hold.cancel_when_lost(task), "quorate lock")
+        self._holds[owner] = hold
+        self._latest = hold
+        return hold
+
+    async def _wait_within_limit(self) -> Place:
+        if self._wait is None:
+            return await self._wait_in_line(None)
+        limit = max(self._wait, MIN_ASK_SECONDS) if self._wait > 0 else self._client._deadline
+        try:
+            # This limit is for a cluster that is down. The place itself keeps to `wait`.
+            async with timeout(limit):
+                return await self._wait_in_line(now() + self._wait)
+        except asyncio.TimeoutError:
+            message = f"{self._name} was not acquired within {self._wait:g} s"
+            if self._client.state != "connected":
+                message += f": {self._client._session.trouble}"
+            raise WaitTimeoutError(message) from None
+
+    async def _wait_in_line(self, until: float | None) -> Place:
+        """Return a place that is first. A place that is lost, as in an outage, is replaced."""
+        backoff = Backoff()
+        while True:
+            place = self._new_place()
+            try:
+                await place.join(self._holder)
+                await place.lease.during(place.wait_for_turn(until))
+                return place
+            except (Exception, asyncio.CancelledError, KeyboardInterrupt, SystemExit) as error:
+                await place.lease._release(LEAVE_SECONDS)
+                if not isinstance(error, Lost) and not is_temporary(error):
+                    raise
+            await asyncio.sleep(backoff.next())
+
+
+def _current_task() -> asyncio.Task[Any] | None:
+    try:
+        return asyncio.current_task()
+    except RuntimeError:  # A worker thread has no event loop.
+        return None

@@ -1,0 +1,187 @@
+"""The connections that all watches of a client share.
+
+A node limits the watches of one connection, so a further connection opens when all are full.
+A connection is always read, whatever its readers do: a slow watch never delays another one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable, Collection
+
+from .clock import now
+from .errors import NotExecuted, closed, failed
+from .route import MAX_PAUSE_SECONDS, Route
+from .secret import Token
+from .tasks import cancel, race
+from .transport import SILENCE_SECONDS, Socket, dial, explain, log
+from .wire import Arguments, Result, encode
+
+PROGRESS_SECONDS = 1
+"""How often a node reports its revision to a watch that has no changes."""
+CHECK_SECONDS = 0.5
+"""How often a connection is checked for silence."""
+DEFAULT_CAPACITY = 128
+"""The default of the nodes' `limits.watches_per_session`, which `hello` does not report."""
+
+
+class Subscription:
+    """One watch on one connection."""
+
+    def __init__(self, number: int, on_result: Callable[[Result], bool]) -> None:
+        self.number = number
+        self.on_result = on_result
+        """Takes an `ok` or an `event`, and returns whether it wants more."""
+        self.ended = asyncio.Event()
+        self.error: NotExecuted | None = None
+        """Why it ended. With `None` the watch can subscribe again, at the same node."""
+
+
+class WatchConnection:
+    """A sessionless connection to one node. It ends at its first failure, or when it is idle."""
+
+    def __init__(self, address: str, route: Route, token: Token, delay: float) -> None:
+        self.address = address
+        self.has_failed = False
+        self._tls = route.tls
+        self._token = token
+        self._capacity = DEFAULT_CAPACITY
+        self._subscriptions: dict[int, Subscription] = {}
+        self._last_id = 0
+        self._outbox: asyncio.Queue[bytes] = asyncio.Queue()
+        self._messages = 0
+        self._silent_seconds = 0.0
+        self.task = asyncio.create_task(self._run(delay), name="quorate watches")
+
+    @property
+    def has_room(self) -> bool:
+        """Whether it can take another watch."""
+        return len(self._subscriptions) < self._capacity
+
+    def subscribe(self, arguments: Arguments, on_result: Callable[[Result], bool]) -> Subscription:
+        """Ask the node for a watch."""
+        if not self._subscriptions:
+            self._silent_seconds = 0.0
+        self._request("watch", {**arguments, "progress_ms": PROGRESS_SECONDS * 1_000})
+        subscription = Subscription(self._last_id, on_result)
+        self._subscriptions[subscription.number] = subscription
+        return subscription
+
+    def unsubscribe(self, subscription: Subscription, error: NotExecuted | None = None) -> None:
+        """End a watch, unless it has ended already."""
+        if self._subscriptions.pop(subscription.number, None):
+            self._request("unwatch", {"watch": subscription.number})
+            subscription.error = error
+            subscription.ended.set()
+
+    def end(self, error: NotExecuted) -> None:
+        """End all watches, and take no new ones."""
+        self._capacity = 0
+        for subscription in list(self._subscriptions.values()):
+            self.unsubscribe(subscription, error)
+
+    def _request(self, name: str, arguments: Arguments) -> None:
+        self._last_id += 1
+        self._outbox.put_nowait(encode(self._last_id, name, arguments))
+
+    async def _run(self, delay: float) -> None:
+        await asyncio.sleep(delay)
+        try:
+            async with dial(self.address, self._tls) as socket:
+                result = await socket.hello(0, self._token)
+                if "error" in result:
+                    self.end(failed(result["error"]))
+                    return
+                await race(self._write(socket), self._read(socket), self._monitor(socket))
+        except Exception as error:  # Whatever one node does, the watches try the next one.
+            reason = self._token.redact(f"{self.address}: {explain(error, self._tls is not None)}")
+            self.has_failed = bool(self._subscriptions)
+            if self.has_failed and self._messages:
+                log.info("watches are reconnecting: %s", reason)
+            self.end(NotExecuted("unreachable", reason))
+
+    async def _write(self, socket: Socket) -> None:
+        while True:
+            await socket.send(await self._outbox.get())
+
+    async def _read(self, socket: Socket) -> None:
+        while True:
+            for number, result in await socket.replies():
+                if "event" in result:
+                    self._silent_seconds = 0.0
+                if subscription := self._subscriptions.get(number):
+                    self._deliver(subscription, result)
+            self._messages += 1
+
+    def _deliver(self, subscription: Subscription, result: Result) -> None:
+        if "error" not in result:
+            if not subscription.on_result(result):
+                self.unsubscribe(subscription)
+            return
+        error = failed(result["error"])
+        if error.code == "bad_request" and "watches, the limit is" in error.message:
+            # This node's limit is below the default.
+            accepted = sum(number < subscription.number for number in self._subscriptions)
+            self._capacity = max(1, accepted)
+            self.unsubscribe(subscription)
+        else:
+            self.unsubscribe(subscription, error)
+
+    async def _monitor(self, socket: Socket) -> None:
+        """Leave a node that reports no progress: it may be cut off, even if it still answers."""
+        while self._silent_seconds < PROGRESS_SECONDS + SILENCE_SECONDS:
+            received = socket.received_bytes
+            messages = self._messages
+            await asyncio.sleep(CHECK_SECONDS)
+            is_in_long_message = socket.received_bytes > received and self._messages == messages
+            if not is_in_long_message:
+                self._silent_seconds += CHECK_SECONDS
+        raise TimeoutError(f"no progress for {self._silent_seconds:g} s")
+
+
+class WatchPool:
+    """Finds or opens a connection for each watch."""
+
+    def __init__(self, route: Route, token: Token) -> None:
+        self._route = route
+        self._token = token
+        self._connections: list[WatchConnection] = []
+        self._failed_at: dict[str, float] = {}
+        self.is_closed = False
+        self.tasks: set[asyncio.Task[None]] = set()
+        """The tasks of the watches, which end with the pool."""
+
+    def connection(self, avoid: Collection[str]) -> WatchConnection | None:
+        """Return a connection with room, or `None` if every known address is to be avoided."""
+        if self.is_closed:
+            raise closed()
+        for connection in self._connections:
+            if connection.has_room and connection.address not in avoid:
+                return connection
+        candidates = [address for address in self._route.endpoints if address not in avoid]
+        if not candidates:
+            return None
+        return self._open(min(candidates, key=self._last_failure))
+
+    async def close(self) -> None:
+        """End all connections and their watches."""
+        self.is_closed = True
+        await cancel(*self.tasks, *[connection.task for connection in self._connections])
+
+    def _last_failure(self, address: str) -> float:
+        return self._failed_at.get(address, -math.inf)
+
+    def _open(self, address: str) -> WatchConnection:
+        # Watches gather during the delay, so that they do not each dial a node that is down.
+        delay = max(0.0, self._last_failure(address) + MAX_PAUSE_SECONDS / 2 - now())
+        connection = WatchConnection(address, self._route, self._token, delay)
+        self._connections.append(connection)
+        connection.task.add_done_callback(lambda _: self._on_end(connection))
+        return connection
+
+    def _on_end(self, connection: WatchConnection) -> None:
+        connection.end(closed())
+        self._connections.remove(connection)
+        if connection.has_failed:
+            self._failed_at[connection.address] = now()

@@ -1,0 +1,201 @@
+"""A program that uses every public name of the client as released at commit e00ce1b.
+
+It passes with that client, and must keep passing unchanged.
+"""
+
+import asyncio
+import dataclasses
+import shutil
+
+import pytest
+
+import quorate
+from quorate import Change, Committed, Entry, Txn, sync, testing
+from quorate.client import NEAR, Connecting, Consistency
+from quorate.lease import Lease, Lock
+from quorate.session import State
+from quorate.wire import Data
+
+NAMES = "Change Client Committed Compacted Entry Lease Lock Lost NotExecuted QuorateError Txn"
+
+
+def test_names():
+    assert {*NAMES.split(), "Unknown", "connect"} <= set(quorate.__all__)
+    assert Lease is quorate.Lease
+    assert Lock is quorate.Lock
+    assert NEAR.startswith("127.0.0.1:7101,")
+    assert "stale" in str(Consistency)
+    assert "closed" in str(State)
+    assert "bytes" in str(Data)
+
+
+def test_values():
+    row = {"key": b"k", "value": b"[1]", "create_revision": 2, "mod_revision": 3, "version": 4}
+    entry = Entry(b"k", b"[1]", 2, 3, 4)
+    assert entry == Entry.of(row) == Entry(**row, lease=0)
+    assert entry.text == "[1]"
+    assert entry.json() == [1]
+    change = Change(kind="put", entry=entry, revision=3, previous=None)
+    assert change == Change("put", entry, 3)
+    assert change.key == b"k"
+    assert change.value == b"[1]"
+    assert dataclasses.astuple(Committed(succeeded=True, revision=3, results=[])) == (True, 3, [])
+
+
+def test_errors():
+    refused = quorate.NotExecuted(code="no_leader", message="wait")
+    assert str(refused) == f"{refused.code}: {refused.message}" == "no_leader: wait"
+    assert refused.may_retry
+    compacted = quorate.Compacted(message="gone", revision=5)
+    assert isinstance(compacted, quorate.NotExecuted)
+    assert compacted.revision == 5
+    unknown = quorate.Unknown(session=1, id=2, reason="late")
+    assert str(unknown) == f"outcome unknown (session {unknown.session}, id {unknown.id}): late"
+    for error in (refused, unknown, quorate.Lost("lost")):
+        assert isinstance(error, quorate.QuorateError)
+
+
+def every_operation(entry):
+    return (
+        Txn()
+        .if_value(key=entry.key, value="other", op="!=")
+        .if_absent(key="none")
+        .if_present(key=entry.key)
+        .if_unchanged(key=entry.key, mod_revision=entry.mod_revision)
+        .if_created_at(key=entry.key, create_revision=entry.create_revision)
+        .put(key="t", value="1", lease=0)
+        .append(key="t", value="0")
+        .increment(key="t", by=2)
+        .get(key="t")
+        .delete(key="t")
+        .delete_range(prefix="t")
+        .transaction(txn=Txn().delete_range(start="t", end="u"))
+        .otherwise()
+        .get("t")
+    )
+
+
+async def use_calls(db, run):
+    """Use the methods that both clients have. `run` turns what they return into an awaitable."""
+    revision = await run(db.put(key="k", value="1", lease=0))
+    assert await run(db.append(key="k", value=b"0")) == 2
+    assert await run(db.increment(key="k", by=-3)) == 7
+    assert (await run(db.get(key="k", consistency="stale", revision=revision))).text == "1"
+    entry = await run(db.within(deadline=20).get("k"))
+    txn = every_operation(entry)
+    assert txn.arguments.keys() == {"compare", "success", "failure"}
+    assert (await run(db.transaction(txn=txn))).results[3]["entry"]["value"] == b"12"
+    assert await run(db.put_if(key="k", value="8", expect=entry)) is True
+    assert await run(db.delete_if(key="k", expect="8")) is True
+    assert await run(db.delete(key="k")) is False
+    assert await run(db.put_if("k", "9", None)) is True
+    assert await run(db.delete_range(prefix="k")) == 1
+    assert await run(db.delete_range(start="k", end="l")) == 0
+    assert await run(db.call(name="ping", arguments={}, deadline=20)) == {}
+    assert (await run(db.members()))[0]["role"] == "voter"
+    assert (await run(db.status()))["role"] == "leader"
+    with pytest.raises(quorate.Unknown, match="forgotten"):
+        await run(db.resolve(unknown=quorate.Unknown(12345, 1, "")))
+
+
+async def test_asyncio_calls(endpoints):
+    states = []
+    connecting = quorate.connect(
+        endpoints=[endpoints],
+        token=None,
+        ca=None,
+        deadline=20,
+        sessionless=False,
+        on_state=states.append,
+    )
+    assert isinstance(connecting, Connecting)
+    async with await connecting as db:
+        assert isinstance(db, quorate.Client)
+        await use_calls(db, asyncio.create_task)
+    await db.close()
+    assert states[0] == "connected"
+    assert states[-1] == db.state == "closed"
+
+
+async def test_asyncio_lists_and_watches(endpoints):
+    async with quorate.connect(endpoints) as db:
+        await db.put("w", "1")
+        entries, revision = await db.read_all(prefix="w")
+        assert [entry async for entry in db.scan(prefix="w")] == entries
+        assert [entry async for entry in db.scan(start="w", end="x")] == entries
+        following = db.follow(prefix="w")
+        assert await anext(following) == Change("put", entries[0], revision)
+        await db.put("w", "2")
+        expected = Change("put", await db.get("w"), revision + 1, entries[0])
+        assert await anext(following) == expected
+        await following.aclose()
+        for keys in ({"key": "w"}, {"prefix": "w"}, {"start": "w", "end": "x"}):
+            changes = db.watch(**keys, from_revision=revision + 1, previous=True)
+            assert await anext(changes) == expected
+            await changes.aclose()
+
+
+async def test_asyncio_leases_and_locks(endpoints):
+    async with quorate.connect(endpoints) as db:
+        async with db.lease(ttl=30) as lease:
+            await lease.put(key="leased", value="")
+            assert (await lease.during(work=db.get("leased"))).lease == lease.number
+            assert lease.ttl == 30
+            await lease.release()
+            await lease.lost()
+            assert lease.is_lost
+        async with db.lock(name="a", ttl=30, holder="me", wait=20) as lock:
+            assert await db.get(lock.key) == Entry(
+                lock.key, b"me", lock.fence, lock.fence, 1, lock.lease.number
+            )
+            assert (await lock.transaction(txn=Txn())).succeeded
+        for taking in (lock.acquire(), asyncio.wait_for(lock.acquire(), 20), lock.open(task=None)):
+            await taking
+            assert not lock.is_lost
+            await lock.release()
+            assert await db.get(lock.key) is None
+
+
+async def test_lasts_and_lasted(endpoints):
+    async with quorate.connect(endpoints) as db, db.lease() as ended, db.lease() as kept:
+        async with quorate.connect(endpoints) as other:
+            other.lasts(one=ended)
+            other.lasts(kept)
+            other.lasted(one=kept)
+        assert ended.is_lost
+        assert not kept.is_lost
+
+
+def test_blocking_client(endpoints):
+    with sync.connect(endpoints=endpoints, token=None, ca=None, deadline=20, on_state=None) as db:
+        assert isinstance(db, sync.Client)
+        asyncio.run(use_calls(db, lambda result: asyncio.sleep(0, result)))
+        revision = db.put("s", "1")
+        [entry] = db.scan(prefix="s", start=None, end=None)
+        watch = db.watch(
+            key="s", prefix=None, start=None, end=None, from_revision=revision, previous=False
+        )
+        for changes in (watch, db.follow(prefix="s")):
+            assert next(changes).entry == entry
+            changes.close()
+        with db.lock(name="b", ttl=30, holder=b"me", wait=20) as lock:
+            assert isinstance(lock, sync.Lock)
+            assert lock.fence > revision
+            assert not lock.is_lost
+            assert lock.transaction(txn=Txn()).succeeded
+    db.close()
+    assert db.state == "closed"
+
+
+def test_testing(quorate_cluster):
+    assert isinstance(quorate_cluster, testing.Cluster)
+    assert shutil.which(testing.binary())
+    assert testing.PATIENCE > 0
+    with testing.Cluster(nodes=1, more="") as cluster:
+        cluster.kill(node=1)
+        with pytest.raises(ValueError, match="node 1 does not run"):
+            cluster.kill(1)
+        cluster.start(node=1)
+        cluster.start()
+        assert cluster.endpoints in cluster.log(node=1)
+        cluster.stop()
