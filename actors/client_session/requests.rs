@@ -1,6 +1,6 @@
 //! What a client's session does with each request: which actor it goes to, and as what.
 
-use std::time::Duration;
+#![warn(clippy::wildcard_enum_match_arm)]
 
 use actix::prelude::*;
 use quorate_core::kv::{Command, ReadOp, WriteOp, require_leases};
@@ -113,8 +113,7 @@ impl ClientSessionActor {
 
     /// Reads and pings keep a session alive, but only now and then through the log.
     fn keep_alive(&mut self, session: u64, now: Moment) -> Option<Command> {
-        let ttl = Duration::from_millis(self.shared.limits.session_ttl_ms);
-        if session == 0 || now.since(self.kept_alive) < ttl / 4 {
+        if session == 0 || now.since(self.kept_alive) < self.shared.limits.keep_alive_interval() {
             return None;
         }
         self.kept_alive = now;
@@ -186,8 +185,6 @@ impl ClientSessionActor {
 
 /// A lease that is to be made has a number, before the log bears it.
 fn numbered(op: WriteOp) -> WriteOp {
-    match op {
-        WriteOp::GrantLease { lease: 0, ttl_ms } => WriteOp::GrantLease { lease: draw(), ttl_ms },
-        op => op,
-    }
+    let WriteOp::GrantLease { lease: 0, ttl_ms } = op else { return op };
+    WriteOp::GrantLease { lease: draw(), ttl_ms }
 }

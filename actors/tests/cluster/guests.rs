@@ -6,6 +6,7 @@
 use quorate_actors::peer::handshake::{nonce, prove};
 use quorate_actors::shared::levels::{HEADER, LEVEL};
 use quorate_core::types::NodeId;
+use quorate_core::wire::client::LeaseOp;
 use quorate_core::wire::peer::{
     Handshake, PROTOCOL_VERSION, PeerHello, Prover, RAFT_PATH, decode_handshake, encode_handshake,
 };
@@ -14,7 +15,7 @@ use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
-use super::support::{Node, SECRET};
+use super::support::{Node, SECRET, cluster_with_a_member_down};
 use super::*;
 
 type Guest = WebSocketStream<MaybeTlsStream<TcpStream>>;
@@ -120,6 +121,10 @@ async fn sessions_are_numbered_as_the_oldest_member_reads_it() {
     let mut nodes = cluster(3);
     assert!(at_leader(&nodes).await.1 >= DRAWN);
     drop(nodes.pop());
+    // A member that is down changes nothing, neither while the leader catches up nor afterwards.
+    for _ in 0..2 {
+        assert!(at_leader(&nodes).await.1 >= DRAWN);
+    }
     // In place of node 3 comes one that tells no level, as version 0.1.0, and is upgraded then.
     for upgraded in [false, true] {
         let mut third = Vec::new();
@@ -137,4 +142,15 @@ async fn sessions_are_numbered_as_the_oldest_member_reads_it() {
         let told = async { while (at_leader(&nodes).await.1 >= DRAWN) != upgraded {} };
         timeout(Duration::from_secs(20), told).await.expect("its level is known");
     }
+}
+
+/// It may come back with version 0.1.0.
+#[tokio::test]
+async fn nothing_new_is_written_while_a_member_of_unknown_version_is_down() {
+    let nodes = cluster_with_a_member_down();
+    let (mut socket, session) = at_leader(&nodes).await;
+    assert!(session < 1 << 52, "session {session} has a random number");
+    let grant = Op::Lease(LeaseOp::Grant { lease: 0, ttl_ms: 1_000 });
+    let refusal = socket.ask(1, grant).await.unwrap_err();
+    assert!(refusal.contains("node 3 does not answer"), "{refusal}");
 }

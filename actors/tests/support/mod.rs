@@ -65,10 +65,23 @@ pub(crate) fn cluster_with(size: u64, bounds: fn(&mut Queues)) -> Vec<Node> {
     let members: Vec<Member> =
         (1..=size).map(|id| Member::voter(NodeId(id), free_port(), free_port())).collect();
     let membership = Membership::of(members);
-    membership.members.iter().map(|member| start(member, &membership, bounds)).collect()
+    membership
+        .members
+        .iter()
+        .map(|member| start(member, &membership, bounds, Known::default()))
+        .collect()
 }
 
-fn start(member: &Member, membership: &Membership, bounds: fn(&mut Queues)) -> Node {
+/// Starts two of three nodes. Their disks remember the third, which stays down.
+pub(crate) fn cluster_with_a_member_down() -> Vec<Node> {
+    let member = |id| Member::voter(NodeId(id), free_port(), free_port());
+    let membership = Membership::of((1..=3).map(member).collect());
+    let known = || Known(BTreeMap::from([(NodeId(3), 3)]));
+    let running = membership.members.iter().take(2);
+    running.map(|member| start(member, &membership, |_| {}, known())).collect()
+}
+
+fn start(member: &Member, membership: &Membership, bounds: fn(&mut Queues), known: Known) -> Node {
     let mut queues = Queues::default();
     bounds(&mut queues);
     let settings = Settings {
@@ -106,7 +119,7 @@ fn start(member: &Member, membership: &Membership, bounds: fn(&mut Queues)) -> N
         log_store: Box::new(log_store),
         state: StateMachine::new(),
         checkpoints: Box::new(Forgetful),
-        incarnations: Box::new(Known::default()),
+        incarnations: Box::new(known),
         disk: Box::new(Left(Arc::clone(&free))),
     };
     let (stop, stopped) = oneshot::channel::<()>();

@@ -104,7 +104,7 @@ impl FreeSpace for Left {
 }
 
 #[derive(Default)]
-pub(super) struct Known(BTreeMap<NodeId, u64>);
+pub(super) struct Known(pub(super) BTreeMap<NodeId, u64>);
 
 impl Incarnations for Known {
     fn known(&self, node: NodeId, _: Index) -> Option<u64> {

@@ -68,6 +68,7 @@ pub fn ranges(success: &Success) -> Vec<(u64, &[KeyValue])> {
 #[must_use]
 pub fn looks_elsewhere(op: &Op) -> bool {
     matches!(op, Op::Range(range) if range.keys != KeyRange::prefix(PREFIX))
+        || crate::explorer::is_its_transaction(op)
 }
 
 /// What an answer adds to what a campaign must have seen.

@@ -253,6 +253,16 @@ sometimes! {
     TokenRevoked,
     /// somebody was refused whose token had been revoked
     RevokedTokenRefused,
+    /// a token for some keys was not allowed to revoke a lease
+    ForeignLeaseKept,
+    /// a range between two keys was read at an old revision
+    PastRangeRead,
+    /// an upgraded node refused what an old member cannot read
+    RefusedDuringUpgrade,
+    /// a session was resumed at a node of version 0.1.0
+    ResumedAtAnOldNode,
+    /// a client with nothing to do kept its connection for longer than a session lives
+    IdleClientStayed,
     /// a store was made anew in the place of the one before, and clients went on
     StoreMadeAnew,
     /// a watch ended because the nodes had another store

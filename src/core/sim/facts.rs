@@ -195,6 +195,13 @@ pub enum Fact<'a> {
         /// How far it has just jumped ahead, in microseconds.
         jumped_us: u64,
     },
+    /// A node has this version from now on. Without this fact it has the new one.
+    Version {
+        /// The node.
+        node: NodeId,
+        /// Whether it is version 0.1.0.
+        is_old: bool,
+    },
     /// All nodes begin anew, with empty disks and at the same addresses; clients live on.
     MadeAnew,
     /// A client calls.

@@ -11,6 +11,7 @@ use quorate_core::wire::client::{
 
 use crate::bank::{Teller, looks_elsewhere};
 use crate::chance::Chance;
+use crate::explorer::Explorer;
 use crate::plan::Workload;
 use crate::tenant::Tenant;
 use crate::warden::Warden;
@@ -26,6 +27,7 @@ pub struct Habits {
     seen: BTreeMap<Bytes, Option<KeyValue>>,
     teller: Teller,
     tenant: Tenant,
+    explorer: Explorer,
     /// It does nothing but give and take tokens.
     warden: Option<Warden>,
 }
@@ -37,7 +39,16 @@ impl Habits {
         let chance = Chance::stream(seed, "habits", client, 0);
         let (teller, tenant) = (Teller::new(seed, client), Tenant::new(seed, client));
         let (seen, warden) = (BTreeMap::new(), None);
-        Self { client, chance, calls: 0, seen, teller, tenant, warden }
+        Self {
+            client,
+            chance,
+            calls: 0,
+            seen,
+            teller,
+            tenant,
+            explorer: Explorer::new(seed, client),
+            warden,
+        }
     }
 
     /// The habits of a warden of so many clients.
@@ -52,6 +63,7 @@ impl Habits {
             self.teller.learn(outcome);
         }
         self.tenant.learn(op, outcome);
+        self.explorer.learn(outcome);
         self.warden.iter_mut().for_each(|warden| warden.learn(op, outcome));
         if matches!(op, Op::Get(get) if get.revision != 0) {
             return;
@@ -78,13 +90,16 @@ impl Habits {
     /// can be found again.
     pub fn next(&mut self, workload: &Workload, generation: u64) -> Op {
         if let Some(warden) = &mut self.warden {
-            return warden.call();
+            return warden.call(workload.limited_tokens);
+        }
+        if self.explorer.is_next(workload.explorer_percent) {
+            return self.explorer.call();
         }
         if workload.bank_percent > 0 && self.teller.is_next(workload.bank_percent) {
             return self.teller.call();
         }
         if self.tenant.is_next(workload.lease_percent) {
-            return self.tenant.call();
+            return self.tenant.call(workload.line_percent);
         }
         self.calls += 1;
         let chance = &mut self.chance;

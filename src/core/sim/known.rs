@@ -326,6 +326,7 @@ impl Known {
                 self.node_mut(*node).applied = position.index;
             }
             Fact::MadeAnew
+            | Fact::Version { .. }
             | Fact::Clock { .. }
             | Fact::Asked { .. }
             | Fact::Ordered { .. }

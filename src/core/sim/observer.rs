@@ -189,6 +189,7 @@ impl Observer {
             }
             Fact::Started { .. }
             | Fact::MadeAnew
+            | Fact::Version { .. }
             | Fact::Clock { .. }
             | Fact::Asked { .. }
             | Fact::Ordered { .. }
@@ -403,6 +404,7 @@ fn mark(fact: &Fact<'_>) -> u64 {
         Fact::Told { client, token, events } => join(23, *client, token ^ (events.revision << 8)),
         Fact::WatchEnded { client, token, .. } => join(24, *client, *token),
         Fact::Replaced { node } => join(20, node.0, 0),
+        Fact::Version { node, is_old } => join(32, node.0, u64::from(*is_old)),
         Fact::MadeAnew => join(25, 0, 0),
         Fact::Clock { node, rate, jumped_us } => join(26, node.0, rate ^ (jumped_us << 24)),
         Fact::Ordered { node, ticket, .. } => join(18, node.0, ticket.0),

@@ -9,7 +9,7 @@ use quorate_core::kv::{Command, WriteOp};
 use quorate_core::types::Payload;
 use quorate_core::wire::client::{
     Append, CompareAndSwap, Delete, ErrorCode, Expect, Failure, Increment, KeyValue, Op, OpResult,
-    Put, Resolved, Success, Transaction,
+    Put, Resolved, Success, Token, Transaction,
 };
 
 use crate::history::witness::LoggedWrite;
@@ -18,6 +18,7 @@ use crate::tenant::is_leased;
 mod history;
 mod leases;
 mod multi_key;
+pub mod rights;
 mod sessions;
 mod tokens;
 mod told;
@@ -59,8 +60,10 @@ pub struct Oracle {
     /// Those whose time was over, each with the index of the entry.
     expired: Vec<(u64, u64)>,
     kept: Kept,
-    /// The names of the tokens that are there, by the index of the entry that made each.
-    tokens: BTreeMap<u64, String>,
+    /// The tokens that are there, by the index of the entry that made each.
+    tokens: BTreeMap<u64, Token>,
+    /// The token of the command that is being executed; 0 for none.
+    caller: u64,
     clock_ms: u64,
     /// One below the store's revision.
     writes: u64,

@@ -8,6 +8,7 @@ mod faults;
 mod generate;
 mod members;
 mod text;
+mod themes;
 
 pub use faults::{Fault, Point, Power, Shape, Target, Timed};
 pub use generate::Wish;
@@ -45,6 +46,12 @@ pub struct Plan {
     /// When all is well in the end, the store is made anew at the same addresses, and clients go on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub made_anew: bool,
+    /// When each founder is upgraded from version 0.1.0; empty where all begin with this version.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub upgrade_ms: Vec<u64>,
+    /// How long clients have nothing to do, once all is well in the end.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub idle_ms: u64,
     /// What goes wrong, in order of time.
     pub faults: Vec<Timed>,
 }
@@ -161,9 +168,18 @@ pub struct Workload {
     /// How many of a hundred calls are a tenant's, which are about leases and about the past.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub lease_percent: u64,
+    /// How many of a hundred calls of a tenant are about the line of a lock.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub line_percent: u64,
     /// Whether there is one more client, which gives tokens to the others and takes them: 1 or 0.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub wardens: u64,
+    /// Whether most of these tokens are for some keys only.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub limited_tokens: bool,
+    /// How many of a hundred calls are an explorer's, which are put together at random.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub explorer_percent: u64,
     /// How many more clients there are that only watch.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub watchers: u64,

@@ -109,6 +109,9 @@ impl Shrinking {
 const PLAINER: &[fn(&mut Plan)] = &[
     |plan| plan.ending = Ending::All,
     |plan| plan.clock_rates.clear(),
+    |plan| plan.upgrade_ms.clear(),
+    |plan| plan.idle_ms = 0,
+    |plan| plan.workload.explorer_percent = 0,
     |plan| plan.disks = DiskPlan { sync_us: 200, jitter_us: 0, slow_millionths: 0 },
     |plan| {
         plan.network = NetworkPlan { loss_millionths: 0, ..plan.network.clone() };

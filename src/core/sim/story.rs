@@ -59,6 +59,8 @@ impl Story {
             Fact::Stopped { node, for_good } => {
                 format!("n{node}          ends{}", if *for_good { ", for good" } else { "" })
             }
+            Fact::Version { node, is_old: true } => format!("n{node}          has version 0.1.0"),
+            Fact::Version { node, is_old: false } => format!("n{node}          is upgraded"),
             Fact::MadeAnew => "== the store is made anew, and its clients live on".to_owned(),
             Fact::Clock { node, rate, jumped_us } => {
                 format!(

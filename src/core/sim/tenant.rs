@@ -76,8 +76,8 @@ impl Tenant {
         self.leases.retain(|held| *held != lease);
     }
 
-    /// Its next call.
-    pub fn call(&mut self) -> Op {
+    /// Its next call. `line_percent`: how many of a hundred are about the line of a lock.
+    pub fn call(&mut self, line_percent: u64) -> Op {
         self.calls += 1;
         if self.chance.percent(25) {
             return self.look_back();
@@ -91,7 +91,7 @@ impl Tenant {
             // Nobody renews it any more.
             self.forget(lease);
         }
-        if self.chance.percent(15) {
+        if line_percent > 0 && self.chance.percent(line_percent) {
             let value = self.token();
             return line::call(&mut self.chance, lease, value);
         }

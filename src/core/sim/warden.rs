@@ -7,6 +7,7 @@ use quorate_core::client::Outcome;
 use quorate_core::wire::client::{AccessOp, ErrorCode, Grant, Op, Role, Token, TokenHash};
 
 use crate::chance::Chance;
+use crate::explorer::grant_of;
 
 /// Its number is above all other clients'.
 pub const WARDEN: u64 = 3_000_000;
@@ -69,15 +70,20 @@ impl Warden {
     }
 
     /// Its next call: whoever has no token gets one, and one who has may lose it.
-    pub fn call(&mut self) -> Op {
+    pub fn call(&mut self, limited_tokens: bool) -> Op {
         let without = self.given.iter().position(|given| !given);
         let any = usize::try_from(self.chance.below(self.given.len().max(1) as u64)).unwrap_or(0);
         let place = without.filter(|_| self.chance.percent(70)).unwrap_or(any);
         let client = place as u64 + 1;
         if self.given.get(place) == Some(&true) {
+            // Limited tokens must last long enough for their holders to get in each other's way.
+            if limited_tokens && self.chance.percent(95) {
+                return Op::Ping;
+            }
             return Op::Access(AccessOp::Revoke(name(client)));
         }
-        let token = Token { name: name(client), grant: Grant::of(Role::Writer), ends_at: 0 };
+        let grant = if limited_tokens { grant_of(client) } else { Grant::of(Role::Writer) };
+        let token = Token { name: name(client), grant, ends_at: 0 };
         Op::Access(AccessOp::Create { token, hash: hash(client) })
     }
 }

@@ -67,6 +67,36 @@ mutants! {
     // Leases.
     /// A voter that learns of a later term forgets what it promised to the leader before.
     PromiseEndsWithTheTerm,
+    /// A new leader advances the clock before it has applied the advances of the leader before it.
+    NewLeadersCountTimeTwice,
+    // Upgrades.
+    /// A member that has not connected since the leader started counts as upgraded.
+    SilentMembersReadEverything,
+    /// What is in a transaction within a transaction counts as readable by every version.
+    NestedTransactionsNeedNoLevel,
+    /// A session that is resumed at a node of version 0.1.0 uses its last id again.
+    OldNodesGetAUsedId,
+    // Rights.
+    /// A token may revoke a lease whose first key is its own.
+    FirstKeyOwnsTheLease,
+    /// A token may renew a lease of which any key is its own.
+    OneOwnKeyRenewsALease,
+    /// The failure branch of a transaction is not checked against the token.
+    FailureBranchesNeedNoRights,
+    // Ranges of the past.
+    /// A range at an old revision includes its end, if that key has changed since.
+    PastRangesIncludeTheirEnd,
+    // Idle and distant clients.
+    /// A client leaves a node that is silent although it owes no answer.
+    IdleClientsLeave,
+    /// A client pings only after its session has expired.
+    PingsComeTooLate,
+    /// A node that leads again forgets which writes it refused while it did not lead.
+    OrderEndsWithLeadership,
+    /// A refused write is reported as not executed near its deadline, although an earlier sending may have been.
+    LastChanceIgnoresEarlierSendings,
+    /// A refusal that comes after the deadline counts for earlier sendings too.
+    LateRefusalsSettleEarlierSendings,
     // Transfer.
     /// The target is told to campaign while writes still wait on the old leader.
     TransferForgetsWhoWaits,

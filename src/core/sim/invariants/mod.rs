@@ -35,6 +35,10 @@ mod i27_reads_fit_their_revision;
 mod i28_what_is_resolved_stays_so;
 mod i29_who_lost_their_token;
 mod i31_no_place_outlives_its_owner;
+mod i32_old_members_read_the_log;
+mod i33_tokens_keep_to_their_keys;
+mod i34_no_id_is_used_twice;
+mod i35_time_is_counted_once;
 mod rounds;
 #[cfg(test)]
 mod tests;
@@ -176,5 +180,9 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i28_what_is_resolved_stays_so::WhatIsResolvedStaysSo::default()),
         Box::new(i29_who_lost_their_token::WhoLostTheirToken::default()),
         Box::new(i31_no_place_outlives_its_owner::NoPlaceOutlivesItsOwner::default()),
+        Box::new(i32_old_members_read_the_log::OldMembersReadTheLog::default()),
+        Box::new(i33_tokens_keep_to_their_keys::TokensKeepToTheirKeys::default()),
+        Box::new(i34_no_id_is_used_twice::NoIdIsUsedTwice::default()),
+        Box::new(i35_time_is_counted_once::TimeIsCountedOnce::default()),
     ]
 }

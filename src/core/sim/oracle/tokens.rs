@@ -1,8 +1,9 @@
 //! What tokens are documented to do: one that is revoked writes nothing more, and a session is its token's.
 
 use quorate_core::kv::Command;
-use quorate_core::wire::client::{AccessOp, ErrorCode, OpResult, Success};
+use quorate_core::wire::client::{AccessOp, ErrorCode, Grant, OpResult, Success};
 
+use super::rights::administers;
 use super::{Execution, Oracle, refused};
 
 /// The session that a command is about.
@@ -24,25 +25,33 @@ impl Oracle {
         command: Command,
     ) -> OpResult {
         let session = session_of(&command);
-        if !self.tokens.contains_key(&token) {
+        let Some(grant) = self.tokens.get(&token).map(|token| &token.grant) else {
             let expired = session.is_some();
             return refused(match expired {
                 true => ErrorCode::SessionExpired,
                 false => ErrorCode::Unauthenticated,
             });
-        }
-        // All tokens here are for all keys, so their holders may ask about any write.
+        };
         let asks = matches!(command, Command::Resolve { .. });
         let owner = session.and_then(|session| self.sessions.get(&session)).map(|it| it.token);
         if !asks && owner.is_some_and(|owner| owner != 0 && owner != token) {
             return refused(ErrorCode::SessionExpired);
+        }
+        // Only a token for all keys may ask about the writes of others.
+        if asks && !grant.prefixes.is_empty() && owner.is_some_and(|owner| owner != token) {
+            return refused(ErrorCode::PermissionDenied);
+        }
+        if matches!(&command, Command::Write { op, .. } if self.uses_foreign_lease(grant, op)) {
+            return refused(ErrorCode::PermissionDenied);
         }
         let opened = match &command {
             Command::OpenSession { number: 0, .. } => Some(execution.index),
             Command::OpenSession { number, .. } => Some(*number),
             _ => None,
         };
+        self.caller = token;
         let result = self.command(execution, command);
+        self.caller = 0;
         if let Some(session) = opened.filter(|_| result.is_ok())
             && let Some(session) = self.sessions.get_mut(&session)
         {
@@ -52,19 +61,25 @@ impl Oracle {
     }
 
     pub(super) fn access(&mut self, op: AccessOp, index: u64) -> OpResult {
+        let by = self.tokens.get(&self.caller).map_or_else(Grant::all, |by| by.grant.clone());
         match op {
             AccessOp::Create { token, .. } => {
-                if self.tokens.values().any(|name| *name == token.name) {
+                if !administers(&by, &token.grant) {
+                    return refused(ErrorCode::PermissionDenied);
+                }
+                if self.tokens.values().any(|known| known.name == token.name) {
                     return refused(ErrorCode::BadRequest);
                 }
-                self.tokens.insert(index, token.name);
+                self.tokens.insert(index, token);
             }
             AccessOp::Revoke(name) => {
-                let before = self.tokens.len();
-                self.tokens.retain(|_, known| *known != name);
-                if self.tokens.len() == before {
+                let Some(token) = self.tokens.values().find(|known| known.name == name) else {
                     return refused(ErrorCode::NotFound);
+                };
+                if !administers(&by, &token.grant) {
+                    return refused(ErrorCode::PermissionDenied);
                 }
+                self.tokens.retain(|_, known| known.name != name);
             }
             AccessOp::Set(_) => return refused(ErrorCode::Internal),
         }

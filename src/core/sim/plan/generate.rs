@@ -48,6 +48,8 @@ impl Plan {
             clock_rates: clock_rates(&mut Chance::stream(seed, "clocks", 0, 0), machines),
             faults: faults(&mut Chance::stream(seed, "faults", 0, 0), machines, run_ms),
             knobs,
+            upgrade_ms: Vec::new(),
+            idle_ms: 0,
         };
         plan.faults.extend(orders);
         plan.keep_little(&mut Chance::stream(seed, "memory", 0, 0));
@@ -72,6 +74,7 @@ impl Plan {
         if chance.percent(25) {
             plan.refuse_long_writes(&mut chance);
         }
+        plan.draw_theme(&mut Chance::stream(seed, "theme", 0, 0));
         plan
     }
 
@@ -183,7 +186,10 @@ fn workload(chance: &mut Chance) -> Workload {
         heirs_per_mille: 0,
         resolved_percent: 0,
         lease_percent: 0,
+        line_percent: 15,
         wardens: 0,
+        limited_tokens: false,
+        explorer_percent: 0,
         watchers: 0,
     }
 }

@@ -41,7 +41,10 @@ impl Plan {
             ("disks", inline(&self.disks)),
             ("clock_rates", inline(clock_rates)),
         ];
-        for (key, value) in lines {
+        let upgrade =
+            (!self.upgrade_ms.is_empty()).then(|| ("upgrade_ms", inline(&self.upgrade_ms)));
+        let idle = (self.idle_ms > 0).then(|| ("idle_ms", inline(&self.idle_ms)));
+        for (key, value) in lines.into_iter().chain(upgrade).chain(idle) {
             writeln!(text, "{key} = {value}").expect("writes into memory cannot fail");
         }
         if self.made_anew {

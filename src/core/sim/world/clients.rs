@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quorate_core::client::{Action, Config, Outcome, Resume, Session};
 use quorate_core::types::Moment;
 use quorate_core::wire::client::{
-    Decoded, ErrorCode, Get, LeaseOp, Limits, Op, Requests, Resolved, Success,
+    Decoded, ErrorCode, Get, KeyRange, LeaseOp, Limits, Op, Range, Requests, Resolved, Success,
 };
 
 use super::World;
@@ -114,7 +114,8 @@ impl World {
         };
         let mut chance = Chance::stream(self.plan.seed, "heir", id, calls);
         let (session, next_id) = (client.session.session(), client.session.next_id());
-        if client.will.is_none() && chance.percent(20) {
+        // Nodes of version 0.1.0 rely on the program to hand over an id that is up to date.
+        if !self.plan.upgrade_ms.is_empty() || client.will.is_none() && chance.percent(20) {
             client.will = session.map(|session| Resume { session, next_id });
         }
         client.will.is_some() && chance.below(1_000) < often
@@ -188,7 +189,11 @@ impl World {
             }
             let Some(session) = session.filter(|_| request.op.is_write()) else { continue };
             let key = (session, request.id);
-            let known = client.posted.get(&key).copied();
+            let is_same = |call: &u64| {
+                let earlier = usize::try_from(*call).ok().and_then(|call| self.history.get(call));
+                earlier.is_some_and(|earlier| earlier.op == request.op)
+            };
+            let known = client.posted.get(&key).copied().filter(is_same);
             let open = client.open.values().find(|(_, op)| *op == request.op);
             let Some(call) = known.or(open.map(|(call, _)| *call)) else { continue };
             client.posted.insert(key, call);
@@ -267,6 +272,9 @@ fn seen(op: &Op, success: &Success) -> Option<Sometimes> {
     match (op, success) {
         (_, Success::CompareAndSwap { swapped: false, .. }) => Some(Sometimes::SwapRefused),
         (Op::Get(Get { revision: 1.., .. }), _) => Some(Sometimes::PastRead),
+        (Op::Range(Range { revision: 1.., keys: KeyRange::Between { .. }, .. }), _) => {
+            Some(Sometimes::PastRangeRead)
+        }
         (Op::Lease(LeaseOp::KeepAlive(_)), _) => Some(Sometimes::LeaseRenewed),
         (Op::Access(_), _) if whose(op).is_some_and(|(_, takes)| takes) => {
             Some(Sometimes::TokenRevoked)
@@ -286,6 +294,9 @@ fn refused(op: &Op, code: ErrorCode) -> Option<Sometimes> {
         (ErrorCode::TooLarge, _) => Some(Sometimes::AppendTooLarge),
         (ErrorCode::BadRequest, Op::Transaction(_)) => Some(Sometimes::TransactionTakenBack),
         (ErrorCode::BadRequest, Op::Increment(_)) => Some(Sometimes::NotANumber),
+        (ErrorCode::PermissionDenied, Op::Lease(LeaseOp::Revoke(_))) => {
+            Some(Sometimes::ForeignLeaseKept)
+        }
         (ErrorCode::Compacted, _) => Some(Sometimes::PastForgotten),
         (ErrorCode::NotFound, Op::Lease(_)) => Some(Sometimes::LeaseRenewedTooLate),
         _ => None,

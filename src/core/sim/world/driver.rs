@@ -122,6 +122,7 @@ impl World {
         let Effects { done, capture, trim, snapshots, install, membership, fetches, .. } = effects;
         if let Some(membership) = &membership {
             self.observer.tell(self.now, &Fact::Members { node: id, membership });
+            self.upgrade_removed(membership);
         }
         for note in &notes {
             self.observer.note(self.now, id, note);

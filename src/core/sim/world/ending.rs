@@ -38,6 +38,11 @@ impl World {
         self.settle(&core);
         self.probe(&core);
         self.await_watches(&core);
+        if self.plan.idle_ms > 0
+            && let Some((leader, well)) = self.common_leader(&core)
+        {
+            self.idle(leader.id, &well);
+        }
         self.tell_the_number();
         self.silent = true;
         self.settle(&core);
@@ -359,7 +364,13 @@ impl World {
         let mut pasts = BTreeMap::new();
         let mut differ = None;
         for id in core {
-            let Some(process) = &mut self.machine_mut(*id).process else { continue };
+            let machine = self.machines.get_mut(id);
+            let Some(process) = machine.and_then(|it| it.process.as_mut()) else { continue };
+            // Until an upgrade is complete each node keeps a history of its own.
+            if !self.plan.upgrade_ms.is_empty() && process.state.history().shared_bound().is_none()
+            {
+                continue;
+            }
             let oldest = process.state.history().oldest();
             process.state.open_history(oldest);
             let events = process.state.history().from(oldest);

@@ -104,6 +104,7 @@ impl World {
             epoch: 0,
             standing: Standing::New,
             token: 0,
+            renewing: Vec::new(),
             kept_alive: self.now,
             mute: false,
             deaf: false,

@@ -43,6 +43,8 @@ pub(super) struct Conn {
     pub(super) standing: Standing,
     /// The token that its client has shown; 0 for none.
     pub(super) token: u64,
+    /// The ids of renewals for which the keys of the lease are read first.
+    pub(super) renewing: Vec<u64>,
     /// When the session was last kept alive through the log.
     pub(super) kept_alive: u64,
     /// Nothing of it reaches the node any more.
@@ -109,11 +111,14 @@ impl World {
                 return self.answer(conn, id, &Err(failure));
             }
         };
+        if let Some(failure) = self.too_new(node, &op).or_else(|| self.denied(conn, &op)) {
+            return self.answer(conn, id, &Err(failure));
+        }
         if let Some(op) = WriteOp::from_op(&op) {
             if let Err(failure) = require_leases(&op) {
                 return self.answer(conn, id, &Err(failure));
             }
-            known.kept_alive = now;
+            self.conns.entry(conn).and_modify(|known| known.kept_alive = now);
             let op = numbered(op, Chance::stream(self.plan.seed, "lease", conn, id));
             let value_bytes = self.plan.knobs.value_bytes;
             let command = Command::Write { session, id, acked, value_bytes, op };
@@ -124,6 +129,12 @@ impl World {
             let waiting = Waiting::Write { conn, id, place: Some(place) };
             return self.propose(conn, &command, waiting);
         }
+        self.take_other(conn, node, session, Request { id, op, acked });
+    }
+
+    /// A request that is not a write.
+    fn take_other(&mut self, conn: u64, node: NodeId, session: u64, request: Request) {
+        let Request { id, op, .. } = request;
         match op {
             Op::Ping => match self.keep_alive(conn, session) {
                 Some(command) => self.propose(conn, &command, of_connection(conn, id)),
@@ -142,9 +153,7 @@ impl World {
                 let op = ReadOp::Range(Box::new(range), PAGE);
                 self.query(node, session, Question { conn, id, op });
             }
-            Op::Lease(LeaseOp::KeepAlive(lease)) => {
-                self.renew(node, lease, Question { conn, id, op: ReadOp::Lease(lease, false) });
-            }
+            Op::Lease(LeaseOp::KeepAlive(lease)) => self.renew_if_own(node, conn, id, lease),
             Op::Lease(LeaseOp::Info(lease)) => {
                 self.query(node, session, Question { conn, id, op: ReadOp::Lease(lease, true) });
             }
@@ -191,10 +200,15 @@ impl World {
         if hello.session == Some(0) {
             return self.greet_without_session(conn, node);
         }
+        if hello.session.is_some() && self.is_old(node) {
+            self.observer.sometimes(Sometimes::ResumedAtAnOldNode);
+        }
+        let is_numbered = self.numbers_sessions(node);
         let knobs = &self.plan.knobs;
         let (command, session) = match hello.session {
             None | Some(0) => {
                 let number = drawn(Chance::stream(self.plan.seed, "session", conn, 0).draw());
+                let number = if is_numbered { number } else { 0 };
                 let command = Command::OpenSession {
                     ttl_ms: knobs.session_ttl_ms,
                     window: knobs.window,
@@ -234,7 +248,7 @@ impl World {
 
     /// Reads and pings keep a session alive, but only now and then through the log.
     fn keep_alive(&mut self, conn: u64, session: u64) -> Option<Command> {
-        let quarter = Duration::from_millis(self.plan.knobs.session_ttl_ms / 4);
+        let quarter = self.limits().keep_alive_interval();
         let now = self.now;
         let known = self.conns.get_mut(&conn)?;
         let quarter = u64::try_from(quarter.as_micros()).unwrap_or(u64::MAX);
@@ -252,6 +266,9 @@ impl World {
         let (now, mut bytes) = (self.now, BytesMut::new());
         command.encode_by(token, &mut bytes);
         let bytes = bytes.freeze();
+        if self.postponed(node, &bytes).is_some() {
+            return self.postpone(node, &waiting);
+        }
         let Some(process) = &mut self.machine_mut(node).process else { return };
         let ticket = process.ticket(waiting);
         let (command, lease) = (Some(&bytes), None);
@@ -269,7 +286,7 @@ impl World {
         self.read(node, question);
     }
 
-    fn read(&mut self, node: NodeId, question: Question) {
+    pub(super) fn read(&mut self, node: NodeId, question: Question) {
         let now = self.now;
         let knobs = &self.plan.knobs;
         // A fifth less than the shortest time for which nobody is elected.
@@ -309,7 +326,7 @@ impl World {
         if !self.machine(node).leads() {
             self.observer.sometimes(Sometimes::FollowerRead);
         }
-        self.answer(question.conn, question.id, &result);
+        self.answer_restricted(question.conn, question.id, result);
     }
 
     pub(super) fn answer_write(
@@ -348,6 +365,8 @@ impl World {
     ) -> OpResult {
         let session = if session == 0 { index.0 } else { session };
         let state = self.machine(node).process.as_ref().map(|process| &process.state);
+        // Version 0.1.0 does not say which ids were used.
+        let state = state.filter(|_| !self.is_old(node));
         // It may have expired right after it was kept alive.
         let recalls = |_| state.map_or(Ok(0), |state| state.next_id(session));
         let next_id = result.and_then(recalls);

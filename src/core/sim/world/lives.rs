@@ -72,6 +72,7 @@ impl World {
                 observer.sometimes(what);
             }
         }
+        self.start_levels(id);
         if self.ends_at(id, Point::Started) {
             return;
         }

@@ -18,6 +18,8 @@
 //!                             ├── faults.rs    what goes wrong
 //!                             ├── operator.rs  changes of the members
 //!                             ├── handshake.rs which nodes speak to each other
+//!                             ├── versions.rs  members of two versions
+//!                             ├── idle.rs      clients with nothing to do
 //!                             ├── made_anew.rs another store in the place of the one before
 //!                             └── ending.rs    healing, and the checks at the end
 //! ```
@@ -42,6 +44,7 @@ use machine::Machine;
 use network::Network;
 use operator::Errand;
 use queue::{Event, Queue};
+use versions::Versions;
 use watchers::Watching;
 
 mod checkpoint;
@@ -52,6 +55,7 @@ mod ends;
 mod faults;
 mod gateway;
 mod handshake;
+mod idle;
 mod lives;
 mod machine;
 mod made_anew;
@@ -64,6 +68,7 @@ mod queue;
 mod snapshots;
 mod tokens;
 mod upkeep;
+mod versions;
 mod watchers;
 mod watches;
 mod workload;
@@ -107,6 +112,7 @@ pub(crate) struct World {
     queue: Queue,
     machines: BTreeMap<NodeId, Machine>,
     network: Network,
+    versions: Versions,
     clients: BTreeMap<u64, Client>,
     watchers: BTreeMap<u64, Watching>,
     /// What clients of both kinds have of their connections.
@@ -137,6 +143,7 @@ impl World {
             queue: Queue::default(),
             machines: machines.collect(),
             network: Network::new(plan.seed, plan.nodes, plan.machines()),
+            versions: Versions::default(),
             clients: BTreeMap::new(),
             watchers: BTreeMap::new(),
             ends: BTreeMap::new(),
@@ -153,6 +160,7 @@ impl World {
             plan,
         };
         world.tell_clocks();
+        world.plan_upgrades();
         for (place, timed) in world.plan.faults.iter().enumerate() {
             world.queue.push(timed.at_ms * 1_000, Event::Fault(place));
         }
@@ -222,6 +230,7 @@ impl World {
             Event::Resend { node, epoch, peer, number } => self.resend(node, epoch, peer, number),
             Event::Parcel(parcel) => self.parcel(&parcel),
             Event::Start { node } => self.start(node),
+            Event::Upgrade { node } => self.upgrade(node),
             Event::Deliver(packet) => self.deliver(packet),
             Event::Dial { from, to } => self.dial(from, to),
             Event::Silence { node, epoch, peer } => self.silence(node, epoch, peer),

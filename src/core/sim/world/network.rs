@@ -287,6 +287,7 @@ impl World {
         }
         (link.connected, link.dials) = (true, false);
         link.last_arrival = now;
+        self.exchange_levels(from, to);
         self.feed(from, Input::Connected { peer: to });
     }
 

@@ -78,6 +78,19 @@ impl World {
         true
     }
 
+    /// Refuses a request for now. Later writes of its connection wait until it has come again.
+    pub(super) fn postpone(&mut self, node: NodeId, waiting: &Waiting) {
+        let window = self.plan.knobs.window;
+        let Waiting::Write { conn, id, place } = *waiting else { return };
+        let Some(process) = &mut self.machine_mut(node).process else { return };
+        if let Some(place) = place {
+            let order = process.awaited.orders.entry(conn).or_insert_with(|| Order::new(window));
+            order.refused(place, Refusal::Overloaded);
+        }
+        process.awaited.refused.push((conn, id));
+        self.feed(node, Input::Propose(vec![]));
+    }
+
     /// Answers what was held up, behind what the core has refused.
     pub(super) fn answer_held_up(&mut self, node: NodeId) {
         let Some(process) = &mut self.machine_mut(node).process else { return };

@@ -20,7 +20,9 @@ impl World {
         let (local, leads, epoch) = (machine.clock.at(now), machine.leads(), machine.epoch);
         let number = drawn(Chance::stream(self.plan.seed, "store", id.0, epoch).draw());
         let Some(process) = &mut self.machine_mut(id).process else { return };
-        let lacks = process.state.lacks(number, history_bytes);
+        let mut lacks = process.state.lacks(number, history_bytes);
+        lacks.retain(|command| self.may_found_with(id, command));
+        let Some(process) = &mut self.machine_mut(id).process else { return };
         if !process.pacemaker.founds_store(local, leads, !lacks.is_empty()) {
             return;
         }
@@ -70,6 +72,9 @@ impl World {
     pub(super) fn renew(&mut self, id: NodeId, lease: u64, question: Question) {
         if !self.machine(id).leads() {
             return self.refuse_question(id, &question);
+        }
+        if let Some(failure) = self.renewal_postponed(id) {
+            return self.answer(question.conn, question.id, &Err(failure));
         }
         if let Some(process) = &mut self.machine_mut(id).process {
             process.renewals.push((lease, question));

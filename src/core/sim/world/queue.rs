@@ -35,6 +35,8 @@ pub(super) enum Event {
     Parcel(Parcel),
     /// A node's process starts.
     Start { node: NodeId },
+    /// A node is restarted with the new version.
+    Upgrade { node: NodeId },
     /// A message arrives.
     Deliver(Packet),
     /// A node opens its connection to another.

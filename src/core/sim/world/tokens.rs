@@ -1,9 +1,11 @@
 //! What a node makes of the tokens that clients show. It stands in for the `Caller` of the actors.
 
+use quorate_core::kv::ReadOp;
 use quorate_core::types::NodeId;
-use quorate_core::wire::client::{ErrorCode, Failure};
+use quorate_core::wire::client::{ErrorCode, Failure, Op, OpResult, Success, Token};
 
 use super::World;
+use super::machine::Question;
 use super::queue::Event;
 use crate::coverage::Sometimes;
 use crate::warden::hash;
@@ -22,6 +24,49 @@ impl World {
         found.map(|(number, _)| number).ok_or_else(|| {
             Failure::new(ErrorCode::Unauthenticated, "the token is not known here, or was revoked")
         })
+    }
+
+    /// The token of a connection, in runs with limited tokens.
+    fn limited_token(&self, conn: u64) -> Option<&Token> {
+        let known = self.conns.get(&conn).filter(|_| self.plan.workload.limited_tokens)?;
+        let access = self.machine(known.node).process.as_ref()?.state.access();
+        access.tokens().find(|(number, _)| *number == known.token).map(|(_, known)| &known.token)
+    }
+
+    /// Why a connection's token does not allow a request.
+    pub(super) fn denied(&self, conn: u64, op: &Op) -> Option<Failure> {
+        let token = self.limited_token(conn)?;
+        token.grant.permits(&token.name, op).err()
+    }
+
+    /// Renews a lease. For a token of some keys the lease's keys are read first.
+    pub(super) fn renew_if_own(&mut self, node: NodeId, conn: u64, id: u64, lease: u64) {
+        let is_limited = self.limited_token(conn).is_some_and(|it| !it.grant.is_for_all_keys());
+        let question = Question { conn, id, op: ReadOp::Lease(lease, is_limited) };
+        if !is_limited {
+            return self.renew(node, lease, question);
+        }
+        self.conns.entry(conn).and_modify(|known| known.renewing.push(id));
+        self.read(node, question);
+    }
+
+    /// Answers a read with what the token may see of it, or goes on with the renewal that it was for.
+    pub(super) fn answer_restricted(&mut self, conn: u64, id: u64, mut result: OpResult) {
+        if let Ok(Success::Lease(lease)) = &mut result
+            && lease.keys.is_some()
+            && let Some(token) = self.limited_token(conn)
+        {
+            let is_own = token.grant.restrict(lease);
+            if let Some(known) = self.conns.get(&conn).filter(|known| known.renewing.contains(&id))
+            {
+                if is_own {
+                    let op = ReadOp::Lease(lease.lease, false);
+                    return self.renew(known.node, lease.lease, Question { conn, id, op });
+                }
+                result = Err(Failure::new(ErrorCode::PermissionDenied, "it has others' keys"));
+            }
+        }
+        self.answer(conn, id, &result);
     }
 
     /// Ends a connection whose token is gone; what it has asked for stays unanswered.

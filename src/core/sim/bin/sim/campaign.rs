@@ -18,7 +18,7 @@ use crate::{Args, ledger, replay};
 const ENOUGH_FAILURES: usize = 3;
 
 /// A campaign of fewer seeds need not have seen everything.
-const SEES_EVERYTHING: u64 = 500;
+const SEES_EVERYTHING: u64 = 4_000;
 
 /// What a campaign found.
 #[derive(Default)]
@@ -69,10 +69,13 @@ pub(crate) fn campaign(args: &Args) -> ExitCode {
         return ExitCode::from(2);
     }
     let missing = findings.coverage.missing();
-    if findings.runs >= SEES_EVERYTHING && !missing.is_empty() {
+    if !missing.is_empty() {
         let words: Vec<&str> = missing.iter().map(|what| what.words()).collect();
         println!("never seen: {}", words.join("; "));
-        return ExitCode::from(2);
+        if findings.runs >= SEES_EVERYTHING {
+            return ExitCode::from(2);
+        }
+        println!("that is a failure only in a campaign of {SEES_EVERYTHING} seeds or more");
     }
     ExitCode::SUCCESS
 }

@@ -74,6 +74,9 @@ pub(crate) fn claim(id: &str) -> String {
         (None, "L2") => "once all heals, fresh writes and reads succeed".to_owned(),
         (None, "L3") => "logs hold no more than what is kept on purpose".to_owned(),
         (None, "L4") => "once all heals, each watch is told everything".to_owned(),
+        (None, "L5") => {
+            "once all heals, an idle client keeps its connection and session".to_owned()
+        }
         (None, _) => "an assertion of the code".to_owned(),
     }
 }

@@ -14,6 +14,7 @@ use crate::known::Known;
 
 mod bank;
 mod clients;
+mod limits;
 mod logs;
 mod members;
 mod stores;

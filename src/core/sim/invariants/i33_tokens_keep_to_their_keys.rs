@@ -1,0 +1,91 @@
+//! I33: a token for some keys reads and changes no others, whichever way it tries.
+//!
+//! This looks at what clients get. What the state refuses, such as revoking a lease with another owner's
+//! keys, the oracle refuses too, so I11 finds a difference there first.
+
+use std::collections::BTreeMap;
+
+use quorate_core::client::Outcome;
+use quorate_core::wire::client::{AccessOp, Grant, KeyValue, LeaseOp, Op, Success};
+
+use super::Invariant;
+use crate::facts::Fact;
+use crate::known::Known;
+use crate::oracle::rights::{allows, owns};
+use crate::warden::{WARDEN, whose};
+
+/// An open call of a client with a limited token.
+#[derive(Debug)]
+struct Call {
+    op: Op,
+    /// Of a renewal: the entries of other owners that the lease had when the call was made.
+    foreign: Vec<KeyValue>,
+}
+
+/// Limited tokens stay limited.
+#[derive(Debug, Default)]
+pub(super) struct TokensKeepToTheirKeys {
+    /// By client; each always gets the same one.
+    grants: BTreeMap<u64, Grant>,
+    calls: BTreeMap<u64, Call>,
+}
+
+fn judge(known: &Known, grant: &Grant, call: &Call, success: &Success) -> Result<(), &'static str> {
+    if !allows(grant, &call.op) {
+        return Err("may not ask for it");
+    }
+    let Success::Lease(lease) = success else { return Ok(()) };
+    if lease.keys.iter().flatten().any(|key| !owns(grant, key)) {
+        return Err("sees another owner's key");
+    }
+    let foreign = known.oracle.foreign_entries(grant, lease.lease);
+    if call.foreign.iter().any(|entry| foreign.contains(entry)) {
+        return Err("keeps another owner's key alive");
+    }
+    Ok(())
+}
+
+impl Invariant for TokensKeepToTheirKeys {
+    fn id(&self) -> &'static str {
+        "I33"
+    }
+
+    fn claim(&self) -> &'static str {
+        "a token for some keys reads and changes no others, also through leases and transactions"
+    }
+
+    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+        match fact {
+            Fact::Invoked { client: WARDEN, op, .. } => {
+                if let Op::Access(AccessOp::Create { token, .. }) = op
+                    && !token.grant.prefixes.is_empty()
+                    && let Some((client, _)) = whose(op)
+                {
+                    self.grants.insert(client, token.grant.clone());
+                }
+            }
+            Fact::Invoked { client, call, op } => {
+                let Some(grant) = self.grants.get(client) else { return Ok(()) };
+                let foreign = match op {
+                    Op::Lease(LeaseOp::KeepAlive(lease)) => {
+                        known.oracle.foreign_entries(grant, *lease)
+                    }
+                    _ => Vec::new(),
+                };
+                self.calls.insert(*call, Call { op: (*op).clone(), foreign });
+            }
+            Fact::Completed { client, call, outcome } => {
+                if let Some(call) = self.calls.remove(call)
+                    && let Some(grant) = self.grants.get(client)
+                    && let Outcome::Done(success) = outcome
+                {
+                    return judge(known, grant, &call, success).map_err(|what| {
+                        format!("client {client} with {grant:?} {what}: {:?}", call.op)
+                    });
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}

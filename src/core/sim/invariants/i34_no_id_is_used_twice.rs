@@ -1,0 +1,40 @@
+//! I34: each new write of a session has a higher id than all before it, also when another program has
+//! resumed the session, and also at nodes of version 0.1.0, which do not say what ids were used.
+//!
+//! A write with a used id gets the reply of the earlier one, and is never executed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Invariant;
+use crate::facts::Fact;
+use crate::known::Known;
+
+/// Ids only rise.
+#[derive(Debug, Default)]
+pub(super) struct NoIdIsUsedTwice {
+    /// By session.
+    highest: BTreeMap<u64, u64>,
+    /// Sessions and the calls that were sent in them.
+    sent: BTreeSet<(u64, u64)>,
+}
+
+impl Invariant for NoIdIsUsedTwice {
+    fn id(&self) -> &'static str {
+        "I34"
+    }
+
+    fn claim(&self) -> &'static str {
+        "no id of a session is used twice, whichever program resumes it at a node of any version"
+    }
+
+    fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
+        if let Fact::Posted { call, session: session @ 1.., id, .. } = fact
+            && self.sent.insert((*session, *call))
+            && let Some(highest) = self.highest.insert(*session, *id)
+            && *id <= highest
+        {
+            return Err(format!("call {call} gets id {id} of session {session}, after {highest}"));
+        }
+        Ok(())
+    }
+}

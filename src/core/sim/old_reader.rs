@@ -1,0 +1,90 @@
+//! Whether version 0.1.0 can read a command: the types of that release, decoded from the log's bytes.
+//!
+//! It shares nothing with [`quorate_core::levels`], which it judges, and it never changes. An unknown
+//! name or an array with one more field is an error, as it is in that release.
+
+#![expect(dead_code, reason = "fields are decoded to check their shape, and never used")]
+
+use bytes::Bytes;
+use serde::Deserialize;
+
+/// Decodes a command as version 0.1.0 does.
+///
+/// # Errors
+/// What that version would stop with.
+pub fn read(command: &[u8]) -> Result<(), String> {
+    let [1, body @ ..] = command else { return Err("it is not of format 1".to_owned()) };
+    rmp_serde::from_slice::<Command>(body).map(drop).map_err(|error| error.to_string())
+}
+
+#[derive(Deserialize)]
+enum Command {
+    #[serde(rename = "o")]
+    OpenSession { ttl_ms: u64, window: u64, max_sessions: u64 },
+    #[serde(rename = "k", alias = "x")]
+    KeepAliveOrClose { session: u64 },
+    #[serde(rename = "t")]
+    Clock { advance_ms: u64 },
+    #[serde(rename = "w")]
+    Write { session: u64, id: u64, acked: u64, value_bytes: u64, op: Write },
+}
+
+#[derive(Deserialize)]
+enum Write {
+    #[serde(rename = "p")]
+    Put { key: Bytes, value: Bytes, return_previous: bool },
+    #[serde(rename = "a")]
+    Append { key: Bytes, value: Bytes },
+    #[serde(rename = "d")]
+    Delete { key: Bytes, return_previous: bool },
+    #[serde(rename = "c")]
+    CompareAndSwap { key: Bytes, expect: Expect, value: Option<Bytes> },
+    #[serde(rename = "i")]
+    Increment { key: Bytes, by: i64 },
+    #[serde(rename = "r")]
+    DeleteRange { keys: Keys, return_previous: bool },
+    #[serde(rename = "t")]
+    Transaction { compare: Vec<(Bytes, Relation, Target)>, success: Vec<Step>, failure: Vec<Step> },
+}
+
+#[derive(Deserialize)]
+enum Step {
+    #[serde(rename = "w")]
+    Write(Write),
+    #[serde(rename = "g")]
+    Get(Bytes),
+    #[serde(rename = "s")]
+    Scan { keys: Keys, limit: u64, reverse: bool, keys_only: bool, count_only: bool },
+}
+
+#[derive(Deserialize)]
+enum Expect {
+    #[serde(rename = "a")]
+    Absent,
+    #[serde(rename = "v")]
+    Value(Bytes),
+    #[serde(rename = "m")]
+    ModRevision(u64),
+}
+
+#[derive(Deserialize)]
+enum Keys {
+    #[serde(rename = "p")]
+    Prefix(Bytes),
+    #[serde(rename = "b")]
+    Between { start: Bytes, end: Bytes },
+}
+
+#[derive(Deserialize)]
+enum Relation {
+    #[serde(rename = "=", alias = "!", alias = "<", alias = ">")]
+    Known,
+}
+
+#[derive(Deserialize)]
+enum Target {
+    #[serde(rename = "v")]
+    Value(Bytes),
+    #[serde(rename = "n", alias = "c", alias = "m", alias = "l")]
+    Number(u64),
+}

@@ -1,0 +1,82 @@
+//! What a token is documented to allow. It uses none of the product's functions on grants.
+
+use bytes::Bytes;
+use quorate_core::kv::{Step, WriteOp};
+use quorate_core::wire::client::{Grant, KeyRange, KeyValue, LeaseOp, Op, Role};
+
+use super::Oracle;
+
+/// Whether a key is one of the grant's.
+#[must_use]
+pub fn owns(grant: &Grant, key: &[u8]) -> bool {
+    grant.prefixes.is_empty() || grant.prefixes.iter().any(|prefix| key.starts_with(prefix))
+}
+
+/// A range must be within one prefix. No prefix in the simulator ends with the highest byte.
+fn owns_range(grant: &Grant, keys: &KeyRange) -> bool {
+    let KeyRange::Between { start, end } = keys else { return owns(grant, keys.start()) };
+    let is_within = |prefix: &Bytes| {
+        let mut next = prefix.to_vec();
+        next.last_mut().into_iter().for_each(|last| *last += 1);
+        start.starts_with(prefix) && (end.starts_with(prefix) || *end == next)
+    };
+    grant.prefixes.is_empty() || grant.prefixes.iter().any(is_within)
+}
+
+/// Whether the holder may ask for this, whatever the state is.
+#[must_use]
+pub fn allows(grant: &Grant, op: &Op) -> bool {
+    let writes = grant.role >= Role::Writer;
+    match op {
+        Op::Get(get) => owns(grant, &get.key),
+        Op::Range(range) => owns_range(grant, &range.keys),
+        Op::Put(_) | Op::Append(_) | Op::Delete(_) | Op::CompareAndSwap(_) | Op::Increment(_) => {
+            writes && op.key().is_some_and(|key| owns(grant, key))
+        }
+        Op::DeleteRange(delete) => writes && owns_range(grant, &delete.keys),
+        Op::Transaction(all) => {
+            all.compare.iter().all(|compare| owns(grant, &compare.key))
+                && all.success.iter().chain(&all.failure).all(|op| allows(grant, op))
+        }
+        Op::Lease(LeaseOp::Info(_)) => true,
+        // Only clients without a token watch in the simulator.
+        Op::Lease(LeaseOp::List(_)) | Op::Watch(_) => grant.prefixes.is_empty(),
+        Op::Lease(_) | Op::Resolve { .. } => writes,
+        Op::Compact { .. } | Op::Admin(_) => grant.role >= Role::Operator,
+        Op::Tokens | Op::Access(_) => grant.role == Role::Admin,
+        Op::Hello(_) | Op::Ping | Op::Bye | Op::Status | Op::Members => true,
+    }
+}
+
+/// An admin creates and revokes tokens for its own keys only.
+pub(super) fn administers(by: &Grant, grant: &Grant) -> bool {
+    let is_within = match grant.prefixes.as_slice() {
+        [] => by.prefixes.is_empty(),
+        prefixes => prefixes.iter().all(|prefix| owns(by, prefix)),
+    };
+    by.role == Role::Admin && is_within
+}
+
+impl Oracle {
+    /// The entries of a lease that are not the grant's.
+    #[must_use]
+    pub fn foreign_entries(&self, grant: &Grant, lease: u64) -> Vec<KeyValue> {
+        let of_lease = self.data.values().filter(|entry| entry.lease == lease);
+        of_lease.filter(|entry| !owns(grant, &entry.key)).cloned().collect()
+    }
+
+    /// Whether a write, in any branch, revokes or adds to a lease that has another owner's keys.
+    pub(super) fn uses_foreign_lease(&self, grant: &Grant, op: &WriteOp) -> bool {
+        match op {
+            WriteOp::Put { lease, .. } | WriteOp::RevokeLease { lease } => {
+                *lease != 0 && !self.foreign_entries(grant, *lease).is_empty()
+            }
+            WriteOp::Transaction(all) => {
+                all.success.iter().chain(&all.failure).any(
+                    |step| matches!(step, Step::Write(op) if self.uses_foreign_lease(grant, op)),
+                )
+            }
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Themes: settings that belong together, for situations that independent draws almost never reach.
+
+use super::{Fault, Plan, Target, Timed};
+use crate::chance::Chance;
+
+impl Plan {
+    /// Gives about a third of all plans one theme.
+    pub(super) fn draw_theme(&mut self, chance: &mut Chance) {
+        self.workload.explorer_percent = chance.pick(&[0, 0, 0, 30]);
+        match chance.below(100) {
+            0..10 => self.rolling_upgrade(chance),
+            10..19 => self.limited_tokens(),
+            19..28 => self.restless_leaders(chance),
+            28..34 => self.idle_clients(chance),
+            _ => {}
+        }
+    }
+
+    /// The founders begin with version 0.1.0, and clients ask for everything from the start.
+    fn rolling_upgrade(&mut self, chance: &mut Chance) {
+        let late = chance.below(self.nodes);
+        let latest = |place| if place == late { self.run_ms * 5 / 4 } else { self.run_ms / 2 };
+        self.upgrade_ms = (0..self.nodes).map(|place| chance.between(1, latest(place))).collect();
+        self.workload.explorer_percent = 40;
+        self.workload.heirs_per_mille = chance.pick(&[0, 50]);
+        // Version 0.1.0 has no tokens, and cannot tell one store from another.
+        self.workload.wardens = 0;
+        self.made_anew = false;
+    }
+
+    fn limited_tokens(&mut self) {
+        let workload = &mut self.workload;
+        workload.think_us = workload.think_us / workload.clients * 6;
+        workload.clients = 6;
+        workload.wardens = 1;
+        workload.limited_tokens = true;
+        workload.explorer_percent = 90;
+        // With tenants, clients also ask what became of each other's writes.
+        workload.lease_percent = 20;
+    }
+
+    /// Leadership moves away and back faster than distant clients hear of it.
+    fn restless_leaders(&mut self, chance: &mut Chance) {
+        self.faults.retain(|_| chance.percent(30));
+        let mut at_ms = 1_000;
+        while at_ms < self.run_ms {
+            let away = match chance.below(4) {
+                0 => Fault::StepDown { node: Target::Leader },
+                _ => Fault::Transfer { to: Target::Follower(1) },
+            };
+            self.add_fault(at_ms, away);
+            self.add_fault(at_ms + chance.between(5, 100), Fault::Transfer { to: Target::Node(1) });
+            let client = chance.between(1, 8);
+            self.add_fault(at_ms + chance.below(400), Fault::ClientReset { client });
+            at_ms += chance.between(200, 700);
+        }
+        self.faults.sort_by_key(|timed| timed.at_ms);
+        self.knobs.apply_us = chance.pick(&[1_000, 20_000]);
+        self.knobs.clock_interval_ms = 200;
+        self.knobs.session_ttl_ms = self.knobs.session_ttl_ms.max(10_000);
+        self.knobs.max_sessions = 10_000;
+        self.network.delay_us = self.network.delay_us.min(500);
+        self.network.jitter_us = self.network.jitter_us.min(1_000);
+        let workload = &mut self.workload;
+        workload.latency_us = chance.pick(&[10_000, 30_000]);
+        workload.silence_ms = 2_000;
+        workload.deadline_ms = chance.pick(&[250, 500, 2_000]);
+        workload.outstanding = 8;
+        workload.keys = workload.keys.max(workload.clients * 4);
+        workload.read_percent = 10;
+        workload.resolved_percent = 100;
+        workload.wardens = 0;
+    }
+
+    fn add_fault(&mut self, at_ms: u64, fault: Fault) {
+        let id = self.faults.iter().map(|timed| timed.id).max().unwrap_or(0) + 1;
+        self.faults.push(Timed { at_ms, id, fault });
+    }
+
+    /// In the end clients have nothing to do for longer than a session lives, in a cluster that is fast
+    /// enough to give them no reason to leave.
+    fn idle_clients(&mut self, chance: &mut Chance) {
+        let knobs = &mut self.knobs;
+        knobs.session_ttl_ms = chance.pick(&[3_000, 7_000]);
+        knobs.clock_interval_ms = 200;
+        knobs.max_sessions = 10_000;
+        knobs.uncommitted_bytes = 16 << 20;
+        knobs.election_timeout_ms = knobs.election_timeout_ms.max(500);
+        knobs.apply_us = knobs.apply_us.min(1_000);
+        self.idle_ms = knobs.session_ttl_ms + 1_000;
+        self.network.jitter_us = self.network.jitter_us.min(1_000);
+        self.disks.jitter_us = self.disks.jitter_us.min(1_000);
+        self.disks.slow_millionths = 0;
+        self.clock_rates.iter_mut().for_each(|rate| *rate = (*rate).clamp(900_000, 1_100_000));
+        self.workload.silence_ms = chance.pick(&[800, 2_000]);
+        self.workload.late_millionths = 0;
+        self.workload.wardens = 0;
+        self.made_anew = false;
+    }
+}

@@ -1,0 +1,69 @@
+//! L5: once all is well, a client with nothing to do keeps its connection and its session.
+
+use quorate_core::types::{NodeId, Term};
+
+use super::World;
+use super::gateway::Standing;
+use crate::chance::Chance;
+use crate::coverage::Sometimes;
+
+/// A client that connects in the end and never calls.
+const NEWCOMER: u64 = 1_000_001;
+
+/// A client that has no reason to leave its node.
+struct Settled {
+    client: u64,
+    conn: u64,
+    /// 0 for a client that only watches.
+    session: u64,
+}
+
+impl World {
+    /// Lets the plan's idle time pass. `well`: the members that have healed.
+    pub(super) fn idle(&mut self, leader: NodeId, well: &[NodeId]) {
+        let term = self.term_led_by(leader);
+        let chance = Chance::stream(self.plan.seed, "newcomer", 0, 0);
+        self.add_client_of(NEWCOMER, vec![format!("n{leader}")], chance);
+        // Clients first get over what the faults left behind, such as an answer that never comes.
+        self.until(self.now + (self.plan.workload.silence_ms + 500) * 1_000, |_| false);
+        let settled: Vec<Settled> =
+            self.ends.keys().filter_map(|client| self.settled(*client, leader, well)).collect();
+        self.until(self.now + self.plan.idle_ms * 1_000, |_| false);
+        // A change of members that was still under way may have brought another leader.
+        if term.is_none() || self.term_led_by(leader) != term {
+            return;
+        }
+        if !settled.iter().any(|settled| settled.client == NEWCOMER) {
+            return self.observer.violated("L5", "a new client has no session at the leader");
+        }
+        for Settled { client, conn, session } in settled {
+            if self.ends.get(&client).and_then(|end| end.conn) != Some(conn) {
+                self.observer.violated("L5", format!("idle client {client} lost its connection"));
+            }
+            if session != 0 && !self.has_session(leader, session) {
+                self.observer.violated("L5", format!("idle client {client} lost its session"));
+            }
+            self.observer.sometimes(Sometimes::IdleClientStayed);
+        }
+    }
+
+    fn settled(&self, client: u64, leader: NodeId, well: &[NodeId]) -> Option<Settled> {
+        let conn = self.ends.get(&client)?.conn?;
+        let known = self.conns.get(&conn).filter(|known| !known.mute && !known.deaf)?;
+        let Standing::Open(session) = known.standing else { return None };
+        let is_served = match session {
+            0 => well.contains(&known.node),
+            _ => known.node == leader && self.has_session(leader, session),
+        };
+        is_served.then_some(Settled { client, conn, session })
+    }
+
+    fn has_session(&self, node: NodeId, session: u64) -> bool {
+        let process = self.machine(node).process.as_ref();
+        process.is_some_and(|process| process.state.session_exists(session))
+    }
+
+    fn term_led_by(&self, node: NodeId) -> Option<Term> {
+        self.machine(node).term().filter(|_| self.machine(node).leads())
+    }
+}

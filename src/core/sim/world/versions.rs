@@ -1,0 +1,151 @@
+//! Members of two versions. A new node asks the product's [`Levels`] what it may propose. An old node
+//! runs the same core, and takes only what [`crate::old_reader`] reads.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use quorate_core::kv::{Command, WriteOp};
+use quorate_core::levels::{LEVEL, Levels, V0_1, of_command};
+use quorate_core::types::{Index, Membership, NodeId};
+use quorate_core::wire::client::{ErrorCode, Failure, Op};
+
+use super::World;
+use super::queue::Event;
+use crate::coverage::Sometimes;
+use crate::facts::Fact;
+use crate::old_reader;
+use crate::plan::Power;
+
+/// How long a node is down for its upgrade.
+const RESTART_US: u64 = 50_000;
+
+/// Empty in runs without an upgrade.
+#[derive(Default)]
+pub(super) struct Versions {
+    /// The nodes that run version 0.1.0.
+    old: BTreeSet<NodeId>,
+    /// What the process of each node knows.
+    levels: BTreeMap<NodeId, Levels>,
+}
+
+impl World {
+    /// Before the first start: these nodes are old until their time comes.
+    pub(super) fn plan_upgrades(&mut self) {
+        for (node, at_ms) in (1..=self.plan.nodes).map(NodeId).zip(&self.plan.upgrade_ms) {
+            self.versions.old.insert(node);
+            self.observer.tell(self.now, &Fact::Version { node, is_old: true });
+            self.queue.push(at_ms * 1_000, Event::Upgrade { node });
+        }
+    }
+
+    pub(super) fn is_old(&self, node: NodeId) -> bool {
+        self.versions.old.contains(&node)
+    }
+
+    /// Restarts a node with the new version. What is old when the faults end stays old.
+    pub(super) fn upgrade(&mut self, node: NodeId) {
+        if !self.calm && self.is_old(node) {
+            self.crash(node, Power::Process, RESTART_US);
+            self.install_new_version(node);
+        }
+    }
+
+    /// Operators add only nodes of the new version, so one that is removed comes back upgraded.
+    pub(super) fn upgrade_removed(&mut self, members: &Membership) {
+        members.removed.iter().for_each(|node| self.install_new_version(*node));
+    }
+
+    fn install_new_version(&mut self, node: NodeId) {
+        if self.versions.old.remove(&node) {
+            self.observer.tell(self.now, &Fact::Version { node, is_old: false });
+        }
+    }
+
+    /// A process that starts knows only what its disk remembers.
+    pub(super) fn start_levels(&mut self, node: NodeId) {
+        let machine = self.machine(node);
+        if !self.plan.upgrade_ms.is_empty()
+            && let Some(status) = machine.status()
+        {
+            let has_met = |other| machine.met.contains_key(&(other, Index(0)));
+            let levels = Levels::at_start(node, &status.membership, has_met);
+            self.versions.levels.insert(node, levels);
+        }
+    }
+
+    /// Both ends of a new connection report their level.
+    pub(super) fn exchange_levels(&mut self, one: NodeId, other: NodeId) {
+        for (from, to) in [(one, other), (other, one)] {
+            let level = if self.is_old(from) { V0_1 } else { LEVEL };
+            if let Some(levels) = self.versions.levels.get_mut(&to) {
+                levels.learn(from, level);
+            }
+        }
+    }
+
+    /// What a node knows now; `None` in runs without an upgrade.
+    fn levels(&mut self, node: NodeId) -> Option<(&Levels, &Membership)> {
+        let levels = self.versions.levels.get_mut(&node)?;
+        let process = self.machines.get(&node)?.process.as_ref()?;
+        levels.follow(process.state.store(), process.node.has_applied_what_was_before());
+        Some((levels, &process.status.membership))
+    }
+
+    /// Why a node refuses a request because of its own version or another member's.
+    pub(super) fn too_new(&mut self, node: NodeId, op: &Op) -> Option<Failure> {
+        if self.is_old(node) {
+            let failure = || Failure::new(ErrorCode::Unsupported, "not in version 0.1.0");
+            return (!is_in_old_version(op)).then(failure);
+        }
+        let (levels, members) = self.levels(node)?;
+        let failure = levels.too_new(op, members)?;
+        assert!(!is_in_old_version(op), "an upgrade holds up what both versions can do: {op:?}");
+        self.observer.sometimes(Sometimes::RefusedDuringUpgrade);
+        Some(failure)
+    }
+
+    /// Why a leader holds back a command.
+    pub(super) fn postponed(&mut self, node: NodeId, command: &Bytes) -> Option<Failure> {
+        let (levels, members) = self.levels(node)?;
+        let failure = levels.postponed(command, members)?;
+        self.postpones(node).then_some(failure)
+    }
+
+    /// Why a leader holds back the renewal of a lease.
+    pub(super) fn renewal_postponed(&mut self, node: NodeId) -> Option<Failure> {
+        let (levels, members) = self.levels(node)?;
+        let failure = levels.renewals_postponed(members)?;
+        self.postpones(node).then_some(failure)
+    }
+
+    /// Only a leader postpones, and only until it has caught up: otherwise clients would retry for ever.
+    fn postpones(&self, node: NodeId) -> bool {
+        let Some(process) = &self.machine(node).process else { return false };
+        let is_current = process.node.has_applied_what_was_before();
+        assert!(!is_current, "node {node} neither proposes a request nor refuses it for good");
+        process.node.status().role == quorate_core::raft::RoleKind::Leader
+    }
+
+    /// Whether a node gives random numbers to new sessions.
+    pub(super) fn numbers_sessions(&mut self, node: NodeId) -> bool {
+        !self.is_old(node)
+            && self.levels(node).is_none_or(|(levels, members)| levels.numbers_sessions(members))
+    }
+
+    /// Whether a node may propose this part of what a store begins with.
+    pub(super) fn may_found_with(&mut self, node: NodeId, command: &Command) -> bool {
+        let level = of_command(command);
+        !self.is_old(node)
+            && self.levels(node).is_none_or(|(levels, members)| levels.reach(level, members))
+    }
+}
+
+fn is_in_old_version(op: &Op) -> bool {
+    match WriteOp::from_op(op) {
+        Some(op) => {
+            let command = Command::Write { session: 1, id: 1, acked: 0, value_bytes: 1, op };
+            old_reader::read(&command.encode()).is_ok()
+        }
+        None => !matches!(op, Op::Lease(_) | Op::Resolve { .. }),
+    }
+}
