@@ -6,6 +6,16 @@ export default [
   js.configs.recommended,
   {
     languageOptions: { globals: { ...globals.browser, ...globals.node } },
-    rules: { complexity: ["error", 16], eqeqeq: "error", "max-lines": ["error", 340], "no-var": "error", "prefer-const": "error" },
+    rules: {
+      complexity: ["error", 16],
+      eqeqeq: "error",
+      "max-len": ["error", 100],
+      "max-lines": ["error", { max: 300, skipComments: true }],
+      "max-statements-per-line": "error",
+      "no-multi-assign": "error",
+      "no-var": "error",
+      "one-var": ["error", "never"],
+      "prefer-const": "error",
+    },
   },
 ];

@@ -32,7 +32,7 @@ macro_rules! of_client {
 }
 
 /// What is served: each with its path and type.
-const FILES: [(&str, &str, &str); 26] = [
+const FILES: [(&str, &str, &str); 33] = [
     ("/ui/", HTML, include_str!("../../picture/page/index.html")),
     ("/ui/style.css", "text/css; charset=utf-8", include_str!("../../picture/page/style.css")),
     of_page!("main.js"),
@@ -52,11 +52,18 @@ const FILES: [(&str, &str, &str); 26] = [
     of_client!("client.js"),
     of_client!("errors.js"),
     of_client!("lease.js"),
+    of_client!("line.js"),
+    of_client!("list.js"),
+    of_client!("lock.js"),
     of_client!("msgpack.js"),
+    of_client!("outbox.js"),
+    of_client!("platform.js"),
     of_client!("route.js"),
     of_client!("session.js"),
     of_client!("socket.js"),
     of_client!("txn.js"),
+    of_client!("waiting.js"),
+    of_client!("watch-pool.js"),
     of_client!("watch.js"),
     of_client!("wire.js"),
 ];

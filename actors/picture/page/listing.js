@@ -1,6 +1,6 @@
 // Keys page by page: one after the other, or as a tree, where all that is behind the next slash is one row.
 
-import { after, asBytes, behind, Entry } from "./client/wire.js";
+import { after, asBytes, Entry, prefixEnd } from "./client/wire.js";
 
 /**
  * @typedef {import("./client/client.js").Client} Client
@@ -21,7 +21,7 @@ const folderOf = (key, prefix) => key.slice(0, key.indexOf(SLASH, prefix) + 1);
  * @param {boolean} isTree
  */
 export async function nextPage(db, prefix, start, isTree) {
-  const [head, end] = [asBytes(prefix), behind(asBytes(prefix))];
+  const [head, end] = [asBytes(prefix), prefixEnd(asBytes(prefix))];
   /** @type {Row[]} */
   const rows = [];
   /** @type {Uint8Array | undefined} */
@@ -35,7 +35,7 @@ export async function nextPage(db, prefix, start, isTree) {
       const entry = new Entry(row);
       if (skipped && isBefore(entry.key, skipped)) continue;
       const folder = isTree ? folderOf(entry.key, head.length) : new Uint8Array();
-      skipped = folder.length > 0 ? behind(folder) : undefined;
+      skipped = folder.length > 0 ? prefixEnd(folder) : undefined;
       rows.push(skipped ? { folder: new TextDecoder().decode(folder) } : entry);
       next = skipped ?? after(entry.key);
     }

@@ -1,42 +1,56 @@
-// A call, until there is an answer.
+// One request, from the moment it is made until it is answered or given up.
 
-import { encode } from "./msgpack.js";
+import { encode, joined } from "./msgpack.js";
 
-/** @typedef {import("./wire.js").Arguments} Arguments */
+/** @import { Arguments } from "./wire.js" */
 
-/** They may be sent any number of times. */
-const READS = ["get", "range", "status", "members", "ping", "leases", "lease_info", "lease_keep_alive", "resolve", "tokens"];
-/** Something that was asked for, until there is an answer. */
+/** Operations that are safe to send any number of times. */
+const READS = new Set([
+  "get",
+  "lease_info",
+  "lease_keep_alive",
+  "leases",
+  "members",
+  "ping",
+  "range",
+  "resolve",
+  "status",
+  "tokens",
+]);
+const ARRAY_OF_TWO = Uint8Array.of(0x92);
+const ARRAY_OF_THREE = Uint8Array.of(0x93);
+
 export class Call {
   id = 0;
-  /** It was sent over this connection, and not answered. */
-  underWay = false;
-  /** It was sent before and may have been executed. */
+  /** An earlier attempt may have been executed. */
   inDoubt = false;
-  isDone = false;
+  /** @type {(ok: Arguments) => void} */
+  succeed = () => {};
+  /** @type {(error: unknown) => void} */
+  fail = () => {};
 
-  /** @param {string} name @param {Arguments} given */
-  constructor(name, given) {
+  /**
+   * @param {string} name
+   * @param {Arguments} args
+   */
+  constructor(name, args) {
     this.name = name;
-    /** As it is sent: what cannot be is refused here. */
-    this.op = encode({ [name]: given });
-    this.isWrite = !READS.includes(name);
+    // Encoded at once: a bad argument fails this call alone, and each retry sends the same bytes.
+    this.op = encode({ [name]: args });
+    this.isWrite = !READS.has(name);
     /** @type {Promise<Arguments>} */
     this.answer = new Promise((resolve, reject) => {
-      this.resolve = resolve;
-      this.reject = reject;
+      this.succeed = resolve;
+      this.fail = reject;
     });
   }
 
-  /** @param {Arguments} ok */
-  succeed(ok) {
-    this.isDone = true;
-    this.resolve?.(ok);
-  }
-
-  /** @param {Error} error */
-  fail(error) {
-    this.isDone = true;
-    this.reject?.(error);
+  /**
+   * The bytes of the request.
+   * @param {number} acked the id up to which the node may forget its replies
+   */
+  request(acked) {
+    if (acked === 0) return joined([ARRAY_OF_TWO, encode(this.id), this.op]);
+    return joined([ARRAY_OF_THREE, encode(this.id), this.op, encode(acked)]);
   }
 }

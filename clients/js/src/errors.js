@@ -1,8 +1,32 @@
-// How a call fails: certainly not executed, or unknown.
+// The ways in which a call fails: it was certainly not executed, or its outcome is unknown.
 
-const RETRIED = ["not_leader", "no_leader", "overloaded", "timeout", "session_expired", "unreachable"];
+/**
+ * @typedef {object} Failure An error as a node sends it.
+ * @property {string} code
+ * @property {string} message
+ * @property {{id: number, address: string}} [leader]
+ * @property {number} [revision]
+ */
 
-/** Something that was asked of the cluster did not succeed. */
+const TEMPORARY_CODES = [
+  "no_leader",
+  "not_leader",
+  "overloaded",
+  "session_expired",
+  "timeout",
+  "unreachable",
+];
+const FINAL_CODES = [
+  "bad_request",
+  "compacted",
+  "not_found",
+  "permission_denied",
+  "too_large",
+  "unauthenticated",
+  "unsupported",
+];
+
+/** A request to the cluster did not succeed. */
 export class QuorateError extends Error {
   /** @param {string} message */
   constructor(message) {
@@ -11,32 +35,42 @@ export class QuorateError extends Error {
   }
 }
 
-/** It was not executed, and never will be. */
+/** The request was not executed, and never will be. */
 export class NotExecuted extends QuorateError {
-  /** @param {string} code the kind of refusal, such as `permission_denied`: docs/protocol.md lists them @param {string} message */
+  /**
+   * @param {string} code such as `permission_denied`; docs/protocol.md lists the codes
+   * @param {string} message
+   */
   constructor(code, message) {
     super(`${code}: ${message}`);
     this.code = code;
   }
 
-  /** Whether the same call may succeed a moment later. Nothing was done, so that does no harm. */
+  /** Whether the same call may succeed a moment later. A retry is always safe. */
   get mayRetry() {
-    return RETRIED.includes(this.code);
+    return TEMPORARY_CODES.includes(this.code);
   }
 }
 
-/** What was asked for is not kept any more. */
+/** The requested revision is no longer kept. */
 export class Compacted extends NotExecuted {
-  /** @param {string} message @param {number} revision the oldest one that is kept */
+  /**
+   * @param {string} message
+   * @param {number} revision the oldest revision that is kept
+   */
   constructor(message, revision) {
     super("compacted", message);
     this.revision = revision;
   }
 }
 
-/** A write was sent and may have been executed, once, or not. `Client.resolve` finds out. */
+/** A write was sent, and was executed once or not at all. `Client.resolve` finds out which. */
 export class Unknown extends QuorateError {
-  /** @param {number} session @param {number} id @param {string} reason */
+  /**
+   * @param {number} session
+   * @param {number} id
+   * @param {string} reason
+   */
   constructor(session, id, reason) {
     super(`outcome unknown (session ${session}, id ${id}): ${reason}`);
     this.session = session;
@@ -44,21 +78,58 @@ export class Unknown extends QuorateError {
   }
 }
 
-/** A lease or a lock is held no longer: it could not be renewed in time, or somebody ended it. */
+/** A lease or a lock is no longer held: it was not renewed in time, or it was revoked. */
 export class Lost extends QuorateError {}
 
-const REFUSED = ["bad_request", "too_large", "unauthenticated", "permission_denied", "compacted", "not_found", "unsupported"];
-
-/** What a write that was sent once and refused so has come to; docs/protocol.md, section 3. @param {string} code */
+/**
+ * What an error code means for a write that was sent once (docs/protocol.md, section 3).
+ * @param {string} code
+ */
 export function outcome(code) {
   if (["not_leader", "no_leader", "overloaded"].includes(code)) return "again";
   if (["unknown_outcome", "timeout"].includes(code)) return "again in doubt";
   if (code === "session_expired") return "expired";
-  // What a later version says is taken for the worst.
-  return REFUSED.includes(code) ? "not executed" : "unknown";
+  // A code of a later version may mean anything.
+  return FINAL_CODES.includes(code) ? "not executed" : "unknown";
 }
 
-/** What a node has said. @param {{code: string, message: string, revision?: number}} error */
-export function failed({ code, message, revision }) {
-  return code === "compacted" && revision !== undefined ? new Compacted(message, revision) : new NotExecuted(code, message);
+/** @param {Failure} failure */
+export function errorFrom({ code, message, revision }) {
+  if (code === "compacted" && revision !== undefined) return new Compacted(message, revision);
+  return new NotExecuted(code, message);
+}
+
+export function closedError() {
+  return new NotExecuted("closed", "this client was closed");
+}
+
+/**
+ * @param {unknown} error
+ * @param {string[]} codes
+ */
+export function hasCode(error, ...codes) {
+  return error instanceof NotExecuted && codes.includes(error.code);
+}
+
+/**
+ * Whether an outage explains the error, so that work which is safe to repeat may try again.
+ * @param {unknown} error
+ */
+export function isTemporary(error) {
+  return error instanceof Unknown || hasCode(error, ...TEMPORARY_CODES);
+}
+
+/**
+ * Refuses unknown options: a misspelt one would silently change what a call does.
+ * @param {object} options
+ * @param {string[]} known
+ */
+export function checkOptions(options, known) {
+  if (typeof options !== "object" || options === null) {
+    throw new TypeError(`options must be an object with any of: ${known.join(", ")}`);
+  }
+  for (const [name, value] of Object.entries(options)) {
+    if (value === undefined || known.includes(name)) continue;
+    throw new TypeError(`nothing is known of ${name}: the options are ${known.join(", ")}`);
+  }
 }

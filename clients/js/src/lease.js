@@ -1,198 +1,141 @@
-// What ends with this program: leases, and locks that stand on them.
+// Leases: keys that disappear when this program does.
 
-import { Compacted, Lost, NotExecuted } from "./errors.js";
-import { Txn } from "./txn.js";
-import { asBytes } from "./wire.js";
-
-/** @typedef {import("./client.js").Client} Client */
-/** @typedef {import("./wire.js").Data} Data */
-
-/** A place in a line bears its lease's number, in so many digits. */
-const NUMBER = 16;
-
-/** @param {number} time @param {AbortSignal} signal */
-const rest = (time, signal) => new Promise((resolve) => {
-  const late = setTimeout(resolve, time);
-  signal.addEventListener("abort", () => {
-    clearTimeout(late);
-    resolve(undefined);
-  }, { once: true });
-});
+import { Lost, hasCode, isTemporary } from "./errors.js";
+import { Stopwatch, addDisposeFallback } from "./platform.js";
+import { sleep, waitAtMost } from "./waiting.js";
 
 /**
- * A time that ends unless it is renewed, which it is until it is released. Keys that hang on it end with it.
+ * @import { Client, Options } from "./client.js"
+ * @import { Data } from "./wire.js"
+ */
+
+/** The share of its time to live for which a lease is trusted. The rest allows for clock drift. */
+const TRUSTED_SHARE = 0.9;
+/** The longest that `release` waits for the cluster. */
+const RELEASE_WAIT_MS = 5000;
+/** The pause before a failed request is made again. */
+export const RETRY_MS = 100;
+
+/** @type {WeakSet<Lease>} Leases that had no keys left when they were released in good time. */
+export const foundEmpty = new WeakSet();
+
+/**
+ * A lease that renews itself until it is released. Its keys are deleted when it ends.
  *
- * It counts as lost here before the cluster may end it: its time counts from when the last renewal that succeeded was
- * sent, and a tenth is left out. A program that blocks for long loses it.
+ * It counts as lost before the cluster can end it: after nine tenths of its time to live, from
+ * when the last successful renewal was sent. Code that blocks the event loop that long loses it.
  */
 export class Lease {
   #lost = new AbortController();
-  #until = 0;
-  #isReleased = false;
+  /** @type {Stopwatch | undefined} */
+  #sinceRenewal;
+  /** @type {Promise<void> | undefined} */
+  #releasing;
 
-  /** @param {Client} client @param {number} ttl in milliseconds */
+  /**
+   * @param {Client} client
+   * @param {number} ttl the time to live in milliseconds
+   */
   constructor(client, ttl) {
     this.client = client;
     this.ttl = ttl;
     this.number = 0;
   }
 
-  /** @returns {Promise<this>} */
-  async begin() {
-    const sent = performance.now();
-    this.number = (await this.client.call("lease_grant", { ttl_ms: this.ttl })).lease;
-    this.#until = sent + 0.9 * this.ttl;
-    this.renewing = this.#renew();
+  /**
+   * Gets the lease from the cluster. `Client.lease` calls this.
+   * @param {Options} [options]
+   * @returns {Promise<this>}
+   */
+  async begin(options) {
+    this.#sinceRenewal = new Stopwatch();
+    const granted = await this.client.call("lease_grant", { ttl_ms: this.ttl }, options);
+    this.number = granted.lease;
+    if (this.#leftMs() < this.ttl / 3) {
+      // The grant has waited for a leader, and has used up most of its time.
+      this.#sinceRenewal = new Stopwatch();
+      await this.client.call("lease_keep_alive", { lease: this.number }, options);
+    }
+    this.renewing = this.#keepAlive();
     this.client.leases.add(this);
     return this;
   }
 
-  /** Aborted when it is lost or released. */
+  /** Aborted when the lease is lost or released. */
   get signal() {
     return this.#lost.signal;
   }
 
-  /** Whether it has ended, or may end at any moment. Asks nobody. */
+  /** Whether the lease has ended or may end at any moment. This sends no request. */
   get isLost() {
-    return this.signal.aborted || performance.now() >= this.#until;
+    return this.signal.aborted || this.#leftMs() <= 0;
   }
 
-  async #renew() {
-    while (!this.isLost) {
-      await rest(Math.max(0, Math.min(this.ttl / 3, this.#until - performance.now())), this.signal);
-      if (this.signal.aborted) return;
-      const sent = performance.now();
-      try {
-        const deadline = Math.max(50, this.#until - sent);
-        await this.client.call("lease_keep_alive", { lease: this.number }, { deadline, signal: this.signal });
-        this.#until = sent + 0.9 * this.ttl;
-      } catch (error) {
-        if (error instanceof NotExecuted && error.code === "not_found") break;
-      }
-    }
-    this.#end();
+  /**
+   * Sets a key that is deleted when the lease ends. Returns the revision.
+   * @param {Data} key
+   * @param {Data} value
+   * @param {Options} [options]
+   */
+  put(key, value, options) {
+    return this.client.put(key, value, { ...options, lease: this.number });
   }
 
-  #end() {
-    this.#lost.abort(new Lost(`lease ${this.number} could not be renewed in time, or was ended by somebody else`));
-  }
-
-  /** Sets a key that goes with the lease. @param {Data} key @param {Data} value */
-  put(key, value) {
-    return this.client.put(key, value, { lease: this.number });
-  }
-
-  /** Ends it, and removes its keys. Twice does no harm. */
+  /**
+   * Ends the lease and deletes its keys. It is safe to call this twice.
+   * During an outage this returns after five seconds at most, and keeps trying in the background.
+   */
   async release() {
-    if (this.#isReleased) return;
-    this.#isReleased = true;
+    this.#markLost();
+    this.#releasing ??= waitAtMost(Math.min(this.ttl, RELEASE_WAIT_MS), this.#revoke());
+    await this.#releasing;
     this.client.leases.delete(this);
-    this.#end();
-    await this.renewing;
-    // Where this fails, it ends by itself.
-    await this.client.call("lease_revoke", { lease: this.number }, { deadline: Math.min(this.ttl, 5000) }).catch(() => {});
   }
 
-  [Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose")]() {
+  [Symbol.asyncDispose]() {
     return this.release();
   }
-}
 
-/** A lock that is held: given to the work that is done under it. */
-export class Lock {
-  /** @param {Lease} lease @param {Uint8Array} key @param {number} fence higher than that of everybody who held it before: other places can refuse a lower one */
-  constructor(lease, key, fence) {
-    this.lease = lease;
-    this.key = key;
-    this.fence = fence;
+  #leftMs() {
+    return TRUSTED_SHARE * this.ttl - (this.#sinceRenewal?.elapsedMs ?? Infinity);
   }
 
-  /** Aborted when the lock is lost. */
-  get signal() {
-    return this.lease.signal;
-  }
-
-  /** Executes a transaction while this is held, or not at all (`Lost`), however late it arrives. @param {Txn} txn @returns {Promise<import("./txn.js").Committed>} */
-  async transaction(txn) {
-    const guarded = await this.lease.client.transaction(new Txn().ifCreatedAt(this.key, this.fence).transaction(txn));
-    if (!guarded.succeeded) throw new Lost("the lock is not held any more: nothing was done");
-    const { succeeded, results } = guarded.results[0];
-    return { succeeded, revision: guarded.revision, results };
-  }
-}
-
-/** Those who wait for the same lock, in the order in which they came: the same as in every other language. */
-export class Line {
-  /** @param {Client} client @param {string} name @param {number} ttl @param {Data} holder */
-  constructor(client, name, ttl, holder) {
-    this.client = client;
-    this.prefix = asBytes(`lock/${name}/`);
-    this.ttl = ttl;
-    this.holder = holder;
-  }
-
-  /** Waits for the lock. @param {AbortSignal} [signal] */
-  async acquire(signal) {
-    for (;;) {
-      const lease = await new Lease(this.client, this.ttl).begin();
+  async #keepAlive() {
+    while (this.client.state !== "closed") {
+      const dueInMs = this.ttl / 3 - (this.#sinceRenewal?.elapsedMs ?? 0);
+      await sleep(Math.min(Math.max(dueInMs, RETRY_MS), this.#leftMs()), this.signal);
+      if (this.isLost) break;
+      const sinceSent = new Stopwatch();
       try {
-        const key = asBytes(`${new TextDecoder().decode(this.prefix)}${lease.number.toString(16).padStart(NUMBER, "0")}`);
-        const lock = new Lock(lease, key, await lease.put(key, this.holder));
-        const both = signal ? AbortSignal.any([signal, lease.signal]) : lease.signal;
-        if (await this.#turn(key, both)) return lock;
-        signal?.throwIfAborted();
+        const options = { deadline: this.#leftMs(), signal: this.signal };
+        await this.client.call("lease_keep_alive", { lease: this.number }, options);
+        // The program may already have seen `isLost`, which must not become false again.
+        if (!this.isLost) this.#sinceRenewal = sinceSent;
       } catch (error) {
-        await lease.release();
-        throw error;
+        if (hasCode(error, "not_found")) break;
       }
-      await lease.release();
     }
+    this.#markLost();
   }
 
-  /** Waits for the turn; false where the place in the line is lost. @param {Uint8Array} key @param {AbortSignal} signal */
-  async #turn(key, signal) {
-    const isSame = (/** @type {Uint8Array} */ other) => other.length === key.length && other.every((byte, at) => byte === key[at]);
-    while (!signal.aborted) {
-      const { entries, revision } = await this.client.readAll({ prefix: this.prefix });
-      const line = entries.filter((entry) => entry.key.length === key.length).sort((a, b) => a.createRevision - b.createRevision);
-      const place = line.findIndex((entry) => isSame(entry.key));
-      if (place <= 0) return place === 0;
-      await this.#gone(line[place - 1].key, revision + 1, signal);
-    }
-    return false;
+  #markLost() {
+    const reason = "could not be renewed in time, or was ended by somebody else";
+    this.#lost.abort(new Lost(`lease ${this.number} ${reason}`));
   }
 
-  /** Waits until a key is removed. Only the one before is looked at: when somebody leaves, one is woken. @param {Uint8Array} key @param {number} fromRevision @param {AbortSignal} signal */
-  async #gone(key, fromRevision, signal) {
-    try {
-      for await (const change of this.client.watch({ key, fromRevision, signal })) if (change.kind === "delete") return;
-    } catch (error) {
-      if (!(error instanceof Compacted)) throw error;
-    }
-  }
-
-  /** Does some work while the lock is held. @template T @param {(lock: Lock) => Promise<T> | T} work @param {AbortSignal} [signal] @returns {Promise<T>} */
-  async hold(work, signal) {
-    const lock = await this.acquire(signal);
-    const done = new AbortController();
-    const lost = new Promise((_, reject) => {
-      const lose = () => reject(new Lost("the lock was lost while it was held"));
-      lock.signal.addEventListener("abort", lose, { once: true });
-      // Heard at once where somebody takes it away, and not with the next renewal only.
-      this.#gone(lock.key, lock.fence + 1, done.signal).then(() => {
-        if (!done.signal.aborted) {
-          lose();
-          lock.lease.release();
-        }
-      }, () => {});
-    });
-    // What ends behind the work is nobody's business.
-    lost.catch(() => {});
-    try {
-      return await /** @type {Promise<T>} */ (Promise.race([work(lock), lost]));
-    } finally {
-      done.abort();
-      await lock.lease.release();
+  /** Has no deadline: a lease does not age during an outage, and would block others afterwards. */
+  async #revoke() {
+    const request = { lease: this.number };
+    for (let attempt = 1; this.client.state !== "closed"; attempt += 1) {
+      const { deleted, error } = await this.client
+        .call("lease_revoke", request, { deadline: Infinity })
+        .catch((reason) => ({ deleted: undefined, error: reason }));
+      const wasEmpty = deleted === 0 || hasCode(error, "not_found");
+      if (wasEmpty && attempt === 1 && this.#leftMs() > 0) foundEmpty.add(this);
+      if (!isTemporary(error)) return;
+      if (attempt > 1) await sleep(RETRY_MS);
     }
   }
 }
+
+addDisposeFallback(Lease.prototype, Lease.prototype.release);

@@ -1,13 +1,25 @@
-// MessagePack (github.com/msgpack/msgpack/blob/master/spec.md), as much of it as the protocol has: no floats, times or
-// extensions are sent. It is here, and no package, because nodes serve this client to browsers as it is; and because
-// whole numbers stay numbers wherever JavaScript holds them exactly, and are `bigint` beyond.
+// The part of MessagePack that the protocol uses (github.com/msgpack/msgpack/blob/master/spec.md).
+//
+// No package is used, because nodes serve this client to browsers without a build step.
+// An integer is decoded as a number if that is exact, and as a `bigint` otherwise.
 
 const encoder = new TextEncoder();
-const decoder = new TextDecoder("utf-8", { fatal: true });
+const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** @typedef {null | undefined | boolean | number | bigint | string | Uint8Array | Data[] | {[name: string]: Data}} Data */
+/** @typedef {null | undefined | boolean | number | bigint | string | Uint8Array} Scalar */
+/** @typedef {Scalar | Data[] | {[name: string]: Data}} Data */
 
-/** The bytes that a value travels as. */
+/**
+ * Refuses text that UTF-8 cannot hold. Replacing characters could turn two keys into one.
+ * @param {string} text
+ */
+export function utf8(text) {
+  if (/\p{Surrogate}/u.test(text)) {
+    throw new TypeError("the text has half of a character (a lone surrogate): was it cut?");
+  }
+  return encoder.encode(text);
+}
+
 class Writer {
   constructor() {
     this.bytes = new Uint8Array(256);
@@ -15,7 +27,7 @@ class Writer {
   }
 
   /** @param {number} count */
-  room(count) {
+  reserve(count) {
     if (this.length + count > this.bytes.length) {
       const larger = new Uint8Array(Math.max(this.bytes.length * 2, this.length + count));
       larger.set(this.bytes);
@@ -28,22 +40,26 @@ class Writer {
 
   /** @param {Uint8Array} bytes */
   raw(bytes) {
-    this.room(bytes.length);
+    this.reserve(bytes.length);
     this.bytes.set(bytes, this.length - bytes.length);
   }
 
-  /** A type's byte, with the number in as few bytes as hold it. @param {[number, number, number]} types of 8, 16 and 32 bits @param {number} number */
+  /**
+   * Writes a type byte, then the number in as few bytes as possible.
+   * @param {[number, number, number]} types the type bytes for 8, 16 and 32 bits
+   * @param {number} number
+   */
   sized([of8, of16, of32], number) {
     if (number < 0x100 && of8) {
-      const view = this.room(2);
+      const view = this.reserve(2);
       view.setUint8(0, of8);
       view.setUint8(1, number);
     } else if (number < 0x10000) {
-      const view = this.room(3);
+      const view = this.reserve(3);
       view.setUint8(0, of16);
       view.setUint16(1, number);
     } else {
-      const view = this.room(5);
+      const view = this.reserve(5);
       view.setUint8(0, of32);
       view.setUint32(1, number);
     }
@@ -51,22 +67,27 @@ class Writer {
 
   /** @param {number | bigint} number */
   integer(number) {
-    if (typeof number === "number" && !Number.isSafeInteger(number)) throw new TypeError(`${number} is no whole number`);
-    if (number >= 2n ** 64n || number < -(2n ** 63n)) throw new RangeError(`${number} has more than 64 bits`);
-    if (number >= 0 && number < 0x80) this.room(1).setUint8(0, Number(number));
+    if (typeof number === "number" && !Number.isSafeInteger(number)) {
+      throw new TypeError(`${number} is not a whole number, or is too large to be exact`);
+    }
+    if (number >= 2n ** 64n || number < -(2n ** 63n)) {
+      throw new RangeError(`${number} has more than 64 bits`);
+    }
+    if (number >= 0 && number < 0x80) this.reserve(1).setUint8(0, Number(number));
     else if (number >= 0 && number <= 0xffffffff) this.sized([0xcc, 0xcd, 0xce], Number(number));
     else if (number >= 0) {
-      const view = this.room(9);
+      const view = this.reserve(9);
       view.setUint8(0, 0xcf);
       view.setBigUint64(1, BigInt(number));
-    } else if (number >= -32) this.room(1).setInt8(0, Number(number));
+    } else if (number >= -32) this.reserve(1).setInt8(0, Number(number));
     else this.negative(number);
   }
 
   /** @param {number | bigint} number */
   negative(number) {
-    const [type, bytes] = number >= -0x80 ? [0xd0, 1] : number >= -0x8000 ? [0xd1, 2] : number >= -0x80000000 ? [0xd2, 4] : [0xd3, 8];
-    const view = this.room(1 + bytes);
+    const bytes = [1, 2, 4].find((size) => number >= -(2 ** (8 * size - 1))) ?? 8;
+    const type = 0xd0 + Math.log2(bytes);
+    const view = this.reserve(1 + bytes);
     view.setUint8(0, type);
     if (bytes === 1) view.setInt8(1, Number(number));
     else if (bytes === 2) view.setInt16(1, Number(number));
@@ -76,35 +97,39 @@ class Writer {
 
   /** @param {string} text */
   text(text) {
-    const bytes = encoder.encode(text);
-    if (bytes.length < 32) this.room(1).setUint8(0, 0xa0 | bytes.length);
+    const bytes = utf8(text);
+    if (bytes.length < 32) this.reserve(1).setUint8(0, 0xa0 | bytes.length);
     else this.sized([0xd9, 0xda, 0xdb], bytes.length);
     this.raw(bytes);
   }
 
-  /** @param {number} count @param {number} short its type where it is below 16 @param {number} long of 16 bits */
-  many(count, short, long) {
-    if (count < 16) this.room(1).setUint8(0, short | count);
+  /**
+   * @param {number} count
+   * @param {number} short the type byte for fewer than 16 items
+   * @param {number} long the type byte for a count of 16 bits
+   */
+  collection(count, short, long) {
+    if (count < 16) this.reserve(1).setUint8(0, short | count);
     else this.sized([0, long, long + 1], count);
   }
 
   /** @param {Data} value */
   value(value) {
-    if (value === null || value === undefined) this.room(1).setUint8(0, 0xc0);
-    else if (typeof value === "boolean") this.room(1).setUint8(0, value ? 0xc3 : 0xc2);
+    if (value === null || value === undefined) this.reserve(1).setUint8(0, 0xc0);
+    else if (typeof value === "boolean") this.reserve(1).setUint8(0, value ? 0xc3 : 0xc2);
     else if (typeof value === "number" || typeof value === "bigint") this.integer(value);
     else if (typeof value === "string") this.text(value);
     else if (value instanceof Uint8Array) {
       this.sized([0xc4, 0xc5, 0xc6], value.length);
       this.raw(value);
     } else if (Array.isArray(value)) {
-      this.many(value.length, 0x90, 0xdc);
+      this.collection(value.length, 0x90, 0xdc);
       value.forEach((item) => this.value(item));
     } else if (typeof value !== "object") {
       throw new TypeError(`a ${typeof value} cannot be sent`);
     } else {
       const fields = Object.entries(value).filter(([, item]) => item !== undefined);
-      this.many(fields.length, 0x80, 0xde);
+      this.collection(fields.length, 0x80, 0xde);
       for (const [name, item] of fields) {
         this.text(name);
         this.value(item);
@@ -113,7 +138,11 @@ class Writer {
   }
 }
 
-/** Values one directly after another, as one. @param {Uint8Array[]} parts @returns {Uint8Array<ArrayBuffer>} */
+/**
+ * Concatenates bytes.
+ * @param {Uint8Array[]} parts
+ * @returns {Uint8Array<ArrayBuffer>}
+ */
 export function joined(parts) {
   const whole = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
   let at = 0;
@@ -124,15 +153,21 @@ export function joined(parts) {
   return whole;
 }
 
-/** @param {Data} value @returns {Uint8Array<ArrayBuffer>} */
+/**
+ * @param {Data} value
+ * @returns {Uint8Array<ArrayBuffer>}
+ */
 export function encode(value) {
   const writer = new Writer();
   writer.value(value);
   return writer.bytes.slice(0, writer.length);
 }
 
-/** What its byte says alone. @type {Record<number, null | boolean>} */
-const PLAIN = { 0xc0: null, 0xc2: false, 0xc3: true };
+/**
+ * Values that consist of their type byte.
+ * @type {Record<number, null | boolean>}
+ */
+const CONSTANTS = { 0xc0: null, 0xc2: false, 0xc3: true };
 
 class Reader {
   /** @param {Uint8Array} bytes */
@@ -150,10 +185,14 @@ class Reader {
     return at;
   }
 
-  /** @param {number} bytes @returns {number} */
+  /**
+   * @param {number} bytes
+   * @returns {number}
+   */
   unsigned(bytes) {
     const at = this.take(bytes);
-    return bytes === 1 ? this.view.getUint8(at) : bytes === 2 ? this.view.getUint16(at) : this.view.getUint32(at);
+    if (bytes === 1) return this.view.getUint8(at);
+    return bytes === 2 ? this.view.getUint16(at) : this.view.getUint32(at);
   }
 
   /** @param {number} count */
@@ -162,14 +201,26 @@ class Reader {
     return this.bytes.slice(at, at + count);
   }
 
-  /** @param {number} count @returns {any[]} */
+  /** @param {number} count */
+  text(count) {
+    return decoder.decode(this.raw(count));
+  }
+
+  /**
+   * @param {number} count
+   * @returns {any[]}
+   */
   array(count) {
+    if (count > this.bytes.length - this.at) throw new RangeError("a value is cut short");
     return Array.from({ length: count }, () => this.value());
   }
 
-  /** @param {number} count @returns {Record<string, any>} */
+  /**
+   * @param {number} count
+   * @returns {Record<string, any>}
+   */
   map(count) {
-    // Without a prototype: a name such as `__proto__` is one as any other.
+    // Without a prototype, `__proto__` is an ordinary name.
     const map = Object.create(null);
     for (let left = count; left > 0; left -= 1) {
       const name = this.value();
@@ -184,23 +235,30 @@ class Reader {
     if (type < 0x80) return type;
     if (type < 0x90) return this.map(type & 0x0f);
     if (type < 0xa0) return this.array(type & 0x0f);
-    if (type < 0xc0) return decoder.decode(this.raw(type & 0x1f));
+    if (type < 0xc0) return this.text(type & 0x1f);
     if (type >= 0xe0) return type - 0x100;
     return this.typed(type);
   }
 
-  /** What has a type's byte, and then its length or its number. @param {number} type @returns {any} */
+  /**
+   * Reads a value whose length or number follows its type byte.
+   * @param {number} type
+   * @returns {any}
+   */
   typed(type) {
-    if (type in PLAIN) return PLAIN[type];
+    if (type in CONSTANTS) return CONSTANTS[type];
     if (type >= 0xc4 && type <= 0xc6) return this.raw(this.unsigned(2 ** (type - 0xc4)));
     if (type >= 0xca && type <= 0xd3) return this.number(type);
-    if (type >= 0xd9 && type <= 0xdb) return decoder.decode(this.raw(this.unsigned(2 ** (type - 0xd9))));
+    if (type >= 0xd9 && type <= 0xdb) return this.text(this.unsigned(2 ** (type - 0xd9)));
     if (type === 0xdc || type === 0xdd) return this.array(this.unsigned(2 * (type - 0xdb)));
     if (type === 0xde || type === 0xdf) return this.map(this.unsigned(2 * (type - 0xdd)));
     throw new RangeError(`no value begins with 0x${type.toString(16)}`);
   }
 
-  /** @param {number} type @returns {number | bigint} */
+  /**
+   * @param {number} type
+   * @returns {number | bigint}
+   */
   number(type) {
     switch (type) {
       case 0xca: return this.view.getFloat32(this.take(4));
@@ -215,10 +273,19 @@ class Reader {
   }
 }
 
-/** A number, where that is exact. @param {bigint} number */
-const exact = (number) => (number >= Number.MIN_SAFE_INTEGER && number <= Number.MAX_SAFE_INTEGER ? Number(number) : number);
+/**
+ * Converts to a number if that is exact.
+ * @param {bigint} integer
+ */
+function exact(integer) {
+  return Number.isSafeInteger(Number(integer)) ? Number(integer) : integer;
+}
 
-/** All values of a message, one directly after another. @param {Uint8Array} bytes @returns {any[]} */
+/**
+ * Decodes all values of a message.
+ * @param {Uint8Array} bytes
+ * @returns {any[]}
+ */
 export function decode(bytes) {
   const reader = new Reader(bytes);
   const values = [];

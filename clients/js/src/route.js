@@ -1,83 +1,118 @@
-// Where to connect next, and when.
+// Which node to connect to next, and when.
 
-const [SHORTEST, LONGEST] = [20, 500];
-/** So many addresses are remembered. */
-const MOST = 64;
+const MIN_PAUSE_MS = 20;
+const MAX_PAUSE_MS = 500;
+const MAX_ADDRESSES = 64;
+/** An optional scheme, a host, a port, and the path below which a proxy may serve the node. */
+const ADDRESS = /^(?:(?:http|ws)s?:\/\/)?([^/\s]+):(\d{1,5})((?:\/[^/\s]+)*)\/?$/;
 
-/** Splits addresses, and refuses what is none before anything is dialled. @param {string | Iterable<string>} named */
-export function addresses(named) {
-  const words = (typeof named === "string" ? named.split(",") : [...named]).map((word) => word.trim()).filter(Boolean);
-  const found = words.map((word) => {
-    // A proxy may serve a node below a path.
-    const [, host, port, path] = /^(?:(?:http|ws)s?:\/\/)?([^/\s]+):(\d{1,5})((?:\/[^/\s]+)*)\/?$/.exec(word) ?? [];
-    if (!host || Number(port) < 1 || Number(port) > 65535) throw new TypeError(`"${word}" is no address: write host:port`);
-    return `${host}:${port}${path}`;
-  });
-  if (found.length === 0) throw new TypeError("no address was given: write host:port");
-  return { found, encrypted: words.some((word) => /^(https|wss):/.test(word)) };
+/**
+ * Parses a list of addresses, so that a mistake is reported before any connection is made.
+ * @param {string | Iterable<string>} endpoints
+ */
+export function addresses(endpoints) {
+  const list = typeof endpoints === "string" ? endpoints.split(",") : [...endpoints];
+  const words = list.map((word) => word.trim()).filter(Boolean);
+  if (words.length === 0) throw new TypeError("no address was given: write host:port");
+  return {
+    found: words.map(parseAddress),
+    encrypted: words.some((word) => /^(https|wss):/.test(word)),
+  };
+}
+
+/** @param {string} word */
+function parseAddress(word) {
+  const [, host, port, path] = ADDRESS.exec(word) ?? [];
+  if (host && Number(port) >= 1 && Number(port) <= 65535) return `${host}:${port}${path}`;
+  // A long word may be a token that was passed in the wrong place.
+  const shown = withoutCredentials(word).replace(/[\w+=-]{24,}/g, "[hidden]");
+  throw new TypeError(`"${shown}" is no address: write host:port`);
 }
 
 /**
- * The addresses of a cluster, and the order in which they are tried. Where nobody answers the next one is tried at once,
- * and so is each leader that is named; behind all of them there is a pause, which grows.
+ * Hides the parts of URLs in which people put secrets.
+ * @param {string} text
+ */
+export function withoutCredentials(text) {
+  return text.replace(/[^\s/]+@/g, "[hidden]@").replace(/\?\S+/g, "?[hidden]");
+}
+
+/**
+ * The addresses of a cluster, and the order in which they are tried.
+ *
+ * After an unreachable node, the next one is tried at once. So is a leader that a node names.
+ * When all have been tried, there is a pause that grows with each round.
  */
 export class Route {
+  /** @type {string | undefined} The address that `next` returned last. */
+  current;
   /** @type {string | undefined} */
   #hint;
-  #place = 0;
+  #nextIndex = 0;
   #pauses = 0;
   /** @type {Set<string>} */
   #tried = new Set();
   /** @type {Set<string>} */
-  #followed = new Set();
+  #followedHints = new Set();
 
   /** @param {string[]} endpoints */
   constructor(endpoints) {
     this.endpoints = [...endpoints];
   }
 
-  /** Forgets what went wrong before. */
+  /** Forgets earlier failures. */
   succeeded() {
     this.#pauses = 0;
-    this.#followed.clear();
+    this.#followedHints.clear();
     this.#tried.clear();
   }
 
-  /** Goes to that leader next. @param {string | undefined} leader */
-  hint(leader) {
-    if (!leader) return;
-    if (!this.endpoints.includes(leader) && this.endpoints.length < MOST) this.endpoints.push(leader);
-    this.#hint = leader;
+  /**
+   * Makes an address the next one to try.
+   * @param {string | undefined} address
+   */
+  hint(address) {
+    if (!address) return;
+    const isNew = !this.endpoints.includes(address);
+    if (isNew && this.endpoints.length < MAX_ADDRESSES) this.endpoints.push(address);
+    this.#hint = address;
   }
 
-  /** How long to wait before the next address, in milliseconds. @param {boolean} nobody whether none answered at the last one */
-  pause(nobody) {
-    if (this.#hint && !this.#followed.has(this.#hint)) {
-      this.#followed.add(this.#hint);
+  /**
+   * How long to wait before the next address is tried, in milliseconds.
+   * @param {boolean} wasUnreachable whether the last address gave no connection
+   */
+  pause(wasUnreachable) {
+    if (this.#hint && !this.#followedHints.has(this.#hint)) {
+      this.#followedHints.add(this.#hint);
       return 0;
     }
-    if (nobody && this.endpoints.some((address) => !this.#tried.has(address))) return 0;
-    return this.rest();
+    if (wasUnreachable && this.endpoints.some((address) => !this.#tried.has(address))) return 0;
+    return this.backOff();
   }
 
-  /** A pause that grows, with some chance in it. */
-  rest() {
+  /** The next pause in milliseconds. It is partly random, so that clients spread out. */
+  backOff() {
     this.#tried.clear();
-    const full = Math.min(SHORTEST * 2 ** this.#pauses, LONGEST);
+    const longest = Math.min(MIN_PAUSE_MS * 2 ** this.#pauses, MAX_PAUSE_MS);
     this.#pauses = Math.min(this.#pauses + 1, 16);
-    return full * (0.5 + Math.random() / 2);
+    return longest * (0.5 + Math.random() / 2);
   }
 
   /** The address to try now. */
   next() {
-    let address = this.#hint;
+    const address = this.#hint ?? this.#nextInTurn();
     this.#hint = undefined;
-    if (address === undefined) {
-      const turn = [...this.endpoints.slice(this.#place), ...this.endpoints.slice(0, this.#place)];
-      address = turn.find((other) => !this.#tried.has(other)) ?? turn[0];
-      this.#place = (this.endpoints.indexOf(address) + 1) % this.endpoints.length;
-    }
     this.#tried.add(address);
+    this.current = address;
+    return address;
+  }
+
+  #nextInTurn() {
+    const all = this.endpoints;
+    const order = [...all.slice(this.#nextIndex), ...all.slice(0, this.#nextIndex)];
+    const address = order.find((other) => !this.#tried.has(other)) ?? order[0];
+    this.#nextIndex = (all.indexOf(address) + 1) % all.length;
     return address;
   }
 }

@@ -1,329 +1,343 @@
-// One client's session: what makes each write happen at most once, however often it is sent. After a loss, what was not
-// answered is sent again under the same ids and in their order (docs/protocol.md, sections 4 and 10).
+// A client's session, which makes each write happen at most once, however often it is sent.
+//
+// After a lost connection, unanswered writes are sent again with the same ids and in the same
+// order (docs/protocol.md, sections 4 and 10).
 
 import { Call } from "./call.js";
-import { NotExecuted, Unknown, failed, outcome } from "./errors.js";
-import { encode, joined } from "./msgpack.js";
-import { PATIENCE } from "./socket.js";
+import { NotExecuted, Unknown, closedError, errorFrom, outcome } from "./errors.js";
+import { Outbox } from "./outbox.js";
+import { withoutCredentials } from "./route.js";
+import { PATIENCE_MS } from "./socket.js";
+import { onAbort, sleep, startTimer } from "./waiting.js";
 
+/**
+ * @import { Failure } from "./errors.js"
+ * @import { Route } from "./route.js"
+ * @import { Dial, Result, Socket } from "./socket.js"
+ * @import { Arguments } from "./wire.js"
+ */
 /** @typedef {"connecting" | "connected" | "closed"} State */
-/** @typedef {import("./wire.js").Arguments} Arguments */
-/** @typedef {{code: string, message: string, leader?: {id: number, address: string}, revision?: number}} Failure */
 
-/** No other node would say otherwise. */
-const FINAL = ["unauthenticated", "permission_denied", "bad_request", "unsupported"];
-/** What is ready travels together, up to about so many bytes. */
-const MESSAGE = 1 << 20;
-/** What may be around an operation. */
-const ENVELOPE = 32;
-/** Timers know no longer time. */
-const LONGEST = 2 ** 31 - 1;
+/** Refusals of `hello` that every other node would repeat. */
+const FINAL_CODES = ["unauthenticated", "permission_denied", "bad_request", "unsupported"];
+const BYE_DEADLINE_MS = 1000;
+const SLOW = "the cluster is slow to answer";
 
 export class Session {
   /** @type {State} */
   state = "connecting";
-  /** @type {number | null} */
-  number = null;
-  /** @type {Record<string, number>} */
-  limits = {};
-  trouble = "no node has answered yet";
-  /** @type {Call[]} */
-  #queue = [];
-  /** @type {Map<number, Call>} */
-  #sent = new Map();
-  /** Writes whose outcome is unknown: the cluster is to keep what became of them. @type {Set<number>} */
-  #open = new Set();
-  #last = 0;
-  /** @type {Failure | null} */
-  #refused = null;
-  #heard = 0;
-  #written = 0;
-  /** Ends a pause. */
-  #wake = () => {};
-  /** @type {import("./socket.js").Socket | undefined} */
+  /** Aborted and replaced whenever the session leaves a node. */
+  connection = new AbortController();
+  /** @type {number | null} Null until the cluster has made the session; 0 if sessionless. */
+  #number;
+  #isSessionless;
+  #route;
+  #dial;
+  #onState;
+  #running;
+  #closed = new AbortController();
+  #outbox = new Outbox();
+  /** @type {Socket | undefined} */
   #socket;
+  /** @type {string | undefined} The code of a temporary refusal that stops new requests. */
+  #refusal;
+  /** The reason given to a call that reaches its deadline. */
+  #lastProblem = "no node has answered yet";
+  #silentSince = 0;
+  #lastWriteAt = 0;
+  #pingIntervalMs = 0;
+  #isFlushScheduled = false;
 
-  /** @param {import("./route.js").Route} route @param {import("./socket.js").Dial} dial @param {{token?: string, sessionless?: boolean, told?: (state: State) => void}} options */
-  constructor(route, dial, { token, sessionless = false, told }) {
-    this.isSessionless = sessionless;
-    this.number = sessionless ? 0 : null;
-    this.route = route;
-    this.dial = dial;
-    this.token = token;
-    this.told = told;
-    this.running = this.#run();
+  /**
+   * @param {Route} route
+   * @param {Dial} dial
+   * @param {{sessionless: boolean, onState?: (state: State) => void}} options
+   */
+  constructor(route, dial, { sessionless, onState }) {
+    this.#isSessionless = sessionless;
+    this.#number = sessionless ? 0 : null;
+    this.#route = route;
+    this.#dial = dial;
+    this.#onState = onState;
+    this.#running = this.#run();
   }
 
-  /** Asks for something, and waits for its answer or its deadline. @param {string} name @param {Arguments} given @param {number} deadline in milliseconds @param {AbortSignal} [signal] */
-  async call(name, given, deadline, signal) {
+  /**
+   * Sends a request and waits for its answer.
+   * @param {string} name
+   * @param {Arguments} args
+   * @param {number} deadline in milliseconds
+   * @param {AbortSignal} [signal]
+   */
+  async call(name, args, deadline, signal) {
     signal?.throwIfAborted();
-    if (!(deadline > 0)) throw new RangeError(`a deadline is some milliseconds, and not ${deadline}`);
-    if (this.state === "closed") throw new NotExecuted("closed", "this client was closed");
-    const call = new Call(name, given);
-    this.#queue.push(call);
-    this.#flush();
-    const late = setTimeout(() => this.#giveUp(call, this.#why(call, `no answer within ${deadline} ms: ${this.trouble}`)), Math.min(deadline, LONGEST));
-    const aborted = () => {
-      const why = this.#why(call, "it was aborted before the answer");
-      if (why instanceof Unknown) why.cause = signal?.reason;
-      this.#giveUp(call, why instanceof Unknown ? why : signal?.reason);
-    };
-    signal?.addEventListener("abort", aborted, { once: true });
+    if (!(deadline > 0)) {
+      throw new RangeError(`a deadline is a positive number of milliseconds, not ${deadline}`);
+    }
+    if (this.state === "closed") throw closedError();
+    const call = new Call(name, args);
+    this.#outbox.add(call);
+    this.#scheduleFlush();
+    const cancelTimer = startTimer(deadline, () => {
+      this.#abandon(call, `no answer within ${deadline} ms: ${this.#lastProblem}`);
+    });
+    const stopListening = onAbort(signal, () => this.#abort(call, signal?.reason));
     try {
       return await call.answer;
     } finally {
-      clearTimeout(late);
-      signal?.removeEventListener("abort", aborted);
+      cancelTimer();
+      stopListening();
     }
   }
 
-  /** Lets the cluster forget what it keeps of a write whose outcome was unknown. @param {number} id */
-  forget(id) {
-    this.#open.delete(id);
+  /**
+   * Lets the cluster forget a write whose outcome is now known.
+   * @param {number} session
+   * @param {number} id
+   */
+  forget(session, id) {
+    if (session === this.#number) this.#outbox.unresolved.delete(id);
   }
 
-  /** Ends the session; what waits is told. Twice does no harm. */
+  /** Ends the session and fails the calls that still wait. It is safe to call this twice. */
   async close() {
     if (this.state !== "closed") {
-      if (this.number && this.#socket && !this.#refused) await this.call("bye", {}, 1000).catch(() => {});
-      this.#be("closed");
-      this.#socket?.close();
-      this.#wake();
-      for (const call of [...this.#sent.values(), ...this.#queue]) this.#giveUp(call, this.#why(call, "this client was closed"));
+      const canSayBye = this.#number && this.#socket && !this.#refusal;
+      // Without a `bye`, the session expires by itself.
+      if (canSayBye) await this.call("bye", {}, BYE_DEADLINE_MS).catch(() => {});
+      this.#setState("closed");
+      this.#closed.abort();
+      for (const call of this.#outbox.all()) this.#abandon(call, "this client was closed");
     }
-    await this.running;
+    await this.#running;
   }
 
   /** @param {State} state */
-  #be(state) {
+  #setState(state) {
     if (state === this.state || this.state === "closed") return;
     this.state = state;
-    this.told?.(state);
+    this.#onState?.(state);
   }
 
-  /** @param {Call} call @param {string} why */
-  #why(call, why) {
-    return call.isWrite && (call.underWay || call.inDoubt) ? new Unknown(this.number ?? 0, call.id, why) : new NotExecuted("unreachable", why);
+  /**
+   * Gives up a call that has no answer.
+   * @param {Call} call
+   * @param {string} reason
+   */
+  #abandon(call, reason) {
+    if (this.#outbox.mayBeExecuted(call)) this.#fail(call, this.#unknown(call, reason));
+    else this.#fail(call, new NotExecuted("unreachable", reason));
   }
 
-  /** Nobody waits for it any more. Its id is kept open, so that its outcome can be found out. @param {Call} call @param {Error} why */
-  #giveUp(call, why) {
-    if (call.isDone) return;
-    this.#queue = this.#queue.filter((other) => other !== call);
-    if (this.#sent.delete(call.id) && call.isWrite && (call.underWay || call.inDoubt)) this.#open.add(call.id);
-    call.fail(why);
+  /**
+   * @param {Call} call
+   * @param {unknown} cause the reason of the caller's signal
+   */
+  #abort(call, cause) {
+    if (!this.#outbox.mayBeExecuted(call)) return this.#fail(call, cause);
+    const error = this.#unknown(call, "it was aborted before the answer");
+    error.cause = cause;
+    this.#fail(call, error);
+  }
+
+  /**
+   * @param {Call} call
+   * @param {string} reason
+   */
+  #unknown(call, reason) {
+    return new Unknown(this.#number ?? 0, call.id, reason);
+  }
+
+  /**
+   * @param {Call} call
+   * @param {unknown} error
+   */
+  #fail(call, error) {
+    const mayBeExecuted = this.#outbox.mayBeExecuted(call);
+    if (this.#outbox.remove(call) && mayBeExecuted) this.#outbox.unresolved.add(call.id);
+    call.fail(error);
   }
 
   async #run() {
     while (this.state !== "closed") {
-      const address = this.route.next();
-      let nobody = true;
+      const address = this.#route.next();
       try {
-        this.#socket = await this.dial(address);
-        nobody = false;
-        if (await this.#greet(this.#socket)) {
-          this.#be("connected");
-          await this.#serve(this.#socket);
-        }
+        this.#socket = await this.#dial(address, this.#closed.signal);
+        if (await this.#greet(this.#socket)) await this.#serve(this.#socket);
       } catch (error) {
-        this.trouble = `${address}: ${/** @type {Error} */ (error).message}`;
+        const { message } = /** @type {Error} */ (error);
+        this.#lastProblem = withoutCredentials(`${address}: ${message}`);
       }
-      this.#socket?.close();
-      this.#socket = undefined;
-      this.#lose();
-      this.#be("connecting");
-      await this.#rest(this.route.pause(nobody));
+      const wasUnreachable = !this.#socket;
+      this.#disconnect();
+      await sleep(this.#route.pause(wasUnreachable), this.#closed.signal);
     }
   }
 
-  /** Waits for a time, or until this is closed. @param {number} time */
-  #rest(time) {
-    if (time === 0 || this.state === "closed") return Promise.resolve();
-    return new Promise((resolve) => {
-      const late = setTimeout(resolve, time);
-      this.#wake = () => {
-        clearTimeout(late);
-        resolve(undefined);
-      };
-    });
-  }
-
-  /** @param {import("./socket.js").Socket} socket */
+  /**
+   * @param {Socket} socket
+   * @returns {Promise<boolean>} whether the node serves this session
+   */
   async #greet(socket) {
-    socket.send(encode([0, { hello: { session: this.number, token: this.token ?? null, client: "quorate-js/0.2.0" } }]));
-    const [[, result] = [0, {}]] = await socket.replies(PATIENCE);
-    if (result.ok) {
-      this.number = result.ok.session;
-      this.limits = result.ok.limits;
-      this.trouble = "the cluster is slow to answer";
+    const { ok, error } = await socket.hello(this.#number);
+    if (!error) {
+      this.#number = ok.session;
+      this.#outbox.window = socket.limits.window ?? this.#outbox.window;
+      this.#pingIntervalMs = (socket.limits.session_ttl_ms ?? 60_000) / 3;
+      this.#lastProblem = SLOW;
       return true;
     }
-    /** @type {Failure} */
-    const error = result.error ?? { code: "timeout", message: "no answer to hello" };
-    this.trouble = `${error.code}: ${error.message}`;
-    if (error.code === "session_expired") this.#renew("the session has expired");
-    if (FINAL.includes(error.code)) {
-      for (const call of [...this.#sent.values(), ...this.#queue]) if (!call.inDoubt) this.#giveUp(call, failed(error));
+    this.#lastProblem = `${error.code}: ${error.message}`;
+    if (error.code === "session_expired") this.#expire();
+    if (FINAL_CODES.includes(error.code)) {
+      for (const call of this.#outbox.all()) {
+        if (!call.inDoubt) this.#fail(call, errorFrom(error));
+      }
     }
-    this.route.hint(error.leader?.address);
+    this.#route.hint(error.leader?.address);
     return false;
   }
 
-  /** Sends and receives until the connection ends, or the node is to be left. @param {import("./socket.js").Socket} socket */
+  /**
+   * Sends and receives until the connection ends or another node must be tried.
+   * @param {Socket} socket
+   */
   async #serve(socket) {
-    this.#heard = this.#written = performance.now();
-    this.#refused = null;
-    this.#send([...this.#sent.keys()].sort((a, b) => a - b));
+    this.#setState("connected");
+    this.#lastWriteAt = performance.now();
+    this.#resend();
     while (this.state !== "closed") {
-      const replies = await socket.replies(Math.min(PATIENCE / 2, this.#third()));
-      if (replies.length > 0) this.#heard = performance.now();
-      for (const [id, result] of replies) this.#answered(id, result);
-      const refused = /** @type {Failure | null} */ (this.#refused);
-      if (refused && ![...this.#sent.values()].some((call) => call.underWay)) {
-        if (refused.code !== "overloaded") return;
-        await this.#rest(this.route.rest());
-        this.#refused = null;
-        this.#send([...this.#sent.keys()].sort((a, b) => a - b));
+      const replies = await socket.replies(Math.min(PATIENCE_MS / 2, this.#pingIntervalMs));
+      if (replies.length > 0) this.#silentSince = performance.now();
+      for (const [id, result] of replies) this.#receive(id, result);
+      if (this.#refusal && this.#outbox.inFlight.size === 0) {
+        if (this.#refusal !== "overloaded") return;
+        await sleep(this.#route.backOff(), this.#closed.signal);
+        this.#resend();
       } else {
-        this.#lookAfter();
-        this.#send([]);
+        this.#checkLiveness();
+        this.#flush();
       }
     }
   }
 
-  /** A third of the time that the session lives without a sign of its client. */
-  #third() {
-    return (this.limits.session_ttl_ms ?? 60_000) / 3;
-  }
-
-  /** Leaves a node that is silent, and keeps the session alive while nothing is written. */
-  #lookAfter() {
+  /** Leaves a silent node, and keeps the session alive while nothing is written. */
+  #checkLiveness() {
     const now = performance.now();
-    const owed = [...this.#sent.values()].some((call) => call.underWay);
-    if (owed && now - this.#heard > PATIENCE) throw new Error(`no answer for ${PATIENCE} ms`);
-    const isSlow = owed && now - this.#heard > PATIENCE / 3;
-    if (!this.#refused && (isSlow || now - this.#written > this.#third())) {
-      const ping = new Call("ping", {});
-      // Nobody waits for it: that something comes is enough.
-      ping.answer.catch(() => {});
-      this.#queue.unshift(ping);
-    }
+    const silentMs = this.#outbox.inFlight.size > 0 ? now - this.#silentSince : 0;
+    if (silentMs > PATIENCE_MS) throw new Error(`no answer for ${PATIENCE_MS} ms`);
+    const needsPing = silentMs > PATIENCE_MS / 3 || now - this.#lastWriteAt > this.#pingIntervalMs;
+    if (this.#refusal || !needsPing) return;
+    const ping = new Call("ping", {});
+    // Any reply shows that the node is alive.
+    ping.answer.catch(() => {});
+    this.#outbox.assignId(ping);
+    this.#send([ping]);
   }
 
-  /** What is asked for in one go travels together. */
-  #flush() {
-    if (this.flushing) return;
-    this.flushing = true;
+  /** Calls that are made without an `await` between them share a message. */
+  #scheduleFlush() {
+    if (this.#isFlushScheduled) return;
+    this.#isFlushScheduled = true;
     queueMicrotask(() => {
-      this.flushing = false;
-      if (this.state === "connected" && this.#socket && !this.#refused) this.#send([]);
+      this.#isFlushScheduled = false;
+      this.#flush();
     });
   }
 
-  #hasRoom() {
-    for (const [id, call] of this.#sent) if (call.isWrite) return this.#last + 1 - id < (this.limits.window ?? 1024);
-    return true;
+  #flush() {
+    if (this.state === "connected" && !this.#refusal) this.#send(this.#outbox.admit());
   }
 
-  /** Sends what may be sent now: first what is sent again, in the order of its ids. @param {number[]} again */
-  #send(again) {
-    const calls = again.flatMap((id) => this.#sent.get(id) ?? []);
-    while (this.#queue.length > 0 && !this.#refused && this.#hasRoom()) {
-      const call = /** @type {Call} */ (this.#queue.shift());
-      const most = this.limits.request_bytes ?? MESSAGE;
-      if (call.op.length + ENVELOPE > most) {
-        call.fail(new NotExecuted("too_large", `${call.name}: the request has ${call.op.length} bytes, the limit is ${most}`));
+  /** Sends the unanswered writes again, before anything new. */
+  #resend() {
+    this.#refusal = undefined;
+    this.#outbox.requeueReads();
+    this.#send(this.#outbox.numbered());
+    this.#flush();
+  }
+
+  /** @param {Call[]} calls */
+  #send(calls) {
+    if (!this.#socket || calls.length === 0) return;
+    const wasIdle = this.#outbox.inFlight.size === 0;
+    const acked = this.#outbox.acked();
+    const requests = [];
+    for (const call of calls) {
+      const tooLarge = !call.inDoubt && this.#socket.sizeError(call.name, call.op.length);
+      if (tooLarge) {
+        this.#fail(call, tooLarge);
         continue;
       }
-      this.#last += 1;
-      call.id = this.#last;
-      this.#sent.set(call.id, call);
-      calls.push(call);
+      this.#outbox.inFlight.add(call);
+      requests.push(call.request(acked));
+      if (call.isWrite || call.name === "ping") this.#lastWriteAt = performance.now();
     }
-    /** @type {Uint8Array[]} */
-    let parts = [];
-    let bytes = 0;
-    const acked = this.#acked();
-    for (const call of calls) {
-      call.underWay = true;
-      const head = [Uint8Array.of(acked ? 0x93 : 0x92), encode(call.id), call.op];
-      const part = joined(acked ? [...head, encode(acked)] : head);
-      if (bytes + part.length > MESSAGE) {
-        this.#socket?.send(joined(parts));
-        [parts, bytes] = [[], 0];
-      }
-      parts.push(part);
-      bytes += part.length;
-      if (call.isWrite || call.name === "ping") this.#written = performance.now();
-    }
-    if (bytes > 0) this.#socket?.send(joined(parts));
+    this.#socket.send(requests);
+    if (wasIdle) this.#silentSince = performance.now();
   }
 
-  /** The id up to which everything was answered, or will never be asked about. */
-  #acked() {
-    for (const id of this.#open) if (id <= this.#last - (this.limits.window ?? 1024) / 2) this.#open.delete(id);
-    // Both are in the order of their ids but for what is sent again.
-    return Math.min(this.#last + 1, ...this.#sent.keys(), ...this.#open) - 1;
-  }
-
-  /** @param {number} id @param {{ok?: any, error?: Failure}} result */
-  #answered(id, { ok, error }) {
-    const call = this.#sent.get(id);
-    if (!call) return;
-    call.underWay = false;
-    if (ok) {
-      this.#sent.delete(id);
-      this.route.succeeded();
-      this.trouble = "the cluster is slow to answer";
+  /**
+   * @param {number} id
+   * @param {Result} result
+   */
+  #receive(id, { ok, error }) {
+    const call = this.#outbox.find(id);
+    if (call && error) {
+      this.#receiveFailure(call, error);
+    } else if (call && ok) {
+      this.#outbox.remove(call);
+      this.#route.succeeded();
+      this.#lastProblem = SLOW;
       call.succeed(ok);
-    } else if (error) this.#refusedCall(call, error);
+    }
   }
 
-  /** @param {Call} call @param {Failure} error */
-  #refusedCall(call, error) {
-    this.trouble = `${error.code}: ${error.message}`;
-    const cameTo = outcome(error.code);
-    if (["again", "again in doubt", "expired"].includes(cameTo)) {
-      call.inDoubt ||= call.isWrite && cameTo === "again in doubt";
-      // Nothing new is sent until what is under way was answered: the order of the writes depends on it.
-      if (!this.#refused || this.#refused.code === "overloaded") this.#refused = error;
-      this.route.hint(error.leader?.address);
-      if (!call.isWrite) this.#queueAgain(call);
+  /**
+   * @param {Call} call
+   * @param {Failure} failure
+   */
+  #receiveFailure(call, failure) {
+    this.#outbox.inFlight.delete(call);
+    this.#lastProblem = `${failure.code}: ${failure.message}`;
+    const meaning = outcome(failure.code);
+    call.inDoubt ||= call.isWrite && (meaning === "again in doubt" || meaning === "unknown");
+    if (meaning === "not executed" || meaning === "unknown") {
+      this.#fail(call, call.inDoubt ? this.#unknown(call, this.#lastProblem) : errorFrom(failure));
       return;
     }
-    this.#sent.delete(call.id);
-    const isUnknown = call.isWrite && (call.inDoubt || cameTo === "unknown");
-    call.fail(isUnknown ? new Unknown(this.number ?? 0, call.id, this.trouble) : failed(error));
+    // To keep the order of writes, nothing new is sent until all calls in flight are answered.
+    if (!this.#refusal || this.#refusal === "overloaded") this.#refusal = failure.code;
+    this.#route.hint(failure.leader?.address);
+    // Without a session, a retry could execute the write twice.
+    if (this.#isSessionless && call.inDoubt) this.#abandon(call, this.#lastProblem);
   }
 
-  /** @param {Call} call */
-  #queueAgain(call) {
-    this.#sent.delete(call.id);
-    call.id = 0;
-    call.underWay = false;
-    this.#queue.unshift(call);
-  }
-
-  /** The connection is gone: what it owed is in doubt, and reads are asked anew. */
-  #lose() {
-    if (this.#refused?.code === "session_expired") this.#renew("the session has expired");
-    this.#refused = null;
-    for (const call of [...this.#sent.values()].sort((a, b) => b.id - a.id)) {
-      if (!call.isWrite) this.#queueAgain(call);
-      // Without a session it would be executed twice.
-      else if (this.isSessionless && call.underWay) this.#giveUp(call, this.#why(call, "the connection was lost before the answer"));
-      call.inDoubt ||= call.underWay;
-      call.underWay = false;
+  /** Drops the connection. The writes that it has not answered are now in doubt. */
+  #disconnect() {
+    this.#socket?.close();
+    this.#socket = undefined;
+    this.connection.abort();
+    this.connection = new AbortController();
+    for (const call of this.#outbox.inFlight) {
+      call.inDoubt = call.isWrite;
+      if (this.#isSessionless && call.inDoubt) {
+        this.#abandon(call, "the connection was lost before the answer");
+      }
     }
+    this.#outbox.inFlight.clear();
+    if (this.#refusal === "session_expired") this.#expire();
+    this.#refusal = undefined;
+    this.#setState("connecting");
   }
 
-  /** The session is no more: what may have been executed in it stays unknown, the rest goes over. @param {string} why */
-  #renew(why) {
-    for (const call of [...this.#sent.values()].sort((a, b) => b.id - a.id)) {
-      if (call.isWrite && (call.inDoubt || call.underWay)) this.#giveUp(call, this.#why(call, why));
-      else this.#queueAgain(call);
+  /** Writes in doubt stay unknown. All other calls move to the next session. */
+  #expire() {
+    for (const call of this.#outbox.numbered()) {
+      if (call.inDoubt) this.#abandon(call, "the session has expired");
     }
-    this.#open.clear();
-    this.number = this.isSessionless ? 0 : null;
+    this.#outbox.requeue(this.#outbox.numbered());
+    this.#outbox.unresolved.clear();
+    this.#number = this.#isSessionless ? 0 : null;
   }
 }

@@ -1,4 +1,4 @@
-// Real nodes for tests, with Node.js: started in a moment, killed and started again, and gone with the test.
+// Real nodes for tests in Node.js. They can be killed and restarted, and end with the process.
 //
 //     const cluster = await startCluster({ nodes: 3 });
 //     const db = await connect(cluster.endpoints);
@@ -6,7 +6,7 @@
 //     …
 //     await cluster.stop();
 //
-// The binary is `quorate` on the path (`pip install quorate` brings one), or what QUORATE_BINARY names.
+// The server is the program that QUORATE_BINARY names, or else `quorate` on the PATH.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -14,17 +14,23 @@ import { mkdtemp, open, readFile, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 
-/** Nodes have a leader by then. */
-const PATIENCE = 30_000;
+/** @import { AddressInfo } from "node:net" */
 
-/** Addresses that nobody listens on; held together, so that no two are the same. @param {number} count */
-async function addresses(count) {
-  const held = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
-  await Promise.all(held.map((server) => once(server, "listening")));
-  const found = held.map((server) => `127.0.0.1:${/** @type {import("node:net").AddressInfo} */ (server.address()).port}`);
-  await Promise.all(held.map((server) => new Promise((resolve) => { server.close(resolve); })));
-  return found;
+const START_LIMIT_MS = 30_000;
+const SMALL_LOG = "[storage]\npreallocate_bytes = 1_048_576\n";
+
+/**
+ * Finds free addresses. All are held at once, so that no two are the same.
+ * @param {number} count
+ */
+async function freeAddresses(count) {
+  const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
+  await Promise.all(servers.map((server) => once(server, "listening")));
+  const ports = servers.map((server) => /** @type {AddressInfo} */ (server.address()).port);
+  await Promise.all(servers.map((server) => once(server.close(), "close")));
+  return ports.map((port) => `127.0.0.1:${port}`);
 }
 
 /** Some nodes on this machine, in a temporary folder. */
@@ -32,41 +38,59 @@ export class Cluster {
   /** @type {Map<number, import("node:child_process").ChildProcess>} */
   #processes = new Map();
 
-  /** @param {string} folder @param {string[]} clients */
+  /**
+   * @param {string} folder
+   * @param {string[]} clients
+   */
   constructor(folder, clients) {
     this.folder = folder;
     this.clients = clients;
   }
 
-  /** Where clients are served, as `connect` takes it. */
+  /** The addresses to pass to `connect`. */
   get endpoints() {
     return this.clients.join(",");
   }
 
-  /** Starts a node that does not run, and waits until it listens: others may have to come back before it serves. @param {number} id from 1 on @param {"healthz" | "readyz"} [until] */
+  /**
+   * Starts a stopped node and waits until it listens. It may need other nodes before it serves.
+   * @param {number} id counted from 1
+   * @param {"healthz" | "readyz"} [until]
+   */
   async start(id, until = "healthz") {
     const log = await open(join(this.folder, `n${id}.log`), "a");
-    const words = ["--config", "config.toml", "node", "--with-parent", "--id", String(id)];
+    const args = ["--config", "config.toml", "node", "--with-parent", "--id", String(id)];
     const program = process.env.QUORATE_BINARY || "quorate";
-    const started = spawn(program, words, { cwd: this.folder, stdio: ["ignore", log.fd, log.fd] });
+    const started = spawn(program, args, { cwd: this.folder, stdio: ["ignore", log.fd, log.fd] });
     const failed = once(started, "error").then(([error]) => error);
     await log.close();
     this.#processes.set(id, started);
-    for (const end = Date.now() + PATIENCE; ;) {
+    for (const end = Date.now() + START_LIMIT_MS; ;) {
       const answer = await fetch(`http://${this.clients[id - 1]}/${until}`).catch(() => null);
       if (answer?.ok) return;
-      const error = await Promise.race([failed, new Promise((resolve) => { setTimeout(resolve, 20); })]);
-      if (error) throw error;
-      if (started.exitCode !== null || Date.now() > end) throw new Error(`node ${id} is not ready: ${await this.log(id)}`);
+      const error = await Promise.race([failed, sleep(20)]);
+      if (error) {
+        error.message += ": put the server `quorate` on the PATH, or name it in QUORATE_BINARY";
+        throw error;
+      }
+      if (started.exitCode !== null || Date.now() > end) {
+        throw new Error(`node ${id} is not ready: ${await this.log(id)}`);
+      }
     }
   }
 
-  /** What a node has said. @param {number} id */
+  /**
+   * Reads a node's log.
+   * @param {number} id
+   */
   log(id) {
     return readFile(join(this.folder, `n${id}.log`), "utf8");
   }
 
-  /** Ends a node as a crash does. @param {number} id */
+  /**
+   * Kills a node, like a crash.
+   * @param {number} id
+   */
   async kill(id) {
     const running = this.#processes.get(id);
     this.#processes.delete(id);
@@ -76,22 +100,33 @@ export class Cluster {
     await once(running, "exit");
   }
 
-  /** Ends all nodes, and removes what they have written. */
+  /** Kills all nodes and removes their files. */
   async stop() {
     for (const id of [...this.#processes.keys()]) await this.kill(id);
     await rm(this.folder, { recursive: true, force: true });
   }
 }
 
-/** Starts nodes, and waits until they serve. @param {{nodes?: number, more?: string}} [options] lines to add to their configuration */
-export async function startCluster({ nodes = 1, more = "[storage]\npreallocate_bytes = 1_048_576\n" } = {}) {
-  const [clients, peers] = [await addresses(nodes), await addresses(nodes)];
-  const rows = clients.map((client, at) => (
-    `[[node]]\nid = ${at + 1}\nclient = "${client}"\npeer = "${peers[at]}"\ndata_dir = "n${at + 1}"\n`));
+/**
+ * Starts nodes, and waits until they serve.
+ * @param {{nodes?: number, more?: string}} [options] `more` is added to their config.toml
+ */
+export async function startCluster({ nodes = 1, more = SMALL_LOG } = {}) {
+  const addresses = await freeAddresses(2 * nodes);
+  const clients = addresses.slice(0, nodes);
+  const peers = addresses.slice(nodes);
+  const sections = clients.flatMap((client, index) => [
+    "[[node]]",
+    `id = ${index + 1}`,
+    `client = "${client}"`,
+    `peer = "${peers[index]}"`,
+    `data_dir = "n${index + 1}"`,
+  ]);
+  const config = ["[cluster]", 'name = "test"', ...sections, more].join("\n");
   const cluster = new Cluster(await mkdtemp(join(tmpdir(), "quorate-test-")), clients);
   try {
-    await writeFile(join(cluster.folder, "config.toml"), `[cluster]\nname = "test"\n${rows.join("")}${more}`);
-    await Promise.all(clients.map((_, at) => cluster.start(at + 1, "readyz")));
+    await writeFile(join(cluster.folder, "config.toml"), config);
+    await Promise.all(clients.map((_, index) => cluster.start(index + 1, "readyz")));
     return cluster;
   } catch (error) {
     await cluster.stop();

@@ -1,103 +1,167 @@
-// Several things at once, or none of them.
+// Transactions: several operations that are executed together or not at all.
 
+import { checkOptions } from "./errors.js";
 import { asBytes, keysOf } from "./wire.js";
 
-/** @typedef {import("./wire.js").Data} Data */
-/** @typedef {import("./wire.js").Arguments} Arguments */
-/** @typedef {{succeeded: boolean, revision: number, results: Arguments[]}} Committed whether the conditions held, and what each operation gave, as docs/protocol.md has it */
+/** @import { Arguments, Data, Keys } from "./wire.js" */
+/**
+ * @typedef {object} Committed The result of a transaction.
+ * @property {boolean} succeeded whether all conditions held
+ * @property {number} revision
+ * @property {Arguments[]} results the result of each operation, as in docs/protocol.md
+ */
 
 /**
- * Conditions, what is done where they hold, and what is done `otherwise`.
+ * Conditions, the operations to execute if all of them hold, and those to execute `otherwise`.
  *
  *     new Txn().ifValue("ann", "100").put("ann", "70").increment("bob", 30)
  */
 export class Txn {
   /** @type {Arguments[]} */
   #compare = [];
-  /** @type {Arguments[][]} */
-  #lists = [[], []];
-  #at = 0;
+  /** @type {Arguments[]} */
+  #success = [];
+  /** @type {Arguments[]} */
+  #failure = [];
+  #branch = this.#success;
 
-  /** As they are sent. @returns {Arguments} */
+  /**
+   * The arguments of the request.
+   * @returns {Arguments}
+   */
   get given() {
-    return { compare: this.#compare, success: this.#lists[0], failure: this.#lists[1] };
+    return { compare: this.#compare, success: this.#success, failure: this.#failure };
   }
 
-  /** @param {Data} key @param {string} target @param {string} op @param {Uint8Array | number} value */
-  #if(key, target, op, value) {
+  /**
+   * @param {Data} key
+   * @param {string} target
+   * @param {string} op
+   * @param {Uint8Array | number} value
+   */
+  #require(key, target, op, value) {
     this.#compare.push({ key: asBytes(key), target, op, [target]: value });
     return this;
   }
 
-  /** @param {string} name @param {Arguments} given */
-  #do(name, given) {
-    this.#lists[this.#at].push({ [name]: given });
+  /**
+   * @param {string} name
+   * @param {Arguments} args
+   */
+  #add(name, args) {
+    this.#branch.push({ [name]: args });
     return this;
   }
 
-  /** Only if the key has that value. @param {Data} key @param {Data} value @param {"=" | "!=" | "<" | ">"} [op] */
+  /**
+   * Only if the key has that value.
+   * @param {Data} key
+   * @param {Data} value
+   * @param {"=" | "!=" | "<" | ">"} [op]
+   */
   ifValue(key, value, op = "=") {
-    return this.#if(key, "value", op, asBytes(value));
+    return this.#require(key, "value", op, asBytes(value));
   }
 
-  /** Only if there is no such key. @param {Data} key */
+  /**
+   * Only if there is no such key.
+   * @param {Data} key
+   */
   ifAbsent(key) {
-    return this.#if(key, "version", "=", 0);
+    return this.#require(key, "version", "=", 0);
   }
 
-  /** Only if there is such a key. @param {Data} key */
+  /**
+   * Only if there is such a key.
+   * @param {Data} key
+   */
   ifPresent(key) {
-    return this.#if(key, "version", ">", 0);
+    return this.#require(key, "version", ">", 0);
   }
 
-  /** Only if the key was last written at that revision. @param {Data} key @param {number} modRevision */
+  /**
+   * Only if the key was last written at that revision.
+   * @param {Data} key
+   * @param {number} modRevision
+   */
   ifUnchanged(key, modRevision) {
-    return this.#if(key, "mod_revision", "=", modRevision);
+    return this.#require(key, "mod_revision", "=", modRevision);
   }
 
-  /** Only if the key is there since that revision: so a lock's key is compared. @param {Data} key @param {number} createRevision */
+  /**
+   * Only if the key was created at that revision, and still exists.
+   * @param {Data} key
+   * @param {number} createRevision
+   */
   ifCreatedAt(key, createRevision) {
-    return this.#if(key, "create_revision", "=", createRevision);
+    return this.#require(key, "create_revision", "=", createRevision);
   }
 
-  /** Says from here on what is done where a condition does not hold. */
+  /** The operations after this are executed if a condition does not hold. */
   otherwise() {
-    this.#at = 1;
+    this.#branch = this.#failure;
     return this;
   }
 
-  /** Sets a key. @param {Data} key @param {Data} value @param {{lease?: number}} [options] */
-  put(key, value, { lease } = {}) {
-    return this.#do("put", { key: asBytes(key), value: asBytes(value), lease: lease || undefined });
+  /**
+   * Sets a key.
+   * @param {Data} key
+   * @param {Data} value
+   * @param {{lease?: number}} [options]
+   */
+  put(key, value, options = {}) {
+    checkOptions(options, ["lease"]);
+    const lease = options.lease || undefined;
+    return this.#add("put", { key: asBytes(key), value: asBytes(value), lease });
   }
 
-  /** Adds bytes at the end of a value. @param {Data} key @param {Data} value */
+  /**
+   * Adds bytes at the end of a value.
+   * @param {Data} key
+   * @param {Data} value
+   */
   append(key, value) {
-    return this.#do("append", { key: asBytes(key), value: asBytes(value) });
+    return this.#add("append", { key: asBytes(key), value: asBytes(value) });
   }
 
-  /** Adds to a decimal number. @param {Data} key @param {number | bigint} [by] */
+  /**
+   * Adds to a decimal number.
+   * @param {Data} key
+   * @param {number | bigint} [by]
+   */
   increment(key, by = 1) {
-    return this.#do("increment", { key: asBytes(key), by });
+    return this.#add("increment", { key: asBytes(key), by });
   }
 
-  /** Removes a key. @param {Data} key */
+  /**
+   * Deletes a key.
+   * @param {Data} key
+   */
   delete(key) {
-    return this.#do("delete", { key: asBytes(key) });
+    return this.#add("delete", { key: asBytes(key) });
   }
 
-  /** Removes keys. @param {import("./wire.js").Keys} keys */
+  /**
+   * Deletes a range of keys.
+   * @param {Keys} keys
+   */
   deleteRange(keys) {
-    return this.#do("delete_range", keysOf(keys));
+    return this.#add("delete_range", keysOf(keys));
   }
 
-  /** Reads a key, as of that moment. @param {Data} key */
+  /**
+   * Reads a key as the earlier operations left it.
+   * @param {Data} key
+   */
   get(key) {
-    return this.#do("get", { key: asBytes(key) });
+    return this.#add("get", { key: asBytes(key) });
   }
 
-  /** Does another one inside, with conditions of its own. @param {Txn} txn */
+  /**
+   * Adds a nested transaction with its own conditions.
+   * @param {Txn} txn
+   */
   transaction(txn) {
-    return this.#do("transaction", txn.given);
+    return this.#add("transaction", txn.given);
   }
 }

@@ -1,101 +1,233 @@
-// What becomes of keys, told without an end: over any node, and on the next one where it is lost.
+// One watch: delivers each change once and in order, and moves on when its node is lost.
+//
+// A shared connection cannot wait for a slow reader. So a watch whose buffer is full unsubscribes,
+// and later continues from the history of the nodes.
 
-import { Compacted, NotExecuted, failed } from "./errors.js";
+import { Compacted, NotExecuted, hasCode } from "./errors.js";
 import { encode } from "./msgpack.js";
-import { PATIENCE } from "./socket.js";
+import { withoutCredentials } from "./route.js";
+import { Wakeup, onAbort, sleep, startTimer } from "./waiting.js";
 import { Entry, entryOrNull } from "./wire.js";
 
-/** So often, in milliseconds, a node says how far it has told everything. */
-const PROGRESS = 1000;
-/** Another node may say something else. */
-const ELSEWHERE = ["overloaded", "no_leader", "not_leader", "unsupported", "timeout", "internal"];
-
 /**
- * @typedef {object} Change what became of a key
+ * @import { Result } from "./socket.js"
+ * @import { WatchPool } from "./watch-pool.js"
+ * @import { Arguments } from "./wire.js"
+ */
+/**
+ * @typedef {object} Change A write or a deletion of one key.
  * @property {"put" | "delete"} kind
- * @property {Entry} entry as the change left it; of a `delete` the key and the revision that removed it
+ * @property {Entry} entry the entry after the change; for a deletion, only key and revision
  * @property {number} revision
- * @property {Entry | null} previous what was there before, where that was asked for
+ * @property {Entry | null} previous the entry before the change, if that was requested
  */
 
-export class Watcher {
+/** A watch pauses when its unread changes exceed this size, and continues at half of it. */
+const BUFFER_BYTES = 16 << 20;
+/** Roughly the memory that an entry needs besides its key and value. */
+const ENTRY_OVERHEAD_BYTES = 512;
+/** Refusals that pass with time. */
+const TEMPORARY_CODES = ["overloaded", "no_leader", "not_leader", "timeout", "internal"];
+
+export class Watch {
+  /** The first revision not yet received; 0 until a watch "from now" has started. */
+  nextRevision;
+  /** @type {((change: Change) => void) | undefined} While set, takes changes unbuffered. */
+  collector;
+  #pool;
+  #route;
+  #request;
   /** @type {number | undefined} */
   #store;
-  /** @type {Map<string, Compacted>} */
-  #refusals = new Map();
+  /** @type {Change[]} */
+  #buffer = [];
+  #bufferedBytes = 0;
+  #received = new Wakeup();
+  #drained = new Wakeup();
+  #ended = new AbortController();
+  #subscription = new AbortController();
+  /** @type {(() => void)[]} */
+  #cleanups = [];
+  /** @type {Map<string, unknown>} How each node has failed since the watch last advanced. */
+  #failures = new Map();
+  #lastProblem = "the cluster is slow to answer";
 
-  /** @param {import("./route.js").Route} route @param {import("./socket.js").Dial} dial @param {string | undefined} token @param {import("./wire.js").Arguments} wanted @param {number} from */
-  constructor(route, dial, token, wanted, from) {
-    this.route = route;
-    this.dial = dial;
-    this.token = token;
-    this.wanted = wanted;
-    this.next = from;
+  /**
+   * Starts at once. The caller must call `end`.
+   * @param {WatchPool} pool
+   * @param {Arguments} request
+   * @param {number} fromRevision
+   * @param {AbortSignal} [signal]
+   */
+  constructor(pool, request, fromRevision, signal) {
+    // Throws here for a revision that cannot be sent. Later, that would look like a lost node.
+    encode(fromRevision);
+    this.nextRevision = fromRevision;
+    this.#pool = pool;
+    this.#route = pool.route();
+    this.#request = request;
+    for (const source of [signal, pool.closed]) {
+      this.#cleanups.push(onAbort(source, () => this.end(source?.reason)));
+    }
+    this.#run();
   }
 
-  /** Each change once, in order. Ends with `Compacted` where no node keeps what is next. @param {AbortSignal} [signal] @returns {AsyncGenerator<Change, void>} */
-  async *changes(signal) {
-    while (!signal?.aborted) {
-      const address = this.route.next();
-      let nobody = true;
-      /** @type {import("./socket.js").Socket | undefined} */
-      let socket;
-      try {
-        socket = await this.dial(address);
-        nobody = false;
-        this.#begin(socket);
-        for (let patience = PATIENCE; !signal?.aborted; patience = PROGRESS + PATIENCE) {
-          const replies = await socket.replies(patience, signal);
-          if (replies.length === 0) break;
-          for (const [id, result] of replies) yield* this.#take(address, id, result);
-        }
-      } catch (error) {
-        if (error instanceof NotExecuted && !ELSEWHERE.includes(error.code)) throw error;
-      } finally {
-        socket?.close();
+  /** @param {unknown} [reason] thrown to the reader after the buffered changes */
+  end(reason) {
+    this.#ended.abort(reason);
+    this.#subscription.abort(this.#ended.signal.reason);
+    for (const cleanup of this.#cleanups) cleanup();
+    this.#received.wake();
+    this.#drained.wake();
+  }
+
+  /**
+   * Waits until the watch has started and has received all changes up to a revision.
+   * @param {number} revision
+   * @param {number} deadline in milliseconds
+   */
+  async reach(revision, deadline) {
+    const cancelTimer = startTimer(deadline, () => {
+      const message = `no answer within ${deadline} ms: ${this.#lastProblem}`;
+      this.end(new NotExecuted("unreachable", message));
+    });
+    const { signal } = this.#ended;
+    while (this.nextRevision <= revision && !signal.aborted) await this.#received.wait();
+    cancelTimer();
+    signal.throwIfAborted();
+  }
+
+  /** @returns {AsyncGenerator<Change, void>} */
+  async *changes() {
+    for (;;) {
+      if (this.#buffer.length === 0) {
+        this.#ended.signal.throwIfAborted();
+        await this.#received.wait();
       }
-      await new Promise((resolve) => setTimeout(resolve, this.route.pause(nobody)));
+      // Taking from the end is cheap, and frees each change as soon as it has been read.
+      const batch = this.#buffer.splice(0).reverse();
+      for (let change = batch.pop(); change; change = batch.pop()) {
+        this.#bufferedBytes -= sizeOf(change);
+        if (this.#bufferedBytes <= BUFFER_BYTES / 2) this.#drained.wake();
+        yield change;
+      }
     }
   }
 
-  /** @param {import("./socket.js").Socket} socket */
-  #begin(socket) {
-    socket.send(encode([0, { hello: { session: 0, token: this.token ?? null, client: "quorate-js/0.2.0" } }]));
-    socket.send(encode([1, { watch: { ...this.wanted, from_revision: this.next, progress_ms: PROGRESS } }]));
-  }
-
-  /** @param {string} address @param {number} id @param {{ok?: any, error?: any, event?: any}} result @returns {Change[]} */
-  #take(address, id, { ok, error, event }) {
-    if (error) this.#refused(address, error);
-    if (ok && id === 1) {
-      this.#know(ok.store);
-      this.next ||= ok.revision + 1;
-      this.#refusals.clear();
-      this.route.succeeded();
+  async #run() {
+    const { signal } = this.#ended;
+    while (!signal.aborted) {
+      const address = this.#route.next();
+      const error = await this.#subscribe(address).catch((reason) => reason);
+      if (this.#subscription.signal.aborted) {
+        if (!signal.aborted && this.#bufferedBytes > BUFFER_BYTES / 2) await this.#drained.wait();
+        this.#route.hint(address);
+      } else {
+        this.#handleFailure(address, error);
+        await sleep(this.#route.pause(true), signal);
+      }
     }
-    if (!event) return [];
-    this.#know(event.store);
-    if (event.revision < this.next) return [];
-    this.next = event.revision + 1;
-    return event.events.map((/** @type {any} */ one) => (
-      { kind: one.kind, entry: new Entry(one.entry), revision: event.revision, previous: entryOrNull(one.previous) }));
   }
 
-  /** Hears which store it is: another one has other revisions. @param {number | undefined} store */
-  #know(store) {
+  /** @param {string} address */
+  #subscribe(address) {
+    this.#subscription = new AbortController();
+    const request = { ...this.#request, from_revision: this.nextRevision };
+    const receive = (/** @type {Result} */ result) => this.#receive(result);
+    return this.#pool.subscribe(address, request, receive, this.#subscription.signal);
+  }
+
+  /** @param {Result} result */
+  #receive({ ok, event }) {
+    const { store, revision } = event ?? ok;
     if (store && this.#store && store !== this.#store) {
-      throw new Compacted("the cluster's data are others now: read them, and watch anew", 0);
+      this.end(new Compacted("the cluster's data were replaced: read them, and watch anew", 0));
+      return;
     }
-    this.#store = store || this.#store;
+    this.#store ||= store;
+    if (event) this.#advance(revision, event.events);
+    else this.nextRevision ||= revision + 1;
+    this.#received.wake();
   }
 
-  /** @param {string} address @param {any} error @returns {never} */
-  #refused(address, error) {
-    const refusal = failed(error);
-    if (!(refusal instanceof Compacted)) throw refusal;
-    // Each node keeps what it has applied: only when all have forgotten it, is it gone.
-    this.#refusals.set(address, refusal);
-    if (this.#refusals.size < this.route.endpoints.length) throw new Error("another node may keep it");
-    throw [...this.#refusals.values()].reduce((one, other) => (one.revision > other.revision ? one : other));
+  /**
+   * @param {number} revision
+   * @param {Arguments[]} events
+   */
+  #advance(revision, events) {
+    this.#route.succeeded();
+    this.#failures.clear();
+    if (revision < this.nextRevision) return;
+    for (const { kind, entry, previous } of events) {
+      const change = { kind, entry: new Entry(entry), revision, previous: entryOrNull(previous) };
+      if (this.collector) {
+        this.collector(change);
+      } else {
+        this.#bufferedBytes += sizeOf(change);
+        this.#buffer.push(change);
+      }
+    }
+    this.nextRevision = revision + 1;
+    if (this.#bufferedBytes > BUFFER_BYTES) this.#subscription.abort();
   }
+
+  /**
+   * Ends the watch if no other node can do better.
+   * @param {string} address
+   * @param {Error} error
+   */
+  #handleFailure(address, error) {
+    this.#lastProblem = withoutCredentials(`${address}: ${error.message}`);
+    const dependsOnNode = hasCode(error, "compacted", "unsupported", ...TEMPORARY_CODES);
+    if (error instanceof NotExecuted && !dependsOnNode) return this.end(error);
+    this.#failures.set(address, error);
+    if (!this.#route.endpoints.every((other) => this.#failures.has(other))) return;
+    const failures = [...this.#failures.values()];
+    this.#failures.clear();
+    // A node that is down is not waited for: it may never come back.
+    const compacted = failures.filter((failure) => failure instanceof Compacted);
+    if (compacted.length > 0) this.end(compacted.sort((a, b) => b.revision - a.revision)[0]);
+    else if (failures.every((failure) => hasCode(failure, "unsupported"))) this.end(error);
+  }
+}
+
+/**
+ * Watches from the first call of `next` until the reader stops.
+ * @param {WatchPool} pool
+ * @param {Arguments} request
+ * @param {number} fromRevision
+ * @param {AbortSignal} [signal]
+ */
+export async function* watchChanges(pool, request, fromRevision, signal) {
+  const watch = new Watch(pool, request, fromRevision, signal);
+  try {
+    yield* watch.changes();
+  } finally {
+    watch.end();
+  }
+}
+
+/**
+ * Ends a stream quietly when the caller aborts it, and with an error when the client is closed.
+ * @param {AsyncGenerator<Change, void>} changes
+ * @param {AbortSignal} closed
+ * @param {AbortSignal} [signal]
+ * @returns {AsyncGenerator<Change, void>}
+ */
+export async function* untilStopped(changes, closed, signal) {
+  try {
+    for await (const change of changes) {
+      signal?.throwIfAborted();
+      closed.throwIfAborted();
+      yield change;
+    }
+  } catch (error) {
+    if (!signal?.aborted) throw closed.aborted ? closed.reason : error;
+  }
+}
+
+/** @param {Change} change */
+function sizeOf({ entry, previous }) {
+  const perEntry = ENTRY_OVERHEAD_BYTES + entry.key.length;
+  return perEntry + entry.value.length + (previous ? perEntry + previous.value.length : 0);
 }

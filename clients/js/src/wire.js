@@ -1,20 +1,35 @@
-// Keys, values and entries as they travel: docs/protocol.md, section 5.
+// Keys, values and entries (docs/protocol.md, section 5).
 
-const encoder = new TextEncoder();
-const decoder = new TextDecoder();
+import { checkOptions } from "./errors.js";
+import { utf8 } from "./msgpack.js";
 
-/** @typedef {string | Uint8Array} Data keys and values are bytes; text stands for its UTF-8 */
+// By default, a decoder drops U+FEFF at the start of a text.
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+
+/** @typedef {string | Uint8Array} Data A key or a value. Text is stored as UTF-8. */
 /** @typedef {Record<string, any>} Arguments */
-/** @typedef {{key?: Data, prefix?: Data, start?: Data, end?: Data}} Keys one key, those that begin so, or those from `start` on and before `end` */
+/**
+ * @typedef {object} Keys Selects keys by one of `key`, `prefix` and `start`.
+ * @property {Data} [key]
+ * @property {Data} [prefix]
+ * @property {Data} [start] the first key of a range
+ * @property {Data} [end] the first key after that range
+ */
 
-/** @param {Data} data @returns {Uint8Array} */
+const KEY_OPTIONS = ["key", "prefix", "start", "end"];
+
+/**
+ * Always returns a copy, so that the caller and the client never change each other's bytes.
+ * @param {Data} data
+ * @returns {Uint8Array}
+ */
 export function asBytes(data) {
-  if (typeof data === "string") return encoder.encode(data);
-  if (data instanceof Uint8Array) return data;
-  throw new TypeError(`keys and values are text or Uint8Array, and no ${typeof data}`);
+  if (typeof data === "string") return utf8(data);
+  if (data instanceof Uint8Array) return new Uint8Array(data);
+  throw new TypeError(`keys and values are text or Uint8Array, not ${typeof data}`);
 }
 
-/** A key as it was at some revision. */
+/** A key and its value at some revision. */
 export class Entry {
   /** @param {Record<string, any>} row */
   constructor(row) {
@@ -22,13 +37,13 @@ export class Entry {
     this.key = row.key;
     /** @type {Uint8Array} */
     this.value = row.value;
-    /** The revision that created it. @type {number} */
+    /** @type {number} The revision that created the key. */
     this.createRevision = row.create_revision;
-    /** The revision that wrote it last. @type {number} */
+    /** @type {number} The revision that last wrote the key. */
     this.modRevision = row.mod_revision;
-    /** How often it was written since. @type {number} */
+    /** @type {number} The number of writes since the key was created. */
     this.version = row.version;
-    /** The lease that it goes with; 0 for none. @type {number} */
+    /** @type {number} The lease that the key belongs to, or 0. */
     this.lease = row.lease ?? 0;
   }
 
@@ -42,39 +57,68 @@ export class Entry {
     return decoder.decode(this.value);
   }
 
-  /** What the value says as JSON. @returns {any} */
+  /**
+   * The value, parsed as JSON.
+   * @returns {any}
+   */
   json() {
-    return JSON.parse(this.text);
+    return JSON.parse(this.text.replace(/^\uFEFF/, ""));
   }
 }
 
 /** @param {Record<string, any> | null | undefined} row */
-export const entryOrNull = (row) => (row ? new Entry(row) : null);
+export function entryOrNull(row) {
+  return row ? new Entry(row) : null;
+}
 
-/** @param {Keys} keys @returns {Arguments} */
-export function keysOf({ key, prefix, start, end, ...rest }) {
-  const unknown = Object.keys(rest);
-  if (unknown.length > 0) throw new TypeError(`nothing is known of ${unknown.join(", ")}: say { prefix: "config/" }`);
+/**
+ * Checks and copies a selection of keys.
+ * @param {Keys} keys
+ * @param {string[]} [otherOptions] what else the object may contain
+ * @returns {Arguments}
+ */
+export function keysOf(keys, otherOptions = []) {
+  checkOptions(keys, [...KEY_OPTIONS, ...otherOptions]);
+  const { key, prefix, start, end } = keys;
   const named = Object.entries({ key, prefix, start }).filter(([, data]) => data !== undefined);
   if (named.length !== 1 || (end !== undefined && start === undefined)) {
-    throw new TypeError("one of `key`, `prefix` and `start` says which keys; `end` goes with `start`");
+    const rule = "one of `key`, `prefix` and `start` says which keys; `end` goes with `start`";
+    throw new TypeError(rule);
   }
   const [[name, data]] = named;
-  return { [name]: asBytes(/** @type {Data} */ (data)), end: end === undefined ? undefined : asBytes(end) };
+  return {
+    [name]: asBytes(/** @type {Data} */ (data)),
+    end: end === undefined ? undefined : asBytes(end),
+  };
 }
 
-/** The first key behind all that begin so; nothing where there is no such key. @param {Uint8Array} prefix */
-export function behind(prefix) {
+/**
+ * The first key after all keys with the prefix, if there is one.
+ * @param {Uint8Array} prefix
+ */
+export function prefixEnd(prefix) {
   const last = prefix.findLastIndex((byte) => byte < 0xff);
   if (last < 0) return undefined;
-  const key = prefix.slice(0, last + 1);
-  key[last] += 1;
-  return key;
+  // Not `slice`: on a Buffer, that makes no copy.
+  const end = new Uint8Array(prefix.subarray(0, last + 1));
+  end[last] += 1;
+  return end;
 }
 
-/** The first key behind a key. @param {Uint8Array} key */
+/**
+ * The first possible key after a key.
+ * @param {Uint8Array} key
+ */
 export function after(key) {
   const next = new Uint8Array(key.length + 1);
   next.set(key);
   return next;
+}
+
+/**
+ * @param {Uint8Array} left
+ * @param {Uint8Array} right
+ */
+export function sameBytes(left, right) {
+  return left.length === right.length && left.every((byte, index) => byte === right[index]);
 }

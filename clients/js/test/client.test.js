@@ -1,4 +1,4 @@
-// What is JavaScript's own: signals, the fixture, and what is left behind.
+// Calls, signals and closing.
 
 import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
@@ -6,8 +6,10 @@ import { after, before, test } from "node:test";
 
 import { Lost, NotExecuted, Txn, connect } from "../src/index.js";
 import { startCluster } from "../src/testing.js";
+import { eventually } from "./support.js";
 
-let [cluster, db] = [];
+let cluster;
+let db;
 
 before(async () => {
   cluster = await startCluster();
@@ -37,30 +39,45 @@ test("a signal ends a call, a watch and the wait for a lock", async () => {
   for await (const change of db.watch({ prefix: "s/", signal })) seen.push(change);
   assert.deepEqual(seen, []);
   await db.lock("s", async () => {
-    await assert.rejects(db.lock("s", () => {}, { signal: AbortSignal.timeout(200) }), { name: "TimeoutError" });
+    const waiting = db.lock("s", () => {}, { signal: AbortSignal.timeout(200) });
+    await assert.rejects(waiting, { name: "TimeoutError" });
   });
 });
 
-test("what is asked for in one go travels together, and in order", async () => {
-  const sums = await Promise.all(Array.from({ length: 500 }, () => db.increment("many")));
-  assert.deepEqual(sums, Array.from({ length: 500 }, (_, at) => at + 1));
+test("concurrent writes take effect in order, also beyond the window", async () => {
+  const sums = await Promise.all(Array.from({ length: 2500 }, () => db.increment("many")));
+  assert.deepEqual(sums, Array.from({ length: 2500 }, (_, at) => at + 1));
 });
 
 test("a call that cannot be sent is refused alone", async () => {
-  const long = ["1", "2", "3"].reduce((txn, key) => txn.put(key, new Uint8Array(900_000)), new Txn());
-  const calls = [db.put("i", "1"), db.increment("c", 1.5), db.increment("c", 2n ** 64n), db.put("n", 5), db.transaction(long), db.increment("good")];
+  const long = new Txn();
+  for (const key of ["1", "2", "3"]) long.put(key, new Uint8Array(900_000));
+  const calls = [
+    db.put("i", "1"),
+    db.increment("c", 1.5),
+    db.increment("c", 2n ** 64n),
+    db.put("n", 5),
+    db.transaction(long),
+    db.increment("good"),
+  ];
   const [good, half, large, value, much, last] = await Promise.allSettled(calls);
   assert.deepEqual([good.status, last.value], ["fulfilled", 1]);
-  assert.ok(half.reason instanceof TypeError && large.reason instanceof RangeError && value.reason instanceof TypeError);
+  assert.ok(half.reason instanceof TypeError);
+  assert.ok(large.reason instanceof RangeError);
+  assert.ok(value.reason instanceof TypeError);
   assert.equal(much.reason.code, "too_large");
 });
 
-test("close ends what lasts", async () => {
+test("close ends watches, leases and locks", async () => {
   const other = await connect(cluster.endpoints);
   await (await other.lease({ ttl: 30_000 })).put("lasts", "here");
-  const watching = assert.rejects(async () => { for await (const change of other.watch({ prefix: "nothing" })) assert.fail(change); }, /closed/);
+  const watching = assert.rejects(async () => {
+    for await (const change of other.watch({ prefix: "nothing" })) assert.fail(change);
+  }, /closed/);
   let holds;
-  const isHeld = new Promise((resolve) => { holds = resolve; });
+  const isHeld = new Promise((resolve) => {
+    holds = resolve;
+  });
   const holding = assert.rejects(other.lock("lasts", (lock) => new Promise((_, reject) => {
     holds();
     lock.signal.addEventListener("abort", () => reject(lock.signal.reason));
@@ -72,12 +89,13 @@ test("close ends what lasts", async () => {
   await db.lock("lasts", () => {}, { signal: AbortSignal.timeout(5000) });
 });
 
-test("an aborted write may have been executed, and can be found out", async () => {
+test("an aborted write may have been executed, and can be resolved", async () => {
   const end = new AbortController();
   const write = db.increment("aborted", 1, { signal: end.signal });
   setTimeout(() => end.abort());
   const error = await write.then(() => null, (reason) => reason);
-  if (error) assert.equal((await db.resolve(error))?.number ?? 0, Number((await db.get("aborted"))?.text ?? 0));
+  const sum = error ? (await db.resolve(error))?.number ?? 0 : 1;
+  assert.equal(sum, Number((await db.get("aborted"))?.text ?? 0));
 });
 
 test("mistakes are named", async () => {
@@ -88,23 +106,22 @@ test("mistakes are named", async () => {
   await assert.rejects(cluster.kill(7), /node 7/);
 });
 
-test("nobody there is told in time", async () => {
+test("connect fails at its deadline if no node answers", async () => {
   const empty = await startCluster();
   const { endpoints } = empty;
   await empty.stop();
-  await assert.rejects(connect(endpoints, { deadline: 300 }), (error) => error instanceof NotExecuted && error.mayRetry);
+  const mayRetry = (error) => error instanceof NotExecuted && error.mayRetry;
+  await assert.rejects(connect(endpoints, { deadline: 300 }), mayRetry);
 });
 
-test("nothing is left of many clients", async () => {
-  const comeAndGo = async (count) => {
-    for (let left = count; left > 0; left -= 1) {
-      const one = await connect(cluster.endpoints);
-      await one.get("a");
-      await one.close();
-    }
-    await new Promise((resolve) => { setTimeout(resolve, 1500); });
-    return readdirSync("/proc/self/fd").length;
-  };
-  const few = await comeAndGo(10);
-  assert.ok(await comeAndGo(200) <= few + 2);
+test("closed clients leave no open files", async () => {
+  const openFiles = () => readdirSync("/proc/self/fd").length;
+  const atStart = openFiles();
+  await db.put("followed", "");
+  for (let count = 0; count < 200; count += 1) {
+    const other = await connect(cluster.endpoints);
+    await other.follow({ prefix: "followed" }).next();
+    await other.close();
+  }
+  await eventually(() => openFiles() <= atStart + 2);
 });

@@ -1,13 +1,21 @@
-// Does what the scenarios say, with this client: a line of JSON for each thing to do, and one for what came of it.
+// Runs the steps of clients/scenarios.json: one line of JSON in, one line with the result out.
 
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { Compacted, Lost, NotExecuted, Txn, Unknown, connect } from "../src/index.js";
+import { collect, together } from "./support.js";
 
 const endpoints = process.argv[2];
-let [db, unknown, changes, lock, lease, held, release] = [];
+let db;
+let unknown;
+let changes;
+let lock;
+let lease;
+let held;
+let release;
 
-const foundOut = async (error) => {
+const resolveUnknown = async (error) => {
   for (;;) {
     try {
       return await db.resolve(error);
@@ -17,16 +25,14 @@ const foundOut = async (error) => {
   }
 };
 
-const collected = async (rows) => {
-  const all = [];
-  for await (const row of rows) all.push(row);
-  return all;
-};
-
-const deeds = {
-  open: async (deadline = 10_000) => { db = await connect(endpoints, { deadline }); },
+const steps = {
+  open: async (deadline = 10_000) => {
+    db = await connect(endpoints, { deadline });
+  },
   close: () => db.close(),
-  put: async (key, value) => { await db.put(key, value); },
+  put: async (key, value) => {
+    await db.put(key, value);
+  },
   get: async (key, consistency) => (await db.get(key, { consistency }))?.text ?? null,
   append: (key, value) => db.append(key, value),
   increment: async (key, by = 1) => String(await db.increment(key, BigInt(by))),
@@ -39,13 +45,21 @@ const deeds = {
     return db.putIf(key, value, entry);
   },
   "delete if": (key, expect) => db.deleteIf(key, expect),
-  scan: async (prefix) => (await collected(db.scan({ prefix }))).map((entry) => `${entry.name}=${entry.text}`),
-  fill: async (prefix, count) => {
-    await Promise.all(Array.from({ length: count }, (_, number) => db.put(`${prefix}${String(number).padStart(5, "0")}`, String(number))));
+  scan: async (prefix) => {
+    const entries = await collect(db.scan({ prefix }));
+    return entries.map((entry) => `${entry.name}=${entry.text}`);
   },
-  count: async (prefix) => (await collected(db.scan({ prefix }))).length,
-  transfer: async (source, target, balance, amount) => (
-    await db.transaction(new Txn().ifValue(source, balance).increment(source, -amount).increment(target, amount))).succeeded,
+  fill: async (prefix, count) => {
+    await together(count, (index) => db.put(prefix + String(index).padStart(5, "0"), `${index}`));
+  },
+  count: async (prefix) => (await collect(db.scan({ prefix }))).length,
+  transfer: async (source, target, balance, amount) => {
+    const txn = new Txn()
+      .ifValue(source, balance)
+      .increment(source, -amount)
+      .increment(target, amount);
+    return (await db.transaction(txn)).succeeded;
+  },
   increments: async (key, count, atOnce) => {
     let left = count;
     await Promise.all(Array.from({ length: atOnce }, async () => {
@@ -56,27 +70,37 @@ const deeds = {
             await db.increment(key);
             isDone = true;
           } catch (error) {
-            if (error instanceof Unknown) isDone = (await foundOut(error)) !== null;
+            if (error instanceof Unknown) isDone = (await resolveUnknown(error)) !== null;
             else if (!error.mayRetry) throw error;
           }
         }
       }
     }));
   },
-  order: async (key, count) => { await Promise.all(Array.from({ length: count }, (_, number) => db.append(key, `${number},`))); },
-  resolve: async () => ((await foundOut(unknown)) === null ? "not executed" : "executed"),
-  watch: (prefix, fromRevision) => { changes = db.watch({ prefix, fromRevision }); },
-  follow: (prefix) => { changes = db.follow({ prefix }); },
+  order: async (key, count) => {
+    await together(count, (index) => db.append(key, `${index},`));
+  },
+  resolve: async () => ((await resolveUnknown(unknown)) === null ? "not executed" : "executed"),
+  watch: (prefix, fromRevision) => {
+    changes = db.watch({ prefix, fromRevision });
+  },
+  follow: (prefix) => {
+    changes = db.follow({ prefix });
+  },
   next: async () => {
     const { value } = await changes.next();
     return [value.kind, value.entry.name, value.entry.text];
   },
-  unwatch: async () => { await changes.return(); },
+  unwatch: async () => {
+    await changes.return();
+  },
   "take lock": (name, ttl = 10_000, wait = undefined) => new Promise((taken, refused) => {
     held = db.lock(name, async (one) => {
       lock = one;
       taken(null);
-      await new Promise((resolve) => { release = resolve; });
+      await new Promise((resolve) => {
+        release = resolve;
+      });
     }, { ttl, signal: wait ? AbortSignal.timeout(wait) : undefined });
     held.catch(refused);
   }),
@@ -85,17 +109,23 @@ const deeds = {
     await held;
   },
   "lose lock": () => held,
-  "send holder away": async () => { await db.call("lease_revoke", { lease: lock.lease.number }); },
-  "put under lock": async (key, value) => (await lock.transaction(new Txn().put(key, value))).succeeded,
+  "send holder away": async () => {
+    await db.call("lease_revoke", { lease: lock.lease.number });
+  },
+  "put under lock": async (key, value) => {
+    return (await lock.transaction(new Txn().put(key, value))).succeeded;
+  },
   "take lease": async (ttl, key, value) => {
     lease = await db.lease({ ttl });
     await lease.put(key, value);
   },
   "release lease": () => lease.release(),
-  compact: async () => { await db.call("compact", { revision: await db.put("compact", "") }); },
+  compact: async () => {
+    await db.call("compact", { revision: await db.put("compact", "") });
+  },
   state: () => db.state,
   tasks: async () => {
-    await new Promise((resolve) => setTimeout(resolve, 50));
+    await sleep(50);
     return process.getActiveResourcesInfo().filter((name) => name === "Timeout").length;
   },
   "open and close": async (count) => {
@@ -115,7 +145,7 @@ const deeds = {
   },
 };
 
-function how(error) {
+function describe(error) {
   if (error instanceof Compacted) return "compacted";
   if (error instanceof NotExecuted) return `not executed: ${error.code}`;
   if (error instanceof Unknown) return "unknown";
@@ -124,12 +154,12 @@ function how(error) {
 }
 
 for await (const line of createInterface({ input: process.stdin })) {
-  const { tag, do: [name, ...given] } = JSON.parse(line);
-  Promise.resolve().then(() => deeds[name](...given)).then(
+  const { tag, do: [name, ...args] } = JSON.parse(line);
+  Promise.resolve().then(() => steps[name](...args)).then(
     (ok) => ({ ok: ok ?? null }),
     (error) => {
       if (error instanceof Unknown) unknown = error;
-      return { fails: how(error) };
+      return { fails: describe(error) };
     },
-  ).then((came) => process.stdout.write(`${JSON.stringify({ tag, ...came })}\n`));
+  ).then((result) => process.stdout.write(`${JSON.stringify({ tag, ...result })}\n`));
 }

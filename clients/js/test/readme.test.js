@@ -1,4 +1,4 @@
-// Each example of the README runs as it stands.
+// Each example of the README runs as written.
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
@@ -10,11 +10,13 @@ import { startCluster } from "../src/testing.js";
 
 const readme = readFileSync(new URL("../README.md", import.meta.url), "utf8");
 const examples = [...readme.matchAll(/```js\n(.*?)```/gs)].map(([, example]) => example);
-// Inside of the package, where its own name leads to itself.
+// Inside the package, so that the examples can import it by name.
 const folder = mkdtempSync(fileURLToPath(new URL("readme-", import.meta.url)));
 let cluster;
 
-before(async () => { cluster = await startCluster(); });
+before(async () => {
+  cluster = await startCluster();
+});
 
 after(async () => {
   await cluster.stop();
@@ -23,11 +25,12 @@ after(async () => {
 
 test("there are examples", () => assert.ok(examples.length >= 6));
 
-for (const [place, example] of examples.entries()) {
-  test(`example ${place + 1} runs`, () => {
-    const file = `${folder}/${place}.js`;
+for (const [index, example] of examples.entries()) {
+  test(`example ${index + 1} runs`, () => {
+    const file = `${folder}/${index}.js`;
     writeFileSync(file, example.replaceAll(/127\.0\.0\.1:7101[\d.:,]*/g, cluster.endpoints));
-    const { status, stdout, stderr } = spawnSync(process.execPath, [file], { encoding: "utf8", timeout: 60_000 });
+    const options = { encoding: "utf8", timeout: 60_000 };
+    const { status, stdout, stderr } = spawnSync(process.execPath, [file], options);
     assert.equal(status, 0, stdout + stderr);
   });
 }

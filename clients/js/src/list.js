@@ -1,0 +1,228 @@
+// Reading many keys: page by page, all at one revision, or followed by their changes.
+
+import { Compacted, hasCode, isTemporary } from "./errors.js";
+import { Watch } from "./watch.js";
+import { Entry, after, prefixEnd, sameBytes } from "./wire.js";
+
+/**
+ * @import { Client, Options } from "./client.js"
+ * @import { Change } from "./watch.js"
+ * @import { WatchPool } from "./watch-pool.js"
+ * @import { Arguments } from "./wire.js"
+ */
+/** @typedef {{entries: Entry[], revision: number}} Listing Keys in order, at one revision. */
+
+/** Reads one range of keys. */
+export class RangeReader {
+  #client;
+  #keys;
+  #options;
+
+  /**
+   * @param {Client} client
+   * @param {Arguments} keys
+   * @param {Options} options for each request
+   */
+  constructor(client, keys, { deadline = client.deadline, signal }) {
+    this.#client = client;
+    this.#keys = keys;
+    this.#options = { deadline, signal };
+  }
+
+  /**
+   * Yields the entries at one revision. Unless the caller chose that revision, a scan that
+   * outlasts the history moves on to the current one: it cannot take back what it has yielded.
+   * @param {number} [chosenRevision]
+   * @returns {AsyncGenerator<Entry, void>}
+   */
+  async *scan(chosenRevision) {
+    let page = await this.#page(undefined, chosenRevision);
+    yield* page.entries;
+    while (page.next) {
+      try {
+        page = await this.#page(page.next, page.revision);
+      } catch (error) {
+        if (chosenRevision || !lacksHistory(error)) throw error;
+        page = await this.#page(page.next);
+      }
+      yield* page.entries;
+    }
+  }
+
+  /**
+   * Reads all entries at one revision, however short the history is.
+   * @param {WatchPool} pool
+   * @returns {Promise<Listing>}
+   */
+  async readAll(pool) {
+    try {
+      const { entries, firstRevision } = await this.pages({ atOneRevision: true });
+      return { entries, revision: firstRevision };
+    } catch (error) {
+      if (!lacksHistory(error)) throw error;
+    }
+    for (;;) {
+      const watch = new Watch(pool, this.#keys, 0, this.#options.signal);
+      try {
+        return await this.#listBeside(watch);
+      } catch (error) {
+        if (!(error instanceof Compacted)) throw error;
+      } finally {
+        watch.end();
+      }
+    }
+  }
+
+  /**
+   * Yields the entries, then their changes. After a gap, lists again and yields the difference.
+   * @param {WatchPool} pool
+   * @returns {AsyncGenerator<Change, void>}
+   */
+  async *follow(pool) {
+    const request = { ...this.#keys, return_previous: true };
+    /** @type {Map<string, Entry>} */
+    const known = new Map();
+    let hasStarted = false;
+    for (;;) {
+      this.#options.signal?.throwIfAborted();
+      const watch = new Watch(pool, request, 0, this.#options.signal);
+      try {
+        yield* track(known, difference(known, await this.#listBeside(watch)));
+        hasStarted = true;
+        yield* track(known, watch.changes());
+      } catch (error) {
+        const goesOn = error instanceof Compacted || (hasStarted && isTemporary(error));
+        if (!goesOn) throw error;
+      } finally {
+        watch.end();
+      }
+    }
+  }
+
+  /**
+   * Reads all pages, either at the revision of the first or each at the current revision.
+   * @param {{atOneRevision: boolean}} options
+   */
+  async pages({ atOneRevision }) {
+    let page = await this.#page();
+    const { entries, revision: firstRevision } = page;
+    while (page.next) {
+      page = await this.#page(page.next, atOneRevision ? firstRevision : undefined);
+      for (const entry of page.entries) entries.push(entry);
+    }
+    return { entries, firstRevision, lastRevision: page.revision };
+  }
+
+  /**
+   * Lists without any history. The watch starts before the first page and runs past the last, so
+   * each key either did not change meanwhile, or the watch has its latest change.
+   * @param {Watch} watch a new watch; it continues right after the revision of the listing
+   * @returns {Promise<Listing>}
+   */
+  async #listBeside(watch) {
+    /** @type {Map<string, Change>} */
+    const latest = new Map();
+    watch.collector = (change) => latest.set(idOf(change.entry), change);
+    await watch.reach(0, this.#options.deadline);
+    const { entries, firstRevision, lastRevision } = await this.pages({ atOneRevision: false });
+    if (firstRevision === lastRevision && watch.nextRevision <= lastRevision) {
+      // The pages agree and are ahead of the watch, so there is nothing to wait for.
+      latest.clear();
+      watch.nextRevision = lastRevision + 1;
+    }
+    await watch.reach(lastRevision, this.#options.deadline);
+    watch.collector = undefined;
+    return { entries: merge(entries, latest), revision: watch.nextRevision - 1 };
+  }
+
+  /**
+   * @param {Uint8Array} [start] by default, the start of the range
+   * @param {number} [revision] by default, the current one
+   * @returns {Promise<Listing & {next?: Uint8Array}>}
+   */
+  async #page(start, revision) {
+    const { prefix } = this.#keys;
+    const range = prefix ? { start: prefix, end: prefixEnd(prefix) } : this.#keys;
+    const request = { ...range, start: start ?? range.start, revision };
+    const page = await this.#client.call("range", request, this.#options);
+    return {
+      entries: page.entries.map((/** @type {Arguments} */ row) => new Entry(row)),
+      revision: revision || page.revision,
+      next: page.more ? after(page.entries.at(-1).key) : undefined,
+    };
+  }
+}
+
+/** @param {unknown} error */
+function lacksHistory(error) {
+  return hasCode(error, "compacted", "unsupported");
+}
+
+/**
+ * The key with one character per byte: usable in a Map, and sorted like the bytes.
+ * @param {Entry} entry
+ */
+function idOf(entry) {
+  return Array.from(entry.key, (byte) => String.fromCharCode(byte)).join("");
+}
+
+/**
+ * @param {Map<string, Entry>} entries
+ * @param {Change} change
+ */
+function apply(entries, { kind, entry }) {
+  if (kind === "put") entries.set(idOf(entry), entry);
+  else entries.delete(idOf(entry));
+}
+
+/**
+ * @param {Entry[]} entries
+ * @param {Map<string, Change>} changes
+ */
+function merge(entries, changes) {
+  if (changes.size === 0) return entries;
+  const merged = new Map(entries.map((entry) => [idOf(entry), entry]));
+  for (const change of changes.values()) apply(merged, change);
+  return [...merged].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, entry]) => entry);
+}
+
+/**
+ * Passes changes on, and applies each to the known entries.
+ * @param {Map<string, Entry>} known
+ * @param {Iterable<Change> | AsyncIterable<Change>} changes
+ */
+async function* track(known, changes) {
+  for await (const change of changes) {
+    apply(known, change);
+    yield change;
+  }
+}
+
+/**
+ * The changes that turn the known entries into the listing.
+ * @param {Map<string, Entry>} known
+ * @param {Listing} listing
+ * @returns {Generator<Change, void>}
+ */
+function* difference(known, { entries, revision }) {
+  const missing = new Map(known);
+  for (const entry of entries) {
+    const id = idOf(entry);
+    const previous = missing.get(id) ?? null;
+    missing.delete(id);
+    // A restored store can have another value under the same revision.
+    const sameRevision = previous?.modRevision === entry.modRevision;
+    if (sameRevision && sameBytes(previous.value, entry.value)) continue;
+    yield { kind: "put", entry, revision: entry.modRevision, previous };
+  }
+  for (const [id, previous] of missing) {
+    const entry = new Entry({
+      key: Uint8Array.from(id, (character) => character.charCodeAt(0)),
+      value: new Uint8Array(),
+      create_revision: 0,
+      mod_revision: revision,
+      version: 0,
+    });
+    yield { kind: "delete", entry, revision, previous };
+  }
+}

@@ -1,0 +1,272 @@
+// Locks, shared with the clients in other languages and with the command line.
+
+import { Compacted, Lost, hasCode, isTemporary } from "./errors.js";
+import { Lease, RETRY_MS, foundEmpty } from "./lease.js";
+import { placeKey, readLine, repairPlace } from "./line.js";
+import { Txn } from "./txn.js";
+import { link, onAbort, sleep, startTimer, unlessAborted, waitAtMost } from "./waiting.js";
+import { asBytes, sameBytes } from "./wire.js";
+
+/**
+ * @import { Client, Options } from "./client.js"
+ * @import { Session } from "./session.js"
+ * @import { Committed } from "./txn.js"
+ * @import { Data } from "./wire.js"
+ */
+/**
+ * @typedef {object} LockOptions All times are in milliseconds.
+ * @property {number} [wait] how long to wait; 0 takes only a free lock; no limit by default
+ * @property {AbortSignal} [signal] ends the waiting, but not the work
+ * @property {number} [ttl] how long others wait for a holder that died; 10,000 by default
+ * @property {Data} [holder] how this program appears in `quorate lock --list`
+ * @property {number} [deadline] the limit of each single request
+ */
+
+/** The least time allowed for joining the line, so that a short `wait` still gets a free lock. */
+const JOIN_MS = 1000;
+/** How long a contender that gives up waits for the cluster to confirm that it has left. */
+const LEAVE_MS = 1000;
+
+/** A lock that is held. `Client.lock` passes it to the work. */
+export class Lock {
+  /**
+   * @param {Lease} lease
+   * @param {Uint8Array} key
+   * @param {number} fence
+   */
+  constructor(lease, key, fence) {
+    this.lease = lease;
+    this.key = key;
+    /** Higher than that of every earlier holder, so other systems can refuse an outdated one. */
+    this.fence = fence;
+  }
+
+  /** Aborted when the lock is lost. */
+  get signal() {
+    return this.lease.signal;
+  }
+
+  /**
+   * Executes a transaction only if the lock is still held when it arrives. Throws `Lost` if not.
+   * @param {Txn} txn
+   * @param {Options} [options]
+   * @returns {Promise<Committed>}
+   */
+  async transaction(txn, options) {
+    const guarded = new Txn().ifCreatedAt(this.key, this.fence).transaction(txn);
+    const outer = await this.lease.client.transaction(guarded, options);
+    if (!outer.succeeded) throw new Lost("the lock is not held any more: nothing was done");
+    const { succeeded, results } = outer.results[0];
+    return { succeeded, revision: outer.revision, results };
+  }
+}
+
+/** One attempt to get a lock. */
+export class Contender {
+  #client;
+  #session;
+  #name;
+  #ttl;
+  #holder;
+  #wait;
+  #deadline;
+  #startedAt = performance.now();
+  #stopped = new AbortController();
+  #cancelTimer = () => {};
+
+  /**
+   * @param {Client} client
+   * @param {Session} session
+   * @param {string} name
+   * @param {LockOptions} options
+   */
+  constructor(client, session, name, options) {
+    const { ttl = 10_000, holder = "a program in JavaScript", wait = Infinity } = options;
+    if (typeof wait !== "number" || !(wait >= 0)) {
+      throw new RangeError("`wait` is a number of milliseconds, 0 or more");
+    }
+    this.#client = client;
+    this.#session = session;
+    this.#name = `${name}`;
+    this.#ttl = ttl;
+    this.#holder = asBytes(holder);
+    this.#wait = wait;
+    this.#deadline = options.deadline;
+  }
+
+  /**
+   * Waits for the lock, also through outages. If this throws, it has left the line.
+   * @param {(AbortSignal | undefined)[]} signals end the waiting
+   */
+  async acquire(...signals) {
+    const { signal } = this.#stopped;
+    const unlink = link(this.#stopped, ...signals);
+    if (this.#wait > 0) this.#stopAfter(Math.max(this.#wait, JOIN_MS));
+    try {
+      for (;;) {
+        signal.throwIfAborted();
+        try {
+          return await this.#joinAndWait();
+        } catch (error) {
+          signal.throwIfAborted();
+          const lostPlace = error instanceof Lost || hasCode(error, "not_found");
+          if (this.#wait === 0 || !(lostPlace || isTemporary(error))) throw error;
+        }
+        await sleep(RETRY_MS, signal);
+      }
+    } finally {
+      this.#cancelTimer();
+      unlink();
+    }
+  }
+
+  /** @param {number} limitMs counted from the start of the attempt */
+  #stopAfter(limitMs) {
+    const stop = () => {
+      const isCutOff = this.#client.state !== "connected";
+      const cause = isCutOff ? ": the cluster does not answer" : "";
+      const message = `lock "${this.#name}" was not acquired within ${this.#wait} ms${cause}`;
+      this.#stopped.abort(new DOMException(message, "TimeoutError"));
+    };
+    this.#cancelTimer();
+    const leftMs = this.#startedAt + limitMs - performance.now();
+    if (leftMs > 0) this.#cancelTimer = startTimer(leftMs, stop);
+    else stop();
+  }
+
+  async #joinAndWait() {
+    const lease = new Lease(this.#client, this.#ttl);
+    const interrupted = new AbortController();
+    const { signal } = interrupted;
+    const unlink = link(interrupted, this.#stopped.signal, lease.signal);
+    // The grant gets no signal, because only its answer names the lease to revoke.
+    const options = { deadline: this.#deadline };
+    const granting = lease.begin(options);
+    try {
+      await unlessAborted(granting, signal);
+      const key = placeKey(this.#name, lease.number);
+      const fence = await unlessAborted(lease.put(key, this.#holder, options), signal);
+      await this.#waitForTurn(key, fence, signal);
+      signal.throwIfAborted();
+      if (lease.isLost) throw placeLost();
+      return new Lock(lease, key, fence);
+    } catch (error) {
+      const leaving = granting.then(() => lease.release(), () => {});
+      if (this.#client.state === "connected") await waitAtMost(LEAVE_MS, leaving);
+      throw error;
+    } finally {
+      unlink();
+    }
+  }
+
+  /**
+   * Watches only the place directly ahead, so that each release wakes one contender.
+   * @param {Uint8Array} key
+   * @param {number} fence the revision that created the key
+   * @param {AbortSignal} signal
+   */
+  async #waitForTurn(key, fence, signal) {
+    for (;;) {
+      try {
+        const reading = readLine(this.#client, this.#name, this.#deadline);
+        const { places, revision } = await unlessAborted(reading, signal);
+        // A shared read may be older than this place.
+        if (revision < fence) continue;
+        const position = places.findIndex((place) => sameBytes(place.key, key));
+        if (position < 0) throw placeLost();
+        if (position === 0) return;
+        const ahead = places[position - 1];
+        if (ahead.lease === 0) {
+          await unlessAborted(repairPlace(this.#client, ahead), signal);
+        } else {
+          this.#stopAfter(this.#wait);
+          await this.#watchPlace(ahead.key, revision, signal);
+        }
+      } catch (error) {
+        if (signal.aborted || this.#wait === 0 || !isTemporary(error)) throw error;
+        await sleep(RETRY_MS, signal);
+      }
+    }
+  }
+
+  /**
+   * Also returns when the leader changes, so that the next watch is on the new one.
+   * On a follower, each handover of the lock would wait for a heartbeat.
+   * @param {Uint8Array} key
+   * @param {number} revision
+   * @param {AbortSignal} signal
+   */
+  async #watchPlace(key, revision, signal) {
+    const stop = new AbortController();
+    const unlink = link(stop, signal, this.#session.connection.signal);
+    await waitForDeletion(this.#client, key, revision, stop.signal).finally(unlink);
+    signal.throwIfAborted();
+  }
+}
+
+/**
+ * Runs the work, then releases the lock. Throws `Lost` unless the lock was held all the time.
+ * @template T
+ * @param {Lock} lock
+ * @param {(lock: Lock) => Promise<T> | T} work
+ * @returns {Promise<T>}
+ */
+export async function hold(lock, work) {
+  const { lease } = lock;
+  let stopListening = () => {};
+  // If the key cannot be watched, the renewals and the release still notice a loss.
+  releaseWhenDeleted(lock).catch(() => {});
+  let result;
+  try {
+    result = await new Promise((resolve, reject) => {
+      stopListening = onAbort(lease.signal, () => reject(lockLost()));
+      if (!lease.signal.aborted) Promise.resolve(work(lock)).then(resolve, reject);
+    });
+    // While the work blocks the event loop, no timer and no watch can report a loss.
+    if (lease.isLost) throw lockLost();
+  } finally {
+    stopListening();
+    await lease.release();
+  }
+  if (foundEmpty.has(lease)) throw lockLost();
+  return result;
+}
+
+/** @param {Lock} lock */
+async function releaseWhenDeleted({ lease, key, fence, signal }) {
+  const { client } = lease;
+  let heldAt = fence;
+  while (!(await waitForDeletion(client, key, heldAt, signal))) {
+    const { entry, revision } = await client.call("get", { key }, { deadline: Infinity, signal });
+    if (entry?.create_revision !== fence) break;
+    heldAt = revision;
+  }
+  await lease.release();
+}
+
+/**
+ * @param {Client} client
+ * @param {Uint8Array} key
+ * @param {number} revision a revision at which the key existed
+ * @param {AbortSignal} signal
+ * @returns {Promise<boolean>} true if it was deleted; false if the caller must read it again
+ */
+async function waitForDeletion(client, key, revision, signal) {
+  try {
+    // A write counts as well: it may have taken the key off its lease.
+    for await (const { kind } of client.watch({ key, fromRevision: revision + 1, signal })) {
+      return kind === "delete";
+    }
+  } catch (error) {
+    if (!(error instanceof Compacted)) throw error;
+  }
+  return false;
+}
+
+function placeLost() {
+  return new Lost("the place in the lock's line was lost");
+}
+
+function lockLost() {
+  return new Lost("the lock was lost while it was held");
+}

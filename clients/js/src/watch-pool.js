@@ -1,0 +1,194 @@
+// The connections that the watches of a client share.
+//
+// A node limits both the connections of an address and the watches of a connection. So a second
+// connection to a node is opened only when the first is full. The session's connection is not
+// used: a flood of events must not delay the renewal of a lease.
+
+import { errorFrom } from "./errors.js";
+import { encode } from "./msgpack.js";
+import { Route } from "./route.js";
+import { PATIENCE_MS } from "./socket.js";
+import { onAbort, sleep, unlessAborted } from "./waiting.js";
+
+/**
+ * @import { Dial, Result, Socket } from "./socket.js"
+ * @import { Arguments } from "./wire.js"
+ */
+/** @typedef {{receive: (result: Result) => void, fail: (error: unknown) => void}} Subscriber */
+
+/** How often a healthy node reports progress on each watch. */
+const PROGRESS_MS = 1000;
+/** The default of `limits.watches_per_session`. A node names a lower limit when it refuses. */
+const DEFAULT_CAPACITY = 128;
+const CONNECTION_FULL = /this connection has \d+ watches, the limit is ([1-9]\d*)/;
+/** How long a failure to connect is reused, so that 500 watches do not each dial a dead node. */
+const REDIAL_MS = 100;
+
+export class WatchPool {
+  /** @type {Set<Connection>} */
+  #connections = new Set();
+  /** @type {Map<string, number>} */
+  #capacities = new Map();
+  #sessionRoute;
+  #dial;
+
+  /**
+   * @param {Route} sessionRoute
+   * @param {Dial} dial
+   * @param {AbortSignal} closed aborted when the client is closed
+   */
+  constructor(sessionRoute, dial, closed) {
+    this.#sessionRoute = sessionRoute;
+    this.#dial = dial;
+    this.closed = closed;
+  }
+
+  /** A route for one watch, starting at the leader: followers can be a heartbeat late. */
+  route() {
+    const route = new Route(this.#sessionRoute.endpoints);
+    route.hint(this.#sessionRoute.current);
+    return route;
+  }
+
+  /**
+   * Watches on one node. Always ends by throwing: a refusal, a lost connection, or an abort.
+   * @param {string} address
+   * @param {Arguments} request
+   * @param {(result: Result) => void} receive
+   * @param {AbortSignal} signal
+   */
+  async subscribe(address, request, receive, signal) {
+    for (;;) {
+      try {
+        await this.#connectionTo(address).subscribe(request, receive, signal);
+      } catch (error) {
+        const [, limit] = CONNECTION_FULL.exec(String(error)) ?? [];
+        if (!limit) throw error;
+        this.#capacities.set(address, Number(limit));
+      }
+    }
+  }
+
+  /** @param {string} address */
+  #connectionTo(address) {
+    const capacity = this.#capacities.get(address) ?? DEFAULT_CAPACITY;
+    for (const connection of this.#connections) {
+      if (connection.address === address && connection.users < capacity) return connection;
+    }
+    const connection = new Connection(address, this.#open(address));
+    this.#connections.add(connection);
+    connection.run()
+      .catch(() => sleep(REDIAL_MS, this.closed))
+      .then(() => this.#connections.delete(connection));
+    return connection;
+  }
+
+  /** @param {string} address */
+  async #open(address) {
+    const socket = await this.#dial(address, this.closed);
+    try {
+      const { error } = await socket.hello(0);
+      if (error) throw errorFrom(error);
+      return socket;
+    } catch (error) {
+      socket.close();
+      throw error;
+    }
+  }
+}
+
+/** One connection, which passes each reply to the watch that it belongs to. */
+class Connection {
+  /** The number of watches that use this connection or wait for it to open. */
+  users = 0;
+  /** @type {Map<number, Subscriber>} */
+  #subscribers = new Map();
+  #opening;
+  /** @type {unknown} */
+  #endReason;
+  #lastId = 0;
+  #silentMs = 0;
+
+  /**
+   * @param {string} address
+   * @param {Promise<Socket>} opening
+   */
+  constructor(address, opening) {
+    this.address = address;
+    this.#opening = opening;
+  }
+
+  /**
+   * @param {Arguments} request
+   * @param {(result: Result) => void} receive
+   * @param {AbortSignal} signal
+   */
+  async subscribe(request, receive, signal) {
+    if (this.users === 0) this.#silentMs = 0;
+    this.users += 1;
+    let stopListening = () => {};
+    try {
+      const socket = await unlessAborted(this.#opening, signal);
+      if (this.#endReason) throw this.#endReason;
+      const id = this.#send(socket, "watch", { ...request, progress_ms: PROGRESS_MS });
+      await new Promise((_, fail) => {
+        this.#subscribers.set(id, { receive, fail });
+        stopListening = onAbort(signal, () => {
+          if (this.#subscribers.delete(id)) this.#send(socket, "unwatch", { watch: id });
+          fail(signal.reason);
+        });
+      });
+    } finally {
+      stopListening();
+      this.users -= 1;
+    }
+  }
+
+  /** Serves the connection until it is lost, silent or unused. Throws if it does not open. */
+  async run() {
+    const socket = await this.#opening;
+    try {
+      for (;;) await this.#receive(socket);
+    } catch (error) {
+      this.#endReason = error;
+      socket.close();
+      for (const { fail } of this.#subscribers.values()) fail(error);
+    }
+  }
+
+  /** @param {Socket} socket */
+  async #receive(socket) {
+    const start = performance.now();
+    const replies = await socket.replies(PROGRESS_MS);
+    // Any time beyond the limit passed because this program was busy, not because the node was.
+    this.#silentMs += Math.min(performance.now() - start, PROGRESS_MS);
+    for (const [id, result] of replies) {
+      // Only events count: a node that is cut off from its leader still accepts watches.
+      if (result.event) this.#silentMs = 0;
+      const subscriber = this.#subscribers.get(id);
+      if (result.error) {
+        this.#subscribers.delete(id);
+        subscriber?.fail(errorFrom(result.error));
+      } else {
+        subscriber?.receive(result);
+      }
+    }
+    if (replies.length === 0 && this.users === 0) throw new Error("the connection is unused");
+    if (this.#silentMs >= PROGRESS_MS + PATIENCE_MS) throw new Error("the node is silent");
+  }
+
+  /**
+   * @param {Socket} socket
+   * @param {string} name
+   * @param {Arguments} args
+   * @returns {number} the id of the request
+   */
+  #send(socket, name, args) {
+    this.#lastId += 1;
+    const request = encode([this.#lastId, { [name]: args }]);
+    const tooLarge = socket.sizeError(name, request.length);
+    if (tooLarge) throw tooLarge;
+    socket.send([request]);
+    return this.#lastId;
+  }
+}

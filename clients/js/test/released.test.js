@@ -1,0 +1,139 @@
+// Uses every public name of the client as released at commit e00ce1b.
+// It passes on that client, and must keep passing unchanged.
+
+import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { after, before, test } from "node:test";
+
+import {
+  Client, Compacted, Entry, Lease, Lock, Lost, NotExecuted, QuorateError, Txn, Unknown, connect,
+} from "quorate-client";
+import { Cluster, startCluster } from "quorate-client/testing";
+
+const { signal } = new AbortController();
+const options = { deadline: 30_000, signal };
+const bytes = (text) => new TextEncoder().encode(text);
+let cluster;
+let db;
+
+before(async () => {
+  cluster = await startCluster({ nodes: 1, more: "[storage]\npreallocate_bytes = 1_048_576\n" });
+  db = await connect(cluster.endpoints);
+});
+
+after(async () => {
+  await db.close();
+  await cluster.stop();
+});
+
+test("settings and state", async () => {
+  const states = [];
+  const onState = (state) => states.push(state);
+  const settings = { token: "t", deadline: 20_000, sessionless: true, tls: false, onState };
+  const other = new Client(new Set(cluster.clients), settings);
+  assert.deepEqual([other.state, other.token, other.deadline], ["connecting", "t", 20_000]);
+  assert.equal((await other.status(options)).node, 1);
+  assert.equal((await other.members(options))[0].role, "voter");
+  await other[Symbol.asyncDispose]();
+  assert.deepEqual(states, ["connected", "closed"]);
+  await assert.rejects(other.get("a"), { message: "closed: this client was closed" });
+});
+
+test("single keys", async () => {
+  const revision = await db.put("a", bytes("[1"), { lease: 0, ...options });
+  assert.equal(await db.append("a", "]", options), 3);
+  const entry = await db.get("a", { consistency: "lease", ...options });
+  const row = { key: bytes("a"), value: bytes("[1]"), version: 2, lease: 0 };
+  assert.deepEqual({ ...entry }, { ...row, createRevision: revision, modRevision: revision + 1 });
+  assert.deepEqual([entry.name, entry.json(), new Entry(row).text], ["a", [1], "[1]"]);
+  assert.equal((await db.get("a", { revision })).text, "[1");
+  assert.equal(await db.putIf("a", "1", entry, options), true);
+  assert.equal(await db.putIf("a", "2", null), false);
+  assert.equal(await db.increment("a", 2n, options), 3);
+  assert.equal(await db.deleteIf("a", "3", options), true);
+  assert.equal(await db.delete("a", options), false);
+});
+
+test("ranges and changes", async () => {
+  const revision = await db.put("r/1", "x");
+  const { value: entry } = await db.scan({ start: "r/", end: "r0", ...options }).next();
+  assert.deepEqual(await db.readAll({ prefix: "r/", ...options }), { entries: [entry], revision });
+  const follow = db.follow({ prefix: "r/", signal });
+  assert.deepEqual((await follow.next()).value, { kind: "put", entry, revision, previous: null });
+  assert.equal(await db.deleteRange({ prefix: "r/", ...options }), 1);
+  const watch = db.watch({ key: "r/1", fromRevision: revision + 1, previous: true, signal });
+  for (const changes of [follow, watch]) {
+    const { value } = await changes.next();
+    assert.deepEqual([value.kind, value.revision, value.previous], ["delete", revision + 1, entry]);
+    await changes.return();
+  }
+  await db.call("compact", { revision: await db.put("r/2", "") }, options);
+  await assert.rejects(db.get("r/1", { revision }), Compacted);
+});
+
+test("transactions", async () => {
+  const created = await db.put("t", "1");
+  const txn = new Txn()
+    .ifValue("t", "2", "<")
+    .ifAbsent("u")
+    .ifPresent("t")
+    .ifUnchanged("t", created)
+    .ifCreatedAt("t", created)
+    .put("u", "1", { lease: 0 })
+    .append("u", "0")
+    .increment("u", 5)
+    .delete("t")
+    .transaction(new Txn().deleteRange({ prefix: "t" }))
+    .otherwise()
+    .get("u");
+  assert.deepEqual(Object.keys(txn.given), ["compare", "success", "failure"]);
+  const { succeeded, revision, results } = await db.transaction(txn, options);
+  assert.deepEqual([succeeded, revision, results[2].number], [true, created + 1, 15]);
+  assert.deepEqual((await db.transaction(txn)).results[0].entry.value, bytes("15"));
+});
+
+test("leases", async () => {
+  for (const lease of [await db.lease({ ttl: 30_000 }), await new Lease(db, 30_000).begin()]) {
+    await lease.put("l", "");
+    assert.equal((await db.get("l")).lease, lease.number);
+    assert.deepEqual([lease.ttl, lease.isLost, lease.client.leases.has(lease)], [3e4, false, true]);
+    await lease[Symbol.asyncDispose]();
+    await lease.release();
+    await lease.renewing;
+    assert.ok(lease.signal.reason instanceof Lost);
+    assert.equal(await db.get("l"), null);
+  }
+});
+
+test("locks", async () => {
+  const released = await db.lock("job", async (lock) => {
+    const { text, createRevision } = await db.get(lock.key);
+    assert.deepEqual([text, createRevision, lock.signal.aborted], ["me", lock.fence, false]);
+    assert.equal((await lock.transaction(new Txn().put("done", ""))).succeeded, true);
+    return new Lock(lock.lease, lock.key, lock.fence);
+  }, { ttl: 30_000, holder: "me", signal });
+  await assert.rejects(released.transaction(new Txn()), Lost);
+});
+
+test("errors", async () => {
+  const refused = new NotExecuted("no_leader", "why");
+  const compacted = new Compacted("why", 5);
+  const unknown = new Unknown(1, 2, "why");
+  for (const error of [refused, compacted, unknown, new Lost("why")]) {
+    assert.ok(error instanceof QuorateError);
+    assert.equal(error.name, error.constructor.name);
+  }
+  assert.deepEqual([refused.message, refused.mayRetry], ["no_leader: why", true]);
+  assert.deepEqual([compacted.code, compacted.revision], ["compacted", 5]);
+  assert.equal(unknown.message, "outcome unknown (session 1, id 2): why");
+  await assert.rejects(db.resolve(unknown, options), { session: 1, id: 2, message: /forgotten/ });
+});
+
+test("test clusters", async () => {
+  assert.ok(cluster instanceof Cluster && existsSync(cluster.folder));
+  await db.put("kept", "1");
+  await cluster.kill(1);
+  await cluster.start(1, "readyz");
+  assert.notEqual(await cluster.log(1), "");
+  assert.equal((await db.get("kept")).text, "1");
+});

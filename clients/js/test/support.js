@@ -1,0 +1,70 @@
+// What the tests share.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { WebSocketServer } from "ws";
+
+import { connect } from "../src/index.js";
+import { decode, encode } from "../src/msgpack.js";
+import { startCluster } from "../src/testing.js";
+
+/** Starts a cluster and a client that end with the test. `config` continues `[storage]`. */
+export async function setUp(t, { nodes = 1, config = "", ...settings } = {}) {
+  const more = `[storage]\npreallocate_bytes = 1_048_576\n${config}\n`;
+  const cluster = await startCluster({ nodes, more });
+  const db = await connect(cluster.endpoints, { deadline: 30_000, ...settings });
+  t.after(async () => {
+    await db.close();
+    await cluster.stop();
+  });
+  return { cluster, db };
+}
+
+export async function eventually(condition) {
+  const limit = performance.now() + 20_000;
+  while (!(await condition())) {
+    assert.ok(performance.now() < limit, `never true: ${condition}`);
+    await sleep(10);
+  }
+}
+
+export async function collect(items) {
+  const all = [];
+  for await (const item of items) all.push(item);
+  return all;
+}
+
+/** Runs `count` tasks at once, each with its index. */
+export function together(count, task) {
+  return Promise.all(Array.from({ length: count }, (_, index) => task(index)));
+}
+
+/** The number of watches on a node. */
+export async function watchCount(cluster, id = 1) {
+  const metrics = await (await fetch(`http://${cluster.clients[id - 1]}/metrics`)).text();
+  return Number(/^quorate_\w*watches\w*\b.* (\d+)$/m.exec(metrics)[1]);
+}
+
+/** Starts a websocket server that ends with the test, and returns its address. */
+export async function mockServer(t, onMessage) {
+  const server = new WebSocketServer({ host: "127.0.0.1", port: 0 });
+  server.on("connection", (socket) => socket.on("message", (data) => onMessage(socket, data)));
+  await once(server, "listening");
+  t.after(() => {
+    for (const socket of server.clients) socket.terminate();
+    server.close();
+  });
+  return `127.0.0.1:${server.address().port}`;
+}
+
+/** Starts a mock node. `answer` returns the result for an operation, or nothing for a plain ok. */
+export function mockNode(t, answer) {
+  return mockServer(t, (socket, data) => {
+    for (const [id, op] of decode(data)) {
+      const ok = op.hello ? { session: op.hello.session ?? 7, limits: {} } : {};
+      socket.send(encode([id, answer(op) ?? { ok }]));
+    }
+  });
+}

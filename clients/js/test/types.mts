@@ -1,0 +1,19 @@
+// A user's program. It is compiled against the package's types, and never run.
+
+import { Txn, connect } from "quorate-client";
+import type { Change, Committed, Entry, LockOptions, Settings, State } from "quorate-client";
+
+const states: State[] = [];
+const settings: Settings = { onState: (state) => states.push(state) };
+const tryOnce: LockOptions = { wait: 0 };
+
+await using db = await connect("127.0.0.1:7101", settings);
+await using lease = await db.lease();
+
+export const revision: number = await lease.put("a", "1");
+export const entries: Entry[] = (await db.readAll({ prefix: "a" })).entries;
+export const changes: AsyncIterable<Change> = db.follow({ prefix: "a" });
+export const done: Committed = await db.lock("a", (lock) => lock.transaction(new Txn()), tryOnce);
+
+// @ts-expect-error: `put` has no such option.
+await db.put("a", "1", { ttl: 1000 });
