@@ -14,6 +14,7 @@ pub use faults::{Fault, Point, Power, Shape, Target, Timed};
 pub use generate::Wish;
 pub use members::{Members, Order};
 pub use text::PlanError;
+pub use themes::Theme;
 
 /// A run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,16 +3,43 @@
 use super::{Fault, Plan, Target, Timed};
 use crate::chance::Chance;
 
+/// About a third of all seeds have one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Theme {
+    /// Members of version 0.1.0 are upgraded one by one.
+    Upgrade,
+    /// Clients with tokens for some keys share keys and leases.
+    Tokens,
+    /// Leadership moves away and back all the time.
+    Leaders,
+    /// Clients have nothing to do in the end.
+    Idle,
+}
+
+impl Theme {
+    /// The theme of a seed's plan.
+    #[must_use]
+    pub fn of_seed(seed: u64) -> Option<Self> {
+        match Chance::stream(seed, "which theme", 0, 0).below(100) {
+            0..10 => Some(Self::Upgrade),
+            10..19 => Some(Self::Tokens),
+            19..28 => Some(Self::Leaders),
+            28..34 => Some(Self::Idle),
+            _ => None,
+        }
+    }
+}
+
 impl Plan {
-    /// Gives about a third of all plans one theme.
+    /// Applies the theme of its seed.
     pub(super) fn draw_theme(&mut self, chance: &mut Chance) {
         self.workload.explorer_percent = chance.pick(&[0, 0, 0, 30]);
-        match chance.below(100) {
-            0..10 => self.rolling_upgrade(chance),
-            10..19 => self.limited_tokens(),
-            19..28 => self.restless_leaders(chance),
-            28..34 => self.idle_clients(chance),
-            _ => {}
+        match Theme::of_seed(self.seed) {
+            Some(Theme::Upgrade) => self.rolling_upgrade(chance),
+            Some(Theme::Tokens) => self.limited_tokens(),
+            Some(Theme::Leaders) => self.restless_leaders(chance),
+            Some(Theme::Idle) => self.idle_clients(chance),
+            None => {}
         }
     }
 

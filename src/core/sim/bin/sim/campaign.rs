@@ -9,7 +9,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use quorate_sim::canary;
 use quorate_sim::coverage::{Coverage, Sometimes};
 use quorate_sim::observer::Tally;
-use quorate_sim::plan::Plan;
+use quorate_sim::plan::{Plan, Theme};
 use quorate_sim::world::{self, Run};
 
 use crate::{Args, ledger, replay};
@@ -69,7 +69,7 @@ pub(crate) fn campaign(args: &Args) -> ExitCode {
         return ExitCode::from(2);
     }
     let missing = findings.coverage.missing();
-    if !missing.is_empty() {
+    if args.theme.is_none() && !missing.is_empty() {
         let words: Vec<&str> = missing.iter().map(|what| what.words()).collect();
         println!("never seen: {}", words.join("; "));
         if findings.runs >= SEES_EVERYTHING {
@@ -108,6 +108,10 @@ fn run_all(args: &Args) -> Findings {
 /// Runs one seed; whether to go on.
 fn one(args: &Args, seed: u64, findings: &Mutex<Findings>, bar: &ProgressBar) -> bool {
     let plan = Plan::of_seed(seed, args.wish());
+    if args.theme.is_some() && args.theme != Theme::of_seed(plan.seed) {
+        bar.inc(1);
+        return true;
+    }
     let run = world::run(&plan, false);
     let again = seed.is_multiple_of(args.twice_every.max(1));
     let again = again.then(|| world::run(&plan, false));

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
-use quorate_sim::plan::{Plan, Wish};
+use quorate_sim::plan::{Plan, Theme, Wish};
 
 mod campaign;
 mod ledger;
@@ -46,6 +46,9 @@ struct Args {
     /// The campaign's first seed
     #[arg(long, value_name = "SEED", default_value_t = 1)]
     from: u64,
+    /// Of the campaign's seeds, run only those with this theme
+    #[arg(long, conflicts_with_all = ["seed", "plan", "ledger"])]
+    theme: Option<Theme>,
     /// The number of nodes, instead of what the seed draws
     #[arg(long, value_name = "N")]
     nodes: Option<u64>,
