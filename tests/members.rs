@@ -11,6 +11,9 @@ use quorate_core::wire::client::{Admin, Op, Success};
 use quorate_harness::load::Load;
 use quorate_harness::{Cluster, Setup, wait_for};
 
+#[path = "members/health.rs"]
+mod health;
+
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }

@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::film::{Film, film, sentence};
 use super::gallery::{Frame, Gallery, Visitor};
+use super::health::headline;
 use super::portrait::Portrait;
 use crate::shared::view::{View, millis};
 
@@ -40,6 +41,7 @@ impl Scene {
             "here": view.node(),
             "timeout": self.gallery.election_timeout(),
             "members": view.members(),
+            "health": headline(&frames, view),
             "nodes": nodes,
             "proof": self.gallery.proof(),
         });

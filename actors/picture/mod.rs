@@ -4,6 +4,7 @@
 
 mod film;
 mod gallery;
+mod health;
 mod live;
 mod portrait;
 mod stage;

@@ -11,9 +11,11 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
+use quorate_core::health::assess;
 use quorate_core::raft::Note;
 use quorate_core::wire::client::{Op, Status};
 
+use crate::shared::health_gauges::HealthGauges;
 use crate::shared::settings::ProcessUse;
 use crate::shared::tls::{Ends, Tls};
 
@@ -155,6 +157,7 @@ impl Metrics {
         let mut now = Registry::default();
         let own = now.sub_registry_with_prefix("quorate");
         own.register_collector(Box::new(Now(status.clone())));
+        own.register_collector(Box::new(HealthGauges(assess(&[status]))));
         own.register_collector(Box::new(Ends(tls.clone())));
         now.register_collector(Box::new(process));
         encode(&mut out, &now).expect("writes into memory cannot fail");

@@ -10,6 +10,7 @@ mod clock;
 pub mod fatal;
 pub(crate) mod frames;
 pub mod guard;
+mod health_gauges;
 pub(crate) mod keepalive;
 pub mod levels;
 pub mod metrics;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use comfy_table::{Table, presets::NOTHING};
 use quorate_client::Client;
+use quorate_core::health::{Condition, Health, quorum};
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{Admin, MemberInfo, Op, Success};
 use serde_json::json;
@@ -16,20 +17,22 @@ use super::args::{AddArgs, Common, LeaderCommand, MemberCommand, ReplaceArgs};
 use super::connect::{builder, client, endpoints, load};
 use super::output::{Failed, exit, print_line};
 use super::say::{ask, say};
-use super::status::{Answer, ask_all, leader};
+use super::status::{Answer, Survey, ask_all, leader};
 
 /// `members`
 ///
 /// # Errors
-/// The client's.
+/// The client's; exit code 1 where the nodes are not one cluster.
 pub async fn members(common: &Common) -> Result<(), Failed> {
     let members = builder(common)?.sessionless(true).connect().await?.members().await?;
-    print(common, &members)
+    let survey = Survey::take(common).await?;
+    print(common, &members, &survey.health)?;
+    survey.one_cluster()
 }
 
-fn print(common: &Common, members: &[MemberInfo]) -> Result<(), Failed> {
+fn print(common: &Common, members: &[MemberInfo], health: &Health) -> Result<(), Failed> {
     if common.json() {
-        return print_line(json!({ "members": members }));
+        return print_line(json!({ "health": health, "members": members }));
     }
     let mut table = Table::new();
     table.load_preset(NOTHING).set_header(["NODE", "ROLE", "CLIENT", "PEER"]);
@@ -39,16 +42,19 @@ fn print(common: &Common, members: &[MemberInfo]) -> Result<(), Failed> {
     }
     print_line(table)?;
     let voters = count_voters(members);
-    print_line(format_args!("{voters} voters: {}", tolerance(voters)))
+    print_line(format_args!("{voters} voters: {}", tolerance(voters, health)))?;
+    health.faults().iter().try_for_each(|fault| print_line(format_args!("! {fault}")))
 }
 
 fn count_voters(members: &[MemberInfo]) -> usize {
     members.iter().filter(|member| member.role == "voter").count()
 }
 
-fn tolerance(voters: usize) -> String {
-    let (quorum, spare) = (voters / 2 + 1, voters.saturating_sub(1) / 2);
-    format!("a quorum is {quorum} of {voters}, may lose {spare}")
+/// The quorum, and how many may fail now, where that is known of these voters.
+fn tolerance(voters: usize, health: &Health) -> String {
+    let may_lose = health.may_lose.filter(|_| health.voters == voters);
+    let may_lose = may_lose.map(|count| format!(", may lose {count}")).unwrap_or_default();
+    format!("a quorum is {} of {voters}{may_lose}", quorum(voters))
 }
 
 /// `member ...`
@@ -61,7 +67,7 @@ pub async fn member(common: &Common, command: &MemberCommand) -> Result<(), Fail
         MemberCommand::Add(add) => self::add(common, &client, add).await,
         MemberCommand::Promote { id, force } => {
             let admin = Admin::PromoteMember { id: NodeId(*id), force: *force };
-            changed(common, &call(&client, admin).await?)
+            changed(common, &call(&client, admin).await?).await
         }
         MemberCommand::Remove { id, force, yes } => {
             remove(common, &client, NodeId(*id), *force, *yes).await
@@ -70,7 +76,7 @@ pub async fn member(common: &Common, command: &MemberCommand) -> Result<(), Fail
         MemberCommand::Set { id, peer, client: address } => {
             let (id, peer, to) = (NodeId(*id), peer.clone(), address.clone());
             let admin = Admin::MoveMember { id, peer, client: to };
-            changed(common, &call(&client, admin).await?)
+            changed(common, &call(&client, admin).await?).await
         }
     }
 }
@@ -83,21 +89,28 @@ async fn call(client: &Client, admin: Admin) -> Result<Vec<MemberInfo>, Failed> 
     }
 }
 
-fn changed(common: &Common, members: &[MemberInfo]) -> Result<(), Failed> {
-    print(common, members)
+async fn changed(common: &Common, members: &[MemberInfo]) -> Result<(), Failed> {
+    if common.json() {
+        return print_line(json!({ "members": members }));
+    }
+    print(common, members, &Survey::take(common).await?.health)
 }
 
 async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Failed> {
     let AddArgs { id, peer, client: address, standby, wait } = args;
     let (id, peer, address) = (NodeId(*id), peer.clone(), address.clone());
     let before = count_voters(&client.members().await?);
+    let health = Survey::take(common).await?.health;
     let admin = Admin::AddMember { id, peer, client: address, standby: *standby };
     let members = call(client, admin).await?;
     if common.json() {
-        return print(common, &members);
+        return changed(common, &members).await;
     }
     let kind = if *standby { "standby" } else { "learner" };
-    let told = print_line(format_args!("added n{id} as {kind}: {} (unchanged)", tolerance(before)));
+    let told = print_line(format_args!(
+        "added n{id} as {kind}: {} (unchanged)",
+        tolerance(before, &health)
+    ));
     if *standby {
         return told;
     }
@@ -109,7 +122,8 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
     }
     wait_for_vote(client, id).await?;
     told?;
-    print_line(format_args!("n{id} is a voter: {}", tolerance(before + 1)))?;
+    let health = Survey::take(common).await?.health;
+    print_line(format_args!("n{id} is a voter: {}", tolerance(before + 1, &health)))?;
     if (before + 1).is_multiple_of(2) {
         print_line("an odd number of voters serves better: one more may be lost with it")?;
     }
@@ -140,9 +154,9 @@ async fn remove(
     force: bool,
     yes: bool,
 ) -> Result<(), Failed> {
-    preview(common, client, id).await?;
+    preview(common, id).await?;
     confirm(&format!("remove n{id}?"), yes)?;
-    changed(common, &call(client, Admin::RemoveMember { id, force }).await?)
+    changed(common, &call(client, Admin::RemoveMember { id, force }).await?).await
 }
 
 /// A disk is lost: its node is removed, and comes back as a new member.
@@ -160,7 +174,7 @@ async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result
     })?;
     let peer = args.peer.clone().unwrap_or_else(|| old.peer.clone());
     let address = args.client.clone().unwrap_or_else(|| old.client.clone());
-    preview(common, client, id).await?;
+    preview(common, id).await?;
     confirm(
         &format!("replace n{id}? Its data directory must be empty when it starts again"),
         args.yes,
@@ -178,7 +192,7 @@ async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result
             old_clients(&members, id)
         ))?;
     }
-    print(common, &members)
+    changed(common, &members).await
 }
 
 /// The command that adds a node.
@@ -207,24 +221,23 @@ fn old_clients(members: &[MemberInfo], but: NodeId) -> String {
     others.map(|member| member.client.clone()).collect::<Vec<_>>().join(",")
 }
 
-/// Says what the quorum is before and after a removal, and who answers.
-async fn preview(common: &Common, client: &Client, id: NodeId) -> Result<(), Failed> {
+/// Says what the quorum is before and after a removal, and how many voters are well.
+async fn preview(common: &Common, id: NodeId) -> Result<(), Failed> {
     if common.json() {
         return Ok(());
     }
-    let members = client.members().await?;
-    let addresses: Vec<String> = members.iter().map(|member| member.client.clone()).collect();
-    let answers = ask_all(&addresses, Duration::from_secs(1)).await;
-    let voters = members.iter().filter(|member| member.role == "voter");
-    let up = |member: &MemberInfo| {
-        answers.iter().any(|answer| answer.address == member.client && answer.status.is_ok())
-    };
-    let after: Vec<&MemberInfo> = voters.filter(|member| member.id != id).collect();
-    let reachable = after.iter().filter(|member| up(member)).count();
+    let health = Survey::take(common).await?.health;
+    if let Some(split) = &health.split {
+        say(split);
+    }
+    let after = || health.members.iter().filter(|it| it.votes && it.member.id != id);
+    let voters = after().count();
+    let needed = quorum(voters);
+    let up = after().filter(|it| it.condition == Condition::Well).count();
     say(format_args!(
-        "now: {}. Afterwards: {}, {reachable} of them reachable",
-        tolerance(count_voters(&members)),
-        tolerance(after.len())
+        "now: {}. Afterwards: a quorum is {needed} of {voters}, may lose {}, {up} of them reachable",
+        tolerance(health.voters, &health),
+        up.saturating_sub(needed)
     ));
     Ok(())
 }

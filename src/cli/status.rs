@@ -6,15 +6,19 @@ use std::time::{Duration, Instant};
 
 use comfy_table::{CellAlignment, Table, presets::NOTHING};
 use quorate_actors::shared::space::LOW_SPACE;
+use quorate_core::health::{Health, Verdict};
 use quorate_core::wire::client::{
-    CERTIFICATE_ENDS, DISK_HANGS, ErrorCode, LACKS_STATE, MemberInfo, Op, PeerStatus, Status,
-    Success,
+    CERTIFICATE_ENDS, DISK_HANGS, ErrorCode, LACKS_STATE, Op, PeerStatus, Status, Success,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::args::Common;
-use super::connect::{client, endpoints};
+use super::connect::client;
 use super::output::{Failed, exit, is_read, print_line};
+
+mod survey;
+
+pub use survey::Survey;
 
 /// What one node answered.
 pub struct Answer {
@@ -69,7 +73,14 @@ async fn ask(address: String, timeout: Duration) -> Answer {
         // A little less than the whole, so that the reason is told rather than the time.
         let client = client.deadline(timeout * 3 / 4);
         let client = client.connect().await?;
-        client.call(Op::Status, None).await
+        let mut answer = client.call(Op::Status, None).await;
+        // Older versions do not report the members with the status.
+        if let Ok(Success::Status(status)) = &mut answer
+            && status.members.is_empty()
+        {
+            status.members = client.members().await?;
+        }
+        answer
     };
     let status = match tokio::time::timeout(timeout, asking).await {
         Ok(Ok(Success::Status(status))) => Ok(status),
@@ -83,31 +94,28 @@ async fn ask(address: String, timeout: Duration) -> Answer {
 /// `status`
 ///
 /// # Errors
-/// Exit code 69 where no node answers, or none leads.
+/// Exit code 69 where there is no leader or no quorum, 1 where the nodes are not one cluster.
 pub async fn status(common: &Common) -> Result<(), Failed> {
-    let addresses = endpoints(common)?;
-    let timeout = Duration::from_millis(common.timeout_ms.min(2_000));
-    let mut answers = ask_all(&addresses, timeout).await;
-    admitted(&answers)?;
-    // A single endpoint is enough to find the others.
-    let members = known_members(&answers, &addresses, timeout).await;
-    if !members.is_empty() {
-        answers.extend(ask_all(&members, timeout).await);
-    }
-    let order = |answer: &Answer| answer.status.as_ref().map_or(u64::MAX, |status| status.node);
-    answers.sort_by_key(order);
-    let leader = leader(&answers);
+    let survey = Survey::take(common).await?;
+    admitted(&survey.answers)?;
     if common.json() {
-        print_json(&answers)?;
+        print_line(as_json(&survey))?;
     } else {
-        print_table(&answers, leader)?;
+        print_table(&survey)?;
     }
-    if leader.is_some() {
-        return Ok(());
+    match survey.health.verdict {
+        Verdict::Healthy | Verdict::Degraded | Verdict::Unknown => Ok(()),
+        Verdict::Split => survey.one_cluster(),
+        Verdict::Stalled => {
+            let text = "fewer than a quorum of the voters are well, so writes wait: quorate doctor";
+            Err(Failed::new(exit::UNREACHABLE, "no_quorum", text))
+        }
+        Verdict::NoLeader | Verdict::NoQuorum => {
+            let up = survey.reports().count();
+            let text = format!("no leader: {up} of {} nodes answer", survey.answers.len());
+            Err(Failed::new(exit::UNREACHABLE, "no_leader", text))
+        }
     }
-    let up = answers.iter().filter(|answer| answer.status.is_ok()).count();
-    let text = format!("no leader: {up} of {} nodes answer", answers.len());
-    Err(Failed::new(exit::UNREACHABLE, "no_leader", text))
 }
 
 /// `status --watch`: again every second, until it is interrupted.
@@ -121,36 +129,15 @@ pub async fn watch(common: &Common) -> Result<(), Failed> {
             print_line("\x1b[2J\x1b[H")?;
         }
         match status(common).await {
-            Err(failed) if failed.exit == exit::UNREACHABLE => failed.print(common.json()),
+            Err(failed) if matches!(failed.exit, exit::UNREACHABLE | exit::NO) => {
+                failed.print(common.json());
+            }
             other => other?,
         }
         if !is_read() {
             return Ok(());
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
-    }
-}
-
-async fn known_members(answers: &[Answer], asked: &[String], timeout: Duration) -> Vec<String> {
-    let members = members(answers, timeout).await;
-    if asked.len() >= members.len() {
-        return vec![];
-    }
-    let missing = members.into_iter().map(|member| member.client);
-    missing.filter(|client| !asked.contains(client)).collect()
-}
-
-/// The members, as a node that has answered knows them; none where it does not answer again.
-pub async fn members(answers: &[Answer], timeout: Duration) -> Vec<MemberInfo> {
-    let Some(address) = answers.iter().find(|answer| answer.status.is_ok()) else { return vec![] };
-    let asking = async {
-        let client = client().endpoint(&address.address).pinned(true).sessionless(true);
-        let client = client.deadline(timeout).connect().await.ok()?;
-        client.call(Op::Members, None).await.ok()
-    };
-    match tokio::time::timeout(timeout, asking).await {
-        Ok(Some(Success::Members(members))) => members,
-        _ => vec![],
     }
 }
 
@@ -161,19 +148,23 @@ pub fn leader(answers: &[Answer]) -> Option<&Status> {
     statuses.filter(|status| status.role == "leader").max_by_key(|status| status.term)
 }
 
-fn print_json(answers: &[Answer]) -> Result<(), Failed> {
-    let nodes: Vec<_> = answers
+/// The cluster's health and each node's answer.
+#[must_use]
+pub fn as_json(survey: &Survey) -> Value {
+    let nodes: Vec<_> = survey
+        .answers
         .iter()
         .map(|answer| match &answer.status {
             Ok(status) => json!({"address": answer.address, "status": status}),
             Err(error) => json!({"address": answer.address, "error": error}),
         })
         .collect();
-    print_line(json!({ "nodes": nodes }))
+    json!({ "health": survey.health, "nodes": nodes })
 }
 
-fn print_table(answers: &[Answer], leader: Option<&Status>) -> Result<(), Failed> {
-    print_line(headline(answers, leader))?;
+fn print_table(survey: &Survey) -> Result<(), Failed> {
+    print_line(headline(survey))?;
+    let leader = survey.leader();
     let mut table = Table::new();
     table.load_preset(NOTHING);
     table.set_header([
@@ -183,8 +174,8 @@ fn print_table(answers: &[Answer], leader: Option<&Status>) -> Result<(), Failed
     let followers: BTreeMap<u64, &PeerStatus> = leader
         .map(|leader| leader.peers.iter().map(|peer| (peer.id, peer)).collect())
         .unwrap_or_default();
-    for answer in answers {
-        table.add_row(row(answer, leader, &followers));
+    for answer in &survey.answers {
+        table.add_row(row(answer, survey, &followers));
     }
     for column in 3..9 {
         if let Some(column) = table.column_mut(column) {
@@ -194,24 +185,34 @@ fn print_table(answers: &[Answer], leader: Option<&Status>) -> Result<(), Failed
     for line in table.to_string().lines() {
         print_line(line.trim())?;
     }
-    print_line(hashes(answers))?;
-    warnings(answers, leader).into_iter().try_for_each(print_line)
+    if survey.health.split.is_some() {
+        return Ok(());
+    }
+    print_line(hashes(&survey.answers))?;
+    warnings(survey).iter().try_for_each(|text| print_line(format_args!("! {text}")))?;
+    survey.outsiders().into_iter().try_for_each(print_line)
 }
 
-fn row(
-    answer: &Answer,
-    leader: Option<&Status>,
-    followers: &BTreeMap<u64, &PeerStatus>,
-) -> Vec<String> {
+/// A node's role, with the word of `members` for a standby.
+#[must_use]
+pub fn role(status: &Status) -> &str {
+    let listed = status.members.iter().find(|member| member.id.0 == status.node);
+    listed.filter(|_| status.role == "learner").map_or(&status.role, |member| &member.role)
+}
+
+fn row(answer: &Answer, survey: &Survey, followers: &BTreeMap<u64, &PeerStatus>) -> Vec<String> {
     let status = match &answer.status {
         Ok(status) => status,
         Err(error) => {
-            let mut row = vec!["-".into(), "unreachable".into(), answer.address.clone()];
+            let listed = survey.health.members.iter().find(|it| it.member.client == answer.address);
+            let name = listed.map_or("-".into(), |it| format!("n{}", it.member.id));
+            let mut row = vec![name, "unreachable".into(), answer.address.clone()];
             row.extend(std::iter::repeat_n("-".to_owned(), 7));
             row.push(error.clone());
             return row;
         }
     };
+    let leader = survey.leader();
     let leads = leader.is_some_and(|leader| leader.node == status.node);
     let lag = leader.map_or("?".to_owned(), |leader| {
         leader.commit_index.saturating_sub(status.applied_index).to_string()
@@ -220,7 +221,7 @@ fn row(
     let contact = follower.map_or("-".into(), |peer| format!("{} ms", peer.last_contact_ms));
     vec![
         format!("n{}{}", status.node, if leads { "*" } else { "" }),
-        status.role.clone(),
+        role(status).to_owned(),
         answer.address.clone(),
         status.term.to_string(),
         status.last_index.to_string(),
@@ -233,23 +234,22 @@ fn row(
     ]
 }
 
-fn headline(answers: &[Answer], leader: Option<&Status>) -> String {
-    let up = answers.iter().filter(|answer| answer.status.is_ok()).count();
-    let total = answers.len();
-    let Some(any) = answers.iter().find_map(|answer| answer.status.as_deref().ok()) else {
-        return format!("no node answers (0 of {total})");
+fn headline(survey: &Survey) -> String {
+    if let Some(split) = &survey.health.split {
+        return split.clone();
+    }
+    let newest = || survey.reports().max_by_key(|status| (status.term, status.revision));
+    let Some(Status { cluster, term, revision, .. }) = survey.leader().or_else(newest) else {
+        return format!("no node answers (0 of {})", survey.answers.len());
     };
-    let name = &any.cluster;
-    match leader {
-        Some(leader) => {
-            let quorum = total / 2 + 1;
-            let spare = up.saturating_sub(quorum);
+    let summary = survey.health.summary();
+    match survey.health.leader {
+        Some(id) => {
             format!(
-                "cluster {name}   term {}   leader n{}   revision {}   {up} of {total} voters up, may lose {spare}",
-                leader.term, leader.node, leader.revision
+                "cluster {cluster}   term {term}   leader n{id}   revision {revision}   {summary}"
             )
         }
-        None => format!("cluster {name}   no leader   {up} of {total} voters up"),
+        None => format!("cluster {cluster}   no leader   {summary}"),
     }
 }
 
@@ -282,15 +282,14 @@ fn hashes(answers: &[Answer]) -> String {
     }
 }
 
-fn warnings(answers: &[Answer], leader: Option<&Status>) -> Vec<String> {
-    let total = answers.len();
-    let up = answers.iter().filter(|answer| answer.status.is_ok()).count();
+fn warnings(survey: &Survey) -> Vec<String> {
+    let Health { verdict, voters, voters_up, may_lose, .. } = survey.health;
     let mut warnings = Vec::new();
-    if leader.is_some() && total > 1 && up == total / 2 + 1 && up < total {
-        warnings.push(format!("! {up} of {total} voters up: the next failure stops writes"));
+    if verdict == Verdict::Degraded && may_lose == Some(0) {
+        warnings.push(format!("{voters_up} of {voters} voters up: the next failure stops writes"));
     }
-    let statuses = answers.iter().filter_map(|answer| answer.status.as_deref().ok());
-    warnings.extend(statuses.flat_map(alarms).map(|text| format!("! {text}")));
+    warnings.extend(survey.health.faults());
+    warnings.extend(survey.reports().flat_map(alarms));
     warnings
 }
 

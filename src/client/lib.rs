@@ -109,11 +109,13 @@ pub use pages::Pages;
 pub use present::Present;
 pub use queue::{Queue, Taken};
 pub use quorate_core::client::Resume;
+pub use quorate_core::types::NodeId;
 pub use quorate_core::wire::client::{
-    AccessOp, Append, Compare, CompareAndSwap, Consistency, Delete, DeleteRange, ErrorCode, Event,
-    EventKind, Events, Expect, Failure, Get, Grant, Increment, KeyRange, KeyValue, Leader,
-    Lease as LeaseInfo, LeaseOp, Limits, MemberInfo, Mode, Op, Put, Range, Relation, Resolved,
-    Role, Status, Success, Target, Token, Tokens, Transaction, Watch, Watched,
+    AccessOp, Append, Compare, CompareAndSwap, Conflict, Consistency, Delete, DeleteRange,
+    ErrorCode, Event, EventKind, Events, Expect, Failure, Get, Grant, Increment, KeyRange,
+    KeyValue, Leader, Lease as LeaseInfo, LeaseOp, Limits, MemberInfo, Mode, Op, PeerStatus, Put,
+    Range, Relation, Resolved, Role, StateHash, Status, Success, Target, Token, TokenHash, Tokens,
+    Transaction, Watch, Watched, Welcome,
 };
 pub use quorate_net::tls::Security;
 pub use store::{Scan, Store};

@@ -2,6 +2,7 @@
 //!
 //! * [`raft`]: consensus, as `step` and `drain`.
 //! * [`kv`]: the state machine: the data, its revisions, the sessions.
+//! * [`health`]: which members are well, and how many may fail.
 //! * [`watch`]: the watches of one node, and what they are told.
 //! * [`wire`]: MessagePack, between clients and nodes and between nodes.
 //! * [`wal`]: the write-ahead log's format and recovery, over the [`fs::Fs`] trait.
@@ -34,6 +35,7 @@
 
 pub mod client;
 pub mod fs;
+pub mod health;
 pub mod kv;
 pub mod levels;
 pub mod membership;

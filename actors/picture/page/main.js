@@ -19,6 +19,7 @@ import { drawHeld, drawMembers, drawMetrics } from "./tables.js";
  * @typedef {{id: number, role: string, client: string, peer: string}} MemberRow
  * @typedef {[number, number, string, number, string, number]} EventRow time, node, what, term, sentence, other node
  * @typedef {{cluster: string, here: number, timeout: number, members: MemberRow[], nodes: Record<string, Member>,
+ *   health?: [word: string, kind: string, sentence: string],
  *   proof?: string, events: EventRow[], newest: EventRow[], rates: {writes: number}}} Scene
  */
 
@@ -69,7 +70,7 @@ let since = 0;
 /** @param {any} told @param {boolean} isFirst */
 function heard({ events = [], ...changes }, isFirst) {
   document.body.classList.remove("old");
-  if (isFirst) Object.assign(scene, { nodes: {}, events: [] });
+  if (isFirst) Object.assign(scene, { nodes: {}, events: [], health: undefined });
   merge(scene, changes);
   scene.events = [...events.toReversed(), ...scene.events].slice(0, EVENTS);
   if (isFirst) since = performance.now();
@@ -79,19 +80,6 @@ function heard({ events = [], ...changes }, isFirst) {
     setTimeout(() => { scene.newest = scene.newest.slice(events.length); }, MOMENT);
   }
   draw();
-}
-
-/** How the cluster is: a word, how bad it is, and a sentence. @returns {[string, string, string]} */
-function health() {
-  const voters = scene.members.filter((member) => member.role === "voter");
-  const up = voters.filter((member) => scene.nodes[member.id] && !scene.nodes[member.id].away);
-  const needs = Math.floor(voters.length / 2) + 1;
-  const away = voters.filter((member) => !up.includes(member)).map((member) => `n${member.id}`).join(", ");
-  if (up.length < needs) return ["no quorum", "bad", `${up.length} of ${voters.length} voters up, ${needs} are needed: start ${away}`];
-  if (!leader()) return ["no leader", "warn", "the voters are electing one"];
-  const spare = up.length - needs;
-  const sentence = `${up.length} of ${voters.length} voters up, may lose ${spare}`;
-  return away ? ["degraded", "warn", `${sentence}; ${away} away`] : ["healthy", "good", sentence];
 }
 
 /** @param {string} word @param {string} kind @param {string} sentence */
@@ -110,7 +98,7 @@ const DRAWN = { cluster: drawCluster, members: drawMembers, metrics: drawMetrics
 function draw() {
   part("name").textContent = scene.cluster;
   document.title = `${scene.cluster} – Quorate`;
-  say(...health());
+  say(...scene.health ?? ["unknown", "warn", `n${scene.here} runs an older version: open its own page`]);
   play.update();
   const name = current();
   if (DRAWN[name]) put(name, DRAWN[name](scene));

@@ -15,7 +15,7 @@ function table(heads, rows) {
 }
 
 /** @param {number} voters */
-const quorum = (voters) => `a quorum is ${Math.floor(voters / 2) + 1} of ${voters}, may lose ${Math.floor((voters - 1) / 2)}`;
+const quorum = (voters) => `a quorum is ${Math.floor(voters / 2) + 1} of ${voters}`;
 
 /** What an operator may do with a member: a name, what it does, the wish, and the same as a command. @param {Scene} scene @param {MemberRow} member */
 function acts(scene, { id, role, client, peer }) {
@@ -55,7 +55,7 @@ export function drawMembers(scene) {
   });
   const voters = scene.members.filter((member) => member.role === "voter").length;
   return element("section", {},
-    element("p", { class: "soft" }, `${voters} voters: ${quorum(voters)}.`),
+    element("p", { class: "soft" }, `${voters} voters: ${quorum(voters)}. ${scene.health?.[2] ?? ""}`),
     table(["node", "vote", "state", "log", "clients", "nodes", "version"], rows),
     ...scene.members.map((member) => element("details", {},
       element("summary", {}, `What can be done with n${member.id}`), element("ul", {}, ...acts(scene, member)))),

@@ -20,11 +20,12 @@ use crate::shared::space::Space;
 use crate::shared::tls::Tls;
 
 mod access;
+mod conflicts;
 mod disk;
 mod rows;
 
+pub(crate) use quorate_core::health::member_rows;
 use rows::leader_of;
-pub(crate) use rows::member_rows;
 
 /// How far this node can rely on the members that it goes by.
 #[derive(Clone, Copy, Debug)]
@@ -71,6 +72,8 @@ pub struct View {
     pub chronicle: Chronicle,
     /// How long writes have waited lately, and syncs of the log.
     pub pulses: Pulses,
+    /// The peers that are of another cluster, or of another life of this one.
+    pub(crate) conflicts: conflicts::Conflicts,
     cluster: String,
     cluster_id: u64,
     version: String,
@@ -98,6 +101,7 @@ impl View {
             history_bytes: AtomicU64::new(u64::MAX),
             chronicle: Chronicle::default(),
             pulses: Pulses::default(),
+            conflicts: conflicts::Conflicts::default(),
             cluster: settings.cluster.clone(),
             cluster_id: settings.cluster_id,
             version: settings.version.clone(),

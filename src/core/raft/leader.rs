@@ -60,6 +60,7 @@ impl Leader {
                 state: progress.state,
                 connected: progress.connected,
                 last_contact: progress.last_contact,
+                keeps_up: progress.keeping_up.is_confirmed(),
             })
             .collect()
     }
@@ -158,6 +159,7 @@ impl Node {
         for peer in self.others() {
             self.replicate_to(now, peer);
         }
+        self.look_at_followers(now);
     }
 
     /// Heartbeats keep the followers from campaigning. Their answers say where each log ends, and so whether

@@ -1,6 +1,8 @@
 //! Changing the members while the group serves: joint consensus (Raft §6), learners, and the
 //! rules that keep one change apart from the next.
 
+use std::time::Duration;
+
 use super::config::Config;
 use super::effects::Refusal;
 use super::node::{Node, Role};
@@ -81,8 +83,7 @@ impl Node {
         let enough = self.caught_up_from();
         let timeout = self.config.election_timeout;
         let own = self.config.id;
-        let heard =
-            |progress: &Progress| progress.connected && now.since(progress.last_contact) < timeout;
+        let heard = |progress: &Progress| takes_part(progress, now, timeout);
         for change in changes {
             let ready = |progress: &Progress| heard(progress) && caught_up(progress, enough);
             if let Change::Promote(id) = change
@@ -215,7 +216,7 @@ impl Node {
         let mut ready = Vec::new();
         for id in learners {
             let Some(progress) = leader.progress.get_mut(&id) else { continue };
-            let there = progress.connected && now.since(progress.last_contact) < timeout;
+            let there = takes_part(progress, now, timeout);
             // One moment in which it lags, and its time begins anew.
             if !there || !caught_up(progress, enough) {
                 progress.caught_up = None;
@@ -243,6 +244,12 @@ impl Node {
             candidates.max_by_key(|(_, progress)| (progress.match_index, progress.last_contact));
         best.map(|(id, _)| *id)
     }
+}
+
+/// It is heard, and stores entries: a member that only answers heartbeats helps no commit.
+fn takes_part(progress: &Progress, now: Moment, timeout: Duration) -> bool {
+    let is_heard = progress.connected && now.since(progress.last_contact) < timeout;
+    is_heard && !progress.keeping_up.is_overdue()
 }
 
 /// It holds everything up to `enough`; and it has said so: a short log is no proof.

@@ -137,6 +137,7 @@ mod election;
 #[cfg(feature = "search")]
 mod fingerprint;
 mod follower;
+mod keeping_up;
 mod lagging;
 mod leader;
 mod loading;

@@ -13,6 +13,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::keeping_up::KeepingUp;
 use crate::types::{Index, Moment};
 
 /// How appends go to a follower.
@@ -85,6 +86,7 @@ pub(crate) struct Progress {
     pub(super) acked_sent: Moment,
     /// When an append last went out.
     appended_at: Moment,
+    pub(super) keeping_up: KeepingUp,
 }
 
 impl Progress {
@@ -108,6 +110,7 @@ impl Progress {
             caught_up: None,
             acked_sent: Moment(0),
             appended_at: Moment(0),
+            keeping_up: KeepingUp::default(),
         }
     }
 

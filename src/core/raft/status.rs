@@ -60,6 +60,10 @@ pub struct Status {
     pub lacks_state: bool,
     /// To whom leadership is being handed over.
     pub transfers_to: Option<NodeId>,
+    /// The other members to which it has no connection.
+    pub disconnected: Vec<NodeId>,
+    /// Its election timeout.
+    pub election_timeout: Duration,
 }
 
 /// The names of the roles.
@@ -103,6 +107,8 @@ pub struct Follower {
     pub connected: bool,
     /// When it was last heard of.
     pub last_contact: Moment,
+    /// Whether it is known to store the leader's entries in time.
+    pub keeps_up: bool,
 }
 
 /// Of so many entries the terms are told.
@@ -136,6 +142,7 @@ impl Status {
                 (RoleKind::Leader, leader.followers(), node.commit >= leader.term_start)
             }
         };
+        let is_missed = |id: &NodeId| node.connected.get(id) == Some(&false);
         Self {
             id: node.config.id,
             role,
@@ -160,6 +167,8 @@ impl Status {
             log_bytes: node.log.bytes(),
             snapshot_floor: node.snapshot_floor(),
             lacks_state: node.lacks_state(),
+            disconnected: node.membership.ids().filter(is_missed).collect(),
+            election_timeout: node.config.election_timeout,
             transfers_to: match &node.role {
                 Role::Leader(leader) => leader.transfer.as_ref().map(|transfer| transfer.to),
                 Role::Follower | Role::PreCandidate(_) | Role::Candidate(_) => None,

@@ -34,6 +34,10 @@ mutants! {
     // Members.
     /// Learners count in quorums.
     LearnersCount,
+    /// Members without a vote count among those that may fail.
+    HealthCountsStandbys,
+    /// A member that answers heartbeats is reported as well, though it stores nothing.
+    HealthGoesByHeartbeats,
     /// While the members change, a quorum of the new voters is enough.
     JointNeedsOneQuorum,
     /// Members are changed before the leader has committed an entry of its term.

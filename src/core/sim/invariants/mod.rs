@@ -34,6 +34,7 @@ mod i26_no_lease_ends_early;
 mod i27_reads_fit_their_revision;
 mod i28_what_is_resolved_stays_so;
 mod i29_who_lost_their_token;
+mod i30_health_is_true;
 mod i31_no_place_outlives_its_owner;
 mod i32_old_members_read_the_log;
 mod i33_tokens_keep_to_their_keys;
@@ -179,6 +180,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i27_reads_fit_their_revision::ReadsFitTheirRevision::default()),
         Box::new(i28_what_is_resolved_stays_so::WhatIsResolvedStaysSo::default()),
         Box::new(i29_who_lost_their_token::WhoLostTheirToken::default()),
+        Box::new(i30_health_is_true::HealthIsTrue::default()),
         Box::new(i31_no_place_outlives_its_owner::NoPlaceOutlivesItsOwner::default()),
         Box::new(i32_old_members_read_the_log::OldMembersReadTheLog::default()),
         Box::new(i33_tokens_keep_to_their_keys::TokensKeepToTheirKeys::default()),

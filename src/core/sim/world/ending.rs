@@ -20,10 +20,10 @@ use crate::oracle::Execution;
 use crate::plan::{Ending, Power};
 
 /// The client that looks at the cluster in the end.
-const PROBE: u64 = 1_000_000;
+pub(super) const PROBE: u64 = 1_000_000;
 
 /// A time that no run reaches.
-const FOR_GOOD: u64 = u64::MAX / 4;
+pub(super) const FOR_GOOD: u64 = u64::MAX / 4;
 
 /// The steps of the search on one key's history before it gives up, which counts as failure.
 const SEARCH_STEPS: u64 = 2_000_000;
@@ -50,10 +50,13 @@ impl World {
         let end = self.now + self.patience();
         self.until(end, |world| world.nobody_waits(&core) && world.is_still(&core));
         self.finish(&core);
+        if !self.plan.made_anew {
+            self.test_health(&core);
+        }
     }
 
     /// The longest that a healthy cluster may take to be well again.
-    fn patience(&self) -> u64 {
+    pub(super) fn patience(&self) -> u64 {
         let knobs = &self.plan.knobs;
         let slowest = self.plan.clock_rates.iter().min().copied().unwrap_or(1_000_000).max(1);
         let network = &self.plan.network;
@@ -202,7 +205,7 @@ impl World {
     }
 
     /// Whether, in addition, nothing is under way and all logs end at one place.
-    fn is_still(&self, core: &[NodeId]) -> bool {
+    pub(super) fn is_still(&self, core: &[NodeId]) -> bool {
         let Some((leader, well)) = self.common_leader(core) else { return false };
         let ends = |id: &NodeId| self.machine(*id).status().map(|status| status.last_index);
         let last = leader.last_index;
@@ -311,7 +314,7 @@ impl World {
 
     /// One call, which must succeed. Where sessions live shorter than a slow disk takes, one may
     /// expire under it: then it is repeated.
-    fn ask(&mut self, op: &Op) {
+    pub(super) fn ask(&mut self, op: &Op) {
         let patience = self.patience();
         let mut outcome = None;
         for _ in 0..10 {

@@ -21,6 +21,7 @@
 //!                             ├── versions.rs  members of two versions
 //!                             ├── idle.rs      clients with nothing to do
 //!                             ├── made_anew.rs another store in the place of the one before
+//!                             ├── health.rs    as many nodes fail as is reported that may
 //!                             └── ending.rs    healing, and the checks at the end
 //! ```
 //!
@@ -55,6 +56,7 @@ mod ends;
 mod faults;
 mod gateway;
 mod handshake;
+mod health;
 mod idle;
 mod lives;
 mod machine;

@@ -12,7 +12,7 @@ pub struct MemberInfo {
     pub peer: String,
     /// Where clients reach it.
     pub client: String,
-    /// `voter` or `learner`.
+    /// `voter`, `learner`, `standby` or `leaving`.
     pub role: String,
 }
 
@@ -76,6 +76,38 @@ pub struct Status {
     pub state_hash: StateHash,
     /// The followers, filled on the leader.
     pub peers: Vec<PeerStatus>,
+    /// The store's number; 0 where it is not known. Older nodes lack this field and those below.
+    pub store: u64,
+    /// The members, as its log has them.
+    pub members: Vec<MemberInfo>,
+    /// While the voters change: those before the change.
+    pub outgoing: Vec<NodeId>,
+    /// The other members to which it has no connection.
+    pub disconnected: Vec<NodeId>,
+    /// The peers with which its handshakes fail because of a cluster's id or a disk.
+    pub conflicts: Vec<Conflict>,
+    /// Its `raft.election_timeout_ms`.
+    pub election_timeout_ms: Option<u64>,
+    /// Milliseconds since it heard its leader; on the leader: a quorum.
+    pub leader_contact_ms: Option<u64>,
+}
+
+/// A peer with which a node's handshakes fail.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Conflict {
+    /// The peer.
+    pub id: NodeId,
+    /// Why: one of this type's constants.
+    pub kind: String,
+}
+
+impl Conflict {
+    /// The peer has another cluster's name or id.
+    pub const OTHER_CLUSTER: &str = "other_cluster";
+    /// The peer has another disk than the one that this node knows.
+    pub const OTHER_DISK: &str = "other_disk";
+    /// The peer knows this node by another disk.
+    pub const REFUSES_DISK: &str = "refuses_disk";
 }
 
 impl Status {
@@ -104,7 +136,7 @@ pub struct PeerStatus {
     pub id: u64,
     /// Its peer address.
     pub address: String,
-    /// `voter` or `learner`.
+    /// `voter`, `learner`, `standby` or `leaving`.
     pub role: String,
     /// The highest index known to be durable there.
     pub match_index: u64,
@@ -116,4 +148,6 @@ pub struct PeerStatus {
     pub connected: bool,
     /// Milliseconds since it was last heard of.
     pub last_contact_ms: u64,
+    /// Whether it stores the leader's entries in time. Older leaders do not report it.
+    pub keeps_up: Option<bool>,
 }

@@ -199,6 +199,7 @@ fn believes(matches: u64) -> Status {
         next_index: Index(matches + 1),
         state: ProgressState::Replicate,
         connected: true,
+        keeps_up: true,
         last_contact: Moment(0),
     };
     Status { followers: vec![follower], ..leader(1, 2, 1, 2) }

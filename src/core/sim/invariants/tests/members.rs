@@ -177,6 +177,7 @@ fn i20_a_belief_in_the_disk_before_is_noticed_unless_its_member_is_meant() {
         next_index: Index(3),
         state: ProgressState::Replicate,
         connected: true,
+        keeps_up: true,
         last_contact: Moment(0),
     };
     let mut feed = Feed::of("I20");

@@ -1,0 +1,45 @@
+//! What `doctor` has found, as text or as JSON.
+
+use std::fmt::Display;
+
+use serde_json::{Value, json};
+
+use crate::cli::args::Common;
+use crate::cli::output::{Failed, print_line};
+
+/// Text is printed as it comes, JSON as one object at the end.
+pub(super) struct Findings {
+    json: bool,
+    notes: Vec<String>,
+    /// What is wrong, each with what to do.
+    pub(super) problems: Vec<String>,
+}
+
+impl Findings {
+    pub(super) fn new(common: &Common) -> Self {
+        Self { json: common.json(), notes: vec![], problems: vec![] }
+    }
+
+    /// Something that was seen, good or bad.
+    pub(super) fn note(&mut self, line: impl Display) -> Result<(), Failed> {
+        if !self.json {
+            return print_line(line);
+        }
+        self.notes.push(line.to_string());
+        Ok(())
+    }
+
+    /// Ends with `code` where there are problems. `details` is an object, for JSON only.
+    pub(super) fn finish(self, mut details: Value, fine: &str, code: i32) -> Result<(), Failed> {
+        let ok = self.problems.is_empty();
+        if self.json {
+            details["ok"] = json!(ok);
+            details["problems"] = json!(self.problems);
+            details["notes"] = json!(self.notes);
+            print_line(details)?;
+        } else if ok {
+            print_line(fine)?;
+        }
+        if ok { Ok(()) } else { Err(Failed::new(code, "unhealthy", self.problems.join("; "))) }
+    }
+}

@@ -1,0 +1,157 @@
+//! Collects the nodes' reports for `status`, `members` and `doctor`. The endpoints only say where to
+//! ask first: the members' list names the rest.
+
+use std::time::{Duration, Instant};
+
+use quorate_core::health::{Condition, Health, Verdict, assess, election_timeout, longest_lag};
+use quorate_core::types::NodeId;
+use quorate_core::wire::client::Status;
+
+use super::{Answer, ask_all, leader};
+use crate::cli::args::Common;
+use crate::cli::connect::endpoints;
+use crate::cli::output::{Failed, exit};
+
+/// The pause before nodes are asked again.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// What the nodes answered, and what follows from it.
+pub struct Survey {
+    /// In order of the nodes' ids, then the addresses that do not answer.
+    pub answers: Vec<Answer>,
+    /// How the cluster is.
+    pub health: Health,
+}
+
+impl Survey {
+    /// Asks the endpoints, and all members that they name.
+    ///
+    /// # Errors
+    /// Where the endpoints cannot be read.
+    pub async fn take(common: &Common) -> Result<Self, Failed> {
+        let timeout = Duration::from_millis(common.timeout_ms.min(2_000));
+        let mut survey = Self { answers: vec![], health: assess(&[]) };
+        survey.ask(endpoints(common)?, timeout).await;
+        let started = Instant::now();
+        let first = leader(&survey.answers).cloned();
+        let election = survey.reports().map(election_timeout).max().unwrap_or_default();
+        let most = Duration::from_millis(common.timeout_ms);
+        loop {
+            let waits_for_entries = first.as_ref().is_some_and(|it| survey.mark_laggards(it));
+            survey.health = assess(&survey.reports().collect::<Vec<_>>());
+            let patience = if waits_for_entries { longest_lag(election) } else { election * 2 };
+            if survey.is_settled() || started.elapsed() > patience.min(most) {
+                return Ok(survey);
+            }
+            tokio::time::sleep(PAUSE).await;
+            survey.ask(survey.answering(), timeout).await;
+        }
+    }
+
+    /// The reports of the nodes that answered.
+    pub fn reports(&self) -> impl Iterator<Item = &Status> {
+        self.answers.iter().filter_map(|answer| answer.status.as_deref().ok())
+    }
+
+    /// What that node reported.
+    #[must_use]
+    pub fn report_of(&self, id: NodeId) -> Option<&Status> {
+        self.reports().find(|report| report.node == id.0)
+    }
+
+    /// The leader's own report, where there is one cluster.
+    #[must_use]
+    pub fn leader(&self) -> Option<&Status> {
+        let id = self.health.leader.filter(|_| self.health.split.is_none())?;
+        self.report_of(id).filter(|report| report.role == "leader")
+    }
+
+    /// Whether the nodes are one cluster.
+    ///
+    /// # Errors
+    /// Exit code 1 where they are not.
+    pub fn one_cluster(&self) -> Result<(), Failed> {
+        let split = self.health.split.as_ref();
+        split.map_or(Ok(()), |split| Err(Failed::new(exit::NO, "two_clusters", split)))
+    }
+
+    /// A sentence for each endpoint that is not a member's, and so does not count.
+    #[must_use]
+    pub fn outsiders(&self) -> Vec<String> {
+        let members = &self.health.members;
+        if members.is_empty() || self.health.split.is_some() {
+            return vec![];
+        }
+        let describe = |Answer { address, status, .. }: &Answer| match status {
+            Ok(report) if members.iter().all(|it| it.member.id.0 != report.node) => {
+                Some(format!("n{} at {address} is not a member, and does not count", report.node))
+            }
+            Err(_) if members.iter().all(|it| it.member.client != *address) => Some(format!(
+                "{address} is not in the members' list, and does not count: if its node was \
+                 removed or moved, update the file or --endpoints"
+            )),
+            _ => None,
+        };
+        self.answers.iter().filter_map(describe).collect()
+    }
+
+    /// Asks these addresses, then the members that have not been asked yet.
+    async fn ask(&mut self, mut addresses: Vec<String>, timeout: Duration) {
+        while !addresses.is_empty() {
+            let new = ask_all(&addresses, timeout).await;
+            // A balancer leads to another node each time: the leader's report is worth keeping.
+            let is_balanced = |old: &Answer| {
+                let node = |answer: &Answer| answer.status.as_ref().ok().map(|it| it.node);
+                let now = new.iter().find(|it| it.address == old.address).and_then(node);
+                now.is_some() && new.iter().all(|it| node(it) != node(old))
+            };
+            self.answers.retain(|old| !addresses.contains(&old.address) || is_balanced(old));
+            self.answers.extend(new);
+            addresses = self.not_asked();
+        }
+        self.answers.sort_by_key(|it| it.status.as_ref().map_or(u64::MAX, |report| report.node));
+    }
+
+    fn answering(&self) -> Vec<String> {
+        let answered = self.answers.iter().filter(|answer| answer.status.is_ok());
+        let mut addresses: Vec<String> = answered.map(|answer| answer.address.clone()).collect();
+        addresses.sort();
+        addresses.dedup();
+        addresses
+    }
+
+    fn not_asked(&self) -> Vec<String> {
+        let members = assess(&self.reports().collect::<Vec<_>>()).members;
+        let missing = members.into_iter().filter(|it| self.report_of(it.member.id).is_none());
+        let addresses = missing.map(|it| it.member.client);
+        addresses.filter(|address| self.answers.iter().all(|it| it.address != *address)).collect()
+    }
+
+    /// Whether the reports agree. Just after a node has started or died they do not.
+    fn is_settled(&self) -> bool {
+        let agree = self.health.members.iter().all(|it| match it.condition {
+            Condition::Well => self.report_of(it.member.id).is_some(),
+            Condition::CutOff | Condition::Behind => false,
+            Condition::Unreachable | Condition::DiskHangs | Condition::NeedsSnapshot => true,
+        });
+        match self.health.verdict {
+            Verdict::Healthy | Verdict::Degraded => agree && self.health.broken_links.is_empty(),
+            Verdict::Unknown | Verdict::Stalled => false,
+            Verdict::NoLeader | Verdict::NoQuorum | Verdict::Split => true,
+        }
+    }
+
+    /// A leader of an older version does not report which followers keep up. Those do that have by
+    /// now what its log held at the first look. Says whether any has not.
+    fn mark_laggards(&mut self, first: &Status) -> bool {
+        let reports = self.answers.iter_mut().filter_map(|it| it.status.as_deref_mut().ok());
+        let same_term = reports.filter(|report| report.term == first.term);
+        let peers = same_term.flat_map(|report| &mut report.peers);
+        let mut any = false;
+        for peer in peers.filter(|it| it.keeps_up.is_none() && it.match_index < first.last_index) {
+            peer.keeps_up = Some(false);
+            any = true;
+        }
+        any
+    }
+}

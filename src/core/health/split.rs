@@ -1,0 +1,93 @@
+//! Whether nodes that are taken for one cluster are two.
+//!
+//! Clusters that were first started with different lists have different ids. One that was started
+//! again from empty disks, with the same list, has the same id: it is another *life* of the cluster.
+//! That shows by the store's number, or, on a node that has applied nothing since its start, by the
+//! disks that it remembers.
+
+use std::collections::BTreeSet;
+
+use super::{Sides, known_leader, leads, names};
+use crate::types::NodeId;
+use crate::wire::client::{Conflict, Status};
+
+const KEEP_ALL: &str = "A write to one is not in the other. Keep every data directory, and check \
+    the addresses. Stop the nodes that do not belong; quorate recover reads their data, and \
+    quorate member add brings them in with an empty directory";
+
+/// What shows that there are two clusters, and what to do.
+pub(super) fn find(reports: &[&Status]) -> Option<String> {
+    let found = earlier_life(reports).or_else(|| groups(reports)).or_else(|| refused(reports));
+    found.map(|what| format!("TWO CLUSTERS: {what}"))
+}
+
+/// Whether nothing in two reports says that they are of different clusters or lives.
+pub(super) fn same_cluster(a: &Status, b: &Status) -> bool {
+    let same_store = a.store == b.store || a.store == 0 || b.store == 0;
+    a.cluster == b.cluster && a.cluster_id == b.cluster_id && same_store
+}
+
+fn groups(reports: &[&Status]) -> Option<String> {
+    let mut groups: Vec<Vec<&Status>> = Vec::new();
+    for report in reports {
+        match groups.iter_mut().find(|group| group.iter().all(|it| same_cluster(it, report))) {
+            Some(group) => group.push(report),
+            None => groups.push(vec![report]),
+        }
+    }
+    let described: Vec<String> = groups.iter().filter_map(|group| describe(group)).collect();
+    (groups.len() > 1).then(|| format!("{}. {KEEP_ALL}", described.join(", but ")))
+}
+
+fn describe(group: &[&Status]) -> Option<String> {
+    let longest = group.iter().max_by_key(|it| it.last_index)?;
+    let Status { cluster, cluster_id, store, last_index, .. } = longest;
+    let nodes = names(group.iter().map(|it| NodeId(it.node)));
+    let store = if *store == 0 { String::new() } else { format!(", store {store:x}") };
+    Some(format!(
+        "{nodes} in \"{cluster}\" (cluster id {cluster_id:016x}{store}, {last_index} entries)"
+    ))
+}
+
+/// A node whose own report is missing, and whose handshake shows another cluster.
+fn refused(reports: &[&Status]) -> Option<String> {
+    reports.iter().find_map(|report| {
+        let others = names(in_conflict(report, Conflict::OTHER_CLUSTER));
+        let own = report.node;
+        (!others.is_empty())
+            .then(|| format!("the cluster id of {others} is not that of n{own}. {KEEP_ALL}"))
+    })
+}
+
+/// Nodes that know the leader, or a quorum, by other disks. One lost disk is not that: its node is
+/// refused, and never leads.
+fn earlier_life(reports: &[&Status]) -> Option<String> {
+    let mut earlier = BTreeSet::new();
+    for report in reports {
+        if leads(report) {
+            earlier.extend(in_conflict(report, Conflict::REFUSES_DISK));
+        }
+        let new_disks = in_conflict(report, Conflict::OTHER_DISK);
+        let are_quorum = Sides::of(report).spare(|id| new_disks.contains(&id)).is_some();
+        if are_quorum && known_leader(report).is_none() {
+            earlier.insert(NodeId(report.node));
+        }
+    }
+    let describe = |id: &NodeId| {
+        let report = reports.iter().find(|it| it.node == id.0);
+        let has = report.map(|it| format!(" and has {} entries", it.last_index));
+        format!("n{id} is of an earlier life of this cluster{}", has.unwrap_or_default())
+    };
+    let described: Vec<String> = earlier.iter().map(describe).collect();
+    (!earlier.is_empty()).then(|| {
+        format!(
+            "{}. The others began again with empty disks, so that may be the only copy of the \
+             data: keep its directory, stop the node, and see quorate recover",
+            described.join(", ")
+        )
+    })
+}
+
+fn in_conflict(report: &Status, kind: &str) -> Vec<NodeId> {
+    report.conflicts.iter().filter(|it| it.kind == kind).map(|it| it.id).collect()
+}

@@ -1,0 +1,51 @@
+//! Health in words, the same for the commands and the page.
+
+use super::{Condition, Health, Verdict};
+use crate::types::NodeId;
+
+impl Health {
+    /// Such as `2 of 3 voters up, may lose 0`.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let up = format!("{} of {} voters up", self.voters_up, self.voters);
+        match self.verdict {
+            Verdict::Healthy | Verdict::Degraded | Verdict::Stalled => {
+                format!("{up}, may lose {}", self.may_lose.unwrap_or(0))
+            }
+            Verdict::NoLeader | Verdict::NoQuorum => up,
+            Verdict::Unknown => {
+                "the leader does not answer from here, and only it knows how many may fail".into()
+            }
+            Verdict::Split => "not one cluster".into(),
+        }
+    }
+
+    /// A sentence for each member that is not well, and for each broken link.
+    #[must_use]
+    pub fn faults(&self) -> Vec<String> {
+        let unwell = self.members.iter().filter(|it| it.condition != Condition::Well);
+        let members = unwell.map(|it| format!("n{} {}", it.member.id, it.condition.words()));
+        let link = |[a, b]: &[NodeId; 2]| format!("n{a} and n{b} do not reach each other");
+        members.chain(self.broken_links.iter().map(link)).collect()
+    }
+}
+
+impl Condition {
+    /// What follows the member's name in a sentence.
+    #[must_use]
+    pub fn words(self) -> &'static str {
+        match self {
+            Condition::Well => "is well",
+            Condition::Unreachable => "does not answer",
+            Condition::CutOff => "runs, but has no contact with the leader",
+            Condition::Behind => "answers the leader, but does not keep up with its log",
+            Condition::DiskHangs => "waits for its disk",
+            Condition::NeedsSnapshot => "needs a snapshot",
+        }
+    }
+}
+
+/// Such as `n2, n3`.
+pub fn names(ids: impl IntoIterator<Item = NodeId>) -> String {
+    ids.into_iter().map(|id| format!("n{id}")).collect::<Vec<_>>().join(", ")
+}

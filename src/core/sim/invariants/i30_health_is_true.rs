@@ -1,0 +1,52 @@
+//! I30: what is reported as health is so.
+//!
+//! This half watches the whole run: a member that its leader reports as well has on its disk what
+//! was committed a while ago. The other half ends nodes and then writes: `world/health.rs`.
+
+use std::collections::BTreeMap;
+
+use quorate_core::health::{Condition, assess, longest_lag, report};
+use quorate_core::types::{Index, Moment, NodeId, Term};
+
+use super::Invariant;
+use crate::facts::Fact;
+use crate::known::Known;
+
+/// For the leader of each term: its clock and its commit index at the last look.
+#[derive(Debug, Default)]
+pub(super) struct HealthIsTrue(BTreeMap<(NodeId, Term), (Moment, Index)>);
+
+impl Invariant for HealthIsTrue {
+    fn id(&self) -> &'static str {
+        "I30"
+    }
+
+    fn claim(&self) -> &'static str {
+        "members that are reported as well store the log, and as many may fail as is reported"
+    }
+
+    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+        let Fact::Drained { node, now, status } = *fact else { return Ok(()) };
+        if !status.settled {
+            return Ok(());
+        }
+        let look = self.0.entry((node, status.term)).or_insert((now, status.commit));
+        if now.since(look.0) <= longest_lag(status.election_timeout) {
+            return Ok(());
+        }
+        let (then, commit) = std::mem::replace(look, (now, status.commit));
+        let members = assess(&[&report(status, now)]).members;
+        let well = members.iter().filter(|it| it.condition == Condition::Well);
+        for id in well.map(|it| it.member.id) {
+            let Some(image) = known.nodes.get(&id) else { continue };
+            if !image.has_promised(commit, known.committed.get(commit)) {
+                return Err(format!(
+                    "node {node} reports node {id} as well, whose disk lacks entry {commit}, \
+                     committed {:?} ago",
+                    now.since(then)
+                ));
+            }
+        }
+        Ok(())
+    }
+}

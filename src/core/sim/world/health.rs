@@ -1,0 +1,93 @@
+//! I30, by experiment. After a run, while the nodes that were not healed are still down, cut off or
+//! without a disk, as many voters are ended as the cluster reports that it may lose. A write must
+//! then succeed.
+
+use bytes::Bytes;
+use quorate_core::health::{Condition, Health, assess, longest_lag, report};
+use quorate_core::types::NodeId;
+use quorate_core::wire::client::{Op, Put};
+
+use super::World;
+use super::ending::{FOR_GOOD, PROBE};
+use crate::chance::Chance;
+use crate::known::is_quorum;
+use crate::plan::Power;
+
+/// The share of the runs that end with the experiment, which takes some virtual seconds.
+const PERCENT: u64 = 25;
+
+impl World {
+    /// `core`: the nodes that were healed.
+    pub(super) fn test_health(&mut self, core: &[NodeId]) {
+        let mut chance = Chance::stream(self.plan.seed, "health", 0, 0);
+        if self.observer.violation.is_some() || !chance.percent(PERCENT) {
+            return;
+        }
+        self.wait_until_faults_show();
+        let Some(health) = self.await_health(core) else { return };
+        let voters = health.members.iter().filter(|it| it.votes).map(|it| it.member.id);
+        let mut left: Vec<NodeId> = voters.filter(|id| core.contains(id)).collect();
+        for _ in 0..health.may_lose.unwrap_or(0).min(left.len()) {
+            let place = usize::try_from(chance.below(left.len() as u64)).unwrap_or(0);
+            self.crash(left.swap_remove(place), Power::Synced, FOR_GOOD);
+        }
+        let can_spare = |spared: &NodeId| {
+            let stays = |id| id != *spared && left.contains(&id);
+            self.memberships().iter().all(|members| is_quorum(members, stays))
+        };
+        if !left.is_empty() && left.iter().all(can_spare) {
+            let text = format!("\"{}\" was reported, and one more may fail", health.summary());
+            return self.observer.violated("I30", text);
+        }
+        self.write_after(&health);
+    }
+
+    fn wait_until_faults_show(&mut self) {
+        let timeout = std::time::Duration::from_millis(self.plan.knobs.election_timeout_ms);
+        let shown =
+            |machine: &super::Machine| machine.clock.at(self.now) + longest_lag(timeout) + timeout;
+        let ends: Vec<_> = self.machines.values().map(shown).collect();
+        self.until(self.now + self.patience(), |world| {
+            world.machines.values().zip(&ends).all(|(it, end)| it.clock.at(world.now) >= *end)
+        });
+    }
+
+    /// The health, once it shows each healed member as well: a false alarm must not last.
+    fn await_health(&mut self, core: &[NodeId]) -> Option<Health> {
+        let shows_core = |world: &Self| {
+            let health = world.health(core);
+            let mut healed = health.members.iter().filter(|it| core.contains(&it.member.id));
+            let is_known = health.may_lose.is_some() && health.broken_links.is_empty();
+            is_known && world.is_still(core) && healed.all(|it| it.condition == Condition::Well)
+        };
+        let is_shown = self.until(self.now + self.patience(), shows_core);
+        let health = self.health(core);
+        if !is_shown && self.observer.violation.is_none() {
+            let text = format!("{core:?} are well, and the report is {:?}", health.faults());
+            self.observer.violated("I30", text);
+        }
+        self.observer.violation.is_none().then_some(health)
+    }
+
+    /// Only healed nodes are asked: the leader must find out about the others.
+    fn health(&self, core: &[NodeId]) -> Health {
+        let machines = core.iter().map(|id| self.machine(*id));
+        let reports = machines.filter_map(|it| Some(report(it.status()?, it.clock.at(self.now))));
+        assess(&reports.collect::<Vec<_>>().iter().collect::<Vec<_>>())
+    }
+
+    fn write_after(&mut self, health: &Health) {
+        self.silent = false;
+        self.wake(PROBE);
+        let key = Bytes::from_static(b"probe0");
+        self.ask(&Op::Put(Put { value: key.clone(), key, lease: 0, return_previous: false }));
+        if let Some(violation) = self.observer.violation.as_mut().filter(|it| it.invariant == "L2")
+        {
+            violation.invariant = "I30".to_owned();
+            violation.what = format!(
+                "\"{}\" was reported, that many voters were ended, and a write fails",
+                health.summary()
+            );
+        }
+    }
+}

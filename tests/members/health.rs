@@ -1,0 +1,132 @@
+//! What `status`, `members`, `doctor` and the metrics say about a cluster's health.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use quorate_harness::disk::Shim;
+use quorate_harness::proxy::Way;
+use quorate_harness::{Cluster, Setup, wait_until};
+use serde_json::Value;
+
+use super::{quorate, run};
+
+/// Runs a command until it prints that; its exit code, and all that it printed.
+fn says(cluster: &Cluster, command: &str, expected: &str) -> (Option<i32>, String) {
+    let mut last = (None, String::new());
+    wait_until(expected, || {
+        let new = run(cluster, command);
+        if new != last {
+            eprintln!("{command}: {}", new.1);
+        }
+        last = new;
+        last.1.contains(expected)
+    });
+    last
+}
+
+fn json(text: &str) -> Value {
+    serde_json::from_str(text.lines().next().unwrap()).unwrap()
+}
+
+fn metrics(cluster: &Cluster, id: u64) -> String {
+    let mut stream = TcpStream::connect(cluster.endpoint(id)).unwrap();
+    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+    let mut text = String::new();
+    stream.read_to_string(&mut text).unwrap();
+    text
+}
+
+/// The leader of three nodes that are well, then its followers.
+async fn roles(cluster: &Cluster) -> [u64; 3] {
+    says(cluster, "status", "3 of 3 voters up, may lose 1");
+    let leader = cluster.leader().await;
+    [leader, leader % 3 + 1, (leader + 1) % 3 + 1]
+}
+
+#[tokio::test]
+async fn standbys_and_nodes_that_are_only_in_the_file_do_not_count() {
+    let mut cluster = Cluster::start_one_of(quorate(), 4, "");
+    for id in [2, 3] {
+        let (peer, client) = cluster.addresses_of(id);
+        says(
+            &cluster,
+            &format!("member add {id} --standby --peer {peer} --client {client}"),
+            "added",
+        );
+        cluster.start_node(id);
+    }
+    let (code, text) = says(&cluster, "doctor", "nothing is wrong");
+    assert!(code == Some(0) && text.contains("is not in the members' list"), "{text}");
+    says(&cluster, "status", "standby");
+    says(&cluster, "status", "1 of 1 voters up, may lose 0");
+    says(&cluster, "member promote 2", "2 voters");
+    says(&cluster, "member promote 3", "3 voters");
+    says(&cluster, "status", "3 of 3 voters up, may lose 1");
+    cluster.kill(3);
+    let (_, text) = says(&cluster, "status", "may lose");
+    assert!(text.contains("the next failure stops writes"), "{text}");
+    says(&cluster, "members", "a quorum is 2 of 3, may lose 0\n! n3 does not answer");
+}
+
+#[tokio::test]
+async fn a_voter_that_answers_heartbeats_and_stores_nothing_does_not_count() {
+    let cluster = Setup::new(quorate(), 3).proxies(1).start();
+    let [leader, other, starved] = roles(&cluster).await;
+    for from in [leader, other] {
+        let way = Way::nodes(from, starved);
+        cluster.net().change(way, |rules| rules.hold = ["AppendEntries".to_owned()].into());
+    }
+    cluster.client().await.put("key", "value").await.unwrap();
+    let (code, text) = says(&cluster, "doctor", "2 of 3 voters up, may lose 0");
+    assert!(code == Some(1) && text.contains("MTU"), "{text}");
+    let text = metrics(&cluster, cluster.leader().await);
+    assert!(text.contains("\nquorate_cluster_may_lose 0\n"), "{text}");
+    assert!(
+        text.contains(&format!("member_up{{member=\"{starved}\",role=\"voter\"}} 0")),
+        "{text}"
+    );
+    assert!(!metrics(&cluster, starved).contains("may_lose"), "only a leader knows");
+    let (_, text) = run(&cluster, &format!("member remove {other} --yes"));
+    assert!(text.contains("fewer than a quorum"), "{text}");
+    cluster.net().heal();
+    says(&cluster, "status", "3 of 3 voters up, may lose 1");
+}
+
+#[tokio::test]
+async fn a_leader_whose_followers_disks_hang_is_no_all_clear() {
+    let cluster = Setup::new(quorate(), 3).disk_faults(Shim::compile().unwrap()).start();
+    let [_, followers @ ..] = roles(&cluster).await;
+    followers.iter().for_each(|id| cluster.disk(*id).stall(true));
+    assert_ne!(run(&cluster, "--timeout-ms 1000 put key value").0, Some(0));
+    let (code, text) = says(&cluster, "status", "1 of 3 voters up");
+    assert!(code == Some(69) && text.contains("waits for its disk"), "{text}");
+}
+
+#[tokio::test]
+async fn doctor_names_recover_only_where_the_quorum_is_lost() {
+    let mut cluster = Cluster::start(quorate(), 3, "");
+    let [_, first, second] = roles(&cluster).await;
+    let (_, text) = says(&cluster, "doctor --json", "\"ok\":true");
+    assert_eq!(json(&text)["health"]["may_lose"], 1);
+    cluster.kill(first);
+    let (_, text) = says(&cluster, "doctor", &format!("quorate member replace {first}"));
+    assert!(!text.contains("recover"), "{text}");
+    cluster.kill(second);
+    let (code, text) = says(&cluster, "doctor --json", "quorate recover");
+    assert!(code == Some(69) && !text.contains("member replace"), "{text}");
+    assert_eq!(json(&text)["health"]["verdict"], "no_quorum");
+    let (_, text) = run(&cluster, &format!("doctor --json {}", cluster.data_dir(first).display()));
+    assert_eq!(json(&text)["node"], first);
+}
+
+#[tokio::test]
+async fn two_clusters_are_named_before_anything_else() {
+    let one = Cluster::start(quorate(), 1, "");
+    let other = Cluster::start(quorate(), 1, "");
+    for command in ["status", "doctor"] {
+        let command = format!("--endpoints {},{} {command}", one.endpoint(1), other.endpoint(1));
+        let (code, text) = says(&one, &command, "TWO CLUSTERS");
+        assert!(code == Some(1) && text.starts_with("TWO CLUSTERS"), "{text}");
+        assert!(!text.contains("may lose"), "{text}");
+    }
+}
