@@ -10,6 +10,8 @@ use serde_json::Value;
 use ureq::http::Response;
 use ureq::{Agent, Body};
 
+#[path = "http/balancers.rs"]
+mod balancers;
 #[path = "http/conditions.rs"]
 mod conditions;
 #[path = "http/doors.rs"]

@@ -65,6 +65,11 @@ pub(super) fn no_method(request: &HttpRequest, allowed: &'static str) -> HttpRes
         .json(json!({"code": "bad_request", "message": text}))
 }
 
+/// The answer where the routes for keys are switched off.
+pub(super) async fn no_keys(request: HttpRequest) -> HttpResponse {
+    failed(&request, &Failure::new(ErrorCode::NotFound, "no such path: http.enabled is false"))
+}
+
 /// The answer where there is no such path.
 pub(super) async fn no_path() -> HttpResponse {
     HttpResponse::NotFound().json(json!({"code": "not_found", "message": "no such path"}))

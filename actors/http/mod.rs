@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix_web::http::header::{CONTENT_TYPE, RETRY_AFTER};
+use actix_web::http::header::CONTENT_TYPE;
 use actix_web::{HttpRequest, HttpResponse, Resource, Route, Scope, web};
 use bytes::{Bytes, BytesMut};
 use quorate_core::kv::Command;
@@ -29,6 +29,7 @@ mod guests;
 mod keys;
 mod manners;
 mod params;
+mod probes;
 mod revisions;
 mod sessions;
 mod ui;
@@ -65,10 +66,11 @@ type Answer = Result<HttpResponse, Failure>;
 
 /// What tells how a node is. It answers also where too many connections stand, since a crowd is no
 /// reason to restart a node, and to monitors that speak HTTP/1.0 and name no host.
-pub fn health() -> [Resource; 4] {
+pub fn health() -> [Resource; 5] {
     [
-        at("/healthz", READ).get(healthz),
-        at("/readyz", READ).get(readyz),
+        at("/healthz", READ).get(probes::healthz),
+        at("/readyz", READ).get(probes::readyz),
+        at("/leaderz", READ).get(probes::leaderz),
         at("/metrics", READ).get(metrics),
         at("/v1/status", READ).get(status),
     ]
@@ -79,11 +81,12 @@ pub fn health() -> [Resource; 4] {
 pub fn others(keys: bool, page: bool, session: Route) -> Scope {
     let sessions = at(SESSION_PATH, "GET, HEAD, POST, OPTIONS").route(session).post(open_session);
     let scope = web::scope("").service(sessions).service(at("/v1/backup", READ).get(backup));
+    let scope = scope.service(at("/v1/session/{id}", "DELETE, OPTIONS").delete(sessions::close));
     let pages = if page { ui::routes() } else { vec![] };
     let scope = pages.into_iter().fold(scope, Scope::service);
     let scope = scope.default_service(web::to(answers::no_path));
     if !keys {
-        return scope;
+        return scope.service(web::resource(["/v1/kv", "/v1/kv/{key:.*}"]).to(answers::no_keys));
     }
     let key = at("/v1/kv/{key:.*}", "GET, HEAD, PUT, POST, DELETE, OPTIONS").get(keys::get);
     let key = key.put(writes::put).post(writes::post).delete(writes::delete);
@@ -183,22 +186,6 @@ async fn status(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         web.status(&request).await.map(|status| HttpResponse::Ok().json(status))
     };
     respond(&request, answer.await)
-}
-
-async fn healthz(request: HttpRequest, body: web::Payload) -> HttpResponse {
-    let asked = nothing(&request, body).await;
-    respond(&request, asked.map(|()| HttpResponse::Ok().body("ok\n")))
-}
-
-async fn readyz(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
-    let asked = nothing(&request, body).await;
-    let answer = asked.map(|()| match web.shared.view.not_ready() {
-        None => HttpResponse::Ok().body("ready\n"),
-        Some(why) => HttpResponse::ServiceUnavailable()
-            .insert_header((RETRY_AFTER, "1"))
-            .body(format!("not ready: {why}\n")),
-    });
-    respond(&request, answer)
 }
 
 async fn metrics(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {

@@ -18,7 +18,11 @@ use crate::client_session::socket::{self, Gate};
 use crate::http;
 use crate::messages::Close;
 use crate::shared::guard::{FrameLimit, guarded};
+use crate::shared::repeated::Repeated;
 use crate::shared::settings::Settings;
+
+/// The longest reason that is logged: it may quote a header.
+const LOGGED_CHARS: usize = 400;
 
 /// The connections of clients that stand.
 #[derive(Clone, Default)]
@@ -27,6 +31,7 @@ pub struct Clients(Arc<Mutex<Open>>);
 #[derive(Default)]
 struct Open {
     next: u64,
+    refusals: Repeated,
     sessions: BTreeMap<u64, (Option<IpAddr>, Addr<ClientSessionActor>)>,
 }
 
@@ -55,11 +60,24 @@ impl Clients {
         let open = self.open();
         let (total, most) = (open.sessions.len(), settings.queues.connections);
         if total >= most {
-            return Some(format!("{total} connections are open, the limit is {most}"));
+            return Some(format!(
+                "{total} connections are open, the limit is {most} (limits.connections)"
+            ));
         }
         let here = open.sessions.values().filter(|(address, _)| *address == from).count();
         let most = settings.queues.connections_per_address;
-        (here >= most).then(|| format!("{here} connections from your address, the limit is {most}"))
+        (here >= most).then(|| format!("{here} connections from your address, the limit is {most} (limits.connections_per_address)"))
+    }
+
+    /// One line a minute for each address and reason.
+    pub(super) fn log_refusal(&self, request: &HttpRequest, why: &str) {
+        let from = request.peer_addr().map(|from| from.ip().to_string()).unwrap_or_default();
+        let why: String = why.chars().take(LOGGED_CHARS).collect();
+        // Counts and ports change from one refusal to the next.
+        let reason = why.replace(|character: char| character.is_ascii_digit(), "");
+        if self.open().refusals.is_due(&format!("{from} {reason}")) {
+            log::warn!("client: refused a request from {from}: {why}");
+        }
     }
 
     /// Ends them all.
@@ -95,6 +113,7 @@ pub(super) async fn upgrade(
     let settings = &parts.settings;
     let from = request.peer_addr().map(|address| address.ip());
     if let Some(why) = parts.clients.refusal(from, settings) {
+        parts.clients.log_refusal(&request, &why);
         return Ok(overloaded(&why));
     }
     let most = client_message_bytes(settings);

@@ -122,8 +122,12 @@ impl Counted {
     #[must_use]
     pub fn surplus(&self) -> Option<String> {
         let most = self.bounds.most_clients;
-        (!self.of_peer && self.number > most)
-            .then(|| format!("{} connections are open, the limit is {most}", self.number - 1))
+        (!self.of_peer && self.number > most).then(|| {
+            format!(
+                "{} connections are open, the limit is {most} (limits.connections)",
+                self.number - 1
+            )
+        })
     }
 
     fn is_cut(&self) -> bool {

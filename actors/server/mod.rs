@@ -110,6 +110,7 @@ async fn admitted(
     next: Next<BoxBody>,
 ) -> Result<ServiceResponse, Error> {
     let surplus = request.conn_data::<Counted>().and_then(Counted::surplus);
+    let surplus = surplus.inspect(|why| parts.clients.log_refusal(request.request(), why));
     let refused = surplus.map(|why| overloaded(&why)).or_else(|| strange(&parts, &request, false));
     match refused {
         Some(refused) => Ok(request.into_response(refused)),
@@ -121,6 +122,7 @@ fn strange(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<Ht
     let clients = || parts.shared.view.members().into_iter().map(|member| member.client).collect();
     let (uri, headers, web) = (request.uri(), request.headers(), &parts.settings.web);
     let why = origin::refusal(uri, headers, web, nameless, clients);
+    let why = why.inspect(|why| parts.clients.log_refusal(request.request(), why));
     why.map(|why| origin::forbidden(&why))
 }
 

@@ -1,24 +1,31 @@
-//! Sentences for the log that would be said again and again.
+//! Keeps a line that repeats from filling the log.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// The same sentence is said again after this time.
+/// The same sentence is logged again after this time.
 const EVERY: Duration = Duration::from_secs(60);
+/// The most different sentences in that time. It bounds the log and the memory.
+const MOST: usize = 100;
 
-/// What was said last.
+/// The sentences of the last minute.
 #[derive(Debug, Default)]
-pub struct Repeated(Option<(String, Instant)>);
+pub struct Repeated(BTreeMap<String, Instant>);
 
 impl Repeated {
-    /// Whether a sentence is to be said now: it is another one than the last, or a minute has
-    /// passed. It counts as said then.
+    /// Whether a sentence is to be logged now; it then counts as logged. It must not contain what
+    /// changes with each attempt, such as a client's port.
     pub fn is_due(&mut self, sentence: &str) -> bool {
-        let again = |(last, when): &(String, Instant)| last == sentence && when.elapsed() < EVERY;
-        if self.0.as_ref().is_some_and(again) {
-            return false;
+        self.is_due_at(Instant::now(), sentence)
+    }
+
+    fn is_due_at(&mut self, now: Instant, sentence: &str) -> bool {
+        self.0.retain(|_, logged| now.duration_since(*logged) < EVERY);
+        let is_due = self.0.len() < MOST && !self.0.contains_key(sentence);
+        if is_due {
+            self.0.insert(sentence.to_owned(), now);
         }
-        self.0 = Some((sentence.to_owned(), Instant::now()));
-        true
+        is_due
     }
 }
 
@@ -27,11 +34,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_sentence_is_said_once_a_minute() {
+    fn sentences_that_take_turns_are_each_logged_once_a_minute() {
         let mut said = Repeated::default();
-        assert!(said.is_due("a") && !said.is_due("a") && said.is_due("b") && said.is_due("a"));
-        let before = Instant::now().checked_sub(EVERY);
-        said.0 = before.map(|before| ("a".to_owned(), before));
-        assert!(said.is_due("a") && !said.is_due("a"));
+        let start = Instant::now();
+        for now in [start, start + EVERY] {
+            let due = ["a", "a", "b", "a", "b"].map(|sentence| said.is_due_at(now, sentence));
+            assert_eq!(due, [true, false, true, false, false]);
+        }
+    }
+
+    #[test]
+    fn different_sentences_are_bounded_too() {
+        let mut said = Repeated::default();
+        let now = Instant::now();
+        let due = (0..3 * MOST).filter(|number| said.is_due_at(now, &number.to_string()));
+        assert_eq!(due.count(), MOST);
+        assert!(said.is_due_at(now + EVERY, "later"));
     }
 }

@@ -8,6 +8,9 @@ use std::time::Duration;
 use quorate_core::types::Moment;
 use quorate_core::wire::client::{ErrorCode, Failure};
 
+use crate::shared::repeated::Repeated;
+use crate::shared::tls::complain;
+
 /// How many wrong tokens an address may show in a second.
 const MOST: u32 = 20;
 const SPAN: Duration = Duration::from_secs(1);
@@ -16,7 +19,10 @@ const KNOWN: usize = 1_000;
 
 /// Who has shown wrong tokens lately.
 #[derive(Clone, Debug, Default)]
-pub struct Strangers(Arc<Mutex<BTreeMap<Option<IpAddr>, Lately>>>);
+pub struct Strangers {
+    lately: Arc<Mutex<BTreeMap<Option<IpAddr>, Lately>>>,
+    said: Arc<Mutex<Repeated>>,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Lately {
@@ -27,7 +33,7 @@ struct Lately {
 impl Strangers {
     /// A wrong token was shown.
     pub(crate) fn failed(&self, from: Option<IpAddr>, now: Moment) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.lately.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= KNOWN {
             all.retain(|_, lately| now.since(lately.since) < SPAN);
         }
@@ -38,7 +44,7 @@ impl Strangers {
         lately.count += 1;
         if lately.count == 1 {
             let from = from.map_or("?".to_owned(), |from| from.to_string());
-            log::warn!("client: a wrong token, or none, came from {from}");
+            complain(&self.said, &format!("client: a wrong token, or none, came from {from}"));
         }
     }
 
@@ -47,7 +53,7 @@ impl Strangers {
     /// # Errors
     /// When there were too many wrong ones.
     pub(crate) fn admit(&self, from: Option<IpAddr>, now: Moment) -> Result<(), Failure> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.lately.lock().unwrap_or_else(PoisonError::into_inner);
         let is_over = |lately: &Lately| lately.count >= MOST && now.since(lately.since) < SPAN;
         if !all.get(&from).is_some_and(is_over) {
             return Ok(());

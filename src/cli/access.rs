@@ -13,6 +13,7 @@ use ureq::tls::{ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig, parse_pem
 
 use super::args::{Command, Common, Trust};
 use super::connect::found_config;
+use super::connect::refusal::Refusal;
 use super::output::{Failed, exit};
 use crate::config::Config;
 
@@ -192,8 +193,10 @@ pub(super) fn refused(error: &ureq::Error) -> Option<Failed> {
         ureq::Error::StatusCode(401) => {
             "the cluster asks for a token: --token-file FILE, or QUORATE_TOKEN_FILE"
         }
-        ureq::Error::StatusCode(403) => "your token is not for that: ask an admin for one",
-        _ => return None,
+        ureq::Error::StatusCode(403) => {
+            "refused with HTTP 403 and no reason: is a proxy in the way?"
+        }
+        _ => &Refusal::of(error).filter(|refusal| refusal.status == 403)?.to_string(),
     };
     Some(Failed::new(exit::NOT_PERMITTED, "permission_denied", text))
 }
@@ -201,6 +204,7 @@ pub(super) fn refused(error: &ureq::Error) -> Option<Failed> {
 /// Why a request over HTTP failed.
 pub(super) fn plain(error: &ureq::Error) -> String {
     match error {
+        ureq::Error::Other(error) => error.to_string(),
         ureq::Error::Io(error) => tls::plain(error),
         ureq::Error::Rustls(error) => tls::plain(&std::io::Error::other(error.clone())),
         ureq::Error::StatusCode(426) => {

@@ -15,6 +15,8 @@ use super::args::{Common, Escapes};
 use super::output::{Failed, exit, unescape};
 use crate::config::{Config, Warning, address_of, shipped};
 
+pub(super) mod refusal;
+
 /// Where a client looks when nothing says otherwise: the nodes of the configuration that is built in.
 const DEFAULT_ENDPOINTS: [&str; 3] = ["127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103"];
 /// Where the nodes of the configuration that is built in keep their data, beside whoever starts them.
@@ -188,6 +190,8 @@ pub fn http_agent() -> Agent {
     Agent::config_builder()
         .https_only(only_tls)
         .proxy(None)
+        .http_status_as_error(false)
+        .middleware(refusal::keep_reason)
         .tls_config(access::http_tls())
         .build()
         .into()

@@ -124,10 +124,20 @@ async fn connect(address: String, turn: usize, security: Security) -> Result<Ws,
     }
 }
 
+/// The reason in the body of a node's refusal. A proxy's own error page has none.
+fn message_of(body: &[u8]) -> Option<String> {
+    let json: serde_json::Value = serde_json::from_slice(body).ok()?;
+    Some(json.get("message")?.as_str()?.to_owned())
+}
+
 /// With TLS 1.3 a node refuses a client's certificate after the handshake.
 fn plain(error: &Error) -> String {
     match error {
         Error::Io(error) => tls::plain(error),
+        Error::Http(answer) => match answer.body().as_deref().and_then(message_of) {
+            Some(message) => format!("{message} (HTTP {})", answer.status().as_u16()),
+            None => error.to_string(),
+        },
         _ => error.to_string(),
     }
 }

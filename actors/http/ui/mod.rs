@@ -82,8 +82,9 @@ pub(super) fn routes() -> Vec<Resource> {
                 .body(text)
         })
     };
+    // Relative, because a proxy may serve the node below a path.
     let to_page =
-        || async { HttpResponse::PermanentRedirect().insert_header((LOCATION, "/ui/")).finish() };
+        || async { HttpResponse::PermanentRedirect().insert_header((LOCATION, "ui/")).finish() };
     let mut routes: Vec<Resource> = FILES.into_iter().map(file).collect();
     routes.push(at("/ui", READ).get(to_page));
     routes.push(at("/ui/live", READ).get(live::live));

@@ -316,7 +316,12 @@ impl Session {
             Link::Connecting { .. } | Link::Greeting { .. } | Link::Open { .. } => (None, false),
         };
         let address = self.link.address().unwrap_or_default();
-        self.trouble = Some(Trouble::Lost(format!("{address}: {reason}")));
+        let lost = format!("{address}: {reason}");
+        if let Some(Trouble::Refused(failure)) = self.trouble.replace(Trouble::Lost(lost.clone())) {
+            // A redirect explains nothing, but what then happened at the leader does.
+            let is_redirect = failure.code == ErrorCode::NotLeader;
+            self.cause = Some((self.now, if is_redirect { lost } else { failure.message }));
+        }
         self.link = Link::Idle { until: self.now };
         if nobody {
             return self.move_on(None, true);

@@ -66,6 +66,9 @@ mod tests;
 mod unfinished;
 mod watching;
 
+/// How long an earlier trouble is still named when a call fails.
+const CAUSE_AGE: Duration = Duration::from_secs(3);
+
 /// How a session behaves. All durations are measured on the caller's clock.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -205,6 +208,8 @@ pub struct Session {
     ended: bool,
     /// The newest refusal or loss, to explain a deadline that passes.
     trouble: Option<Trouble>,
+    /// An earlier trouble that explains more than the last node in turn may, and when it came.
+    cause: Option<(Moment, String)>,
     actions: VecDeque<Action>,
 }
 
@@ -242,6 +247,7 @@ impl Session {
             alive: now,
             ended: false,
             trouble: None,
+            cause: None,
             actions: VecDeque::new(),
             config,
             now,
@@ -380,7 +386,7 @@ impl Session {
     }
 
     fn expire_call(&mut self, token: u64) {
-        let reason = match &self.trouble {
+        let mut reason = match &self.trouble {
             Some(Trouble::Refused(failure))
                 if matches!(failure.code, ErrorCode::NotLeader | ErrorCode::NoLeader) =>
             {
@@ -390,6 +396,13 @@ impl Session {
             Some(Trouble::Lost(reason)) => format!("the deadline has passed; {reason}"),
             None => "the deadline has passed without an answer".to_owned(),
         };
+        if let Some((when, cause)) = &self.cause
+            && self.trouble.is_some()
+            && self.now.since(*when) < CAUSE_AGE
+            && !reason.contains(cause)
+        {
+            reason = format!("{reason}; before that: {cause}");
+        }
         if self.book.in_doubt(token) {
             return self.give_up(token, &reason);
         }

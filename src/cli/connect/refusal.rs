@@ -1,0 +1,49 @@
+//! Keeps the reason that a node gives when it refuses an HTTP request. ureq's own error for a status
+//! has the number only.
+
+use ureq::http::{Request, Response};
+use ureq::middleware::MiddlewareNext;
+use ureq::{Body, Error, SendBody};
+
+/// The most that is read of a refusal.
+const BODY_BYTES: u64 = 16 << 10;
+
+/// A refusal in the node's words.
+#[derive(Debug, thiserror::Error)]
+#[error("{message} (HTTP {status})")]
+pub(crate) struct Refusal {
+    pub(crate) status: u16,
+    message: String,
+}
+
+impl Refusal {
+    /// The refusal inside an error, if it is one.
+    pub(crate) fn of(error: &Error) -> Option<&Self> {
+        let Error::Other(inner) = error else { return None };
+        inner.downcast_ref()
+    }
+}
+
+/// Middleware that turns a status of 400 or more into an error, with the node's message if it has one.
+pub(super) fn keep_reason(
+    request: Request<SendBody<'_>>,
+    next: MiddlewareNext<'_>,
+) -> Result<Response<Body>, Error> {
+    let mut response = next.handle(request)?;
+    let status = response.status().as_u16();
+    match status {
+        ..=399 => Ok(response),
+        // For a missing token or CA the command line has advice of its own.
+        401 | 426 => Err(Error::StatusCode(status)),
+        _ => Err(match message_of(response.body_mut()) {
+            Some(message) => Error::Other(Box::new(Refusal { status, message })),
+            None => Error::StatusCode(status),
+        }),
+    }
+}
+
+fn message_of(body: &mut Body) -> Option<String> {
+    let bytes = body.with_config().limit(BODY_BYTES).read_to_vec().ok()?;
+    let json: serde_json::Value = serde_json::from_slice(&bytes).ok()?;
+    Some(json.get("message")?.as_str()?.to_owned())
+}

@@ -1,0 +1,92 @@
+//! Nodes behind proxies and load balancers, and what clients and the log learn of a refusal.
+
+use std::process::Command;
+use std::time::Duration;
+
+use quorate_harness::bare::{Socket, http};
+use quorate_harness::{Cluster, wait_for};
+
+use super::{agent, header, json, quorate};
+
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// What a failing command prints.
+fn complaint(endpoints: &str, words: &[&str]) -> String {
+    let mut command = Command::new(quorate());
+    command.args(["--endpoints", endpoints, "--timeout-ms", "1500"]).args(words);
+    let output = command.output().unwrap();
+    assert!(!output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+/// How often the log has that text, once it has it.
+async fn logged(cluster: &Cluster, id: u64, text: &str) -> usize {
+    let count = || cluster.last_lines(id, usize::MAX).matches(text).count();
+    wait_for(text, PATIENCE, async || Some(count()).filter(|count| *count > 0)).await
+}
+
+#[tokio::test]
+async fn a_balancer_finds_the_leader_under_its_own_host_name_and_the_page_below_any_path() {
+    let cluster = Cluster::start(quorate(), 3, "[http]\nallowed_hosts = ['pool']\n");
+    cluster.leader().await;
+    let get = |id, path| agent(0).get(format!("http://{}{path}", cluster.endpoint(id)));
+    let named =
+        |id, path| Some(get(id, path).header("host", "pool").call().ok()?.status().as_u16());
+    wait_for("one leader among ready nodes", PATIENCE, async || {
+        let leader = cluster.leader().await;
+        let wanted = |id| [Some(200), Some(if id == leader { 200 } else { 503 })];
+        (1..=3).all(|id| [named(id, "/readyz"), named(id, "/leaderz")] == wanted(id)).then_some(())
+    })
+    .await;
+    assert_eq!(header(&get(1, "/ui").call().unwrap(), "location"), "ui/");
+}
+
+#[tokio::test]
+async fn commands_show_why_a_node_refuses_and_the_log_says_it_once() {
+    let cluster = Cluster::start(quorate(), 1, "[http]\nenabled = false\n");
+    cluster.leader().await;
+    // The resolver reads this as 127.0.0.1 without a look-up; to the node it is an unlisted name.
+    let unlisted = cluster.endpoint(1).replace("127.0.0.1", "0x7f000001");
+    for words in [&["get", "a"][..], &["export"], &["backup", "save", "-"]] {
+        let said = complaint(&unlisted, words);
+        assert!(said.contains("http.allowed_hosts") && !said.contains("token"), "{said}");
+    }
+    assert_eq!(logged(&cluster, 1, "http.allowed_hosts").await, 1);
+    let (_, said) = http(cluster.endpoint(1), "GET /v1/kv/a", b"").unwrap();
+    assert!(said.contains("http.enabled"), "{said}");
+}
+
+#[tokio::test]
+async fn a_leader_at_its_limit_of_connections_is_named_though_followers_answer() {
+    let more = "[limits]\nconnections_per_address = 1\n[raft]\nelection_timeout_ms = 1000\n";
+    let cluster = Cluster::start(quorate(), 3, more);
+    let leader = cluster.leader().await;
+    let connect = async || Socket::connect(cluster.endpoint(leader)).await.ok();
+    let _held = wait_for("the only connection", PATIENCE, connect).await;
+    let said = complaint(&cluster.endpoints().join(","), &["put", "a", "1"]);
+    assert!(said.contains("limits.connections_per_address"), "{said}");
+    assert_eq!(logged(&cluster, leader, "limits.connections_per_address").await, 1);
+}
+
+#[tokio::test]
+async fn sessions_over_http_leave_room_for_other_programs_and_can_be_ended() {
+    let cluster = Cluster::start(quorate(), 1, "[limits]\nsessions = 20\n");
+    cluster.leader().await;
+    let address = cluster.endpoint(1);
+    let open = || json(agent(0).post(format!("http://{address}/v1/session")).send_empty().unwrap());
+    let sessions: Vec<u64> = (0..25).filter_map(|_| open()["session"].as_u64()).collect();
+    assert_eq!(sessions.len(), 18);
+    assert!(open()["message"].as_str().unwrap().contains("DELETE /v1/session/"));
+    let client = cluster.client().await;
+    client.put("a", "1").await.unwrap();
+    let end =
+        |session: &str| http(address, &format!("DELETE /v1/session/{session}"), b"").unwrap().0;
+    for session in [sessions[0], sessions[0], sessions[1]] {
+        assert_eq!(end(&session.to_string()), 200);
+    }
+    assert_eq!(end("first"), 400);
+    assert!(open()["session"].is_u64());
+    let put = agent(0).put(format!("http://{address}/v1/kv/a"));
+    let put = put.header("idempotency-key", format!("{}/1", sessions[0]));
+    assert_eq!(put.send("2").unwrap().status(), 410);
+}
