@@ -65,7 +65,7 @@ macro_rules! section {
 
 section!(
     /// The `[cluster]` section.
-    Cluster, "cluster" { name: text, join: list }
+    Cluster, "cluster" { name: text, join: list, first_start_wait_ms: integer }
 );
 section!(
     /// The `[raft]` section.

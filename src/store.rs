@@ -8,6 +8,7 @@ pub mod checkpoint;
 pub mod copy;
 pub mod data_dir;
 pub mod disk;
+pub mod first_start;
 pub mod logs;
 pub mod restoring;
 mod sled_db;

@@ -30,6 +30,7 @@ use crate::messages::{CountWaiting, Flush, HandOver, Stop, TellProgress};
 use crate::peer::handshake::Incarnations;
 use crate::raft::RaftActor;
 use crate::server::{Parts, listening};
+use crate::shared::first_start::FirstStart;
 use crate::shared::settings::Settings;
 use crate::shared::space::FreeSpace;
 
@@ -85,7 +86,8 @@ struct Running {
 }
 
 /// Runs a node until `stop` is ready, then ends it in order: answers or fails what is in
-/// flight, syncs, closes the connections. To be called inside an actix system.
+/// flight, syncs, closes the connections. To be called inside an actix system. `first_start` is what
+/// a node without data must ask the others before it takes part.
 ///
 /// # Errors
 /// When an address is taken, or the server fails. Failures of the disk end the process.
@@ -93,17 +95,22 @@ struct Running {
 /// # Panics
 /// Never by itself: its one worker starts the actors once. A panic inside an actor ends the
 /// process.
-pub async fn run(start: Start, stop: impl Future<Output = ()>) -> Result<(), NodeError> {
+pub async fn run(
+    start: Start,
+    first_start: Option<FirstStart>,
+    stop: impl Future<Output = ()>,
+) -> Result<(), NodeError> {
     let settings = Arc::new(start.settings.clone());
     let clients = listen("node.client", &settings.client_address)?;
     let peers = listen("node.peer", &settings.peer_address)?;
-    let starting = Arc::new(Mutex::new(Some(start)));
+    let starting = Arc::new(Mutex::new(Some((start, first_start))));
     let running: Arc<OnceLock<Running>> = Arc::default();
     let for_workers = Arc::clone(&running);
     let factory = move || {
         let running = for_workers.get_or_init(|| {
             let start = starting.lock().unwrap_or_else(PoisonError::into_inner).take();
-            starting::start_actors(start.expect("the one worker starts the actors once"))
+            let (start, first_start) = start.expect("the one worker starts the actors once");
+            starting::start_actors(start, first_start)
         });
         running.parts.clone()
     };

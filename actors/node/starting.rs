@@ -25,6 +25,7 @@ use crate::server::Parts;
 use crate::server::clients::Clients;
 use crate::server::peers::Acceptor;
 use crate::shared::fatal::{exit, fatal};
+use crate::shared::first_start::FirstStart;
 use crate::shared::guard::Arriving;
 use crate::shared::metrics::Metrics;
 use crate::shared::pace::Pace;
@@ -37,7 +38,7 @@ use crate::snapshot::{self, SnapshotActor};
 use crate::state_machine::{self, StateMachineActor};
 
 /// Starts every actor on the thread that calls, those that may block on threads of their own.
-pub(super) fn start_actors(start: Start) -> Running {
+pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Running {
     let settings = Arc::new(start.settings);
     let clock = Clock::start();
     let now = clock.now();
@@ -55,8 +56,11 @@ pub(super) fn start_actors(start: Start) -> Running {
     view.levels.start(settings.id, &node.status().membership, has_met);
     view.watch_disk();
     tls::look_after(&settings.tls);
+    if let Some(first_start) = first_start {
+        view.first_start.close(now, first_start);
+    }
     let incarnations: Arc<Mutex<dyn Incarnations>> =
-        Arc::new(Mutex::new(Shelf(start.incarnations)));
+        Arc::new(Mutex::new(Shelf(start.incarnations, Arc::clone(&view))));
     let pace = Arc::new(Pace::default());
     let context = Context::<RaftActor>::new();
     let raft = context.address();
@@ -115,7 +119,7 @@ pub(super) fn start_actors(start: Start) -> Running {
 }
 
 /// A boxed `Incarnations` behind a mutex.
-struct Shelf(Box<dyn Incarnations>);
+struct Shelf(Box<dyn Incarnations>, Arc<View>);
 
 impl Incarnations for Shelf {
     fn known(&self, node: NodeId, added: Index) -> Option<u64> {
@@ -125,6 +129,10 @@ impl Incarnations for Shelf {
         self.0.met(node, incarnation)
     }
     fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()> {
+        // A node that takes no part relies on no disk, and must not refuse the real one later.
+        if self.1.first_start.is_closed() {
+            return Ok(());
+        }
         self.0.remember(node, added, incarnation)
     }
 }

@@ -3,11 +3,31 @@
 use std::io;
 use std::time::{Duration, Instant};
 
+use quorate_core::founding::Answer;
 use quorate_net::tls;
 use tokio_tungstenite::tungstenite::{self, http::StatusCode};
 
 use crate::peer::dial::Dial;
 use crate::shared::repeated::Repeated;
+
+/// Why there is no connection.
+pub(crate) struct NoConnection {
+    pub(crate) why: String,
+    /// What it means for a first start.
+    pub(super) answer: Answer,
+    /// Nothing came in time; more time might have helped.
+    pub(super) is_late: bool,
+}
+
+impl NoConnection {
+    pub(super) fn silent(why: String) -> Self {
+        Self { why, answer: Answer::Silent, is_late: false }
+    }
+
+    pub(super) fn unverified(why: String) -> Self {
+        Self { why, answer: Answer::Unverified, is_late: false }
+    }
+}
 
 /// What was said about a peer that cannot be reached: each sentence once a minute.
 #[derive(Default)]
@@ -37,24 +57,31 @@ pub(crate) fn plain_end(why: &str) -> &str {
     if is_gone { "its process has ended, or is out of reach" } else { why }
 }
 
-/// Why whoever answered is no node that speaks to this one.
-#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
-pub(super) fn not_upgraded(error: tungstenite::Error) -> String {
-    match &error {
+/// Why the connection did not become a websocket. A proxy whose node is down closes the connection
+/// or answers with a 5xx status: that counts as silence.
+pub(super) fn not_upgraded(error: tungstenite::Error) -> NoConnection {
+    let why = format!("not a peer address: {error}");
+    match error {
         // With TLS 1.3 a certificate is refused after the handshake.
-        tungstenite::Error::Io(error) => tls::plain(error),
+        tungstenite::Error::Io(error) => plain(error),
         tungstenite::Error::Http(answer) if answer.status() == StatusCode::UPGRADE_REQUIRED => {
-            "it takes encrypted connections only: set tls.mode = \"accept\" here, too".to_owned()
+            let why = "it takes encrypted connections only: set tls.mode = \"accept\" here, too";
+            NoConnection::unverified(why.to_owned())
         }
-        _ => format!("not a peer address: {error}"),
+        tungstenite::Error::Http(answer) if answer.status().is_client_error() => {
+            NoConnection::unverified(why)
+        }
+        _ => NoConnection::silent(why),
     }
 }
 
 /// Why a connection did not come about.
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
-pub(super) fn plain(error: io::Error) -> String {
+pub(super) fn plain(error: io::Error) -> NoConnection {
     match error.kind() {
-        io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
-        _ => error.to_string(),
+        io::ErrorKind::ConnectionRefused => NoConnection::silent("connection refused".to_owned()),
+        // tokio-rustls reports failures of TLS itself with this kind.
+        io::ErrorKind::InvalidData => NoConnection::unverified(tls::plain(&error)),
+        _ => NoConnection::silent(tls::plain(&error)),
     }
 }

@@ -4,6 +4,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use quorate_core::founding::{Answer, FIRST_TERM};
 use quorate_core::types::NodeId;
 use quorate_core::wire::peer::{PICTURE_PATH, RAFT_PATH, SNAPSHOT_PATH};
 
@@ -79,6 +80,18 @@ const HEARD: Duration = Duration::from_secs(2);
 const WELCOME: Duration = Duration::from_secs(10);
 
 impl Dial {
+    /// Whether this node started from its list, and has neither voted nor heard a leader since.
+    pub(super) fn is_empty(&self) -> bool {
+        self.view.first_start.was_closed() && self.view.lock().term == FIRST_TERM
+    }
+
+    /// Reports how an attempt has ended, which matters only while this node has no data.
+    pub(super) fn report(&self, answer: Answer, why: &str) {
+        if self.is_empty() {
+            self.view.first_start.answered(self.view.clock.now(), self.peer, answer, why);
+        }
+    }
+
     /// Whether no leader takes this node for a member.
     pub(crate) fn stands_alone(&self) -> bool {
         let hears = self.view.contact_age().is_some_and(|age| age < HEARD);

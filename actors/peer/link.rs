@@ -1,17 +1,15 @@
 //! The task behind a PeerActor: dials the peer, proves who it is, and carries frames; for
 //! ever, with a pause between attempts.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use actix::Recipient;
 use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt, StreamExt};
+use quorate_core::founding::Answer;
 use quorate_core::raft::Random;
-use quorate_core::wire::peer::{
-    Challenge, HANDSHAKE_BYTES, Handshake, Prover, RefusedWhy, decode_handshake, encode_handshake,
-};
+use quorate_core::wire::peer::HANDSHAKE_BYTES;
 use quorate_net::Stream;
 use quorate_net::tls::certificate::judge_member;
 use tokio::io::BufWriter;
@@ -21,10 +19,10 @@ use tokio_tungstenite::tungstenite::{Message, protocol::WebSocketConfig};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
 use crate::messages::{LinkDown, LinkUp};
-use crate::peer::complaints::{Complaints, not_upgraded, plain, plain_end};
+use crate::peer::complaints::{Complaints, NoConnection, not_upgraded, plain, plain_end};
 use crate::peer::dial::Dial;
-use crate::peer::handshake::{Disk, hello, judge_challenge, prove};
-use crate::shared::fatal::{exit, fatal};
+use crate::peer::greeting::shake_hands;
+use crate::shared::first_start;
 use crate::shared::keepalive;
 use crate::shared::levels;
 use crate::shared::tls::to_peers;
@@ -42,6 +40,8 @@ const WRITE_BYTES: usize = 2 << 20;
 const PACK_BYTES: usize = 256 << 10;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// The longest pause at a first start, when the whole cluster waits for this connection.
+const FIRST_START_PAUSE: Duration = Duration::from_millis(80);
 /// A handshake that takes longer is begun anew: a message may be lost for good on a path through
 /// others. The next ones may take longer, on slow paths.
 const SHORTEST_HANDSHAKE: Duration = Duration::from_secs(1);
@@ -63,6 +63,7 @@ pub(crate) async fn keep_connected(
                 log::info!("peer: connected to node {} at {}", dial.peer, dial.way.address);
                 (pause, patience) = (SHORTEST_PAUSE, SHORTEST_HANDSHAKE);
                 said = Complaints::default();
+                dial.report(Answer::Accepted, "");
                 dial.queued.store(0, Ordering::Relaxed);
                 let (sender, frames) = mpsc::unbounded_channel();
                 up.do_send(LinkUp(sender));
@@ -75,6 +76,7 @@ pub(crate) async fn keep_connected(
                 ended
             }
             Err(error) => {
+                dial.report(error.answer, &error.why);
                 said.say(&dial, &error.why);
                 if error.is_late {
                     patience = (patience * 2).min(LONGEST_HANDSHAKE);
@@ -86,36 +88,31 @@ pub(crate) async fn keep_connected(
         down.do_send(LinkDown);
         let millis = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
         sleep(pause / 2 + Duration::from_millis(random.below(millis))).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        let waits = dial.view.first_start.is_closed();
+        pause = (pause * 2).min(if waits { FIRST_START_PAUSE } else { LONGEST_PAUSE });
     }
-}
-
-/// Why there is no connection.
-pub(crate) struct NoConnection {
-    pub(crate) why: String,
-    /// Nothing came in time; more of it might have helped.
-    is_late: bool,
 }
 
 /// A connection whose handshake is done in time; or why there is none.
 pub(crate) async fn connect(dial: &mut Dial, patience: Duration) -> Result<Socket, NoConnection> {
     dial.begin();
     match timeout(patience, connect_now(dial)).await {
-        Ok(result) => result.map_err(|why| NoConnection { why, is_late: false }),
+        Ok(result) => result,
         Err(_) => {
             let why = format!("no answer within {patience:?}");
-            Err(NoConnection { why, is_late: true })
+            Err(NoConnection { why, answer: Answer::Silent, is_late: true })
         }
     }
 }
 
-async fn connect_now(dial: &mut Dial) -> Result<Socket, String> {
+async fn connect_now(dial: &mut Dial) -> Result<Socket, NoConnection> {
     let security = to_peers(&dial.settings.tls);
     let dialled = quorate_net::tls::dial(&dial.way.address, dial.way.turn, &security).await;
     let stream = dialled.map_err(plain)?;
     keepalive::watch(stream.tcp(), None);
     if let Some(certificate) = stream.certificate() {
-        judge_member(certificate, &dial.settings.cluster, dial.peer.0)?;
+        judge_member(certificate, &dial.settings.cluster, dial.peer.0)
+            .map_err(NoConnection::unverified)?;
     }
     // The answers to a snapshot's pieces name records, by keys as long as they may be.
     let keys = usize::try_from(dial.settings.limits.key_bytes).unwrap_or(usize::MAX / 2);
@@ -127,7 +124,10 @@ async fn connect_now(dial: &mut Dial) -> Result<Socket, String> {
         .write_buffer_size(0)
         .max_write_buffer_size(usize::MAX);
     let no_peer = not_upgraded;
-    let request = levels::upgrade(&dial.way.address, dial.path).map_err(no_peer)?;
+    let mut request = levels::upgrade(&dial.way.address, dial.path).map_err(no_peer)?;
+    if dial.is_empty() {
+        request.headers_mut().insert(first_start::HEADER, 1.into());
+    }
     let stream = BufWriter::with_capacity(WRITE_BYTES, stream);
     let upgraded = client_async_with_config(request, stream, Some(config)).await;
     let (mut socket, response) = upgraded.map_err(no_peer)?;
@@ -135,74 +135,6 @@ async fn connect_now(dial: &mut Dial) -> Result<Socket, String> {
     dial.reached();
     dial.view.levels.learn(dial.peer, levels::told(&response));
     Ok(socket)
-}
-
-async fn shake_hands(dial: &mut Dial, socket: &mut Socket) -> Result<(), String> {
-    let settings = Arc::clone(&dial.settings);
-    let hello = hello(&settings, dial.peer, dial.view.added());
-    say(socket, &Handshake::Hello(hello.clone())).await?;
-    let challenge = match hear(socket).await? {
-        Handshake::Challenge(challenge) => challenge,
-        other => return Err(turned_away(dial, other)),
-    };
-    judge_challenge(&settings, &hello, &challenge)?;
-    let Challenge { incarnation, added, .. } = challenge;
-    (dial.disk_known)(Disk { node: dial.peer, incarnation, added })?;
-    let proof = prove(settings.secret.as_deref(), Prover::Dialler, &hello, &challenge);
-    say(socket, &Handshake::Proof(proof)).await?;
-    match hear(socket).await? {
-        Handshake::Welcome => Ok(()),
-        other => Err(turned_away(dial, other)),
-    }
-}
-
-/// A peer that knows this node under another disk has the last word: with its log and votes
-/// lost, this node must not take part. So has one that knows it as removed. But who
-/// hears a leader is a member, and refused by one that has not heard of that yet.
-fn turned_away(dial: &Dial, answer: Handshake) -> String {
-    let refused = match answer {
-        Handshake::Refused(refused) => refused,
-        Handshake::Hello(_)
-        | Handshake::Challenge(_)
-        | Handshake::Proof(_)
-        | Handshake::Welcome => return "an answer out of turn".to_owned(),
-    };
-    let code = match refused.why {
-        RefusedWhy::Incarnation => Some(exit::WRONG_DATA_DIRECTORY),
-        RefusedWhy::Removed => Some(exit::REMOVED),
-        RefusedWhy::Version
-        | RefusedWhy::Cluster
-        | RefusedWhy::Node
-        | RefusedWhy::Secret
-        | RefusedWhy::Malformed => None,
-    };
-    if let Some(code) = code
-        && dial.stands_alone()
-    {
-        fatal(code, format_args!("node {} refuses this node: {}", dial.peer, refused.reason))
-    }
-    format!("refused: {}", refused.reason)
-}
-
-async fn say(socket: &mut Socket, message: &Handshake) -> Result<(), String> {
-    let sent = socket.send(Message::Binary(encode_handshake(message))).await;
-    sent.map_err(|error| error.to_string())
-}
-
-async fn hear(socket: &mut Socket) -> Result<Handshake, String> {
-    loop {
-        match socket.next().await {
-            Some(Ok(Message::Binary(bytes))) => return decode_handshake(&bytes),
-            Some(Ok(Message::Ping(_) | Message::Pong(_))) => {}
-            Some(Ok(Message::Close(frame))) => {
-                let reason = frame.map(|frame| frame.reason.to_string()).unwrap_or_default();
-                return Err(format!("closed during the handshake: {reason}"));
-            }
-            Some(Ok(_)) => return Err("not a handshake".to_owned()),
-            Some(Err(error)) => return Err(error.to_string()),
-            None => return Err("closed during the handshake".to_owned()),
-        }
-    }
 }
 
 /// Writes frames until either side ends; says why it ended.

@@ -17,6 +17,7 @@ use crate::peer::dial::Dial;
 
 pub(crate) mod complaints;
 pub mod dial;
+mod greeting;
 pub mod handshake;
 pub mod link;
 

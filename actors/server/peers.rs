@@ -8,32 +8,26 @@ use actix::Addr;
 use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::{HttpRequest, HttpResponse, Route, web};
 use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, CloseReason, Session};
-use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate_core::wire::peer::{
-    Challenge, HANDSHAKE_BYTES, Handshake, PeerHello, Prover, Refused, RefusedWhy, decode_messages,
-    encode_handshake,
+    HANDSHAKE_BYTES, Handshake, PeerHello, decode_messages, encode_handshake,
 };
-use quorate_net::tls::certificate::judge_member;
 
 use crate::messages::{Introduced, Received, Silenced};
 use crate::peer::complaints::plain_end;
-use crate::peer::handshake::{
-    Disk, Incarnations, judge_hello, judge_member as judge_disk, nonce, proof_holds, prove, refused,
-};
+use crate::peer::handshake::Incarnations;
 use crate::peer::link::LONGEST_HANDSHAKE;
 use crate::picture::Artist;
 use crate::raft::RaftActor;
 use crate::server::connections::Shown;
 use crate::server::snapshots;
+use crate::shared::first_start;
 use crate::shared::guard::{FrameLimit, guarded};
 use crate::shared::levels;
 use crate::shared::repeated::Repeated;
 use crate::shared::settings::{Settings, peer_frame_bytes};
 use crate::shared::view::View;
 use crate::snapshot::SnapshotActor;
-
-use crate::server::shaking::{hear, say};
 
 /// What the accepting side shares.
 #[derive(Clone)]
@@ -56,6 +50,9 @@ pub struct Acceptor {
 
 /// How often a silent peer's membership is looked at.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
+
+/// The same during a first start, so that the peer's disk is remembered as soon as that is over.
+const LOOK_SOON: Duration = Duration::from_millis(10);
 
 /// What comes in over a connection.
 #[derive(Clone, Copy)]
@@ -88,7 +85,9 @@ async fn open(
     let most = peer_frame_bytes(&acceptor.settings);
     let stream = stream.max_frame_size(most).aggregate_continuations().max_continuation_size(most);
     let from = request.peer_addr().map(|address| address.to_string()).unwrap_or_default();
-    let from = From { address: from, level, shown: request.conn_data::<Shown>().cloned() };
+    let is_empty = request.headers().contains_key(first_start::HEADER);
+    let shown = request.conn_data::<Shown>().cloned();
+    let from = From { address: from, level, shown, is_empty };
     actix_rt::spawn(serve(acceptor.clone(), session, stream, limit, from, lane));
     Ok(response)
 }
@@ -98,6 +97,8 @@ struct From {
     address: String,
     level: Option<HeaderValue>,
     shown: Option<Shown>,
+    /// Whether it says that this is its first start.
+    is_empty: bool,
 }
 
 async fn serve(
@@ -105,10 +106,10 @@ async fn serve(
     mut session: Session,
     mut stream: AggregatedMessageStream,
     limit: FrameLimit,
-    From { address, level, shown }: From,
+    From { address, level, shown, is_empty }: From,
     lane: Lane,
 ) {
-    let shaking = acceptor.shake_hands(shown.as_ref(), &mut session, &mut stream);
+    let shaking = acceptor.shake_hands(shown.as_ref(), is_empty, &mut session, &mut stream);
     let hello = match tokio::time::timeout(LONGEST_HANDSHAKE, shaking).await {
         Ok(Ok(hello)) => hello,
         Ok(Err(refusal)) => {
@@ -131,6 +132,9 @@ async fn serve(
             acceptor.raft.do_send(Silenced { peer });
             ended
         }
+        Lane::Snapshot if acceptor.view.first_start.is_closed() => {
+            "not ready for a snapshot".to_owned()
+        }
         Lane::Snapshot => {
             snapshots::receive(peer, &acceptor.snapshots, &mut session, &mut stream).await
         }
@@ -143,66 +147,6 @@ async fn serve(
 }
 
 impl Acceptor {
-    async fn shake_hands(
-        &self,
-        shown: Option<&Shown>,
-        session: &mut Session,
-        stream: &mut AggregatedMessageStream,
-    ) -> Result<PeerHello, Refused> {
-        let Handshake::Hello(hello) = hear(stream).await? else {
-            return Err(refused(RefusedWhy::Malformed, "the handshake begins with Hello".into()));
-        };
-        judge_hello(&self.settings, &hello)?;
-        if let Some(Shown(certificate)) = shown {
-            judge_member(certificate, &hello.cluster, hello.from.0)
-                .map_err(|why| refused(RefusedWhy::Node, format!("node {}: {why}", hello.from)))?;
-        }
-        let challenge = self.challenge(&hello);
-        say(session, &Handshake::Challenge(challenge.clone())).await?;
-        let Handshake::Proof(proof) = hear(stream).await? else {
-            return Err(refused(RefusedWhy::Malformed, "a proof was to follow".into()));
-        };
-        self.judge_proof(&hello, &challenge, &proof)?;
-        self.judge_disk(&hello)?;
-        say(session, &Handshake::Welcome).await?;
-        Ok(hello)
-    }
-
-    fn challenge(&self, hello: &PeerHello) -> Challenge {
-        let settings = &self.settings;
-        let election_timeout_ms = crate::shared::view::millis(settings.raft.election_timeout);
-        let (nonce, added) = (nonce(), self.view.added());
-        let incarnation = settings.incarnation;
-        let proof = Bytes::new();
-        let mut challenge = Challenge { incarnation, added, election_timeout_ms, nonce, proof };
-        challenge.proof = prove(settings.secret.as_deref(), Prover::Acceptor, hello, &challenge);
-        challenge
-    }
-
-    fn judge_proof(
-        &self,
-        hello: &PeerHello,
-        challenge: &Challenge,
-        proof: &[u8],
-    ) -> Result<(), Refused> {
-        let secret = self.settings.secret.as_deref();
-        let expected = prove(secret, Prover::Dialler, hello, challenge);
-        if proof_holds(&expected, proof) {
-            return Ok(());
-        }
-        let text = format!(
-            "node {} does not prove the shared secret: cluster.secret_file must be the same everywhere",
-            hello.from
-        );
-        Err(refused(RefusedWhy::Secret, text))
-    }
-
-    fn judge_disk(&self, hello: &PeerHello) -> Result<(), Refused> {
-        let (standing, membership) = self.view.membership();
-        let mut known = self.incarnations.lock().unwrap_or_else(PoisonError::into_inner);
-        judge_disk(&mut *known, standing, &membership, Disk::of(hello))
-    }
-
     /// Hands over what comes in until the connection ends; says why it ended.
     async fn receive(
         &self,
@@ -211,12 +155,20 @@ impl Acceptor {
         stream: &mut AggregatedMessageStream,
     ) -> String {
         let peer = hello.from;
-        let mut judged = self.view.members_changed();
+        let gate = &self.view.first_start;
+        // No disk is remembered while the gate is closed, which it may have been in the handshake.
+        let mut judged = None;
         loop {
-            let next = tokio::time::timeout(LOOK_AGAIN, stream.next()).await;
+            let pause = if judged.is_none() { LOOK_SOON } else { LOOK_AGAIN };
+            let next = tokio::time::timeout(pause, stream.next()).await;
+            if gate.is_closed()
+                && let Ok(Some(Ok(AggregatedMessage::Binary(frame)))) = &next
+            {
+                gate.overheard(self.view.clock.now(), &decode_messages(frame).unwrap_or_default());
+            }
             // Who was removed meanwhile, and may have nothing to say, is told so when it dials
             // again. Nothing of it is heard any more: it may have been added again since then.
-            let changed = self.view.members_changed();
+            let changed = (!gate.is_closed()).then(|| self.view.members_changed());
             if changed != judged && self.judge_disk(hello).is_err() {
                 return "it was removed, or came back with another disk".to_owned();
             }
@@ -225,6 +177,8 @@ impl Acceptor {
             let Some(message) = next else { return "connection lost".to_owned() };
             match message {
                 Ok(AggregatedMessage::Binary(frame)) => match decode_messages(&frame) {
+                    // Raft sends again what is dropped.
+                    Ok(_) if gate.is_closed() => {}
                     Ok(messages) => self.raft.do_send(Received { from: peer, messages }),
                     Err(error) => return format!("a frame that does not decode: {error}"),
                 },
@@ -237,10 +191,11 @@ impl Acceptor {
         }
     }
 
-    /// One line a minute for each reason.
+    /// One line a minute for each host and reason.
     fn complain(&self, address: &str, reason: &str) {
         let mut said = self.complained.lock().unwrap_or_else(PoisonError::into_inner);
-        if said.is_due(reason) {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        if said.is_due(&format!("{host} {reason}")) {
             log::warn!("peer: refused a connection from {address}: {reason}");
         }
     }

@@ -1,19 +1,95 @@
-//! A handshake's messages, as the accepting side sends and hears them.
+//! The accepting side of the peers' handshake.
+
+use std::sync::PoisonError;
 
 use actix_ws::{AggregatedMessage, AggregatedMessageStream, Session};
+use bytes::Bytes;
 use futures_util::StreamExt;
 use quorate_core::wire::peer::{
-    Handshake, Refused, RefusedWhy, decode_handshake, encode_handshake,
+    Challenge, Handshake, PeerHello, Prover, Refused, RefusedWhy, decode_handshake,
+    encode_handshake,
 };
+use quorate_net::tls::certificate::judge_member;
 
-use crate::peer::handshake::refused;
+use crate::peer::handshake::{
+    Disk, judge_founder, judge_hello, judge_member as judge_disk, nonce, proof_holds, prove,
+    refused,
+};
+use crate::server::connections::Shown;
+use crate::server::peers::Acceptor;
 
-pub(super) async fn say(session: &mut Session, message: &Handshake) -> Result<(), Refused> {
+impl Acceptor {
+    pub(super) async fn shake_hands(
+        &self,
+        shown: Option<&Shown>,
+        is_empty: bool,
+        session: &mut Session,
+        stream: &mut AggregatedMessageStream,
+    ) -> Result<PeerHello, Refused> {
+        let Handshake::Hello(hello) = hear(stream).await? else {
+            return Err(refused(RefusedWhy::Malformed, "the handshake begins with Hello".into()));
+        };
+        judge_hello(&self.settings, &hello)?;
+        if let Some(Shown(certificate)) = shown {
+            judge_member(certificate, &hello.cluster, hello.from.0)
+                .map_err(|why| refused(RefusedWhy::Node, format!("node {}: {why}", hello.from)))?;
+        }
+        let challenge = self.challenge(&hello);
+        say(session, &Handshake::Challenge(challenge.clone())).await?;
+        let Handshake::Proof(proof) = hear(stream).await? else {
+            return Err(refused(RefusedWhy::Malformed, "a proof was to follow".into()));
+        };
+        self.judge_proof(&hello, &challenge, &proof)?;
+        self.judge_disk(&hello)?;
+        if is_empty {
+            judge_founder(&self.view.membership().1, hello.from)?;
+        }
+        say(session, &Handshake::Welcome).await?;
+        Ok(hello)
+    }
+
+    fn challenge(&self, hello: &PeerHello) -> Challenge {
+        let settings = &self.settings;
+        let election_timeout_ms = crate::shared::view::millis(settings.raft.election_timeout);
+        let (nonce, added) = (nonce(), self.view.added());
+        let incarnation = settings.incarnation;
+        let proof = Bytes::new();
+        let mut challenge = Challenge { incarnation, added, election_timeout_ms, nonce, proof };
+        challenge.proof = prove(settings.secret.as_deref(), Prover::Acceptor, hello, &challenge);
+        challenge
+    }
+
+    fn judge_proof(
+        &self,
+        hello: &PeerHello,
+        challenge: &Challenge,
+        proof: &[u8],
+    ) -> Result<(), Refused> {
+        let secret = self.settings.secret.as_deref();
+        let expected = prove(secret, Prover::Dialler, hello, challenge);
+        if proof_holds(&expected, proof) {
+            return Ok(());
+        }
+        let text = format!(
+            "node {} does not prove the shared secret: cluster.secret_file must be the same everywhere",
+            hello.from
+        );
+        Err(refused(RefusedWhy::Secret, text))
+    }
+
+    pub(super) fn judge_disk(&self, hello: &PeerHello) -> Result<(), Refused> {
+        let (standing, membership) = self.view.membership();
+        let mut known = self.incarnations.lock().unwrap_or_else(PoisonError::into_inner);
+        judge_disk(&mut *known, standing, &membership, Disk::of(hello))
+    }
+}
+
+async fn say(session: &mut Session, message: &Handshake) -> Result<(), Refused> {
     let sent = session.binary(encode_handshake(message)).await;
     sent.map_err(|closed| refused(RefusedWhy::Malformed, closed.to_string()))
 }
 
-pub(super) async fn hear(stream: &mut AggregatedMessageStream) -> Result<Handshake, Refused> {
+async fn hear(stream: &mut AggregatedMessageStream) -> Result<Handshake, Refused> {
     let malformed = |what: String| refused(RefusedWhy::Malformed, what);
     loop {
         match stream.next().await {

@@ -8,6 +8,7 @@ pub(crate) mod caller;
 pub mod chronicle;
 mod clock;
 pub mod fatal;
+pub mod first_start;
 pub(crate) mod frames;
 pub mod guard;
 mod health_gauges;

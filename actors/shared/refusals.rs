@@ -16,7 +16,12 @@ pub(crate) fn failure(refusal: Refusal, view: &View) -> Failure {
         ),
         Refusal::NoLeader => (
             ErrorCode::NoLeader,
-            format!("node {own} knows no leader: nothing was done, retry after a pause"),
+            match view.first_start.why_waiting() {
+                Some(why) => format!("nothing was done, node {own} is at its {why}"),
+                None => {
+                    format!("node {own} knows no leader: nothing was done, retry after a pause")
+                }
+            },
         ),
         Refusal::Overloaded => (
             ErrorCode::Overloaded,

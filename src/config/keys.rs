@@ -78,6 +78,11 @@ pub const KEYS: &[Key] = &[
         "Client addresses, host:port, of nodes of a running cluster. A node whose data directory is empty joins that cluster instead of beginning a new one; it takes part once it is added: quorate member add.",
     ),
     key(
+        "cluster.first_start_wait_ms",
+        int(60_000, 0, 86_400_000, "milliseconds"),
+        "How long a majority of empty nodes waits for a listed node that does not answer before it begins a new cluster without it. That node may be the one with the data.",
+    ),
+    key(
         "raft.heartbeat_ms",
         int(100, 10, 5_000, "milliseconds"),
         "How often the leader shows that it lives. Shorter finds a dead leader sooner and costs more messages.",

@@ -1,6 +1,7 @@
 //! The pure core of Quorate: everything that decides, nothing that waits.
 //!
 //! * [`raft`]: consensus, as `step` and `drain`.
+//! * [`founding`]: when a node without data may begin a cluster.
 //! * [`kv`]: the state machine: the data, its revisions, the sessions.
 //! * [`health`]: which members are well, and how many may fail.
 //! * [`watch`]: the watches of one node, and what they are told.
@@ -34,6 +35,7 @@
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing))]
 
 pub mod client;
+pub mod founding;
 pub mod fs;
 pub mod health;
 pub mod kv;

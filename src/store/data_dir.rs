@@ -5,6 +5,7 @@
 //! data/n1/LOCK            held by the process that uses the directory; its pid is inside
 //! data/n1/identity.toml   cluster, node, incarnation: written once
 //! data/n1/peers.toml      the incarnations of the other members
+//! data/n1/first-start     only until the node has taken part in a cluster
 //! data/n1/log/            the log: segments, or sled and its watermark
 //! ```
 
@@ -214,6 +215,24 @@ impl DataDir {
             .map_err(|error| failed("write", &self.path.join("identity.toml"), error))
     }
 
+    /// Makes the directory new again; the caller has checked that it holds no data. A crash at
+    /// any point leaves a directory that a node can start on.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn discard(mut self) -> io::Result<()> {
+        self.identity.initialized = false;
+        write(&self.path, "identity.toml", &toml_of(&self.identity))?;
+        // The checkpoint stays: it is empty, and names no cluster.
+        let discarded = self.path.join("log.discarded");
+        unless_missing(std::fs::remove_dir_all(&discarded))?;
+        unless_missing(std::fs::rename(self.path.join("log"), &discarded))?;
+        unless_missing(std::fs::remove_file(self.path.join("peers.toml")))?;
+        File::open(&self.path)?.sync_all()?;
+        unless_missing(std::fs::remove_dir_all(&discarded))?;
+        std::fs::remove_file(self.path.join("identity.toml"))
+    }
+
     /// Whether the node joined a cluster that was there, instead of beginning one.
     #[must_use]
     pub fn joined(&self) -> bool {
@@ -420,12 +439,19 @@ fn parse<T: for<'a> Deserialize<'a>>(
     })
 }
 
+fn unless_missing(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}
+
 fn toml_of<T: Serialize>(value: &T) -> String {
     toml::to_string(value).unwrap_or_default()
 }
 
 /// Replaces a small file so that a crash leaves the old one or the new one, whole.
-fn write(dir: &Path, name: &str, text: &str) -> io::Result<()> {
+pub(super) fn write(dir: &Path, name: &str, text: &str) -> io::Result<()> {
     let (new, path) = (dir.join(format!("{name}.new")), dir.join(name));
     let mut options = OpenOptions::new();
     let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&new)?;

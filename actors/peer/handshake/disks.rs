@@ -82,6 +82,18 @@ pub fn judge_member(
     Ok(())
 }
 
+/// Judges a node that starts empty from the list that this cluster once began with. If it was
+/// removed since, it could begin the cluster a second time with others like it.
+///
+/// # Errors
+/// When it is not a member.
+pub fn judge_founder(membership: &Membership, node: NodeId) -> Result<(), Refused> {
+    if membership.members.is_empty() || membership.member(node).is_some() {
+        return Ok(());
+    }
+    Err(refused(RefusedWhy::Cluster, format!("node {node} is no longer a member of this cluster")))
+}
+
 fn former_disk(node: NodeId) -> Refused {
     let text = format!(
         "node {node} comes with the disk that it had before it was removed and added again: \

@@ -13,7 +13,7 @@ use crate::shared::settings::Settings;
 
 mod disks;
 
-pub use disks::{Disk, Incarnations, judge_incarnation, judge_member};
+pub use disks::{Disk, Incarnations, judge_founder, judge_incarnation, judge_member};
 
 /// The largest id that a configuration may give a node.
 const LARGEST_ID: u64 = 65_535;

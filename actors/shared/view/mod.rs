@@ -13,6 +13,7 @@ use quorate_core::wire::client::{Leader, MemberInfo};
 use crate::shared::age::{Age, Way};
 use crate::shared::chronicle::Chronicle;
 pub use crate::shared::clock::Clock;
+use crate::shared::first_start::Gate;
 use crate::shared::levels::Levels;
 use crate::shared::pulse::Pulses;
 use crate::shared::settings::Settings;
@@ -58,6 +59,8 @@ pub struct View {
     pub receiving: AtomicU64,
     /// Set once the node takes no more requests.
     pub stopping: AtomicBool,
+    /// Whether a node without data takes part yet.
+    pub first_start: Gate,
     /// What the other nodes read.
     pub levels: Levels,
     /// The store's number, as applied here; 0 for none.
@@ -96,6 +99,7 @@ impl View {
             tls: settings.tls.clone(),
             stopping: AtomicBool::new(false),
             access: access::Shown::default(),
+            first_start: Gate::default(),
             levels: Levels::default(),
             store: AtomicU64::new(0),
             history_bytes: AtomicU64::new(u64::MAX),
@@ -177,6 +181,9 @@ impl View {
 
     /// Who answers a stale read that may be so old; `None`: of any age.
     pub fn way(&self, max_age_ms: Option<u64>) -> Way {
+        if self.first_start.is_closed() {
+            return Way::Elsewhere;
+        }
         let now = self.clock.now();
         self.age.way(now, max_age_ms.map(Duration::from_millis), &self.lock())
     }
@@ -210,6 +217,9 @@ impl View {
 
     /// Why this node is not ready; `None` when it knows a leader and has caught up.
     pub fn not_ready(&self) -> Option<String> {
+        if let Some(why) = self.first_start.why_waiting() {
+            return Some(why);
+        }
         let raft = self.lock();
         if self.stopping.load(Ordering::Relaxed) {
             return Some("the node is stopping".to_owned());

@@ -125,7 +125,7 @@ fn start(member: &Member, membership: &Membership, bounds: fn(&mut Queues), know
     let (stop, stopped) = oneshot::channel::<()>();
     let thread = std::thread::spawn(move || {
         let stopped = async { drop(stopped.await) };
-        actix_rt::System::new().block_on(node::run(start, stopped)).unwrap();
+        actix_rt::System::new().block_on(node::run(start, None, stopped)).unwrap();
     });
     Node {
         client: member.client.clone(),

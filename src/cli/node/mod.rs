@@ -20,6 +20,7 @@ use crate::store::data_dir::DataDir;
 use settings::membership;
 
 pub mod boot;
+mod founding;
 mod open_files;
 pub mod settings;
 pub mod staged;
@@ -44,6 +45,7 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     judge_listening(&config, node)?;
     let tls = tls::keyrings(&config, node)?;
     access::prepare_node(&config, &common.trust)?;
+    founding::discard_unused(&config, node, &args.join)?;
     let join = if DataDir::is_new(&node.data_dir) {
         first_start(common, &config, node, &args.join)?
     } else {
@@ -51,12 +53,13 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     };
     let mut start = boot::prepare(&config, node, &join)?;
     start.settings.tls = tls;
+    let first_start = founding::prepare(&config, node, &start)?;
     if let Some(folder) = &args.playground {
         start = staged::put_on(start, folder)?;
     }
     quorate_actors::shared::fatal::abort_on_panic();
     let system = actix_rt::System::new();
-    let ran = system.block_on(quorate_actors::node::run(start, stop.started()));
+    let ran = system.block_on(quorate_actors::node::run(start, first_start, stop.started()));
     ran.map_err(|error| not_running(&error))
 }
 

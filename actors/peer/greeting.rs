@@ -1,0 +1,116 @@
+//! The dialling side of the peers' handshake, and what follows from a refusal.
+
+use std::sync::Arc;
+
+use futures_util::{SinkExt, StreamExt};
+use quorate_core::founding::Answer;
+use quorate_core::wire::peer::{
+    Challenge, Handshake, Prover, Refused, RefusedWhy, decode_handshake, encode_handshake,
+};
+use tokio_tungstenite::tungstenite::Message;
+
+use crate::peer::complaints::NoConnection;
+use crate::peer::dial::Dial;
+use crate::peer::handshake::{Disk, hello, judge_challenge, prove};
+use crate::peer::link::Socket;
+use crate::shared::fatal::{exit, fatal};
+
+pub(super) async fn shake_hands(dial: &mut Dial, socket: &mut Socket) -> Result<(), NoConnection> {
+    let settings = Arc::clone(&dial.settings);
+    let hello = hello(&settings, dial.peer, dial.view.added());
+    let challenge = match exchange(socket, &Handshake::Hello(hello.clone())).await? {
+        Handshake::Challenge(challenge) => challenge,
+        other => return Err(turned_away(dial, other)),
+    };
+    judge_challenge(&settings, &hello, &challenge).map_err(NoConnection::unverified)?;
+    let Challenge { incarnation, added, .. } = challenge;
+    let disk = Disk { node: dial.peer, incarnation, added };
+    (dial.disk_known)(disk).map_err(NoConnection::unverified)?;
+    let proof = prove(settings.secret.as_deref(), Prover::Dialler, &hello, &challenge);
+    match exchange(socket, &Handshake::Proof(proof)).await? {
+        Handshake::Welcome => Ok(()),
+        other => Err(turned_away(dial, other)),
+    }
+}
+
+/// A peer that knows this node with another disk has the last word: with its log and votes lost,
+/// this node must not take part. So has a peer that knows it as removed. But a node that hears a
+/// leader is a member, and the refusing peer is out of date.
+fn turned_away(dial: &Dial, answer: Handshake) -> NoConnection {
+    let Handshake::Refused(refused) = answer else {
+        return NoConnection::unverified("an answer out of turn".to_owned());
+    };
+    if dial.is_empty()
+        && let Some(why) = advice_without_data(dial, &refused)
+    {
+        return NoConnection { why, answer: Answer::Refused, is_late: false };
+    }
+    let code = match refused.why {
+        RefusedWhy::Incarnation => Some(exit::WRONG_DATA_DIRECTORY),
+        RefusedWhy::Removed => Some(exit::REMOVED),
+        RefusedWhy::Version
+        | RefusedWhy::Cluster
+        | RefusedWhy::Node
+        | RefusedWhy::Secret
+        | RefusedWhy::Malformed => None,
+    };
+    if let Some(code) = code
+        && dial.stands_alone()
+    {
+        fatal(code, format_args!("node {} refuses this node: {}", dial.peer, refused.reason))
+    }
+    NoConnection::unverified(format!("refused: {}", refused.reason))
+}
+
+/// The last line of a node without data, if this refusal ends its first start.
+fn advice_without_data(dial: &Dial, Refused { why, reason }: &Refused) -> Option<String> {
+    let id = dial.settings.id;
+    let peer = dial.peer;
+    let (_, members) = dial.view.membership();
+    let own = members.member(id)?;
+    let join = format!("quorate node --id {id} --join {}", members.member(peer)?.client);
+    match why {
+        RefusedWhy::Cluster => Some(format!(
+            "{reason}. This node has no data, and does not begin a second cluster. To add it to \
+             the cluster of node {peer}: `quorate member add {id} --peer {} --client {}` (or \
+             `quorate member replace {id}` if it is a member), then `{join}`. If all nodes are \
+             new, give them the same cluster.name and [[node]] list and start them again",
+            own.peer, own.client
+        )),
+        RefusedWhy::Incarnation => Some(format!(
+            "{reason} (`{join}`; this directory counts as empty). If a majority of the disks is \
+             lost, keep the directory of node {peer} and see `quorate recover --help`"
+        )),
+        RefusedWhy::Removed
+        | RefusedWhy::Version
+        | RefusedWhy::Node
+        | RefusedWhy::Secret
+        | RefusedWhy::Malformed => None,
+    }
+}
+
+async fn exchange(socket: &mut Socket, message: &Handshake) -> Result<Handshake, NoConnection> {
+    say(socket, message).await.map_err(NoConnection::silent)?;
+    hear(socket).await.map_err(NoConnection::silent)
+}
+
+async fn say(socket: &mut Socket, message: &Handshake) -> Result<(), String> {
+    let sent = socket.send(Message::Binary(encode_handshake(message))).await;
+    sent.map_err(|error| error.to_string())
+}
+
+async fn hear(socket: &mut Socket) -> Result<Handshake, String> {
+    loop {
+        match socket.next().await {
+            Some(Ok(Message::Binary(bytes))) => return decode_handshake(&bytes),
+            Some(Ok(Message::Ping(_) | Message::Pong(_))) => {}
+            Some(Ok(Message::Close(frame))) => {
+                let reason = frame.map(|frame| frame.reason.to_string()).unwrap_or_default();
+                return Err(format!("closed during the handshake: {reason}"));
+            }
+            Some(Ok(_)) => return Err("not a handshake".to_owned()),
+            Some(Err(error)) => return Err(error.to_string()),
+            None => return Err("closed during the handshake".to_owned()),
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! The data directory around a first start. Until a node has taken part in a cluster, its directory
+//! counts as empty: it may start again with a corrected list, or with `--join`.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::time::Duration;
+
+use quorate_actors::node::Start;
+use quorate_actors::shared::first_start::{FirstStart, Record};
+use quorate_core::founding::{FIRST_TERM, Founding, founders};
+use quorate_core::types::{Index, NodeId};
+use quorate_core::wal::{Identity, Options};
+
+use super::settings::{cluster_id, membership};
+use crate::cli::output::Failed;
+use crate::config::{Config, Node};
+use crate::store::data_dir::DataDir;
+use crate::store::first_start::FirstStartFile;
+use crate::store::logs;
+
+/// Clears what an unfinished first start has left, if this start is meant for another cluster.
+pub(super) fn discard_unused(config: &Config, node: &Node, join: &[String]) -> Result<(), Failed> {
+    if !FirstStartFile::of(&node.data_dir).exists() {
+        return Ok(());
+    }
+    // Whatever is wrong with the directory is reported when it is opened.
+    let Ok(data) = DataDir::look(&node.data_dir) else { return Ok(()) };
+    let joins = !join.is_empty() || !config.cluster.join.is_empty();
+    let differs = data.cluster_id() != cluster_id(&config.cluster.name, &membership(config));
+    if (joins || differs) && data.node() == node.id && is_unused(config, node, &data) {
+        log::info!("node: the earlier first start stored no data; this one starts afresh");
+        data.discard().map_err(|error| failed(node, &error))?;
+    }
+    Ok(())
+}
+
+/// Asks the log. The file alone proves nothing: an older version may have run here since.
+fn is_unused(config: &Config, node: &Node, data: &DataDir) -> bool {
+    if !data.initialized() {
+        return true;
+    }
+    let options = Options {
+        segment_bytes: config.storage.segment_bytes,
+        preallocate_bytes: config.storage.preallocate_bytes,
+        identity: Identity {
+            cluster: data.cluster_id(),
+            node: node.id,
+            incarnation: data.incarnation(),
+        },
+    };
+    logs::inspect(&node.data_dir, options)
+        .is_ok_and(|log| log.hard_state.term == FIRST_TERM && log.base.index == Index(0))
+}
+
+/// What the node must ask before it takes part; `None` if it has data, joins, or is alone.
+pub(super) fn prepare(
+    config: &Config,
+    node: &Node,
+    start: &Start,
+) -> Result<Option<FirstStart>, Failed> {
+    let file = FirstStartFile::of(&node.data_dir);
+    let mut others = founders(&start.boot).unwrap_or_default();
+    others.remove(&node.id);
+    if others.is_empty() {
+        file.remove().map_err(|error| failed(node, &error))?;
+        return Ok(None);
+    }
+    let refused_by = file.load().map_err(|error| failed(node, &error))?;
+    let wait = Duration::from_millis(config.cluster.first_start_wait_ms);
+    let founding = Founding::new(&others, &refused_by, wait);
+    Ok(Some(FirstStart { founding, record: Box::new(file) }))
+}
+
+impl Record for FirstStartFile {
+    fn refused(&mut self, by: &BTreeSet<NodeId>) -> io::Result<()> {
+        self.save(by)
+    }
+
+    fn begun(&mut self) -> io::Result<()> {
+        self.remove()
+    }
+}
+
+fn failed(node: &Node, error: &io::Error) -> Failed {
+    Failed::file(&node.data_dir.display().to_string(), error)
+}

@@ -1,0 +1,266 @@
+//! First starts with lists of members that differ: one cluster, never two.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use quorate_core::raft::Random;
+use quorate_harness::bare::http;
+use quorate_harness::{Running, free_addresses, wait_for};
+use tempfile::TempDir;
+
+use super::quorate;
+
+const PATIENCE: Duration = Duration::from_secs(30);
+const NO_WAIT: &[&str] = &["--set", "cluster.first_start_wait_ms=0"];
+const THREE: &[usize] = &[1, 2, 3];
+
+/// Five machines, each with a configuration file of its own.
+struct Site {
+    nodes: BTreeMap<usize, Running>,
+    dir: TempDir,
+    clients: Vec<String>,
+    peers: Vec<String>,
+}
+
+impl Site {
+    fn new() -> Self {
+        let dir = TempDir::new().unwrap();
+        Self { nodes: BTreeMap::new(), dir, clients: free_addresses(6), peers: free_addresses(6) }
+    }
+
+    /// A running cluster of these nodes, each of which has a key.
+    async fn with_data(list: &[usize]) -> Self {
+        let mut site = Self::new();
+        list.iter().for_each(|id| site.start(*id, list, &[]));
+        site.run(list[0], "put order 1");
+        for id in list {
+            site.has_key(*id).await;
+        }
+        site
+    }
+
+    fn path(&self, id: usize, ending: &str) -> PathBuf {
+        self.dir.path().join(format!("n{id}{ending}"))
+    }
+
+    fn configure(&self, id: usize, list: &[usize]) {
+        let mut text = "[cluster]\nname = 'site'\n".to_owned();
+        text += "[storage]\nmin_free_bytes = 0\npreallocate_bytes = 1_048_576\n";
+        for id in list {
+            text += &format!("[[node]]\nid = {id}\ndata_dir = 'n{id}'\n");
+            text += &format!("client = '{}'\npeer = '{}'\n", self.clients[*id], self.peers[*id]);
+        }
+        std::fs::write(self.path(id, ".toml"), text).unwrap();
+    }
+
+    fn command(&self, id: usize) -> Command {
+        let mut command = Command::new(quorate());
+        command.arg("--config").arg(self.path(id, ".toml"));
+        command
+    }
+
+    fn start(&mut self, id: usize, list: &[usize], more: &[&str]) {
+        self.kill(id);
+        self.configure(id, list);
+        let mut command = self.command(id);
+        command.args(["node", "--id", &id.to_string()]).args(more);
+        command.stderr(File::create(self.path(id, ".log")).unwrap());
+        self.nodes.insert(id, Running::start(&mut command));
+    }
+
+    fn kill(&mut self, id: usize) {
+        self.nodes.remove(&id);
+    }
+
+    fn wipe(&mut self, id: usize) {
+        self.kill(id);
+        std::fs::remove_dir_all(self.path(id, "")).unwrap();
+    }
+
+    fn run(&self, id: usize, words: &str) {
+        let mut command = self.command(id);
+        let output =
+            command.args(["--timeout-ms", "30000"]).args(words.split(' ')).output().unwrap();
+        assert!(output.status.success(), "{words}: {output:?}");
+    }
+
+    fn log(&self, id: usize) -> String {
+        std::fs::read_to_string(self.path(id, ".log")).unwrap()
+    }
+
+    fn ask(&self, id: usize, request: &str) -> (u16, String) {
+        http(&self.clients[id], request, b"").unwrap_or_default()
+    }
+
+    async fn has_key(&self, id: usize) {
+        let read = || self.ask(id, "GET /v1/kv/order?consistency=stale");
+        wait_for("key", PATIENCE, async || (read() == (200, "1".into())).then_some(())).await;
+    }
+
+    /// Waits until the log gives that reason, and checks that monitors and clients get it too.
+    async fn waits(&self, id: usize, why: &str) {
+        wait_for(why, PATIENCE, async || self.log(id).contains(why).then_some(())).await;
+        for request in ["GET /readyz", "PUT /v1/kv/order", "GET /v1/kv/order?consistency=stale"] {
+            let (status, text) = self.ask(id, request);
+            assert!(status == 503 && text.contains(why), "{request}: {status} {text}");
+        }
+    }
+
+    fn exit_code(&mut self, id: usize) -> Option<i32> {
+        self.nodes.get_mut(&id)?.try_wait().unwrap()?.code()
+    }
+
+    /// Waits until the node has ended as a refused one; its last line.
+    async fn refused(&mut self, id: usize) -> String {
+        assert_eq!(wait_for("refusal", PATIENCE, async || self.exit_code(id)).await, 65);
+        self.log(id).lines().last().unwrap().to_owned()
+    }
+}
+
+#[tokio::test]
+async fn a_grown_list_makes_no_second_cluster_and_the_named_commands_add_the_node() {
+    let mut site = Site::with_data(&[1]).await;
+    THREE.iter().for_each(|id| site.start(*id, THREE, &[]));
+    let advice = site.refused(2).await;
+    site.refused(3).await;
+    // A supervisor starts them again while the node with the data is down.
+    site.kill(1);
+    site.start(2, THREE, NO_WAIT);
+    site.start(3, THREE, NO_WAIT);
+    site.waits(2, "node 1, which refused an earlier start").await;
+    site.waits(3, "node 1, which refused an earlier start").await;
+    site.start(1, THREE, &[]);
+    site.refused(2).await;
+    let named = |begin| advice.split('`').find_map(|part| part.strip_prefix(begin)).unwrap();
+    site.run(1, &format!("member add {}", named("quorate member add ")));
+    site.start(2, THREE, &["--join", named("quorate node --id 2 --join ")]);
+    site.has_key(2).await;
+}
+
+#[tokio::test]
+async fn two_empty_disks_wait_for_the_node_with_the_data() {
+    let mut site = Site::with_data(THREE).await;
+    site.kill(1);
+    site.wipe(2);
+    site.wipe(3);
+    site.start(2, THREE, &[]);
+    site.start(3, THREE, &[]);
+    site.waits(2, "waiting for node 1, which may have data").await;
+    site.start(1, THREE, &[]);
+    for id in [2, 3] {
+        assert!(site.refused(id).await.contains("quorate recover"));
+    }
+    assert_eq!(site.exit_code(1), None);
+}
+
+#[tokio::test]
+async fn removed_nodes_that_return_empty_do_not_begin_the_cluster_again() {
+    let mut site = Site::with_data(THREE).await;
+    for id in [2, 3] {
+        site.run(1, &format!("member remove {id} --yes"));
+        wait_for("removal", PATIENCE, async || site.exit_code(id)).await;
+        site.wipe(id);
+    }
+    site.start(2, THREE, &[]);
+    site.start(3, THREE, &[]);
+    for id in [2, 3] {
+        assert!(site.refused(id).await.contains("no longer a member"));
+    }
+    site.run(1, "put order 2");
+}
+
+#[tokio::test]
+async fn a_corrected_file_needs_no_cleanup_and_a_wiped_directory_does_no_harm() {
+    let mut site = Site::new();
+    site.start(1, THREE, &[]);
+    site.start(2, THREE, &[]);
+    site.waits(1, "waiting for node 3,").await;
+    site.start(3, &[1, 2, 3, 4], &[]);
+    for id in THREE {
+        assert!(site.refused(*id).await.contains("the same cluster.name and [[node]] list"));
+    }
+    site.wipe(2);
+    THREE.iter().for_each(|id| site.start(*id, THREE, &[]));
+    site.run(1, "put order 1");
+    for id in THREE {
+        site.has_key(*id).await;
+    }
+}
+
+#[tokio::test]
+async fn a_majority_begins_after_the_wait_and_a_late_node_does_not_wait_again() {
+    let mut site = Site::new();
+    for id in [1, 2] {
+        site.start(id, THREE, &["--set", "cluster.first_start_wait_ms=300"]);
+    }
+    site.run(1, "put order 1");
+    assert!(site.log(1).contains("beginning without node 3"));
+    site.kill(2);
+    site.start(3, THREE, &[]);
+    site.has_key(3).await;
+}
+
+#[tokio::test]
+async fn a_node_that_tls_keeps_from_answering_does_not_count_as_silent() {
+    let mut site = Site::with_data(&[1]).await;
+    site.configure(2, THREE);
+    site.run(2, "certs init");
+    site.run(2, "certs node 1");
+    site.start(1, THREE, &["--set", "tls.mode=require"]);
+    wait_for("TLS", PATIENCE, async || (site.ask(1, "GET /readyz").0 == 426).then_some(())).await;
+    site.start(2, THREE, NO_WAIT);
+    site.start(3, THREE, NO_WAIT);
+    site.waits(3, "node 1, which runs and may have data").await;
+}
+
+#[tokio::test]
+async fn a_leftover_file_of_the_first_start_never_costs_data() {
+    let mut site = Site::with_data(&[1]).await;
+    std::fs::write(site.path(1, "/first-start"), "2\n").unwrap();
+    site.start(1, THREE, &[]);
+    site.has_key(1).await;
+}
+
+/// Node 1 has a list of one to three nodes, with or without data. Each other node has one of two
+/// random lists that name node 1, so that all are meant to be one cluster.
+async fn random_lists(seed: u64) {
+    let mut random = Random::new(seed);
+    let first: Vec<usize> = (1..=3).filter(|id| *id == 1 || random.below(3) == 0).collect();
+    let has_data = random.below(2) == 0;
+    let mut site = if has_data { Site::with_data(&first).await } else { Site::new() };
+    site.nodes.clear();
+    let masks = [random.draw() | random.draw(), u64::MAX];
+    let mut order = [1, 2, 3, 4, 5];
+    order.sort_by_cached_key(|_| random.draw());
+    for id in order {
+        let mask = masks[usize::from(random.below(4) == 0)] | 1 << id | 1 << 1;
+        let drawn: Vec<usize> = (1..=5).filter(|id| mask >> id & 1 == 1).collect();
+        site.start(id, if !has_data && first.contains(&id) { &first } else { &drawn }, &[]);
+    }
+    let mut writable = BTreeSet::new();
+    wait_for(&format!("outcome of seed {seed}"), PATIENCE, async || {
+        for id in order.into_iter().filter(|id| site.ask(*id, "PUT /v1/kv/probe").0 == 200) {
+            let status = site.ask(id, "GET /v1/status").1;
+            let status: serde_json::Value = serde_json::from_str(&status).unwrap();
+            writable.insert(status["cluster_id"].as_u64().unwrap());
+        }
+        assert!(writable.len() <= 1, "seed {seed}: two clusters acknowledge writes");
+        let mut others = order.into_iter().filter(|id| !first.contains(id));
+        (others.all(|id| site.exit_code(id) == Some(65)) && writable.len() == 1).then_some(())
+    })
+    .await;
+    if has_data {
+        site.has_key(1).await;
+    }
+}
+
+#[tokio::test]
+async fn random_lists_never_make_two_clusters_that_acknowledge_writes() {
+    let seeds = std::env::var("QUORATE_SEEDS").map_or(5, |count| count.parse().unwrap());
+    for seed in 0..seeds {
+        random_lists(seed).await;
+    }
+}
