@@ -87,8 +87,12 @@ impl Explorer {
         let lease = self.chance.pick(&LEASES);
         match self.chance.below(40) {
             0..8 => self.put(lease),
-            8..15 => self.step(0),
-            15..23 => self.transaction(2),
+            8..13 => self.step(0),
+            13..18 => {
+                let op = if self.chance.percent(60) { self.put(lease) } else { self.step(0) };
+                (0..self.chance.between(1, 3)).fold(op, |op, _| self.nest(op))
+            }
+            18..23 => self.transaction(2),
             23..30 => Op::Range(Range { revision: self.old_revision(), ..self.range() }),
             30 => Op::Get(Get { key: self.key(), revision: self.old_revision(), ..Get::default() }),
             31..34 => {
@@ -121,6 +125,18 @@ impl Explorer {
         let success = (0..self.chance.below(3)).map(|_| self.step(depth)).collect();
         let failure = (0..self.chance.below(3)).map(|_| self.step(depth)).collect();
         Op::Transaction(Transaction { compare, success, failure })
+    }
+
+    /// Hides an operation in either branch of a transaction whose other parts are harmless.
+    fn nest(&mut self, op: Op) -> Op {
+        let mut steps = vec![op];
+        if self.chance.percent(50) {
+            steps.insert(usize::from(self.chance.percent(50)), self.put(0));
+        }
+        let mut all = Transaction { compare: vec![self.compare()], ..Transaction::default() };
+        let branch = if self.chance.percent(50) { &mut all.success } else { &mut all.failure };
+        *branch = steps;
+        Op::Transaction(all)
     }
 
     fn compare(&mut self) -> Compare {

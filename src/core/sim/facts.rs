@@ -228,6 +228,13 @@ pub enum Fact<'a> {
         /// The number of the message that bears it; one message may bear many.
         message: u64,
     },
+    /// A node refuses a request that an old member could not read. Its session does not remember that.
+    TooNew {
+        /// The session.
+        session: u64,
+        /// The request's id there.
+        id: u64,
+    },
     /// A client's call ends.
     Completed {
         /// The client.

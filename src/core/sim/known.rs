@@ -327,6 +327,7 @@ impl Known {
             }
             Fact::MadeAnew
             | Fact::Version { .. }
+            | Fact::TooNew { .. }
             | Fact::Clock { .. }
             | Fact::Asked { .. }
             | Fact::Ordered { .. }

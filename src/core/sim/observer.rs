@@ -190,6 +190,7 @@ impl Observer {
             Fact::Started { .. }
             | Fact::MadeAnew
             | Fact::Version { .. }
+            | Fact::TooNew { .. }
             | Fact::Clock { .. }
             | Fact::Asked { .. }
             | Fact::Ordered { .. }
@@ -405,6 +406,7 @@ fn mark(fact: &Fact<'_>) -> u64 {
         Fact::WatchEnded { client, token, .. } => join(24, *client, *token),
         Fact::Replaced { node } => join(20, node.0, 0),
         Fact::Version { node, is_old } => join(32, node.0, u64::from(*is_old)),
+        Fact::TooNew { session, id } => join(33, 0, session ^ id),
         Fact::MadeAnew => join(25, 0, 0),
         Fact::Clock { node, rate, jumped_us } => join(26, node.0, rate ^ (jumped_us << 24)),
         Fact::Ordered { node, ticket, .. } => join(18, node.0, ticket.0),

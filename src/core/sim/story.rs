@@ -61,6 +61,7 @@ impl Story {
             }
             Fact::Version { node, is_old: true } => format!("n{node}          has version 0.1.0"),
             Fact::Version { node, is_old: false } => format!("n{node}          is upgraded"),
+            Fact::TooNew { session, id } => format!("request {session}:{id} is refused as too new"),
             Fact::MadeAnew => "== the store is made anew, and its clients live on".to_owned(),
             Fact::Clock { node, rate, jumped_us } => {
                 format!(
@@ -262,7 +263,7 @@ fn persist_words(persist: &Persist) -> String {
 /// An operation in words.
 #[must_use]
 pub fn op_words(op: &Op) -> String {
-    let key = op.key().map(|key| String::from_utf8_lossy(key).into_owned()).unwrap_or_default();
+    let key = op.key().map(|key| key.escape_ascii().to_string()).unwrap_or_default();
     let value = match op {
         Op::Put(put) => short(&put.value),
         Op::Append(append) => short(&append.value),

@@ -4,8 +4,13 @@
 //! Only what a client has given up may come later than what it called afterwards, or never. Broken by
 //! a node that takes a write while one before it is to come again, and by a client that sends new
 //! writes before those that were refused.
+//!
+//! As docs/protocol.md says, a write leaves the order when it is refused as `unsupported` or
+//! `permission_denied`: if that answer is lost, the next sending is judged anew.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_core::wire::client::ErrorCode;
 
 use super::Invariant;
 use crate::facts::Fact;
@@ -26,6 +31,12 @@ pub(super) struct WritesInOrder {
 }
 
 impl WritesInOrder {
+    fn leaves_the_order(&mut self, request: (u64, u64)) {
+        if let Some(write) = self.posted.get(&request) {
+            self.open.remove(write);
+        }
+    }
+
     fn executed(&mut self, write: Call) -> Result<(), String> {
         let (client, call) = write;
         if let Some(later) = self.passed.get(&write) {
@@ -60,12 +71,19 @@ impl Invariant for WritesInOrder {
             Fact::Completed { client, call, .. } | Fact::AskedAgain { client, call } => {
                 self.open.remove(&(*client, *call));
             }
+            Fact::TooNew { session, id } => self.leaves_the_order((*session, *id)),
             Fact::Applied { .. } => {
                 let execution = known.newly_executed.and_then(|at| known.oracle.at(at));
                 if let Some(execution) = execution.filter(|execution| execution.fresh)
                     && let Some(write) = self.posted.get(&(execution.session, execution.id))
                 {
                     return self.executed(*write);
+                }
+                if let Some(execution) = execution
+                    && let Some(Err(failure)) = &execution.result
+                    && failure.code == ErrorCode::PermissionDenied
+                {
+                    self.leaves_the_order((execution.session, execution.id));
                 }
             }
             _ => {}

@@ -4,10 +4,10 @@
 //! renewal. Time is the cluster's clock, which stands still during an outage. Broken by a door that lets
 //! a place without a lease into the log, and by a lease that ends late or leaves its keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::client::Outcome;
-use quorate_core::wire::client::{KeyValue, Success};
+use quorate_core::wire::client::{KeyValue, Op, Success};
 
 use super::Invariant;
 use crate::facts::Fact;
@@ -21,6 +21,8 @@ pub(super) struct NoPlaceOutlivesItsOwner {
     places: BTreeMap<u64, u64>,
     /// The index at which the time of a place was over, by the revision that wrote the place.
     expired: BTreeMap<u64, u64>,
+    /// Open reads at an old revision, which rightly show places that are gone.
+    past_reads: BTreeSet<u64>,
 }
 
 impl NoPlaceOutlivesItsOwner {
@@ -64,6 +66,11 @@ impl Invariant for NoPlaceOutlivesItsOwner {
             Fact::Applied { .. } => {
                 known.newly_executed.map_or(Ok(()), |index| self.executed(known, index))
             }
+            Fact::Invoked { call, op: Op::Range(range), .. } if range.revision != 0 => {
+                self.past_reads.insert(*call);
+                Ok(())
+            }
+            Fact::Completed { call, .. } if self.past_reads.remove(call) => Ok(()),
             Fact::Completed {
                 outcome: Outcome::Done(Success::Range { index, entries, .. }),
                 ..

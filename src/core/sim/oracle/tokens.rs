@@ -41,7 +41,11 @@ impl Oracle {
         if asks && !grant.prefixes.is_empty() && owner.is_some_and(|owner| owner != token) {
             return refused(ErrorCode::PermissionDenied);
         }
-        if matches!(&command, Command::Write { op, .. } if self.uses_foreign_lease(grant, op)) {
+        if let Command::Write { session, id, op, .. } = &command
+            && self.uses_foreign_lease(grant, op)
+        {
+            execution.session = *session;
+            execution.id = *id;
             return refused(ErrorCode::PermissionDenied);
         }
         let opened = match &command {

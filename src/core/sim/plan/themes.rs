@@ -46,8 +46,10 @@ impl Plan {
     /// The founders begin with version 0.1.0, and clients ask for everything from the start.
     fn rolling_upgrade(&mut self, chance: &mut Chance) {
         let late = chance.below(self.nodes);
-        let latest = |place| if place == late { self.run_ms * 5 / 4 } else { self.run_ms / 2 };
-        self.upgrade_ms = (0..self.nodes).map(|place| chance.between(1, latest(place))).collect();
+        let third = self.run_ms / 3;
+        let mut time =
+            |is_late| if is_late { chance.between(third, 4 * third) } else { chance.below(third) };
+        self.upgrade_ms = (0..self.nodes).map(|place| 1 + time(place == late)).collect();
         self.workload.explorer_percent = 40;
         self.workload.heirs_per_mille = chance.pick(&[0, 50]);
         // Version 0.1.0 has no tokens, and cannot tell one store from another.

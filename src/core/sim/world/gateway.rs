@@ -111,7 +111,11 @@ impl World {
                 return self.answer(conn, id, &Err(failure));
             }
         };
-        if let Some(failure) = self.too_new(node, &op).or_else(|| self.denied(conn, &op)) {
+        if let Some(failure) = self.too_new(node, &op) {
+            self.observer.tell(now, &Fact::TooNew { session, id });
+            return self.answer(conn, id, &Err(failure));
+        }
+        if let Some(failure) = self.denied(conn, &op) {
             return self.answer(conn, id, &Err(failure));
         }
         if let Some(op) = WriteOp::from_op(&op) {
