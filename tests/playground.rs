@@ -117,3 +117,10 @@ fn when_it_is_killed_its_nodes_end() {
     drop(playground);
     wait_until("end of the node", || !listens());
 }
+
+#[test]
+fn a_script_that_names_a_missing_node_fails() {
+    let (code, _, errors) = played("kill n9\n");
+    assert_eq!(code, 2);
+    assert!(errors.contains("there is no n9"), "{errors}");
+}

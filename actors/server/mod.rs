@@ -57,13 +57,21 @@ pub struct Routes {
     pub page: bool,
 }
 
+/// The answer to a client that was given a node's peer address.
+async fn not_for_clients() -> actix_web::HttpResponse {
+    let message = "this is a peer address, where nodes talk to each other: use the client address";
+    actix_web::HttpResponse::NotFound()
+        .json(serde_json::json!({"code": "not_found", "message": message}))
+}
+
 impl HttpServiceFactory for Routes {
     fn register(self, config: &mut AppService) {
         if self.for_peers {
             let peers = web::scope("")
                 .route(RAFT_PATH, peers::lane(Lane::Raft))
                 .route(SNAPSHOT_PATH, peers::lane(Lane::Snapshot))
-                .route(PICTURE_PATH, peers::lane(Lane::Picture));
+                .route(PICTURE_PATH, peers::lane(Lane::Picture))
+                .default_service(web::to(not_for_clients));
             return peers.wrap(from_fn(no_pages)).register(config);
         }
         for resource in http::health() {

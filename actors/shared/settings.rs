@@ -13,7 +13,7 @@ use quorate_core::wire::client::Limits;
 use crate::shared::tls::Tls;
 
 /// A node's settings.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Settings {
     /// This node.
     pub id: NodeId,
@@ -63,6 +63,20 @@ pub struct Settings {
     pub playground: Option<PathBuf>,
     /// Tells what the process has used, for the metrics.
     pub process: fn() -> ProcessUse,
+}
+
+/// Leaves out the secret.
+impl std::fmt::Debug for Settings {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("Settings")
+            .field("id", &self.id)
+            .field("cluster", &self.cluster)
+            .field("raft", &self.raft)
+            .field("limits", &self.limits)
+            .field("queues", &self.queues)
+            .field("web", &self.web)
+            .finish_non_exhaustive()
+    }
 }
 
 /// What a process has used since its start.

@@ -97,7 +97,13 @@ fn as_json(lease: &Lease) -> Value {
 }
 
 fn in_words(lease: &Lease) -> String {
-    let seconds = |ms: u64| format!("{:.1} s", Duration::from_millis(ms).as_secs_f64());
     let Lease { lease, ttl_ms, left_ms, .. } = lease;
-    format!("{lease}  {} left of {}", seconds(left_ms.unwrap_or(0)), seconds(*ttl_ms))
+    format!("{lease}  {} left of {}", span(left_ms.unwrap_or(0)), span(*ttl_ms))
+}
+
+/// Seconds, or days where seconds would be too many to read.
+fn span(ms: u64) -> String {
+    const DAY: f64 = 86_400.0;
+    let seconds = Duration::from_millis(ms).as_secs_f64();
+    if seconds > 30.0 * DAY { format!("{:.1} d", seconds / DAY) } else { format!("{seconds:.1} s") }
 }

@@ -114,7 +114,11 @@ async fn pages(
         ))?;
     }
     warn_if_torn(common, &pages);
-    if unclear > 0 && !common.json() && !std::io::stdout().is_terminal() {
+    if unclear > 0
+        && !common.json()
+        && common.output != Format::Table
+        && !std::io::stdout().is_terminal()
+    {
         say(format_args!(
             "{unclear} of these keys and values hold tabs or line ends, so the lines do not tell where they end: \
              `-o jsonl` does"
@@ -166,6 +170,10 @@ fn entry_value(entry: &KeyValue, keys_only: bool) -> Value {
 fn print_entries(common: &Common, args: &RangeArgs, entries: &[KeyValue]) -> Result<(), Failed> {
     if common.json() {
         return entries.iter().try_for_each(|entry| print_line(entry_value(entry, args.keys)));
+    }
+    if common.output == Format::Table {
+        let rows: Vec<Value> = entries.iter().map(|entry| entry_value(entry, args.keys)).collect();
+        return super::table::print(&rows);
     }
     print_lines(entries, args.keys, common.output == Format::Raw)
 }

@@ -100,6 +100,7 @@ impl Drop for Ending {
 enum Command {
     Follow { token: u64, begin: Begin, to: Listener },
     Leave(u64),
+    Explain { token: u64, to: oneshot::Sender<String> },
 }
 
 /// Who hears of a watch.
@@ -170,7 +171,10 @@ impl Watches {
             }
             Ok(Err(_)) => Err(stopped(false)),
             Err(_) => {
-                let reason = "no node has begun the watch before the deadline".to_owned();
+                let (to, refusal) = oneshot::channel();
+                drop(commands.send(Command::Explain { token, to }));
+                let why = refusal.await.map(|why| format!(": {why}")).unwrap_or_default();
+                let reason = format!("no node has begun the watch before the deadline{why}");
                 Err(Error::Unreachable { reason })
             }
         }
@@ -248,6 +252,11 @@ impl Driver {
                 Command::Follow { token, begin, to } => {
                     self.listeners.insert(token, to);
                     self.watcher.follow(now, token, begin);
+                }
+                Command::Explain { token, to } => {
+                    if let Some(why) = self.watcher.last_refusal(token) {
+                        drop(to.send(why.to_owned()));
+                    }
                 }
                 Command::Leave(token) => {
                     self.listeners.remove(&token);

@@ -1,5 +1,7 @@
 //! Records, times, variables and backups.
 
+use quorate_client::{Watch, Watched};
+
 use super::Place;
 
 #[test]
@@ -100,13 +102,28 @@ fn a_value_without_an_end_is_refused() {
 #[test]
 fn json_and_table_have_an_effect() {
     let place = Place::new();
-    for command in ["version", "config check", "config explain tls.ca", "certs init"] {
+    for command in ["version", "snapshot", "config check", "config explain tls.ca", "certs init"] {
         let said = place.ok(&format!("quorate --json {command}"));
         assert!(serde_json::from_str::<serde_json::Value>(&said).is_ok(), "{said}");
     }
     place.write("steps", "\nput a 1\nget a\n");
-    for command in ["txn steps", "history a"] {
+    for command in ["txn steps", "history a", "range", "ls"] {
         let said = place.ok(&format!("quorate -o table {command}"));
         assert!(said.lines().next().unwrap().contains("KEY"), "{said}");
     }
+}
+
+#[test]
+fn a_peer_address_is_named_as_such() {
+    let peer = r#"$(sed -n 's/^peer = "\(.*\)"/\1/p' config.toml)"#;
+    Place::new()
+        .refused(&format!("quorate --timeout-ms 2000 --endpoints {peer} ls"), "peer address");
+}
+
+#[tokio::test]
+async fn a_watch_beyond_the_limit_names_the_limit() {
+    let place = Place::with("[limits]\nwatches = 1");
+    let client = place.cluster.client().await;
+    let _first = client.watch(Watch::of(Watched::Key("a".into()))).await.unwrap();
+    place.refused("quorate --timeout-ms 2000 watch b", "limits.watches");
 }

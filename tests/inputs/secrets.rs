@@ -1,6 +1,7 @@
 //! A secret in the wrong place is not repeated, and none travels or is stored in the open.
 
 use quorate_client::{Client, Security};
+use quorate_core::wire::client::Hello;
 
 use super::{Place, printed};
 
@@ -34,6 +35,8 @@ fn a_token_or_key_in_place_of_any_argument_is_not_repeated() {
             r#"quorate --timeout-ms="$S" get a"#,
             r#"quorate token revoke -- "$S""#,
             r#"quorate "$S""#,
+            "quorate txn secret",
+            "quorate import secret",
             "quorate --config secret config check",
             "cat config.toml secret >both; quorate --config both config check",
         ] {
@@ -85,4 +88,26 @@ async fn an_https_endpoint_is_never_dialled_in_the_clear() {
     let endpoint = format!("wss://{}", place.cluster.endpoint(1));
     let refused = Client::builder().endpoint(endpoint).security(Security::Clear).start();
     assert!(refused.unwrap_err().to_string().contains("Builder::ca"));
+}
+
+#[tokio::test]
+async fn debug_output_has_no_token() {
+    let place = Place::new();
+    let builder = Client::builder().endpoint(place.cluster.endpoint(1)).token(TOKEN);
+    let client = builder.clone().connect().await.unwrap();
+    let hello = Hello { token: Some(TOKEN.to_owned()), ..Hello::default() };
+    let misplaced = builder.clone().ca(TOKEN);
+    let errors = [misplaced.clone().start(), builder.clone().endpoint(TOKEN).start()];
+    assert!(errors.iter().all(Result::is_err));
+    assert_hidden(TOKEN, &format!("{builder:?} {client:?} {hello:?} {misplaced:?} {errors:?}"));
+}
+
+#[test]
+fn a_group_may_read_the_clusters_secret_only_where_root_owns_it() {
+    let place = Place::new();
+    let check = "quorate --set cluster.secret_file=secret config check";
+    place.write("secret", "x".repeat(32));
+    let output = place.run(&format!("chmod 440 secret; {check}"));
+    assert_eq!(output.status.success(), rustix::process::geteuid().is_root());
+    place.refused(&format!("chmod 444 secret; {check}"), "read by others");
 }

@@ -67,8 +67,10 @@ pub(super) fn looks_like_header(record: &Record) -> bool {
     let is_one_of = |cell: &[u8], names: &[&str]| {
         names.iter().any(|name| cell.trim_ascii().eq_ignore_ascii_case(name.as_bytes()))
     };
-    is_one_of(&record.key, &["key", "keys", "name", "id", "path", "setting", "parameter"])
-        || is_one_of(&record.value, &["value", "values", "content", "wert", "valeur", "valor"])
+    is_one_of(
+        &record.key,
+        &["key", "keys", "value", "values", "name", "id", "path", "setting", "parameter"],
+    ) || is_one_of(&record.value, &["value", "values", "content", "wert", "valeur", "valor"])
 }
 
 /// What is stored as it stands, and may have been meant otherwise.

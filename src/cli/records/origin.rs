@@ -7,8 +7,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 
-/// All leases of Quorate are below this. etcd puts a member's id in the top bits of its own.
-const LEASES_BELOW: u64 = 1 << 53;
+/// Quorate's leases are below 2^53. etcd puts a member's id in the top bits of its own.
+const OUR_LEASES: std::ops::Range<f64> = 1.0..9_007_199_254_740_992.0;
 const NUMBERS: [&str; 3] = ["create_revision", "mod_revision", "version"];
 
 /// What the records so far show about the store that wrote the file.
@@ -33,25 +33,29 @@ impl Origin {
     }
 
     fn certainly_etcd(&self, object: &Map<String, Value>) -> Option<bool> {
-        let numbers_are = |kind: fn(&Value) -> bool| {
-            NUMBERS.iter().all(|name| object.get(*name).is_some_and(kind))
-        };
-        // Over HTTP etcd writes its numbers as strings.
-        if self.in_etcd_answer || numbers_are(Value::is_string) {
+        if self.in_etcd_answer {
             return Some(true);
         }
+        let has_numbers = NUMBERS.iter().all(|name| object.get(*name).and_then(number).is_some());
         let only_ours = ["key_base64", "value_base64", "revision"];
-        if !numbers_are(Value::is_number) || only_ours.iter().any(|it| object.contains_key(*it)) {
+        if !has_numbers || only_ours.iter().any(|it| object.contains_key(*it)) {
             return Some(false);
         }
         let mut texts = ["key", "value"].into_iter().filter_map(|name| object.get(name)?.as_str());
         match object.get("lease") {
             None => Some(true),
             Some(Value::Null) => Some(false),
-            Some(lease) if lease.as_u64().is_none_or(|lease| lease >= LEASES_BELOW) => Some(true),
+            Some(lease) if !number(lease).is_some_and(|lease| OUR_LEASES.contains(&lease)) => {
+                Some(true)
+            }
             Some(_) => texts.any(|text| STANDARD.decode(text).is_err()).then_some(false),
         }
     }
+}
+
+/// Over HTTP etcd writes numbers as strings, and some tools write them with a decimal point.
+fn number(value: &Value) -> Option<f64> {
+    value.as_f64().or_else(|| value.as_str()?.parse().ok())
 }
 
 /// Whether a record looks like etcd's after a filter removed everything but key and value.

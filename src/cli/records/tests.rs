@@ -127,6 +127,9 @@ fn own_lines_with_a_lease_are_text_and_those_of_etcd_are_base64() {
     assert_eq!(read(&sorted("jobs", 7)), pairs(&[("jobs", "MQ==")]));
     assert_eq!(read(&sorted("a/b", 7)), pairs(&[("a/b", "MQ==")]));
     assert_eq!(read(&sorted("YQ==", 7_587_848_875_239_219_977)), pairs(&[("a", "1")]));
+    for lease in ["7.0", "\"7\""] {
+        assert_eq!(read(&sorted("jobs", 7).replace('7', lease)), pairs(&[("jobs", "MQ==")]));
+    }
     let chosen_lease = r#"{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"MQ==","lease":7}"#;
     assert_eq!(read(chosen_lease), pairs(&[("a", "1")]));
 }

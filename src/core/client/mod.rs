@@ -70,7 +70,7 @@ mod watching;
 const CAUSE_AGE: Duration = Duration::from_secs(3);
 
 /// How a session behaves. All durations are measured on the caller's clock.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Config {
     /// Client addresses of nodes, `host:port`, tried in turn. At least one.
     pub endpoints: Vec<String>,
@@ -104,6 +104,20 @@ pub struct Config {
     pub backoff_max: Duration,
     /// Decides the jitter of pauses.
     pub seed: u64,
+}
+
+/// Leaves out the token.
+impl std::fmt::Debug for Config {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("Config")
+            .field("endpoints", &self.endpoints)
+            .field("pinned", &self.pinned)
+            .field("sessionless", &self.sessionless)
+            .field("resume", &self.resume)
+            .field("window", &self.window)
+            .field("client_name", &self.client_name)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for Config {

@@ -402,6 +402,12 @@ impl Watcher {
         }
     }
 
+    /// Why a node last refused a watch that is still being tried.
+    #[must_use]
+    pub fn last_refusal(&self, token: u64) -> Option<&str> {
+        self.watches.get(&token)?.refusals.reason.as_deref()
+    }
+
     fn answered(&mut self, token: u64, answer: Result<Bytes, Failure>) {
         let Some(followed) = self.watches.get_mut(&token) else { return };
         let failure = match answer {
@@ -431,6 +437,7 @@ impl Watcher {
                 return self.depart();
             }
         } else if !is_final(failure.code) {
+            followed.refusals.reason = Some(failure.message);
             return self.depart();
         }
         self.watches.remove(&token);

@@ -262,7 +262,7 @@ impl Watches {
             return Some(Failure::new(ErrorCode::BadRequest, text));
         }
         if self.watches.len() >= watches {
-            let text = format!("this node has its {watches} watches already: go to another one");
+            let text = format!("this node has its {watches} watches already (limits.watches)");
             return Some(Failure::new(ErrorCode::Overloaded, text));
         }
         (next < history.oldest()).then(|| compacted(next, history.oldest()))

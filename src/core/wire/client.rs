@@ -166,7 +166,7 @@ pub enum Op {
 }
 
 /// Arguments of `hello`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Hello {
     /// `None` makes a session, 0 means sessionless, another number resumes.
     pub session: Option<u64>,
@@ -174,6 +174,16 @@ pub struct Hello {
     pub token: Option<String>,
     /// The client's `name/version`.
     pub client: Option<String>,
+}
+
+/// Leaves out the token.
+impl std::fmt::Debug for Hello {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("Hello")
+            .field("session", &self.session)
+            .field("client", &self.client)
+            .finish_non_exhaustive()
+    }
 }
 
 /// Arguments of `put`.

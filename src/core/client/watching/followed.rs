@@ -36,6 +36,8 @@ pub(super) struct Refusals {
     /// Those from before it began at the node where it is. They count again if that one turns out to hear
     /// nothing new: or it would be returned to for ever.
     pub(super) before: BTreeSet<String>,
+    /// Why a node last refused it for now, such as a limit.
+    pub(super) reason: Option<String>,
 }
 
 impl Followed {
