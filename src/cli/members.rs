@@ -305,7 +305,7 @@ fn tell_leader(common: &Common, answers: &[Answer]) -> Result<(), Failed> {
 /// # Errors
 /// Where no node answers.
 pub async fn snapshot(common: &Common) -> Result<(), Failed> {
-    let mut done = 0;
+    let mut done = Vec::new();
     let mut last = String::from("no endpoint");
     // Where it cannot be told, the other nodes are asked all the same.
     let mut told = Ok(());
@@ -321,21 +321,26 @@ pub async fn snapshot(common: &Common) -> Result<(), Failed> {
         };
         match asked {
             Ok(()) => {
-                done += 1;
-                told = told.and(print_line(format_args!("{address}  checkpoint is durable")));
+                if !common.json() {
+                    told = told.and(print_line(format_args!("{address}  checkpoint is durable")));
+                }
+                done.push(address);
             }
             Err(error) => {
                 last = error.to_string();
-                say(format_args!("quorate: {address}: {last}"));
+                super::output::warn(common.json(), &format!("{address}: {last}"));
             }
         }
     }
-    if done == 0 {
+    if done.is_empty() {
         return Err(Failed::new(
             exit::UNREACHABLE,
             "unreachable",
             format!("no checkpoint: {last}"),
         ));
+    }
+    if common.json() {
+        return print_line(json!({"checkpoints": done}));
     }
     told
 }

@@ -21,7 +21,7 @@ fn every_section_counts_however_the_file_was_saved() {
     let key = generate().signing_key.serialize_pem();
     for (text, content) in [(two_cas, Content::Certificates), (key, Content::Key)] {
         let expected = read(&text, content).unwrap();
-        assert_eq!(expected.replace('\n', ""), text.replace('\n', ""));
+        assert_eq!(expected, text);
         for line_end in ["\r\n", "\r", "\\n", "\\r\\n", " ", "", "\n    "] {
             let saved = format!("\u{feff}\"{}\"", text.replace('\n', line_end));
             assert_eq!(read(&saved, content).unwrap(), expected, "{line_end:?}");

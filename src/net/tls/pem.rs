@@ -124,7 +124,8 @@ impl Section<'_> {
         }
         // JSON and .env files write line ends as escapes.
         let body = self.body.replace("\\n", "").replace("\\r", "").replace('\\', "");
-        let body: String = body.split_whitespace().collect();
+        let letters: Vec<char> = body.chars().filter(|letter| !letter.is_whitespace()).collect();
+        let body = letters.chunks(64).map(String::from_iter).collect::<Vec<_>>().join("\n");
         let pem = format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n");
         match <(SectionKind, Vec<u8>)>::from_pem_slice(pem.as_bytes()) {
             Ok((_, der)) if super::certificate::is_whole(&der) => Ok(pem),
