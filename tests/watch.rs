@@ -111,7 +111,9 @@ fn read_until(socket: &mut Deaf, last: u64) -> Result<Vec<u64>, u64> {
 #[tokio::test]
 async fn who_does_not_read_is_told_later_and_holds_up_nobody() {
     const WRITES: u64 = 3_000;
-    let more = "history_bytes = 40_000_000\n[limits]\nwatch_lag_events = 100\n";
+    // No checkpoints: each takes as much memory as the history, at a time that depends on the load.
+    let more = "history_bytes = 40_000_000\n[raft]\nsnapshot_bytes = 1_000_000_000\n\
+                [limits]\nwatch_lag_events = 100\n";
     let cluster = Cluster::start(quorate(), 1, more);
     cluster.leader().await;
     let mut deaf = Deaf::connect(&cluster.addresses[&1]).unwrap();

@@ -143,8 +143,8 @@ async fn tokens_and_unknown_outcomes() {
         Resolved::NotExecuted => {}
         other @ (Resolved::Executed(_) | Resolved::Forgotten) => panic!("{other:?}"),
     }
-    let unknown = Error::Unknown { session, id: id + 100, reason: String::new() };
-    assert!(client.resolve(&unknown).await.unwrap_err().is_certain());
+    let refused = client.increment("a", i64::MAX).await.unwrap_err();
+    assert!(client.resolve(&refused).await.unwrap_err().is_certain());
     let admin = Grant { role: Role::Admin, prefixes: vec![] };
     let secret: String = client.create_token("root", admin.clone(), None).await.unwrap();
     let builder = Client::builder().endpoints(cluster.endpoints()).security(Security::Clear);
