@@ -35,6 +35,14 @@ const ANSWER_TIME: Duration = Duration::from_secs(3);
 /// # Errors
 /// Why the node does not start.
 pub fn prepare(config: &Config, node: &Node, join: &[String]) -> Result<Start, Failed> {
+    // glibc reuses freed memory only within its arena, and gives the arena of a thread that has ended
+    // to the next new thread (malloc/arena.c, `arena_thread_freeres`): here that is the node's thread. A
+    // state that the main thread had loaded would take twice its size once it is overwritten.
+    let loaded = std::thread::scope(|scope| scope.spawn(|| load(config, node, join)).join());
+    loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+fn load(config: &Config, node: &Node, join: &[String]) -> Result<Start, Failed> {
     let first = membership(config);
     let wanted = wanted(config, node, &first, join)?;
     if !wanted.joins && DataDir::is_new(&node.data_dir) {

@@ -142,6 +142,10 @@ mutants! {
     TrimsBeyondTheCheckpoint,
     /// Memory lets go of what is committed and not applied yet.
     ForgetsWhatIsNotApplied,
+    /// After a start, entries are read from the disk and applied before they are committed.
+    LoadsBeyondTheCommit,
+    /// A start ignores the memberships among the entries that it leaves on disk.
+    UnloadedMembershipsAreLost,
     /// The disk lets go of what a member still lacks: it needs one snapshot after the other.
     ForgetsWhatAMemberLacks,
     /// A snapshot from before the commit index is installed.
