@@ -10,9 +10,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use quorate_harness::Cluster;
 use quorate_harness::browser::{Browser, Look};
 use quorate_harness::playground::Playground;
+use quorate_harness::{Cluster, Setup};
 
 #[path = "ui/doors.rs"]
 mod doors;
@@ -75,6 +75,45 @@ async fn without_a_quorum_it_says_why_and_what_to_do() {
     cluster.start_node(2);
     browser.until(&format!("{HEALTH} === 'degraded'")).await;
     assert!(browser.complaints.is_empty(), "{:#?}", browser.complaints);
+}
+
+#[tokio::test]
+async fn a_node_that_is_cut_off_speaks_only_of_itself() {
+    let Some(mut browser) = Browser::start().await else { return };
+    let cluster = Setup::new(quorate(), 3).proxies(1).start();
+    cluster.leader().await;
+    browser.open(&format!("http://{}/ui/", cluster.endpoint(1))).await;
+    browser.until(&format!("{HEALTH} === 'healthy'")).await;
+    cluster.net().split(&[1], &[2, 3]);
+    browser.until(&format!("{HEALTH} === 'cut off'")).await;
+    let said = browser.value("document.getElementById('say').textContent").await;
+    assert_eq!(said, "n1 does not reach n2, n3: they may be down, or serve without it");
+}
+
+#[tokio::test]
+async fn the_page_names_a_node_of_an_earlier_life() {
+    let Some(mut browser) = Browser::start().await else { return };
+    let mut cluster = Setup::new(quorate(), 3).prepare();
+    let text = std::fs::read_to_string(&cluster.config).unwrap();
+    let text = text.replace("[cluster]", "[cluster]\nfirst_start_wait_ms = 0");
+    std::fs::write(&cluster.config, text).unwrap();
+    (1..=3).for_each(|id| cluster.start_node(id));
+    cluster.leader().await;
+    browser.open(&format!("http://{}/ui/", cluster.endpoint(1))).await;
+    browser.until(&format!("{HEALTH} === 'healthy'")).await;
+    (1..=3).for_each(|id| cluster.kill(id));
+    for id in [2, 3] {
+        cluster.wipe(id);
+        cluster.start_node(id);
+    }
+    cluster.leader_of(&[2, 3]).await;
+    cluster.start_node(1);
+    for id in [1, 2] {
+        browser.open(&format!("http://{}/ui/", cluster.endpoint(id))).await;
+        browser.until(&format!("{HEALTH} === 'two clusters'")).await;
+        let said = browser.value("document.getElementById('say').textContent").await;
+        assert!(said.to_string().contains("n1 is of an earlier life"), "{said}");
+    }
 }
 
 #[tokio::test]

@@ -53,6 +53,7 @@ impl Dialler {
             let (standing, membership) = view.membership();
             let mut known = incarnations.lock().unwrap_or_else(PoisonError::into_inner);
             let judged = judge_member(&mut *known, standing, &membership, disk);
+            let judged = judged.inspect_err(|refused| view.conflicts.refused(peer, refused.why));
             judged.map_err(|refused| refused.reason)
         };
         let since = Instant::now();
@@ -129,6 +130,7 @@ impl Dial {
     /// The peer was reached where it was dialled.
     pub(crate) fn reached(&mut self) {
         self.way.missed = false;
+        self.view.conflicts.clear(self.peer);
     }
 
     /// Where the peer may be after a move of the whole cluster. The members' list changes through the

@@ -29,7 +29,13 @@ impl Acceptor {
         let Handshake::Hello(hello) = hear(stream).await? else {
             return Err(refused(RefusedWhy::Malformed, "the handshake begins with Hello".into()));
         };
-        judge_hello(&self.settings, &hello)?;
+        judge_hello(&self.settings, &hello).inspect_err(|refused| {
+            // Neither a stranger nor an empty node, which ends at this refusal, is a second cluster.
+            let is_listed = self.settings.configured.contains_key(&hello.from);
+            if is_listed && !is_empty && hello.cluster == self.settings.cluster {
+                self.view.conflicts.refused(hello.from, refused.why);
+            }
+        })?;
         if let Some(Shown(certificate)) = shown {
             judge_member(certificate, &hello.cluster, hello.from.0)
                 .map_err(|why| refused(RefusedWhy::Node, format!("node {}: {why}", hello.from)))?;

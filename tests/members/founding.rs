@@ -264,3 +264,40 @@ async fn random_lists_never_make_two_clusters_that_acknowledge_writes() {
         random_lists(seed).await;
     }
 }
+
+/// Nodes 2 and 3 begin without node 1, which has the data and then returns. Whichever node is asked,
+/// `status` and `doctor` begin with that.
+async fn split_is_reported(mut site: Site, expected: &str) {
+    site.start(2, THREE, NO_WAIT);
+    site.start(3, THREE, NO_WAIT);
+    site.run(2, "put order 2");
+    site.start(1, THREE, &[]);
+    let is_split = || site.ask(1, "GET /metrics").1.contains("\nquorate_cluster_split 1\n");
+    wait_for("the gauge", PATIENCE, async || is_split().then_some(())).await;
+    for (id, word) in [(1, "status"), (1, "doctor"), (2, "status"), (2, "doctor")] {
+        let output =
+            site.command(id).args(["--endpoints", &site.clients[id], word]).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert_eq!(output.status.code(), Some(1), "{text}");
+        assert!(text.starts_with("TWO CLUSTERS") && text.contains(expected), "{text}");
+        assert!(text.contains("quorate recover") && !text.contains("member replace"), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn a_split_by_a_grown_list_is_reported_on_both_sides() {
+    let mut site = Site::with_data(&[1]).await;
+    site.kill(1);
+    split_is_reported(site, "cluster id").await;
+}
+
+#[tokio::test]
+async fn a_split_by_lost_disks_names_the_directory_to_keep() {
+    let mut site = Site::with_data(THREE).await;
+    let met = || std::fs::read_to_string(site.path(1, "/peers.toml")).unwrap_or_default();
+    wait_for("known disks", PATIENCE, async || (met().lines().count() == 2).then_some(())).await;
+    site.kill(1);
+    site.wipe(2);
+    site.wipe(3);
+    split_is_reported(site, "n1 is of an earlier life of this cluster and has").await;
+}

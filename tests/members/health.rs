@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use quorate_client::{NodeId, PeerStatus, StateHash};
 use quorate_harness::disk::Shim;
 use quorate_harness::proxy::Way;
 use quorate_harness::{Cluster, Setup, wait_until};
@@ -129,4 +130,15 @@ async fn two_clusters_are_named_before_anything_else() {
         assert!(code == Some(1) && text.starts_with("TWO CLUSTERS"), "{text}");
         assert!(!text.contains("may lose"), "{text}");
     }
+}
+
+#[tokio::test]
+async fn a_program_can_name_the_parts_of_a_status() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    let status = cluster.status(cluster.leader().await).await.unwrap();
+    let peers: &[PeerStatus] = &status.peers;
+    let hash: &StateHash = &status.state_hash;
+    assert!(peers.is_empty());
+    assert_eq!(hash.index, status.applied_index);
+    assert_eq!(status.members[0].id, NodeId(1));
 }

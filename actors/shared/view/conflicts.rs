@@ -21,7 +21,7 @@ pub(crate) struct Conflicts(Mutex<Known>);
 #[derive(Debug)]
 struct Seen {
     at: Instant,
-    /// A node that ends at its first refusal is not a second cluster.
+    /// Only a conflict that repeats is reported: many nodes end at their first refusal.
     repeated: bool,
 }
 
