@@ -77,7 +77,8 @@ impl Watcher {
                 self.saw(revision);
             }
             Ok(Ok(Success::Get { .. })) => {}
-            Ok(_) | Err(_) => self.depart(),
+            // It is cut off, so the refusals of other nodes still count.
+            Ok(_) | Err(_) => self.give_up(),
         }
     }
 

@@ -97,6 +97,8 @@ mutants! {
     PingsComeTooLate,
     /// A node that leads again forgets which writes it refused while it did not lead.
     OrderEndsWithLeadership,
+    /// A node that leads again forgets which writes were open when it lost leadership.
+    OverwrittenWritesAreNotAwaited,
     /// A refused write is reported as not executed near its deadline, although an earlier sending may have been.
     LastChanceIgnoresEarlierSendings,
     /// A refusal that comes after the deadline counts for earlier sendings too.

@@ -1,6 +1,6 @@
 //! Themes: settings that belong together, for situations that independent draws almost never reach.
 
-use super::{Fault, Plan, Target, Timed};
+use super::{Fault, Plan, Shape, Target, Timed};
 use crate::chance::Chance;
 
 /// About a third of all seeds have one.
@@ -82,8 +82,14 @@ impl Plan {
             let client = chance.between(1, 8);
             self.add_fault(at_ms + chance.below(400), Fault::ClientReset { client });
             at_ms += chance.between(200, 700);
+            if chance.percent(35) {
+                at_ms = self.overwrite_and_return(at_ms, chance);
+            }
         }
+        self.faults.retain(|timed| timed.at_ms < self.run_ms);
         self.faults.sort_by_key(|timed| timed.at_ms);
+        self.knobs.heartbeat_ms = 50;
+        self.knobs.election_timeout_ms = 150;
         self.knobs.apply_us = chance.pick(&[1_000, 20_000]);
         self.knobs.clock_interval_ms = 200;
         self.knobs.session_ttl_ms = self.knobs.session_ttl_ms.max(10_000);
@@ -93,12 +99,27 @@ impl Plan {
         let workload = &mut self.workload;
         workload.latency_us = chance.pick(&[10_000, 30_000]);
         workload.silence_ms = 2_000;
-        workload.deadline_ms = chance.pick(&[250, 500, 2_000]);
+        workload.deadline_ms = chance.pick(&[250, 500, 2_000, 5_000]);
         workload.outstanding = 8;
         workload.keys = workload.keys.max(workload.clients * 4);
         workload.read_percent = 10;
         workload.resolved_percent = 100;
         workload.wardens = 0;
+    }
+
+    /// Node 1 takes writes that another leader overwrites, and leads again while their clients hear
+    /// nothing and write on. Returns when that is over.
+    fn overwrite_and_return(&mut self, at_ms: u64, chance: &mut Chance) -> u64 {
+        let node = Target::Node(1);
+        let ms = chance.between(200, 350);
+        self.add_fault(at_ms, Fault::Partition { shape: Shape::Isolated(node), ms });
+        for client in (1..=self.workload.clients).filter(|_| chance.percent(50)) {
+            self.add_fault(at_ms, Fault::ClientSilence { client, requests_arrive: true });
+        }
+        for later in [20, 70] {
+            self.add_fault(at_ms + ms + later, Fault::Transfer { to: node });
+        }
+        at_ms + ms + 500
     }
 
     fn add_fault(&mut self, at_ms: u64, fault: Fault) {
