@@ -19,7 +19,7 @@ pub(super) fn headline(frames: &Frames, view: &View) -> Value {
     let health = assess(&reports.iter().collect::<Vec<_>>());
     let is_asking = view.members().iter().any(|member| !frames.contains_key(&member.id));
     let is_full = |it: &Status| it.role == "leader" && it.alarms.iter().any(|it| it == LOW_SPACE);
-    let sentence = [vec![health.summary()], health.faults()].concat().join("; ");
+    let sentence = sentence(health.clone());
     match health.verdict {
         Verdict::Split => json!(["two clusters", "bad", health.split]),
         _ if reports.iter().any(is_full) => {
@@ -33,6 +33,18 @@ pub(super) fn headline(frames: &Frames, view: &View) -> Value {
         Verdict::NoLeader => json!(["no leader", "warn", "the voters are electing one"]),
         Verdict::NoQuorum => without_quorum(&health, frames, view.node()),
     }
+}
+
+/// The line is short, so the members that do not answer are named together, at its end.
+fn sentence(mut health: Health) -> String {
+    let away = health.members.extract_if(.., |it| it.condition == Condition::Unreachable);
+    let away = names(away.map(|it| it.member.id));
+    let mut parts = vec![health.summary()];
+    parts.extend(health.faults());
+    if !away.is_empty() {
+        parts.push(format!("{away} away"));
+    }
+    parts.join("; ")
 }
 
 fn reports(frames: &Frames, view: &View) -> Vec<Status> {
