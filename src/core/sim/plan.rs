@@ -241,6 +241,9 @@ pub struct Upkeep {
     /// How many events of the history are told at a time to watches that are behind.
     #[serde(default = "plenty")]
     pub part_events: usize,
+    /// Whether a start loads only a piece of the log, however short the log is.
+    #[serde(default)]
+    pub loads_in_pieces: bool,
 }
 
 /// More than any run writes.
@@ -263,6 +266,7 @@ impl Default for Upkeep {
             history_bytes: plenty(),
             lag_events: plenty(),
             part_events: plenty(),
+            loads_in_pieces: false,
         }
     }
 }

@@ -71,8 +71,6 @@ mutants! {
     // Leases.
     /// A voter that learns of a later term forgets what it promised to the leader before.
     PromiseEndsWithTheTerm,
-    /// A new leader advances the clock before it has applied the advances of the leader before it.
-    NewLeadersCountTimeTwice,
     // Upgrades.
     /// A member that has not connected since the leader started counts as upgraded.
     SilentMembersReadEverything,

@@ -80,6 +80,7 @@ impl Plan {
 
     /// How much of the log is kept for who lags, in memory and on disk.
     fn keep_little(&mut self, chance: &mut Chance) {
+        self.upkeep.loads_in_pieces = true;
         self.upkeep.memory_bytes = chance.pick(&[1, 200, 2_000, 1 << 30]);
         self.upkeep.catch_up_bytes = chance.pick(&[0, 2_000, 50_000, 1 << 30]);
     }

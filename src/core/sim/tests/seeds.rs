@@ -37,6 +37,6 @@ fn a_seed_gives_the_same_run_on_every_machine() {
     });
     assert_eq!(
         format!("{:016x} {hash:016x}", run.watch.trace),
-        "3ee3601472e7589e 4fe7d222ee4c7283"
+        "dc530d2a844787fe 4fddc51877e2d3a9"
     );
 }

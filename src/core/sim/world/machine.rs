@@ -321,7 +321,9 @@ impl Machine {
         let mut all = inspect(&self.fs, &options)?;
         let settled =
             self.checkpoint.as_ref().map_or(Index(0), |checkpoint| checkpoint.position().index);
-        let keep = Keep { after: settled, bytes: self.config(plan).piece_bytes() };
+        let in_pieces = plan.upkeep.loads_in_pieces;
+        let bytes = if in_pieces { self.config(plan).piece_bytes() } else { usize::MAX };
+        let keep = Keep { after: settled, bytes };
         let opened = Wal::open_keeping(Arc::new(self.fs.clone()), options, keep);
         let (mut wal, mut recovered) = opened?;
         if std::mem::take(&mut self.fresh) && !self.joins {
