@@ -410,8 +410,12 @@ impl Session {
             Some(Trouble::Lost(reason)) => format!("the deadline has passed; {reason}"),
             None => "the deadline has passed without an answer".to_owned(),
         };
+        let explains_little = self.trouble.as_ref().is_some_and(|trouble| match trouble {
+            Trouble::Refused(failure) => failure.code == ErrorCode::NotLeader,
+            Trouble::Lost(_) => true,
+        });
         if let Some((when, cause)) = &self.cause
-            && self.trouble.is_some()
+            && explains_little
             && self.now.since(*when) < CAUSE_AGE
             && !reason.contains(cause)
         {
