@@ -76,7 +76,7 @@ fn is_there(option: &str, name: &str) -> bool {
             let manifests = [
                 "Cargo.toml",
                 "src/core/Cargo.toml",
-                "src/core/sim/Cargo.toml",
+                "src/sim/Cargo.toml",
                 "tests/second_opinion/Cargo.toml",
             ];
             let line = format!("name = \"{name}\"");

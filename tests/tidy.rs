@@ -51,8 +51,9 @@ fn the_core_has_no_clock_disk_socket_thread_or_unordered_map() {
     ];
     for (name, text) in all() {
         // The simulator's command is a tool for people: it has files, threads and a clock.
-        let tool = name.starts_with("src/core/sim/bin/");
-        if !name.starts_with("src/core/") || name.contains("tests") || tool {
+        let tool = name.starts_with("src/sim/bin/");
+        let is_pure = name.starts_with("src/core/") || name.starts_with("src/sim/");
+        if !is_pure || name.contains("tests") || tool {
             continue;
         }
         for line in code(&text) {

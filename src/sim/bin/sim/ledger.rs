@@ -13,7 +13,7 @@ use crate::campaign::Findings;
 
 /// A file of the project.
 pub(crate) fn project(path: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../..").join(path)
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
 }
 
 /// The ledger as it is.

@@ -90,7 +90,7 @@ pub(crate) fn shrunk(plan: &Plan, args: &Args) {
     tell(&run, args.last);
     let name = format!("seed_{}", plan.seed);
     println!(
-        "\nTo keep it as a test, save this as src/core/sim/plans/{name}.toml (name it after the\n\
+        "\nTo keep it as a test, save this as src/sim/plans/{name}.toml (name it after the\n\
          claim that it broke) and run `cargo test -p quorate-sim --test plans`:\n"
     );
     print!("{}", small.to_text());

@@ -1,7 +1,7 @@
 //! Plants the bugs on purpose into a copy of the sources.
 //!
-//! `bugs/` holds, for each file of the core, the lines that put its bugs behind a switch: `bugs/raft/leader.diff`
-//! changes `raft/leader.rs`. The core itself stays free of them. A `.diff` is a diff without line numbers:
+//! `bugs/` holds, for each file of the core, the lines that put its bugs behind a switch: `bugs/core/raft/leader.diff`
+//! changes `src/core/raft/leader.rs`. The core itself stays free of them. A `.diff` is a diff without line numbers:
 //!
 //! ```text
 //! @@ advance_commit                          where it is, for people
@@ -34,7 +34,7 @@ const COPIED: [&str; 13] = [
     "tests",
 ];
 
-const BUGS: &str = "src/core/sim/bugs";
+const BUGS: &str = "src/sim/bugs";
 
 /// Copies the project at `root` to `to`, with the bugs in it. Files that are as they should be are not
 /// touched, so cargo builds only what changed. `docs` is the project's own: the ledger is kept there.
@@ -81,8 +81,8 @@ fn marked(place: &Path, bytes: Vec<u8>) -> Vec<u8> {
 
 /// A file of the project as the copy has it.
 fn with_bugs(root: &Path, place: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, String> {
-    let Ok(of_the_core) = place.strip_prefix("src/core") else { return Ok(bytes) };
-    let diff = root.join(BUGS).join(of_the_core).with_extension("diff");
+    let Ok(in_src) = place.strip_prefix("src") else { return Ok(bytes) };
+    let diff = root.join(BUGS).join(in_src).with_extension("diff");
     if place.extension().is_none_or(|kind| kind != "rs") || !diff.exists() {
         return Ok(bytes);
     }
@@ -158,7 +158,7 @@ fn told(path: &Path, error: &dyn std::fmt::Display) -> String {
 mod tests {
     use super::*;
 
-    const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
+    const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
     #[test]
     fn every_bug_on_purpose_has_its_place_and_its_name() {
@@ -175,7 +175,7 @@ mod tests {
         assert!(diffs.len() > 20, "{diffs:?}");
         for diff in diffs {
             let place = diff.strip_prefix(root.join(BUGS)).unwrap().with_extension("rs");
-            let source = fs::read_to_string(root.join("src/core").join(&place)).unwrap();
+            let source = fs::read_to_string(root.join("src").join(&place)).unwrap();
             assert!(!source.contains("mutant!"), "{} has a bug of its own", place.display());
             let diff = fs::read_to_string(diff).unwrap();
             changed(&source, &diff).unwrap_or_else(|error| panic!("{}: {error}", place.display()));
