@@ -206,7 +206,7 @@ async fn the_page_is_small() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let mut bytes = 0;
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("actors/picture/page");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("actors/ui/page");
     let mut files = vec![String::new()];
     for (folder, path) in [(folder.clone(), ""), (folder.join("client"), "client/")] {
         let names = std::fs::read_dir(folder).unwrap();

@@ -18,8 +18,8 @@ use tokio::time::timeout;
 use crate::client_session::Shared;
 use crate::messages::reply::{Outcome, Reply};
 use crate::messages::{Proposal, Propose, Query, Question};
-use crate::picture::Gallery;
 use crate::shared::settings::{ProcessUse, Settings};
+use crate::ui::Gallery;
 
 mod answers;
 mod backup;

@@ -19,7 +19,6 @@ use crate::messages::Tick;
 use crate::peer::PeerActor;
 use crate::peer::dial::Dialler;
 use crate::peer::handshake::Incarnations;
-use crate::picture::{Artist, Gallery};
 use crate::raft::{Below, RaftActor, Roads};
 use crate::server::Parts;
 use crate::server::clients::Clients;
@@ -36,6 +35,7 @@ use crate::shared::tls;
 use crate::shared::view::{Clock, View};
 use crate::snapshot::{self, SnapshotActor};
 use crate::state_machine::{self, StateMachineActor};
+use crate::ui::{Artist, Gallery};
 
 /// Starts every actor on the thread that calls, those that may block on threads of their own.
 pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Running {

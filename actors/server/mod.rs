@@ -12,12 +12,12 @@ use quorate_core::wire::peer::{PICTURE_PATH, RAFT_PATH, SNAPSHOT_PATH};
 
 use crate::client_session::Shared;
 use crate::http::{self, Web};
-use crate::picture::Gallery;
 use crate::server::clients::Clients;
 use crate::server::connections::Counted;
 use crate::server::peers::{Acceptor, Lane};
 use crate::shared::guard::Arriving;
 use crate::shared::settings::Settings;
+use crate::ui::Gallery;
 
 pub mod clients;
 pub mod connections;

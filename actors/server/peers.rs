@@ -17,7 +17,6 @@ use crate::messages::{Introduced, Received, Silenced};
 use crate::peer::complaints::plain_end;
 use crate::peer::handshake::Incarnations;
 use crate::peer::link::LONGEST_HANDSHAKE;
-use crate::picture::Artist;
 use crate::raft::RaftActor;
 use crate::server::connections::Shown;
 use crate::server::snapshots;
@@ -28,6 +27,7 @@ use crate::shared::repeated::Repeated;
 use crate::shared::settings::{Settings, peer_frame_bytes};
 use crate::shared::view::View;
 use crate::snapshot::SnapshotActor;
+use crate::ui::Artist;
 
 /// What the accepting side shares.
 #[derive(Clone)]

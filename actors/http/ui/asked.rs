@@ -15,7 +15,7 @@ use super::crowded;
 use crate::http::params::nothing;
 use crate::http::{Answer, Web, respond};
 use crate::messages::{Command, Held, Operation, Query, Question};
-use crate::picture::Scene;
+use crate::ui::Scene;
 
 /// Between two looks at whether all events have come.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::crowded;
 use crate::http::{Web, respond};
-use crate::picture::Scene;
+use crate::ui::Scene;
 
 /// How often changes are sent.
 const PAUSE: Duration = Duration::from_millis(250);

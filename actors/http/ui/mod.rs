@@ -1,4 +1,4 @@
-//! The live picture: its page ([`crate::picture`] has the files), the websocket that keeps it up to date
+//! The live picture: its page ([`crate::ui`] has the files), the websocket that keeps it up to date
 //! (`live`), and what it asks for now and then (`asked`).
 
 use actix_web::http::header::{
@@ -16,7 +16,7 @@ mod live;
 /// A file of the page, by its name.
 macro_rules! of_page {
     ($name:literal) => {
-        (concat!("/ui/", $name), SCRIPT, include_str!(concat!("../../picture/page/", $name)))
+        (concat!("/ui/", $name), SCRIPT, include_str!(concat!("../../ui/page/", $name)))
     };
 }
 
@@ -33,8 +33,8 @@ macro_rules! of_client {
 
 /// What is served: each with its path and type.
 const FILES: [(&str, &str, &str); 33] = [
-    ("/ui/", HTML, include_str!("../../picture/page/index.html")),
-    ("/ui/style.css", "text/css; charset=utf-8", include_str!("../../picture/page/style.css")),
+    ("/ui/", HTML, include_str!("../../ui/page/index.html")),
+    ("/ui/style.css", "text/css; charset=utf-8", include_str!("../../ui/page/style.css")),
     of_page!("main.js"),
     of_page!("nodes.js"),
     of_page!("draw.js"),
