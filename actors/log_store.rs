@@ -109,7 +109,8 @@ impl LogStoreActor {
             return;
         }
         self.staged = 0;
-        let (started, syncs) = (Instant::now(), self.store.syncs());
+        let started = Instant::now();
+        let syncs = self.store.syncs();
         self.store.make_durable().unwrap_or_else(|error| fail(&error));
         let took = started.elapsed();
         let mut frames: BTreeMap<NodeId, Vec<Bytes>> = BTreeMap::new();

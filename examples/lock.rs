@@ -23,7 +23,8 @@ fn main() -> ExitCode {
 async fn show() {
     let cluster = Cluster::of_this_program(3, "");
     support::tell_page(&cluster);
-    let (ann, bob) = (cluster.client().await, cluster.client().await);
+    let ann = cluster.client().await;
+    let bob = cluster.client().await;
     lock(&ann, &bob).await.expect("the cluster runs");
     services(&ann, &bob).await.expect("the cluster runs");
     queue(&ann, &bob).await.expect("the cluster runs");

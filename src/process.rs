@@ -22,7 +22,8 @@ pub fn used() -> ProcessUse {
 pub fn cpu_seconds() -> f64 {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     #[expect(clippy::cast_precision_loss, reason = "seconds for people")]
-    let (seconds, nanos) = (time.tv_sec as f64, time.tv_nsec as f64);
+    let seconds = time.tv_sec as f64;
+    let nanos = time.tv_nsec as f64;
     seconds + nanos / 1e9
 }
 
@@ -43,7 +44,8 @@ mod tests {
 
     #[test]
     fn this_process_uses_time_memory_and_files() {
-        let (before, work) = (used(), (0..1_000_000u64).map(std::hint::black_box).sum::<u64>());
+        let before = used();
+        let work = (0..1_000_000u64).map(std::hint::black_box).sum::<u64>();
         assert!(used().cpu_seconds > before.cpu_seconds, "{work}");
         assert!(before.resident_bytes.is_none_or(|bytes| bytes > 1 << 20));
         assert!(before.open_files.is_none_or(|files| files > 2));

@@ -112,7 +112,8 @@ async fn recover_from_a_survivor(settings: &str) {
     let (code, out, err) = run(&cluster.config, &["doctor", survivor.to_str().unwrap()]);
     assert_eq!(code, Some(0), "{out}{err}");
     let file = cluster.dir.path().join("rescued.backup");
-    let (from, name) = (survivor.to_str().unwrap(), file.to_str().unwrap());
+    let from = survivor.to_str().unwrap();
+    let name = file.to_str().unwrap();
     let (code, out, err) = run(&cluster.config, &["recover", "--from", from, "--out", name]);
     assert_eq!(code, Some(0), "{out}{err}");
     assert!(out.contains("1500 keys"), "{out}");
@@ -171,7 +172,8 @@ async fn a_doctor_changes_nothing_and_knows_what_a_node_refuses() {
         .await;
         cluster.kill(1);
         let dir = cluster.dir.path().join("n1");
-        let (name, before) = (dir.to_str().unwrap(), contents(&dir));
+        let name = dir.to_str().unwrap();
+        let before = contents(&dir);
         let (code, out, err) = run(&cluster.config, &["doctor", name]);
         assert_eq!((code, out.contains("keys as of")), (Some(0), true), "{out}{err}");
         assert!(contents(&dir) == before, "files were changed");

@@ -81,7 +81,8 @@ async fn what_is_counted_is_what_the_cluster_did() {
 
     let before = revision(&cluster).await;
     let mixed = bench(&cluster, "mixed --reads 30 --prefill --keys 100 --distribution zipf");
-    let (reads, writes) = (&mixed["read_latency_ms"], &mixed["write_latency_ms"]);
+    let reads = &mixed["read_latency_ms"];
+    let writes = &mixed["write_latency_ms"];
     assert!(reads["p50"].as_f64() > Some(0.0) && writes["p50"].as_f64() > Some(0.0), "{mixed}");
     let written = revision(&cluster).await - before;
     assert!(written > 100 && written < 100 + count(&mixed, "/completed"), "{written}: {mixed}");
@@ -95,7 +96,8 @@ async fn what_is_counted_is_what_the_cluster_did() {
 
     let before = revision(&cluster).await;
     let txn = bench(&cluster, "txn --keys 3");
-    let (completed, conflicts) = (count(&txn, "/completed"), count(&txn, "/conflicts"));
+    let completed = count(&txn, "/completed");
+    let conflicts = count(&txn, "/conflicts");
     assert!(conflicts > 0, "256 at once on three keys: {txn}");
     assert_eq!(revision(&cluster).await - before, completed - conflicts);
 }
@@ -217,7 +219,8 @@ fn a_disk_is_judged_and_a_directory_that_is_none_is_refused() {
     };
     let output = fsync(&["--count", "100", "--json"]);
     let found: Value = serde_json::from_slice(&output.stdout).unwrap();
-    let (zeros, fresh) = (&found["zero_filled_ms"], &found["fresh_ms"]);
+    let zeros = &found["zero_filled_ms"];
+    let fresh = &found["fresh_ms"];
     assert!(count(zeros, "/syncs") > 0 && count(fresh, "/syncs") > 0, "{found}");
     let suitable = found["suitable"].as_bool().unwrap();
     assert_eq!(output.status.code(), Some(i32::from(!suitable)), "{}", stderr(&output));

@@ -25,7 +25,8 @@ fn quorate() -> &'static Path {
 }
 
 fn put(key: impl Into<String>, bytes: usize) -> Op {
-    let (key, value) = (key.into().into(), vec![b'v'; bytes].into());
+    let key = key.into().into();
+    let value = vec![b'v'; bytes].into();
     Op::Put(Put { key, value, ..Put::default() })
 }
 
@@ -63,11 +64,13 @@ async fn a_session_that_has_its_window_full_stops_reading_its_socket() {
     // Eight writes of 64 KiB are answered with each sync, so the session reads a few MiB a second
     // at most; 128 MiB are offered.
     cluster.disk(1).delay_us(300_000);
-    let (address, offered) = (cluster.addresses[&1].clone(), 128 * MIB);
+    let address = cluster.addresses[&1].clone();
+    let offered = 128 * MIB;
     let sending = tokio::task::spawn_blocking(move || {
         let mut deaf = Deaf::connect(&address).unwrap();
         deaf.send(&encoded(&[(0, Op::Hello(Hello::default()))]), SOON);
-        let (started, mut sent) = (Instant::now(), 0);
+        let started = Instant::now();
+        let mut sent = 0;
         while deaf.taken < offered && started.elapsed() < Duration::from_secs(2) {
             sent += 1;
             // Another id for each, another key for a few.
@@ -290,7 +293,8 @@ async fn messages_that_never_end_are_bounded_on_all_connections_together() {
     let memory = Memory::of(&cluster, 1);
     let address = cluster.addresses[&1].clone();
     let beginning = tokio::task::spawn_blocking(move || {
-        let (mut begun, mut ended) = (Vec::new(), 0);
+        let mut begun = Vec::new();
+        let mut ended = 0;
         for _ in 0..40 {
             let mut deaf = Deaf::connect(&address).unwrap();
             // All but its last byte, if it is taken.
@@ -334,7 +338,8 @@ async fn a_leader_without_a_quorum_is_overloaded_at_once_and_its_memory_stays_fl
         cluster.pause(other);
     }
     // 64 MiB in messages of 16 writes. What fits waits, of each further one is said: not done.
-    let (mut refused, mut slowest) = (Vec::new(), Duration::ZERO);
+    let mut refused = Vec::new();
+    let mut slowest = Duration::ZERO;
     for message in 0..256u64 {
         let ids = message * 16 + 1..=message * 16 + 16;
         let writes: Vec<_> = ids.map(|id| (id, put(format!("key/{id}"), 16 << 10))).collect();
@@ -413,7 +418,9 @@ async fn a_stopped_and_a_dead_follower_cost_the_leader_no_memory() {
 /// Writes of 64 KiB over a connection to the leader, a few at a time.
 async fn write_mib(cluster: &Cluster, leader: u64, mib: u64) {
     let (mut socket, _) = Socket::in_session(&cluster.addresses[&leader], None).await;
-    let (mut next, mut waiting, mut done) = (0u64, 0, 0);
+    let mut next = 0u64;
+    let mut waiting = 0;
+    let mut done = 0;
     while done < mib * 16 {
         while waiting < 8 && next < mib * 16 {
             next += 1;
@@ -422,7 +429,8 @@ async fn write_mib(cluster: &Cluster, leader: u64, mib: u64) {
         }
         let reply = socket.any_reply().await;
         assert!(reply.result.is_ok(), "{reply:?}");
-        (waiting, done) = (waiting - 1, done + 1);
+        waiting = waiting - 1;
+        done = done + 1;
     }
 }
 

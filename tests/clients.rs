@@ -88,7 +88,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 async fn each_increment_of_each_language_is_counted_once() {
     let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, QUICK);
     cluster.leader().await;
-    let (each, kills) = (1_000, 20);
+    let each = 1_000;
+    let kills = 20;
     let commands = (0..4).flat_map(|_| [python(), node()]).flatten();
     let mut drivers: Vec<Driver> =
         commands.map(|command| Driver::Process(Process::start(command, &cluster))).collect();

@@ -323,7 +323,8 @@ async fn a_configuration_that_was_named_and_is_not_there_is_78_for_every_command
     ] {
         for file in [&missing, &away] {
             let output = start(file, &words.split(' ').collect::<Vec<_>>()).output().unwrap();
-            let (text, name) = (stderr(&output), file.to_str().unwrap());
+            let text = stderr(&output);
+            let name = file.to_str().unwrap();
             assert_eq!(code(&output), Some(78), "{words}: {text}");
             assert!(text.contains(name), "{words}: {text}");
         }

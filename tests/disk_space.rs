@@ -79,7 +79,8 @@ fn one_on_a_small_disk(bytes: u64, more: &str) -> Option<(Cluster, Small)> {
 }
 
 fn put(key: &str, bytes: usize) -> Op {
-    let (key, value) = (key.to_owned().into(), vec![b'v'; bytes].into());
+    let key = key.to_owned().into();
+    let value = vec![b'v'; bytes].into();
     Op::Put(Put { key, value, ..Put::default() })
 }
 

@@ -99,7 +99,8 @@ fn slips_in_a_configuration_are_named() {
     let good = std::fs::read(&file).unwrap();
     let with = |from: &str, to: &[u8]| {
         let place = good.windows(from.len()).position(|part| part == from.as_bytes()).unwrap();
-        let (head, tail) = (&good[..place], &good[place + from.len()..]);
+        let head = &good[..place];
+        let tail = &good[place + from.len()..];
         std::fs::write(&file, [head, to, tail].concat()).unwrap();
         run(path, &["config", "check"])
     };
@@ -141,7 +142,8 @@ async fn a_cluster_begins_in_an_empty_folder_and_is_found_from_another() {
     let mut addresses = free_addresses(6).into_iter();
     let mut clients = Vec::new();
     for id in 1..=3 {
-        let (client, peer) = (addresses.next().unwrap(), addresses.next().unwrap());
+        let client = addresses.next().unwrap();
+        let peer = addresses.next().unwrap();
         text = text.replace(&format!("127.0.0.1:710{id}"), &client);
         text = text.replace(&format!("127.0.0.1:720{id}"), &peer);
         clients.push(client);

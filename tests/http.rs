@@ -123,7 +123,8 @@ async fn a_follower_redirects_and_pages_follow_each_other() {
         let put = agent(0).put(format!("{direct}/page%2F{number:02}")).send("v").unwrap();
         assert_eq!(put.status(), 200);
     }
-    let (mut keys, mut after) = (Vec::new(), String::new());
+    let mut keys = Vec::new();
+    let mut after = String::new();
     loop {
         let url = format!("{base}?prefix=page%2F&limit=10{after}");
         let page = json(agent(3).get(url).call().unwrap());

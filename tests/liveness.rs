@@ -63,14 +63,18 @@ struct Seen {
 async fn watch(cluster: &Cluster, load: &Load, before: u64) -> Seen {
     let started = Instant::now();
     let acked = || load.acked.load(Ordering::SeqCst);
-    let (mut last, mut at, mut longest_gap) = (acked(), started, Duration::ZERO);
-    let (mut newest, mut leaders) = (before, BTreeSet::new());
+    let mut last = acked();
+    let mut at = started;
+    let mut longest_gap = Duration::ZERO;
+    let mut newest = before;
+    let mut leaders = BTreeSet::new();
     let mut look_at = started;
     while started.elapsed() < WATCHED {
         tokio::time::sleep(Duration::from_millis(5)).await;
         longest_gap = longest_gap.max(at.elapsed());
         if acked() != last {
-            (last, at) = (acked(), Instant::now());
+            last = acked();
+            at = Instant::now();
         }
         if Instant::now() >= look_at {
             for status in cluster.statuses().await {

@@ -113,7 +113,8 @@ async fn two_holders_never_write_while_holders_and_nodes_are_killed_and_paused()
     drop(others);
     let store = client.store();
     let read = async |key: &str| store.get(key).await.unwrap().unwrap();
-    let (count, added) = (read("count").await.number(), read("added").await.number());
+    let count = read("count").await.number();
+    let added = read("added").await.number();
     assert_eq!(count, added, "somebody wrote what another one had not read");
     let fences = read("fences").await;
     let fences: Vec<u64> =
@@ -130,7 +131,8 @@ async fn a_loss_is_told_before_the_lease_ends_and_drops_the_work() {
     let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
     let cluster = Setup::new(program, 3).proxies(1).start();
     let held = cluster.client().await.lock("job").ttl(3 * SHORT).acquire().await.unwrap();
-    let (key, lease) = (held.key().clone(), held.lease().number());
+    let key = held.key().clone();
+    let lease = held.lease().number();
     // Past the proxies.
     let leader = &cluster.addresses[&cluster.leader().await];
     let others = Client::builder().endpoint(leader).pinned(true).connect().await.unwrap();
@@ -142,7 +144,8 @@ async fn a_loss_is_told_before_the_lease_ends_and_drops_the_work() {
         cluster.net().change(way, |rules| rules.cut = true);
     }
     lost.await;
-    let (told, left) = (cut.elapsed(), others.lease_info(lease).await.unwrap().left_ms);
+    let told = cut.elapsed();
+    let left = others.lease_info(lease).await.unwrap().left_ms;
     assert!(others.get(key.clone()).await.unwrap().entry.is_some(), "lost, and nobody else's yet");
     assert!(work.await.unwrap().is_err(), "the work was dropped");
     let gone = wait_for("the end of the lease", 10 * SHORT, async || {
@@ -206,7 +209,8 @@ async fn three_ways_to_ask_and_who_waits() {
 async fn a_semaphore_has_as_many_places_as_it_has() {
     let cluster = cluster(1);
     let client = cluster.client().await;
-    let (inside, most) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    let inside = AtomicUsize::new(0);
+    let most = AtomicUsize::new(0);
     let all = (0..12).map(|_| async {
         let work = async |_: &Held| {
             most.fetch_max(inside.fetch_add(1, SeqCst) + 1, SeqCst);
@@ -286,7 +290,8 @@ async fn a_long_range_is_read_at_one_revision_while_it_is_written() {
 async fn what_became_of_a_write_is_said_once_and_for_all() {
     let cluster = cluster(3);
     let others = cluster.client().await;
-    let (mut executed, mut never) = (0, 0);
+    let mut executed = 0;
+    let mut never = 0;
     for turn in 0..4 {
         let client = cluster.client().await;
         let key = format!("k/{turn}");

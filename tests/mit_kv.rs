@@ -158,7 +158,9 @@ impl Caller {
     async fn work(mut self, stop: Arc<AtomicBool>) {
         let mut mine = Vec::new();
         let mut appended = 0;
-        let (mut has_appended, mut has_read, mut late) = (false, false, 0);
+        let mut has_appended = false;
+        let mut has_read = false;
+        let mut late = 0;
         while !stop.load(Ordering::SeqCst) || (late < 100 && !(has_appended && has_read)) {
             late += u32::from(stop.load(Ordering::SeqCst));
             let key = self.key();
@@ -186,7 +188,8 @@ impl Caller {
 
     /// The own key, whose tokens are counted at the end; or one that others use, too.
     fn key(&mut self) -> Bytes {
-        let (round, number) = (self.round, self.number);
+        let round = self.round;
+        let number = self.number;
         if self.random_keys {
             return format!("k{}.{round}", self.random.below(self.clients)).into();
         }
@@ -308,7 +311,8 @@ async fn one_partition_4a() {
     let all = lab.cluster.client().await;
     all.put("1", "13").await.unwrap();
     let others = lab.others(leader);
-    let (minority, majority) = (vec![leader, others[0]], others[1..].to_vec());
+    let minority = vec![leader, others[0]];
+    let majority = others[1..].to_vec();
     lab.cluster.net().split(&minority, &majority);
     let addresses = lab.cluster.addresses.clone();
     let of = |ids: &[u64]| {
@@ -343,7 +347,8 @@ async fn fill(client: &Client, count: u64) {
     for from in (0..count).step_by(100) {
         let puts: Vec<_> = (from..from + 100)
             .map(|number| {
-                let (key, value) = (format!("key/{}", number % 100).into(), value.clone());
+                let key = format!("key/{}", number % 100).into();
+                let value = value.clone();
                 client.submit(Op::Put(Put { key, value, ..Put::default() }), None)
             })
             .collect();

@@ -42,7 +42,8 @@ fn lab() -> Lab {
 /// `count` commands at once, each acknowledged.
 async fn commands(client: &Client, count: u64) {
     let put = |number: u64| {
-        let (key, value) = (format!("key/{}", number % 50).into(), format!("{number}").into());
+        let key = format!("key/{}", number % 50).into();
+        let value = format!("{number}").into();
         client.submit(Op::Put(Put { key, value, ..Put::default() }), None)
     };
     let pending: Vec<_> = (0..count).map(put).collect();

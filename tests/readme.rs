@@ -59,8 +59,8 @@ async fn each_command_of_the_readme_does_what_it_shows() {
         assert!(output.status.success(), "{command}: {said}");
         // Into a pipe a write says nothing.
         if !said.is_empty() {
-            let (said, shown) =
-                (without_numbers(said.trim_end()), without_numbers(shown.trim_end()));
+            let said = without_numbers(said.trim_end());
+            let shown = without_numbers(shown.trim_end());
             assert_eq!(said, shown, "{command}");
         }
     }

@@ -113,7 +113,9 @@ async fn retry(cluster: &Cluster, stored: &Stored) {
     assert_eq!(session, SESSION);
     let append = Append { key: "once".into(), value: "x".into() };
     let reply = socket.ask(LAST_WRITE, Op::Append(append)).await.unwrap();
-    let (revision, index, length) = (REVISION, stored.written_at, 1);
+    let revision = REVISION;
+    let index = stored.written_at;
+    let length = 1;
     assert_eq!(reply, Success::Append { revision, index, length });
 }
 
@@ -122,7 +124,8 @@ async fn move_members(cluster: &Cluster, options: &[&str]) {
     for id in cluster.ids() {
         let leader = cluster.leader().await;
         let (peer, client) = cluster.addresses_of(id);
-        let (leader, id) = (&cluster.addresses[&leader], id.to_string());
+        let leader = &cluster.addresses[&leader];
+        let id = id.to_string();
         let set = ["member", "set", &id, "--peer", &peer, "--client", &client];
         run(&cluster.config, &[&["--endpoints", leader][..], options, &set].concat());
     }

@@ -328,7 +328,8 @@ async fn a_state_that_was_moved_aside_is_found_and_taken_back_where_nobody_else_
             (Some(76), true),
             "{said}"
         );
-        let (copy, file) = (cluster.copy_aside(1), cluster.dir.path().join("rescued.backup"));
+        let copy = cluster.copy_aside(1);
+        let file = cluster.dir.path().join("rescued.backup");
         let words = ["recover", "--from", copy.to_str().unwrap(), "--out", file.to_str().unwrap()];
         let (code, said) = run(&cluster, &words);
         assert_eq!((code, said.contains("100 keys")), (Some(0), true), "{said}");
@@ -365,7 +366,8 @@ fn spoil(state: &Path) {
 #[tokio::test]
 async fn a_cluster_of_one_keeps_a_damaged_state_and_its_log_until_it_is_mended() {
     let mut cluster = stopped(1).await;
-    let (dir, whole) = (cluster.data_dir(1), cluster.copy_aside(1));
+    let dir = cluster.data_dir(1);
+    let whole = cluster.copy_aside(1);
     let segments = || names(&dir.join("log"), "0").into_iter().filter(|name| name.ends_with("wal"));
     let logged: Vec<_> = segments().collect();
     spoil(&dir.join("state"));

@@ -83,7 +83,8 @@ async fn an_unknown_increment_is_resolved_and_counts_once() {
         let one = Op::Increment(Increment { key: "n".into(), by: 1 });
         client.call(one, Some(Duration::from_millis(60)))
     };
-    let (mut unknown, mut refused) = (0, 0);
+    let mut unknown = 0;
+    let mut refused = 0;
     for turn in 0..COUNT {
         if turn % 100 == 50 {
             let leader = cluster.leader().await;

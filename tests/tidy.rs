@@ -98,7 +98,8 @@ fn functions(text: &str) -> Vec<(&str, usize)> {
 
 #[test]
 fn functions_are_short_and_handlers_shorter() {
-    let (mut count, mut long) = (0, Vec::new());
+    let mut count = 0;
+    let mut long = Vec::new();
     for (name, text) in all() {
         for (function, lines) in functions(&text) {
             let most = if name.starts_with("actors/") && function == "handle" { 20 } else { 110 };

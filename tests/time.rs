@@ -76,7 +76,8 @@ fn a_job_runs_while_its_lock_is_held_and_ends_when_it_is_lost() {
     let (code, said) = run(&cluster, &["lock", "job", "--wait", "0", "--", "true"]);
     assert!(code == 75 && said.contains("somebody else has the lock"), "{code} {said}");
     let told: serde_json::Value = serde_json::from_str(&holder()).unwrap();
-    let (lease, fence) = (told["lease"].to_string(), told["fence"].as_u64().unwrap());
+    let lease = told["lease"].to_string();
+    let fence = told["fence"].as_u64().unwrap();
     assert_eq!(run(&cluster, &["lease", "revoke", &lease]).0, 0);
     assert_eq!(first.wait().unwrap().code(), Some(75));
     let (code, next) =

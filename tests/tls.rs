@@ -77,8 +77,10 @@ struct Load {
 
 impl Load {
     fn begin(client: Client) -> Self {
-        let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-        let (stopped, counted) = (Arc::clone(&stop), Arc::clone(&written));
+        let stop = Arc::new(AtomicBool::new(false));
+        let written = Arc::new(AtomicU64::new(0));
+        let stopped = Arc::clone(&stop);
+        let counted = Arc::clone(&written);
         let task = tokio::spawn(async move {
             while !stopped.load(Ordering::Relaxed) {
                 let number = counted.load(Ordering::Relaxed);
@@ -192,7 +194,8 @@ async fn who_is_not_trusted_is_refused_with_the_reason() {
     done(&cluster.config, &["certs", "client", "ann"]);
     start_all(&mut cluster);
     let ours = ca(&cluster);
-    let (ours, theirs) = (ours.to_str().unwrap().to_owned(), ca(&stranger));
+    let ours = ours.to_str().unwrap().to_owned();
+    let theirs = ca(&stranger);
     let theirs = theirs.to_str().unwrap();
     let certs = cluster.dir.path().join("certs");
     let ann = certs.join("client-ann.pem");

@@ -106,7 +106,8 @@ async fn nothing_goes_without_a_token_and_each_is_for_its_own() {
     let (_, listed, _) = guarded.run(&["token", "list"]);
     assert!(listed.contains("writes  writer  app/") && !listed.contains("qt_"), "{listed}");
     // Over websockets, within transactions, too.
-    let (reads, writes) = (guarded.client(&reader).await, guarded.client(&writer).await);
+    let reads = guarded.client(&reader).await;
+    let writes = guarded.client(&writer).await;
     assert_eq!(reads.get("app/a").await.unwrap().entry.unwrap().value, "1");
     assert_eq!(code(reads.put("app/a", "2").await), ErrorCode::PermissionDenied);
     assert_eq!(code(reads.get("b").await), ErrorCode::PermissionDenied);
@@ -269,7 +270,8 @@ async fn no_secret_is_in_a_log_and_each_act_has_its_line() {
     let guarded = Guarded::start("\n[log]\nlevel = \"trace\"\n").await;
     let secret = guarded.create(&["app", "--role", "writer", "--prefix", "app/"]);
     let client = guarded.client(&secret).await;
-    let (key, value) = (format!("app/{}", "k".repeat(300)), "planted-value");
+    let key = format!("app/{}", "k".repeat(300));
+    let value = "planted-value";
     client.put(key.clone(), value).await.unwrap();
     client.get(key.clone()).await.unwrap();
     assert_eq!(code(client.get("x".repeat(300)).await), ErrorCode::PermissionDenied);

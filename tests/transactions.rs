@@ -122,10 +122,12 @@ fn balance(entry: &KeyValue) -> i64 {
 
 /// Moves money until it is told to stop; how often it did.
 async fn teller(client: Client, seed: u64, stop: &AtomicBool) -> u64 {
-    let (mut moved, mut turn) = (0, seed);
+    let mut moved = 0;
+    let mut turn = seed;
     while !stop.load(Ordering::SeqCst) {
         turn += 1;
-        let (from, to) = (account(turn), account(turn * 3 + 1 + seed));
+        let from = account(turn);
+        let to = account(turn * 3 + 1 + seed);
         let Ok(read) = client.get(from.clone()).await else { continue };
         let entry = read.entry.unwrap();
         if from == to || balance(&entry) < 7 {
@@ -146,7 +148,8 @@ async fn teller(client: Client, seed: u64, stop: &AtomicBool) -> u64 {
 
 /// Looks at the books until it is told to stop; how often it saw them.
 async fn auditor(client: Client, consistency: Consistency, stop: &AtomicBool) -> u64 {
-    let (mut seen, mut last) = (0, 0);
+    let mut seen = 0;
+    let mut last = 0;
     while !stop.load(Ordering::SeqCst) {
         let range = Range { consistency, ..Range::of(KeyRange::prefix("bank/")) };
         let Ok(found) = client.page(range).await else { continue };
@@ -157,7 +160,8 @@ async fn auditor(client: Client, consistency: Consistency, stop: &AtomicBool) ->
         assert_eq!(balances.iter().sum::<i64>(), TOTAL, "{balances:?}");
         assert!(balances.iter().all(|balance| *balance >= 0), "{balances:?}");
         assert!(consistency == Consistency::Stale || found.revision >= last, "back in time");
-        (seen, last) = (seen + 1, found.revision);
+        seen = seen + 1;
+        last = found.revision;
     }
     seen
 }

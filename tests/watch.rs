@@ -26,7 +26,8 @@ fn prefix(prefix: &'static str) -> Watch {
 
 /// Everything up to a revision, by revision: key and value.
 async fn seen_until(watching: &mut Watching, last: u64) -> BTreeMap<u64, (String, String)> {
-    let (mut seen, mut before) = (BTreeMap::new(), 0);
+    let mut seen = BTreeMap::new();
+    let mut before = 0;
     while before < last {
         let next = tokio::time::timeout(Duration::from_secs(30), watching.next()).await;
         let told = next.unwrap_or_else(|_| panic!("nothing after revision {before}")).unwrap();
@@ -63,7 +64,8 @@ async fn every_acknowledged_write_is_seen_once_and_in_order_while_leaders_are_ki
             if done.load(Ordering::Relaxed) {
                 break;
             }
-            let (key, value) = (format!("watched/{writer}"), format!("{number}"));
+            let key = format!("watched/{writer}");
+            let value = format!("{number}");
             let written = client.put(key.clone(), value.clone()).await.unwrap();
             acknowledged.push((written.revision, (key, value)));
             client.put("other", "not watched").await.unwrap();

@@ -79,7 +79,8 @@ impl CheckpointActor {
 
     /// Makes a state the checkpoint, durably, and tells how long the next one may wait.
     fn save(&mut self, state: StateMachine, changes: Option<Changes>, room: u64) -> Duration {
-        let (started, position) = (Instant::now(), state.position());
+        let started = Instant::now();
+        let position = state.position();
         self.store.save(state, changes).unwrap_or_else(|error| fail(&error));
         let took = started.elapsed();
         self.metrics.checkpoints.inc();
@@ -127,7 +128,8 @@ impl Actor for CheckpointActor {
 impl Handler<Save> for CheckpointActor {
     type Result = ();
     fn handle(&mut self, Save { state, changes, install }: Save, _: &mut Self::Context) {
-        let (position, state_bytes) = (state.position(), state.summary().state_bytes);
+        let position = state.position();
+        let state_bytes = state.summary().state_bytes;
         let room = self.store.room(&state, changes.as_ref());
         self.await_room(room);
         // Nothing hangs on one more checkpoint when the node stops.

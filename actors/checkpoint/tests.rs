@@ -104,7 +104,8 @@ async fn there_is_no_rest_after_a_checkpoint_where_space_is_short() {
         let told = Told::default().start();
         let actor = actor(&Written::default(), &told, free);
         for (index, install) in [(3, false), (4, true)] {
-            let (state, changes) = (state_at(index), None);
+            let state = state_at(index);
+            let changes = None;
             actor.send(Save { state, changes, install }).await.unwrap();
         }
         actors.push(actor);

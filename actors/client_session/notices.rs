@@ -34,9 +34,11 @@ impl Notices {
     /// much as the event.
     fn taken(&mut self, bounds: &Bounds) -> Option<Attention> {
         let told = self.events >= bounds.lag_events / 4 || self.bytes >= bounds.lag_bytes / 4;
-        let (events, bytes) = (self.events, self.bytes);
+        let events = self.events;
+        let bytes = self.bytes;
         (told && events > 0).then(|| {
-            (self.events, self.bytes) = (0, 0);
+            self.events = 0;
+            self.bytes = 0;
             Attention::Taken { events, bytes }
         })
     }

@@ -74,7 +74,8 @@ impl ClientSessionActor {
                 self.read(id, session, ReadOp::Lease(lease, true), batch, ctx);
             }
             Op::Lease(LeaseOp::KeepAlive(lease)) => {
-                let (op, reply) = (ReadOp::Lease(lease, false), self.reply(id, ctx));
+                let op = ReadOp::Lease(lease, false);
+                let reply = self.reply(id, ctx);
                 batch.renewals.push((lease, Question::Read { op, asked: None, reply }));
             }
             Op::Lease(LeaseOp::Info(lease)) => {

@@ -57,7 +57,8 @@ impl ClientSessionActor {
             let text = format!("keys hang on lease {lease} that are not your token's");
             return Some(Err(Failure::new(ErrorCode::PermissionDenied, text)));
         }
-        let (op, reply) = (ReadOp::Lease(lease, false), self.reply(id, ctx));
+        let op = ReadOp::Lease(lease, false);
+        let reply = self.reply(id, ctx);
         let question = Question::Read { op, asked: None, reply };
         self.shared.raft.do_send(Renew(vec![(lease, question)]));
         None

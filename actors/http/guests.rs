@@ -42,7 +42,8 @@ impl Web {
         })?;
         let from = request.peer_addr().map(|address| address.ip());
         let mut caller = Caller::showing(token);
-        let (view, strangers) = (&self.shared.view, &self.shared.strangers);
+        let view = &self.shared.view;
+        let strangers = &self.shared.strangers;
         if caller.look(view).is_err() {
             strangers.admit(from, view.clock.now())?;
             // The token may be newer than this node's state.

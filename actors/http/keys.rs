@@ -81,7 +81,8 @@ async fn get_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
 /// Where a read is answered that is asked for so. Scripts follow a redirect to the leader; a
 /// session may read here through it.
 fn way(params: &Params, web: &Web) -> Result<Way, Failure> {
-    let (view, max_age_ms) = (&web.shared.view, params.number("max_age_ms")?);
+    let view = &web.shared.view;
+    let max_age_ms = params.number("max_age_ms")?;
     let way = match params.consistency()? {
         Consistency::Stale => view.way(max_age_ms),
         Consistency::Linearizable | Consistency::Lease => {

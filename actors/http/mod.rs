@@ -194,7 +194,8 @@ async fn metrics(request: HttpRequest, web: web::Data<Web>, body: web::Payload) 
         if !web.metrics {
             return Err(Failure::new(ErrorCode::NotFound, "metrics.enabled is false"));
         }
-        let (status, tls) = (web.status(&request).await?, &web.shared.view.tls);
+        let status = web.status(&request).await?;
+        let tls = &web.shared.view.tls;
         let text = web.shared.metrics.text(&status, tls, (web.process)());
         let (kind, text) = exposition::negotiated(&request, text);
         Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, kind)).body(text))

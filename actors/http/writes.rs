@@ -33,7 +33,8 @@ async fn put_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
     let value = web.body(&guest, body).await?;
     let params = Params::of(request, &[IF_MOD_REVISION, "lease", "ttl_ms"])?;
     let key = key_of(request)?;
-    let (lease, ttl_ms) = (params.number("lease")?, params.number("ttl_ms")?);
+    let lease = params.number("lease")?;
+    let ttl_ms = params.number("ttl_ms")?;
     if lease.is_some() && ttl_ms.is_some() {
         return Err(bad_request("`ttl_ms` makes a lease of its own: leave `lease` out"));
     }
@@ -171,8 +172,8 @@ impl Web {
         let lease = levels::draw();
         let op = Op::Lease(LeaseOp::Grant { lease, ttl_ms });
         levels::too_new(&op, &self.shared.view).map_or(Ok(()), Err)?;
-        let (value_bytes, op) =
-            (self.shared.limits.value_bytes, WriteOp::GrantLease { lease, ttl_ms });
+        let value_bytes = self.shared.limits.value_bytes;
+        let op = WriteOp::GrantLease { lease, ttl_ms };
         let command = Command::Write { session: 0, id: 0, acked: 0, value_bytes, op };
         self.propose(permit, &command).await?.result.map(|_| lease)
     }

@@ -86,7 +86,8 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
         peers,
         roads,
     };
-    let (queues, paced) = (&settings.queues, Arc::clone(&pace));
+    let queues = &settings.queues;
+    let paced = Arc::clone(&pace);
     context.run(RaftActor::new(node, below, Arc::clone(&view), metrics.clone(), queues, paced));
     start_clock(raft.clone(), clock, pace);
     let shared = Shared {
@@ -150,8 +151,10 @@ fn start_log(
         fetched: raft.clone().recipient(),
         peers: peers.iter().map(|(id, (_, peer))| (*id, peer.clone().recipient())).collect(),
     };
-    let (view, metrics) = (Arc::clone(view), metrics.clone());
-    let (batch, slow) = (settings.queues.batch, settings.slow_sync);
+    let view = Arc::clone(view);
+    let metrics = metrics.clone();
+    let batch = settings.queues.batch;
+    let slow = settings.slow_sync;
     LogStoreActor::start_in_arbiter(&Arbiter::new().handle(), move |_| {
         LogStoreActor::new(store, above, view, metrics, batch, slow)
     })
@@ -187,7 +190,8 @@ fn start_states(
         captured: raft.clone().recipient(),
         saved: snapshots.clone().recipient(),
     };
-    let (for_checkpoints, counted) = (Arc::clone(view), metrics.clone());
+    let for_checkpoints = Arc::clone(view);
+    let counted = metrics.clone();
     let checkpoint = CheckpointActor::start_in_arbiter(&Arbiter::new().handle(), move |_| {
         CheckpointActor::new(store, above, for_checkpoints, counted)
     });
@@ -196,7 +200,9 @@ fn start_states(
         installed: vec![raft.clone().recipient(), snapshots.clone().recipient()],
         taken: snapshots.clone().recipient(),
     };
-    let (view, metrics, saving) = (Arc::clone(view), metrics.clone(), checkpoint.clone());
+    let view = Arc::clone(view);
+    let metrics = metrics.clone();
+    let saving = checkpoint.clone();
     let queues = settings.queues;
     let make = move || StateMachineActor::new(state, above, saving, view, metrics, &queues);
     let state_machine = if settings.own_state_thread {

@@ -57,7 +57,8 @@ impl Dialler {
             judged.map_err(|refused| refused.reason)
         };
         let since = Instant::now();
-        let (queued, disk_known) = (Arc::default(), Box::new(judge));
+        let queued = Arc::default();
+        let disk_known = Box::new(judge);
         let way = Way { address, listed, turn: 0, missed: false };
         Dial { settings, view: own, peer, way, path, queued, disk_known, seed, since }
     }
@@ -147,7 +148,8 @@ impl Dial {
         }
         let (_, membership) = self.view.membership();
         let stays = |id: &NodeId| {
-            let (listed, configured) = (membership.member(*id), self.settings.configured.get(id));
+            let listed = membership.member(*id);
+            let configured = self.settings.configured.get(id);
             configured.is_none() || configured == listed.map(|member| &member.peer)
         };
         let stay = membership.voters().filter(stays).count();

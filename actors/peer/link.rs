@@ -54,14 +54,16 @@ pub(crate) async fn keep_connected(
     down: Recipient<LinkDown>,
 ) {
     let mut random = Random::new(dial.seed);
-    let (mut pause, mut patience) = (SHORTEST_PAUSE, SHORTEST_HANDSHAKE);
+    let mut pause = SHORTEST_PAUSE;
+    let mut patience = SHORTEST_HANDSHAKE;
     let mut said = Complaints::default();
     loop {
         let started = Instant::now();
         let ended = match connect(&mut dial, patience).await {
             Ok(socket) => {
                 log::info!("peer: connected to node {} at {}", dial.peer, dial.way.address);
-                (pause, patience) = (SHORTEST_PAUSE, SHORTEST_HANDSHAKE);
+                pause = SHORTEST_PAUSE;
+                patience = SHORTEST_HANDSHAKE;
                 said = Complaints::default();
                 dial.report(Answer::Accepted, "");
                 dial.queued.store(0, Ordering::Relaxed);

@@ -181,7 +181,8 @@ impl RaftActor {
             self.below.log_store.do_send(Persist(persist));
         }
         if let Some(apply) = effects.apply.take() {
-            let (mut waiting, mut questions) = (Vec::new(), Vec::new());
+            let mut waiting = Vec::new();
+            let mut questions = Vec::new();
             for (index, ticket) in apply.waiting {
                 if let Some((_, since)) = self.timed_write.take_if(|(timed, _)| *timed == ticket) {
                     let now = self.view.clock.now();

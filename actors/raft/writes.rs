@@ -86,7 +86,8 @@ impl Awaited {
         now: Moment,
         low: Option<&Failure>,
     ) -> Option<Failure> {
-        let (place, connection) = (proposal.place?, proposal.reply.connection()?);
+        let place = proposal.place?;
+        let connection = proposal.reply.connection()?;
         let known = self.known.get_mut(&connection.number);
         let admitted = known.is_none_or(|known| known.order.admits(place, now));
         let failure = match low {

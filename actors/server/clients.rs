@@ -58,7 +58,8 @@ impl Clients {
     /// Why no further connection is taken from there; `None` where one is.
     fn refusal(&self, from: Option<IpAddr>, settings: &Settings) -> Option<String> {
         let open = self.open();
-        let (total, most) = (open.sessions.len(), settings.queues.connections);
+        let total = open.sessions.len();
+        let most = settings.queues.connections;
         if total >= most {
             return Some(format!(
                 "{total} connections are open, the limit is {most} (limits.connections)"
@@ -134,7 +135,8 @@ pub(super) async fn upgrade(
     let (slot, session) = parts.clients.add(from, |number| {
         ClientSessionActor::new(number, from, parts.shared.clone(), gate.clone(), outgoing).start()
     });
-    let (outbox, patience) = (Outbox::default(), settings.queues.client_patience);
+    let outbox = Outbox::default();
+    let patience = settings.queues.client_patience;
     let response = outbox.watch(response);
     let reading = socket::read(stream, gate, limit, pongs, session.clone());
     let writing = socket::write(socket, out, pong_queue, outbox, patience, session);

@@ -77,7 +77,8 @@ impl Door {
     /// Who only looks whether somebody listens has done nothing wrong.
     fn tell(&self, from: Option<SocketAddr>, error: &io::Error) {
         let from = from.map(|from| from.ip().to_string()).unwrap_or_default();
-        let (who, why) = (if self.for_peers { "peer" } else { "client" }, tls::plain(error));
+        let who = if self.for_peers { "peer" } else { "client" };
+        let why = tls::plain(error);
         match error.kind() {
             io::ErrorKind::UnexpectedEof
             | io::ErrorKind::ConnectionReset

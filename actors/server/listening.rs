@@ -59,10 +59,12 @@ fn listen(
     (door, connections): (Door, Connections),
     start: impl Fn() -> Parts + Clone + Send + 'static,
 ) -> io::Result<ServerBuilder> {
-    let (address, stops) = (listener.local_addr()?, server.graceful_shutdown_signal());
+    let address = listener.local_addr()?;
+    let stops = server.graceful_shutdown_signal();
     let name = if for_peers { "peers" } else { "clients" };
     server.listen(name, listener, move || {
-        let (door, parts) = (door.clone(), start());
+        let door = door.clone();
+        let parts = start();
         let opening = fn_service(move |tcp: TcpStream| {
             let opened = door.clone().open(tcp);
             async move {

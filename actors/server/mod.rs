@@ -128,7 +128,9 @@ async fn admitted(
 
 fn strange(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<HttpResponse> {
     let clients = || parts.shared.view.members().into_iter().map(|member| member.client).collect();
-    let (uri, headers, web) = (request.uri(), request.headers(), &parts.settings.web);
+    let uri = request.uri();
+    let headers = request.headers();
+    let web = &parts.settings.web;
     let why = origin::refusal(uri, headers, web, nameless, clients);
     let why = why.inspect(|why| parts.clients.log_refusal(request.request(), why));
     why.map(|why| origin::forbidden(&why))

@@ -57,7 +57,8 @@ impl Acceptor {
     fn challenge(&self, hello: &PeerHello) -> Challenge {
         let settings = &self.settings;
         let election_timeout_ms = crate::shared::view::millis(settings.raft.election_timeout);
-        let (nonce, added) = (nonce(), self.view.added());
+        let nonce = nonce();
+        let added = self.view.added();
         let incarnation = settings.incarnation;
         let proof = Bytes::new();
         let mut challenge = Challenge { incarnation, added, election_timeout_ms, nonce, proof };

@@ -29,7 +29,8 @@ impl Caller {
     /// Who shows this; not looked at yet.
     pub(crate) fn showing(token: Option<&str>) -> Self {
         let shown = token.map(|token| Sha256::digest(token.as_bytes()).into());
-        let (name, grant) = (ANYBODY.to_owned(), None);
+        let name = ANYBODY.to_owned();
+        let grant = None;
         Self { shown, token: 0, name, grant, ends_at: 0, seen: None }
     }
 
@@ -68,10 +69,14 @@ impl Caller {
             if token.ends_at != 0 && now() >= token.ends_at {
                 return Err(unknown(&format!("token \"{}\" has ended", token.name)));
             }
-            (self.token, self.name, self.ends_at) = (number, token.name.clone(), token.ends_at);
+            self.token = number;
+            self.name = token.name.clone();
+            self.ends_at = token.ends_at;
             self.grant = Some(token.grant.clone());
         } else {
-            (self.token, self.name, self.ends_at) = (0, ANYBODY.to_owned(), 0);
+            self.token = 0;
+            self.name = ANYBODY.to_owned();
+            self.ends_at = 0;
             self.grant = access.of_anybody();
         }
         if self.grant.is_none() {

@@ -43,7 +43,8 @@ impl Clock {
 /// The kernel's reading.
 fn since_boot() -> Duration {
     let now = clock_gettime(EVEN);
-    let (seconds, nanos) = (u64::try_from(now.tv_sec), u32::try_from(now.tv_nsec));
+    let seconds = u64::try_from(now.tv_sec);
+    let nanos = u32::try_from(now.tv_nsec);
     Duration::new(seconds.unwrap_or(0), nanos.unwrap_or(0))
 }
 

@@ -58,8 +58,8 @@ mod tests {
         watch(&dialled, patience);
         let socket = SockRef::from(&dialled);
         assert!(socket.keepalive().unwrap());
-        let (first, between) =
-            (socket.tcp_keepalive_time().unwrap(), socket.tcp_keepalive_interval().unwrap());
+        let first = socket.tcp_keepalive_time().unwrap();
+        let between = socket.tcp_keepalive_interval().unwrap();
         let looks = (0..socket.tcp_keepalive_retries().unwrap()).map(|n| first + between * n);
         #[cfg(target_os = "linux")]
         let end = socket.tcp_user_timeout().unwrap().unwrap();

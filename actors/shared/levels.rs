@@ -136,7 +136,8 @@ mod tests {
     #[test]
     fn new_forms_wait_for_members_that_are_known_to_be_old() {
         let member = |id| Member::voter(NodeId(id), String::new(), String::new());
-        let (members, levels) = (Membership::of(vec![member(1), member(2)]), Levels::default());
+        let members = Membership::of(vec![member(1), member(2)]);
+        let levels = Levels::default();
         levels.start(NodeId(1), &members, |_| false);
         assert!(levels.reach(1, &members), "a founder that was never met");
         levels.learn(NodeId(3), None);

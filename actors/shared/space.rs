@@ -50,8 +50,10 @@ impl Space {
     /// A gauge that alarms below `least` bytes.
     #[must_use]
     pub fn new(disk: Box<dyn FreeSpace>, least: u64) -> Self {
-        let (free, log_bytes) = (AtomicU64::new(u64::MAX), AtomicU64::new(0));
-        let (low, told) = (AtomicBool::new(false), AtomicBool::new(false));
+        let free = AtomicU64::new(u64::MAX);
+        let log_bytes = AtomicU64::new(0);
+        let low = AtomicBool::new(false);
+        let told = AtomicBool::new(false);
         Self { disk, least, free, log_bytes, low, told }
     }
 
@@ -116,7 +118,8 @@ impl Space {
 
     /// How little is left, and how much is to be, in words for a person.
     pub(crate) fn shortage(&self, log_bytes: u64) -> String {
-        let (free, least) = (mib(self.free_bytes(log_bytes)), mib(self.least));
+        let free = mib(self.free_bytes(log_bytes));
+        let least = mib(self.least);
         format!("{free} of disk left and keeps {least} free (storage.min_free_bytes)")
     }
 

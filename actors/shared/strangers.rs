@@ -69,7 +69,8 @@ mod tests {
 
     #[test]
     fn an_address_waits_behind_too_many_wrong_tokens_and_others_do_not() {
-        let (strangers, at) = (Strangers::default(), |ms: u64| Moment(ms * 1_000));
+        let strangers = Strangers::default();
+        let at = |ms: u64| Moment(ms * 1_000);
         let [one, other] = [1, 2].map(|last| Some(IpAddr::from([10, 0, 0, last])));
         for _ in 0..MOST {
             assert!(strangers.admit(one, at(5)).is_ok());

@@ -71,7 +71,8 @@ pub(crate) fn look_after(tls: &Tls) {
     let keyrings = [Arc::downgrade(&tls.clients), Arc::downgrade(&tls.peers)];
     let ends = ends(&Some(tls.clone()));
     for (_, end) in ends.iter().filter(|(_, end)| end.at < now() + SOON) {
-        let (file, day) = (end.file.display(), day(end.at));
+        let file = end.file.display();
+        let day = day(end.at);
         log::warn!("tls: the certificate in {file} ends on {day}: see `quorate certs --help`");
     }
     let looking = move || {
@@ -119,7 +120,8 @@ impl Collector for Ends {
         let ends = ends(&self.0);
         let Some((_, first)) = ends.first() else { return Ok(()) };
         let kind = ConstGauge::new(first.at).metric_type();
-        let (name, help) = ("certificate_end_timestamp_seconds", "When a certificate ends");
+        let name = "certificate_end_timestamp_seconds";
+        let help = "When a certificate ends";
         let mut family = encoder.encode_descriptor(name, help, None, kind)?;
         for (what, end) in &ends {
             let labels = [("certificate", *what)];

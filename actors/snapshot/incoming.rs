@@ -75,7 +75,8 @@ impl SnapshotActor {
                 Builder::new()
             }
         };
-        let (last, touched) = (Bytes::copy_from_slice(builder.last()), Instant::now());
+        let last = Bytes::copy_from_slice(builder.last());
+        let touched = Instant::now();
         self.receiving = Some(Receiving { from, lane, touched, position, records, builder });
         SnapshotMessage::Next(last)
     }
@@ -95,7 +96,8 @@ impl SnapshotActor {
             return Err("another state than the one that was offered".to_owned());
         }
         receiving.touched = Instant::now();
-        let (done, all) = (receiving.builder.count(), receiving.records);
+        let done = receiving.builder.count();
+        let all = receiving.records;
         let percent = done * 100 / all.max(1);
         self.view.receiving.store(percent.min(100), Ordering::Relaxed);
         Ok((done < all).then(|| Bytes::copy_from_slice(receiving.builder.last())))

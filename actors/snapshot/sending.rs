@@ -52,9 +52,11 @@ impl Told {
 
 /// Sends a state to a follower, over as many connections as it takes.
 pub async fn send(mut dial: Dial, state: Arc<StateMachine>, told: Told) {
-    let (peer, index) = (dial.peer, state.applied());
+    let peer = dial.peer;
+    let index = state.applied();
     told.started.do_send(SnapshotStarted { peer, index });
-    let (mut failed, mut said) = (0_u32, String::new());
+    let mut failed = 0_u32;
+    let mut said = String::new();
     while failed < ATTEMPTS {
         dial.follow_address();
         let patience = ANSWER_TIME * (1 << failed.saturating_sub(1));
@@ -112,7 +114,8 @@ async fn transfer(
     state: &StateMachine,
     told: &Told,
 ) -> Result<(), String> {
-    let (position, records) = (state.position(), state.record_count());
+    let position = state.position();
+    let records = state.record_count();
     lane.say(&SnapshotMessage::Offer { position, records }).await?;
     let mut after = match lane.hear().await? {
         SnapshotMessage::Next(after) => after,
@@ -121,7 +124,8 @@ async fn transfer(
             return Err(lane.refused(other));
         }
     };
-    let (mut ahead, mut done) = (0_usize, false);
+    let mut ahead = 0_usize;
+    let mut done = false;
     let mut sent_records = if after.is_empty() { 0 } else { state.records_until(&after) };
     loop {
         while ahead < AHEAD && !done {

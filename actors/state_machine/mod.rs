@@ -120,7 +120,8 @@ impl StateMachineActor {
     }
 
     fn too_old(&self, wanted: u64) -> Failure {
-        let (here, node) = (self.state.revision(), self.view.node());
+        let here = self.state.revision();
+        let node = self.view.node();
         if self.view.leads() {
             let text = format!("min_revision is {wanted}, and the store is only at {here}");
             return Failure::new(ErrorCode::BadRequest, text);
@@ -132,7 +133,8 @@ impl StateMachineActor {
     /// Answers questions, or keeps them until their index is applied. Gives back those for which the time
     /// did not suffice; the clock is looked at behind what may take long, which the read of one key does not.
     fn answer_for_a_while(&mut self, questions: Vec<(Index, Question)>) -> Vec<(Index, Question)> {
-        let (started, mut answers) = (self.view.clock.now(), Answers::default());
+        let started = self.view.clock.now();
+        let mut answers = Answers::default();
         let mut questions = questions.into_iter();
         for (index, question) in questions.by_ref() {
             let may_be_long = question.key().is_none();
@@ -199,9 +201,11 @@ impl Actor for StateMachineActor {
 impl Handler<Apply> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Apply { entries, waiting }: Apply, _: &mut Self::Context) {
-        let (mut answers, clock) = (Answers::default(), self.state.summary().clock_ms);
+        let mut answers = Answers::default();
+        let clock = self.state.summary().clock_ms;
         self.apply(&entries, waiting, &mut answers);
-        let (timed, clock) = (self.timed(), self.state.summary().clock_ms != clock);
+        let timed = self.timed();
+        let clock = self.state.summary().clock_ms != clock;
         self.above.applied.do_send(Applied { index: self.state.applied(), timed, clock });
         self.tell(answers);
     }
@@ -226,7 +230,8 @@ impl Handler<Capture> for StateMachineActor {
 impl Handler<Replace> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Replace { mut state, rest }: Replace, _: &mut Self::Context) {
-        let (old, position) = (self.state.applied(), state.position());
+        let old = self.state.applied();
+        let position = state.position();
         assert!(position.index > old, "a snapshot at {position} would move {old} back");
         self.watchers.replaced(&mut state);
         // Not here: the node would stand still meanwhile.

@@ -93,8 +93,10 @@ pub(super) fn film(frames: &BTreeMap<NodeId, Frame>) -> Option<Film> {
             last.nodes.push(node);
             last.text = sentence(&last.nodes, event);
         } else {
-            let (what, text) = (event.what.to_string(), sentence(&[node], event));
-            let (other, term) = (event.other, event.term);
+            let what = event.what.to_string();
+            let text = sentence(&[node], event);
+            let other = event.other;
+            let term = event.term;
             told.push(Step { at: at - from, nodes: vec![node], what, other, term, text });
         }
     }

@@ -27,7 +27,8 @@ impl Scene {
     /// For somebody who has seen nothing yet; `None` where too many look already.
     pub(crate) fn open(gallery: &Gallery) -> Option<Self> {
         let visitor = gallery.enter()?;
-        let (gallery, told) = (gallery.clone(), BTreeMap::new());
+        let gallery = gallery.clone();
+        let told = BTreeMap::new();
         Some(Self { gallery, known: json!({}), told, _visitor: visitor })
     }
 

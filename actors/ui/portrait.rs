@@ -76,7 +76,8 @@ impl Artist {
         let question = Question::Status { reply: Reply::once(sender) };
         self.shared.state_machine.do_send(Query(vec![(Index(0), question)]));
         let Ok(Success::Status(status)) = answer.await.ok()?.result else { return None };
-        let (view, metrics) = (&self.shared.view, &self.shared.metrics);
+        let view = &self.shared.view;
+        let metrics = &self.shared.metrics;
         let used = (self.process)();
         let receiving = view.receiving.load(Ordering::Relaxed);
         Some(Portrait {

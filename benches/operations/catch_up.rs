@@ -11,7 +11,9 @@ use crate::quorate;
 
 /// As much as the machine takes, with so many writes under way.
 fn load(outstanding: u64) -> Shape {
-    let (keys, value_bytes, pause) = (100_000, 256, Duration::ZERO);
+    let keys = 100_000;
+    let value_bytes = 256;
+    let pause = Duration::ZERO;
     Shape { clients: 4, outstanding: outstanding / 4, keys, value_bytes, pause }
 }
 
@@ -31,7 +33,8 @@ pub(crate) async fn run(writes: u64) {
     let all = writers.rate(Duration::from_secs(10)).await;
     let follower = (1..=3).find(|id| *id != leader).expect("there are others");
     cluster.kill(follower);
-    let (before, started) = (writers.done(), Instant::now());
+    let before = writers.done();
+    let started = Instant::now();
     while writers.done() < before + writes {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -83,7 +86,9 @@ pub(crate) async fn newcomers(count: u64, outstanding: u64) {
     }
     let writers = Writers::start(&endpoints(&cluster), load(outstanding)).await;
     writers.rate(Duration::from_secs(10)).await;
-    let (mut dents, mut joining, mut fourth) = (vec![], vec![], vec![]);
+    let mut dents = vec![];
+    let mut joining = vec![];
+    let mut fourth = vec![];
     for id in 4..4 + count {
         let three = steady(&writers).await;
         join(&mut cluster, id).await;
@@ -166,7 +171,9 @@ pub(crate) async fn large(megabytes: u64) {
         await_vote(&cluster, id).await;
     }
     let endpoints = endpoints(&cluster);
-    let (keys, value_bytes, pause) = (megabytes * 1_000, 1_000, Duration::ZERO);
+    let keys = megabytes * 1_000;
+    let value_bytes = 1_000;
+    let pause = Duration::ZERO;
     fill(&endpoints, keys, value_bytes).await;
     let shape = Shape { clients: 4, outstanding: 64, keys, value_bytes, pause };
     let writers = Writers::start(&endpoints, shape).await;

@@ -20,15 +20,14 @@ const VALUE_BYTES: usize = 256;
 /// it, and a start with it.
 pub(crate) fn run(keys: u64) {
     let dir = TempDir::new().expect("a directory");
-    let (mut store, mut state) = (open(dir.path()).0, StateMachine::new());
+    let mut store = open(dir.path()).0;
+    let mut state = StateMachine::new();
     for round in 1..=50 {
         (0..40_000).for_each(|key| put(&mut state, key));
         save(&mut store, &mut state);
         if round % 10 == 0 {
-            let (disk, memory) = (
-                megabytes(store.bytes()),
-                megabytes(resident_kib(rustix::process::getpid()) << 10),
-            );
+            let disk = megabytes(store.bytes());
+            let memory = megabytes(resident_kib(rustix::process::getpid()) << 10);
             println!(
                 "10 MB overwritten {round} times: {disk:.0} MB on disk, {memory:.0} MB of memory"
             );
@@ -36,7 +35,8 @@ pub(crate) fn run(keys: u64) {
     }
     drop((store, state));
     let dir = TempDir::new().expect("a directory");
-    let (mut store, mut state) = (open(dir.path()).0, StateMachine::new());
+    let mut store = open(dir.path()).0;
+    let mut state = StateMachine::new();
     // In no order, as clients do.
     (0..keys).for_each(|key| put(&mut state, key * 7_919 % keys));
     let whole = save(&mut store, &mut state);
@@ -68,7 +68,8 @@ fn open(path: &Path) -> (SledCheckpoints, Option<StateMachine>) {
 
 fn put(state: &mut StateMachine, key: u64) {
     let index = state.applied().next();
-    let (key, value) = (Bytes::from(format!("{key:08}")), Bytes::from(vec![b'x'; VALUE_BYTES]));
+    let key = Bytes::from(format!("{key:08}"));
+    let value = Bytes::from(vec![b'x'; VALUE_BYTES]);
     let op = WriteOp::Put { key, value, return_previous: false, lease: 0 };
     let command = Command::Write { session: 0, id: 0, acked: 0, value_bytes: 1 << 20, op };
     state.apply(&Entry { term: Term(1), index, payload: Payload::Command(command.encode()) });

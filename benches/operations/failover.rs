@@ -46,7 +46,9 @@ pub(crate) async fn run(rounds: u64, end: End) {
 
 /// The longest time without an acknowledged write until writes are acknowledged again.
 async fn end_and_wait(cluster: &mut Cluster, leader: u64, writers: &Writers, end: End) -> Duration {
-    let (mut longest, mut last, mut seen) = (Duration::ZERO, Instant::now(), writers.done());
+    let mut longest = Duration::ZERO;
+    let mut last = Instant::now();
+    let mut seen = writers.done();
     let ended = match end {
         End::Kill => {
             cluster.kill(leader);
@@ -61,7 +63,8 @@ async fn end_and_wait(cluster: &mut Cluster, leader: u64, writers: &Writers, end
     loop {
         let now = Instant::now();
         if writers.done() > seen {
-            (seen, last) = (writers.done(), now);
+            seen = writers.done();
+            last = now;
         } else {
             longest = longest.max(now - last);
         }

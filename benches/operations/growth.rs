@@ -20,7 +20,8 @@ pub(crate) async fn run(minutes: u64) {
     while started.elapsed() < Duration::from_secs(minutes * 60) {
         let rate = writers.rate(Duration::from_secs(30)).await;
         for status in cluster.statuses().await {
-            let (id, mib) = (status.node, |bytes: u64| bytes >> 20);
+            let id = status.node;
+            let mib = |bytes: u64| bytes >> 20;
             println!(
                 "{:>7}  {rate:>8.0}  n{id:<3}  {:>7}  {:>14}  {:>8}  {:>10}  {:>10}",
                 started.elapsed().as_secs(),

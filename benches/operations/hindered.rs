@@ -38,7 +38,9 @@ pub(crate) async fn run(rounds: u64) {
 
 async fn say(cluster: &Cluster, what: &str) {
     let put = bench(cluster, LOAD).await;
-    let (rate, p50, p99) = (put.per_second(), put.latency("p50"), put.latency("p99"));
+    let rate = put.per_second();
+    let p50 = put.latency("p50");
+    let p99 = put.latency("p99");
     println!("{what}: {rate:.0} puts/s, p50 {p50:.2} ms, p99 {p99:.2} ms");
 }
 

@@ -41,7 +41,8 @@ pub(crate) async fn pause(megabytes: u64) {
             let whose = if what == "checkpoint" { leader } else { follower };
             checkpoint(&cluster, whose).await;
         }
-        let (took, slowest) = (started.elapsed(), writers.slowest());
+        let took = started.elapsed();
+        let slowest = writers.slowest();
         println!(
             "{what}: {} ms; slowest write meanwhile {} ms; n{leader} led, n{} leads",
             took.as_millis(),
@@ -78,7 +79,8 @@ async fn slowest_of(writers: &Writers, seconds: u64) -> Vec<Duration> {
 }
 
 fn both(sorted: &[Duration]) -> String {
-    let (half, most) = (percentile(sorted, 50), percentile(sorted, 100));
+    let half = percentile(sorted, 50);
+    let most = percentile(sorted, 100);
     format!("{} and {} ms", half.as_millis(), most.as_millis())
 }
 

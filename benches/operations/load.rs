@@ -50,8 +50,10 @@ impl Writers {
     }
 
     fn spawn(&self, client: Arc<Client>, first: u64, shape: Shape) -> JoinHandle<()> {
-        let (stop, done) = (Arc::clone(&self.stop), Arc::clone(&self.done));
-        let (slowest, failed) = (Arc::clone(&self.slowest), Arc::clone(&self.failed));
+        let stop = Arc::clone(&self.stop);
+        let done = Arc::clone(&self.done);
+        let slowest = Arc::clone(&self.slowest);
+        let failed = Arc::clone(&self.failed);
         tokio::spawn(async move {
             let mut next = first;
             while !stop.load(Ordering::Relaxed) {
@@ -81,7 +83,8 @@ impl Writers {
 
     /// Writes a second, over so long.
     pub(crate) async fn rate(&self, time: Duration) -> f64 {
-        let (started, before) = (Instant::now(), self.done());
+        let started = Instant::now();
+        let before = self.done();
         tokio::time::sleep(time).await;
         as_float(self.done() - before) / started.elapsed().as_secs_f64()
     }
@@ -93,7 +96,8 @@ impl Writers {
 
     /// Waits for the next write that is acknowledged.
     pub(crate) async fn next(&self) -> Duration {
-        let (started, before) = (Instant::now(), self.done());
+        let started = Instant::now();
+        let before = self.done();
         while self.done() == before {
             assert!(started.elapsed() < Duration::from_secs(60), "no write in a minute");
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -124,7 +128,8 @@ impl Count<'_> {
     /// varies more from second to second than by anything that is measured here.
     pub(crate) fn rate(self) -> f64 {
         let (all, stolen) = processor();
-        let (all, stolen) = (all - self.before.0, stolen - self.before.1);
+        let all = all - self.before.0;
+        let stolen = stolen - self.before.1;
         let share = 1.0 - as_float(stolen) / as_float(all.max(1));
         as_float(self.writers.done() - self.done) / self.started.elapsed().as_secs_f64() / share
     }
@@ -159,7 +164,8 @@ pub(crate) fn put(key: u64, bytes: usize, seed: u64) -> Op {
         value.extend_from_slice(&word.to_le_bytes());
     }
     value.truncate(bytes);
-    let (key, value) = (Bytes::from(format!("key/{key:08}")), Bytes::from(value));
+    let key = Bytes::from(format!("key/{key:08}"));
+    let value = Bytes::from(value);
     Op::Put(Put { key, value, ..Put::default() })
 }
 

@@ -26,7 +26,8 @@ pub(crate) async fn run(rounds: u64) {
         let page = looks.then(|| Page::open(cluster.endpoint(1)));
         // The whole picture comes first, then what changes.
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let (before, began) = (used(&cluster), Instant::now());
+        let before = used(&cluster);
+        let began = Instant::now();
         tokio::time::sleep(LOOK).await;
         let used = (used(&cluster) - before) / began.elapsed().as_secs_f64() * 100.0;
         println!("some writes, page {looks}: all nodes take {used:.2} % of a core");

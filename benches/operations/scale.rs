@@ -86,7 +86,8 @@ pub(crate) async fn saturated(seconds: u64) {
     let put = bench(&cluster, &words).await;
     say("put, 4000 outstanding", &put);
     let each = put.each_second();
-    let (least, most) = (each.iter().min(), each.iter().max());
+    let least = each.iter().min();
+    let most = each.iter().max();
     println!("  least {least:?} and most {most:?} a second");
     println!("  terms {term:?} before, {:?} after; {before:?} before", terms(&cluster).await);
 }
@@ -115,7 +116,8 @@ fn say(what: &str, measured: &Measured) {
 /// Bytes in MB that a file takes in a second, over zeros that are there, synced after each MiB.
 fn disk_megabytes() -> f64 {
     let mut file = tempfile::tempfile().expect("a file");
-    let (piece, count) = (vec![0x5A; 1 << 20], 256);
+    let piece = vec![0x5A; 1 << 20];
+    let count = 256;
     let mut took = Duration::ZERO;
     for _round in 0..2 {
         std::io::Seek::rewind(&mut file).expect("it can be rewound");

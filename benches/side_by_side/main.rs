@@ -48,7 +48,8 @@ async fn main() -> io::Result<()> {
     let number = |place: usize, otherwise: u64| {
         words.get(place).and_then(|word| word.parse().ok()).unwrap_or(otherwise)
     };
-    let (rounds, seconds) = (number(0, 5), number(1, 5));
+    let rounds = number(0, 5);
+    let seconds = number(1, 5);
     let json = words.iter().skip_while(|word| *word != "--json").nth(1);
     let mut stores = Store::ALL.to_vec();
     stores.retain(|store| {

@@ -84,9 +84,10 @@ impl Store {
 
     /// What asks it for so many seconds, and prints what came of it. `first`: on an empty store.
     pub(crate) fn load(self, servers: &Servers, load: Load, seconds: u64, first: bool) -> Command {
-        let (keys, seconds) = (KEYS.to_string(), seconds.to_string());
-        let (outstanding, connections) =
-            (load.outstanding.to_string(), load.connections.to_string());
+        let keys = KEYS.to_string();
+        let seconds = seconds.to_string();
+        let outstanding = load.outstanding.to_string();
+        let connections = load.connections.to_string();
         let endpoints = servers.endpoints.join(",");
         let asks = ["--endpoints", &endpoints, "--seconds", &seconds, "--clients", &connections];
         match self {
@@ -160,7 +161,8 @@ fn etcd() -> io::Result<Servers> {
     let all: Vec<String> =
         (0..).zip(peers).map(|(n, peer)| format!("n{n}=http://{peer}")).collect();
     let start = |n: usize| {
-        let (client, peer) = (format!("http://{}", clients[n]), format!("http://{}", peers[n]));
+        let client = format!("http://{}", clients[n]);
+        let peer = format!("http://{}", peers[n]);
         let name = format!("n{n}");
         spawn(
             Command::new("etcd")

@@ -131,7 +131,8 @@ pub(crate) fn verdicts(all: &[(Load, Runs)]) -> Vec<(bool, String)> {
         let Some(ours) = runs.of("Quorate") else { continue };
         let name = format!("{} at {} outstanding", load.operation, load.outstanding);
         if let Some(etcd) = runs.of("etcd") {
-            let (rate, floor) = (ratio(ours.per_second, etcd.per_second), load.floor);
+            let rate = ratio(ours.per_second, etcd.per_second);
+            let floor = load.floor;
             let p99 = ratio(etcd.p99, ours.p99);
             said.push((
                 rate >= floor,
@@ -158,7 +159,8 @@ pub(crate) fn verdicts(all: &[(Load, Runs)]) -> Vec<(bool, String)> {
         }
         let least = runs.rivals().min_by(|(_, a), (_, b)| a.longest.total_cmp(&b.longest));
         if let Some((rival, least)) = least {
-            let (ours, least) = (ours.longest, least.longest);
+            let ours = ours.longest;
+            let least = least.longest;
             said.push((
                 ours <= least,
                 format!(
@@ -172,7 +174,8 @@ pub(crate) fn verdicts(all: &[(Load, Runs)]) -> Vec<(bool, String)> {
 
 /// The verdict on memory, after a run that is long enough for what each keeps.
 pub(crate) fn memory(long: &Runs) -> Option<(bool, String)> {
-    let (ours, theirs) = (long.of("Quorate")?.memory, long.of("etcd")?.memory);
+    let ours = long.of("Quorate")?.memory;
+    let theirs = long.of("etcd")?.memory;
     let memory = ratio(ours, theirs);
     let said = format!(
         "memory after {LONG_SECONDS} s of puts at {} outstanding: {ours:.0} MiB, {memory:.2} of \

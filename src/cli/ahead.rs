@@ -33,7 +33,8 @@ pub(super) type Coming = mpsc::UnboundedReceiver<Result<Held, Failed>>;
 /// Outside of a runtime, or when no thread can be started.
 pub(super) fn read(mut records: Records) -> Coming {
     let (sender, coming) = mpsc::unbounded_channel();
-    let (room, runtime) = (Arc::new(Semaphore::new(MOST_BYTES)), Handle::current());
+    let room = Arc::new(Semaphore::new(MOST_BYTES));
+    let runtime = Handle::current();
     let reading = move || {
         while let Some(record) = records.next() {
             let held = record.map(|record| {

@@ -54,7 +54,8 @@ fn tell(common: &Common, head: &Head, verdict: &str, beside: bool) -> Result<(),
         });
         return line(beside, head);
     }
-    let (cluster, position) = (&head.cluster, head.position);
+    let cluster = &head.cluster;
+    let position = head.position;
     let about = format!(
         "cluster {cluster}, as of {position}: {} keys, revision {}, state hash {:016x}, written by {}",
         head.keys, head.revision, head.hash, head.version

@@ -197,7 +197,8 @@ fn stopped(mut failed: Failed, record: &Record, done: u64) -> Failed {
 }
 
 fn summary(common: &Common, verb: &str, pass: &Pass, more: &Value) -> Result<(), Failed> {
-    let (seconds, rate) = (pass.seconds(), pass.rate());
+    let seconds = pass.seconds();
+    let rate = pass.rate();
     if common.json() {
         let mut value = json!({"records": pass.done, "bytes": pass.bytes, "seconds": seconds});
         if let (Some(map), Some(more)) = (value.as_object_mut(), more.as_object()) {

@@ -143,7 +143,8 @@ impl Ca {
         let pair = key_pair()?;
         let signed = params.signed_by(&pair, &self.issuer).map_err(|error| failed(&error))?;
         judge_issuer(signed.der(), &self.pem).map_err(|why| {
-            let (ca, key) = (self.file.display(), self.file.with_extension("key"));
+            let ca = self.file.display();
+            let key = self.file.with_extension("key");
             let text = format!(
                 "{} is not the key of a CA in {ca} that `quorate certs init` has made: {why}",
                 key.display()
@@ -162,7 +163,9 @@ fn node(
     span: Span,
     made: &mut Made,
 ) -> Result<(), Failed> {
-    let (id, tls, cluster) = (node.id, &config.tls, &config.cluster.name);
+    let id = node.id;
+    let tls = &config.tls;
+    let cluster = &config.cluster.name;
     let days = span.days.unwrap_or(DAYS);
     let name = format!("node {id} of {cluster}");
     let mut for_clients = valid(&name, days);

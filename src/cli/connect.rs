@@ -144,7 +144,8 @@ pub fn load(common: &Common) -> Result<Config, Failed> {
 pub fn load_for(common: &Common, node: Option<NodeId>) -> Result<(Config, Vec<Warning>), Failed> {
     let loaded = crate::config::environment().and_then(|env| {
         if is_built_in(common) {
-            let (name, text) = ("the built-in configuration", shipped(BUILT_IN_DATA));
+            let name = "the built-in configuration";
+            let text = shipped(BUILT_IN_DATA);
             return Config::parse(name, &text, Path::new(""), &env, &common.set, node);
         }
         Config::load(common.config_file(), &env, &common.set, node)

@@ -36,7 +36,8 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
     let mut findings = Findings::new(common);
     let data = DataDir::look(path)
         .map_err(|error| Failed::new(error.exit_code(), "data_directory", error.to_string()))?;
-    let (node, incarnation) = (data.node(), data.incarnation());
+    let node = data.node();
+    let incarnation = data.incarnation();
     findings.note(format_args!(
         "directory   node {node} of cluster \"{}\" ({:x}), incarnation {incarnation:x}: ok",
         data.cluster(),
@@ -55,7 +56,8 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
                 )
             });
             boot.hard_state = found.hard_state;
-            (boot.base, boot.entries) = (found.base, found.entries);
+            boot.base = found.base;
+            boot.entries = found.entries;
             findings.note(format_args!(
                 "log         {} entries behind {}, to {}; term {}: ok{torn}",
                 boot.entries.len(),

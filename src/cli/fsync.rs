@@ -91,7 +91,8 @@ pub fn fsync(common: &Common, args: &FsyncArgs) -> Result<(), Failed> {
         Times::measure(&args.directory, space, args.count, WITHIN)
             .map_err(|error| Failed::file(&directory, &error))
     };
-    let (zeros, fresh) = (measure(Space::ZeroFilled)?, measure(Space::Fresh)?);
+    let zeros = measure(Space::ZeroFilled)?;
+    let fresh = measure(Space::Fresh)?;
     let unfit = unfit(&zeros, &directory, is_in_memory(&args.directory));
     if common.json() {
         print_line(json!({
@@ -106,7 +107,8 @@ pub fn fsync(common: &Common, args: &FsyncArgs) -> Result<(), Failed> {
         print_line(zeros.row("over zeros, as the log does"))?;
         print_line(fresh.row("into fresh space"))?;
         if unfit.is_none() {
-            let (p99, most) = (zeros.millis(0.99), SUITABLE.as_millis());
+            let p99 = zeros.millis(0.99);
+            let most = SUITABLE.as_millis();
             print_line(format_args!("suitable: p99 is {p99:.2} ms, and below {most} ms is asked"))?;
         }
     }

@@ -109,7 +109,8 @@ pub async fn get(common: &Common, args: &GetArgs) -> Result<(), Failed> {
         Freshness::Linearizable => Consistency::Linearizable,
         Freshness::Stale => Consistency::Stale,
     };
-    let (max_age_ms, revision) = (args.max_age_ms, args.revision.unwrap_or(0));
+    let max_age_ms = args.max_age_ms;
+    let revision = args.revision.unwrap_or(0);
     let get = Get { key, consistency, max_age_ms, revision, ..Get::default() };
     if get.max_age_ms.is_some() && consistency != Consistency::Stale {
         return Err(Failed::usage("--max-age-ms goes with --consistency stale"));
@@ -179,7 +180,8 @@ pub async fn del(common: &Common, args: &DelArgs) -> Result<(), Failed> {
     let keys = args.keys.iter().map(|key| connect::key(key, &args.escapes));
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
     let session = Session::open(common, false).await?;
-    let (mut total, mut last) = (0, 0);
+    let mut total = 0;
+    let mut last = 0;
     for key in keys {
         match session.call(Op::Delete(Delete { key, return_previous: false })).await? {
             Success::Delete { deleted, revision, .. } => {
@@ -232,7 +234,8 @@ pub async fn cas(common: &Common, args: &CasArgs) -> Result<(), Failed> {
     if common.json() {
         return Err(Failed::silent(exit::NO));
     }
-    let (name, found) = (escape(&key), entry);
+    let name = escape(&key);
+    let found = entry;
     let text = match found {
         Some(entry) => format!(
             "not swapped: {name} is \"{}\" (mod_revision {})",

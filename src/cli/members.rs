@@ -74,7 +74,9 @@ pub async fn member(common: &Common, command: &MemberCommand) -> Result<(), Fail
         }
         MemberCommand::Replace(replace) => self::replace(common, &client, replace).await,
         MemberCommand::Set { id, peer, client: address } => {
-            let (id, peer, to) = (NodeId(*id), peer.clone(), address.clone());
+            let id = NodeId(*id);
+            let peer = peer.clone();
+            let to = address.clone();
             let admin = Admin::MoveMember { id, peer, client: to };
             changed(common, &call(&client, admin).await?).await
         }
@@ -98,7 +100,9 @@ async fn changed(common: &Common, members: &[MemberInfo]) -> Result<(), Failed> 
 
 async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Failed> {
     let AddArgs { id, peer, client: address, standby, wait } = args;
-    let (id, peer, address) = (NodeId(*id), peer.clone(), address.clone());
+    let id = NodeId(*id);
+    let peer = peer.clone();
+    let address = address.clone();
     let before = count_voters(&client.members().await?);
     let health = Survey::take(common).await?.health;
     let admin = Admin::AddMember { id, peer, client: address, standby: *standby };

@@ -33,7 +33,8 @@ pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> 
         Err(Error::Compacted { revision, .. }) => (begun(revision).await?, revision),
         Err(error) => return Err(error.into()),
     };
-    let (mut changes, mut told_up_to) = (Vec::new(), oldest - 1);
+    let mut changes = Vec::new();
+    let mut told_up_to = oldest - 1;
     while told_up_to < now {
         let told = watching.next().await?;
         told_up_to = told.revision;

@@ -205,7 +205,8 @@ async fn delete_in_parts(client: &Client, keys: KeyRange) -> Result<DeletedRange
     loop {
         let Found { entries, more, .. } = client.page(page.clone()).await?;
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Ok(all) };
-        let (start, end) = (first.key.clone(), [&last.key[..], &[0]].concat().into());
+        let start = first.key.clone();
+        let end = [&last.key[..], &[0]].concat().into();
         let part = client.delete_range(KeyRange::Between { start, end }).await?;
         all = DeletedRange { deleted: all.deleted + part.deleted, ..part };
         if !more {

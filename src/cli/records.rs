@@ -276,7 +276,8 @@ impl Records {
         if let Text::Objects(objects) = &mut self.form {
             let found = objects.next();
             self.origin.in_etcd_answer = objects.in_answer();
-            (self.line, self.read) = (objects.line(), objects.read());
+            self.line = objects.line();
+            self.read = objects.read();
             return match found {
                 Ok(Some(text)) => Some(self.object(&text)),
                 Ok(None) => None,

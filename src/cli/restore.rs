@@ -39,7 +39,8 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     let (head, state) = read(common, &args.file)?;
     let state = state.restored(membership(&config), args.revision_jump);
     let state = if args.without_tokens { state.without_tokens() } else { state };
-    let (keys, revision) = (state.summary().keys, state.revision());
+    let keys = state.summary().keys;
+    let revision = state.revision();
     let cluster = new_cluster_id(&config, &head, &state);
     let told = nodes.clone();
     if again {

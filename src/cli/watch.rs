@@ -111,7 +111,8 @@ fn print(json: bool, revision: u64, event: &Event) -> Result<(), Failed> {
 /// The revision, what became of the key, the key, and its value if it has one.
 #[must_use]
 pub fn in_words(revision: u64, event: &Event) -> String {
-    let (kind, key) = (event.kind.as_str(), escape(&event.entry.key));
+    let kind = event.kind.as_str();
+    let key = escape(&event.entry.key);
     match event.kind {
         EventKind::Put => format!("{revision}\t{kind}\t{key}\t{}", escape(&event.entry.value)),
         EventKind::Delete => format!("{revision}\t{kind}\t{key}"),

@@ -69,7 +69,8 @@ impl Driver {
         security: Security,
         commands: mpsc::Receiver<Command>,
     ) -> Self {
-        let (socket, waiting) = (Socket::Closed, HashMap::new());
+        let socket = Socket::Closed;
+        let waiting = HashMap::new();
         Self { session, security, socket, commands, waiting, origin: Instant::now(), turn: 0 }
     }
 

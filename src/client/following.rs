@@ -109,7 +109,8 @@ mod tests {
     use super::*;
 
     fn entry(key: &'static str, mod_revision: u64) -> KeyValue {
-        let (key, value) = (key.into(), "x".into());
+        let key = key.into();
+        let value = "x".into();
         KeyValue { key, value, create_revision: 1, mod_revision, version: 1, lease: 0 }
     }
 

@@ -275,7 +275,9 @@ impl Client {
         let Error::Unknown { session, id, .. } = error else { return Err(error.clone()) };
         let (reply, outcome) = oneshot::channel();
         let deadline = Instant::now() + self.deadline.min(LONGEST_DEADLINE);
-        let (session, id, reply) = (*session, *id, Reply::one(reply));
+        let session = *session;
+        let id = *id;
+        let reply = Reply::one(reply);
         let asked = Command::Resolve { session, id, deadline, reply };
         self.commands.send(asked).await.map_err(|_| stopped(true))?;
         outcome.await.map_or_else(|_| Err(stopped(true)), result)

@@ -54,8 +54,9 @@ impl Held {
 
     /// Hears at once where somebody takes it away, and not with the next renewal only.
     pub(crate) fn heeding(mut self) -> Self {
-        let (client, key, term) =
-            (self.client.clone(), self.key.clone(), self.lease.term().clone());
+        let client = self.client.clone();
+        let key = self.key.clone();
+        let term = self.lease.term().clone();
         self._heeding = Some(Task::spawn(heed(client, key, self.fence, term)));
         self
     }

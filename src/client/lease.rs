@@ -117,7 +117,8 @@ impl Lease {
     /// # Errors
     /// [`Lost`].
     pub async fn during<T>(&self, work: impl Future<Output = T>) -> Result<T, Lost> {
-        let (mut lost, mut work) = (pin!(self.lost()), pin!(work));
+        let mut lost = pin!(self.lost());
+        let mut work = pin!(work);
         // A timer may tell late, as behind a pause of the process; so the clock is asked before each step.
         let step = poll_fn(|context| match lost.as_mut().poll(context) {
             Poll::Pending if !self.is_lost() => work.as_mut().poll(context).map(Ok),

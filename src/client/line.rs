@@ -236,7 +236,8 @@ mod tests {
     use super::*;
 
     fn entry(key: &str, create_revision: u64) -> KeyValue {
-        let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), "me".into());
+        let key = Bytes::copy_from_slice(key.as_bytes());
+        let value = "me".into();
         KeyValue { key, value, create_revision, mod_revision: 9, version: 1, lease: 7 }
     }
 

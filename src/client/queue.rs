@@ -293,7 +293,8 @@ impl Taken {
     /// # Errors
     /// As [`acknowledge`](Self::acknowledge); nothing was written then.
     pub async fn acknowledge_with(self, txn: Txn) -> Result<Committed, LockError> {
-        let (item, taker) = (self.entry.key.clone(), self.held.key().clone());
+        let item = self.entry.key.clone();
+        let taker = self.held.key().clone();
         let both = Txn::new().delete(item).delete(taker).transaction(txn);
         let done = self.held.transaction(both).await?;
         Ok(done.nested().unwrap_or(done))
@@ -313,7 +314,8 @@ mod tests {
     use super::*;
 
     fn event(kind: EventKind, key: &'static str) -> Event {
-        let (key, value) = (key.into(), Bytes::new());
+        let key = key.into();
+        let value = Bytes::new();
         let entry =
             KeyValue { key, value, create_revision: 0, mod_revision: 3, version: 0, lease: 0 };
         Event { kind, entry, previous: None }
@@ -322,8 +324,10 @@ mod tests {
     #[test]
     fn who_waits_looks_when_an_item_comes_or_comes_back() {
         let brings = |events: &[Event]| brings("queue/a", events);
-        let (item, taker) = ("queue/a/0000000000000000007", "queue/a/0000000000000000007/taker");
-        let (put, delete) = (EventKind::Put, EventKind::Delete);
+        let item = "queue/a/0000000000000000007";
+        let taker = "queue/a/0000000000000000007/taker";
+        let put = EventKind::Put;
+        let delete = EventKind::Delete;
         assert!(brings(&[event(put, item)]));
         assert!(!brings(&[event(put, taker)]), "somebody was faster");
         assert!(brings(&[event(delete, taker)]), "its taker died");

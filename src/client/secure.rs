@@ -38,7 +38,8 @@ impl Told {
     /// client learns of further ones as it goes.
     pub(crate) fn security(&self, endpoints: &mut [String]) -> Result<Security, Error> {
         let refused = |text: &str| Error::refused(ErrorCode::BadRequest, text);
-        let (mut encrypted, mut clear) = (false, false);
+        let mut encrypted = false;
+        let mut clear = false;
         for endpoint in endpoints {
             refuse_secret(endpoint)?;
             let Some((scheme, address)) = endpoint.split_once("://") else { continue };

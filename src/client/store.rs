@@ -86,7 +86,8 @@ impl Store {
         key: impl AsRef<[u8]>,
         value: impl AsRef<[u8]>,
     ) -> Result<Option<KeyValue>, Error> {
-        let (key, value) = (copied(key), copied(value));
+        let key = copied(key);
+        let value = copied(value);
         let put = Put { key, value, return_previous: true, ..Put::default() };
         Ok(answers::written(self.client.call(Op::Put(put), None).await?).previous)
     }

@@ -38,7 +38,8 @@ impl Node {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("bound").to_string();
         let messages = Arc::new(Mutex::new(Vec::new()));
-        let (react, log) = (Arc::new(react), Arc::clone(&messages));
+        let react = Arc::new(react);
+        let log = Arc::clone(&messages);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 tokio::spawn(serve(stream, Arc::clone(&react), Arc::clone(&log)));
@@ -108,7 +109,8 @@ fn welcome() -> Welcome {
 }
 
 fn done(request: &Request) -> Reaction {
-    let (revision, index) = (request.id + 1, request.id);
+    let revision = request.id + 1;
+    let index = request.id;
     Reaction::Reply(Ok(match &request.op {
         Op::Put(_) => Success::Put { revision, index, previous: None },
         Op::Get(_) => Success::Get { revision, index, entry: None },
@@ -264,7 +266,8 @@ async fn large_values_go_both_ways() {
 
 /// Takes outcomes until there are so many; and how often it had to wait.
 async fn take(outcomes: &mut Outcomes, count: usize) -> (Vec<Tagged>, usize) {
-    let (mut all, mut waits) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut waits = 0;
     while all.len() < count {
         outcomes.take(&mut all, usize::MAX).await;
         waits += 1;
@@ -327,7 +330,8 @@ async fn what_is_refused_at_once_is_told_in_the_queue_too() {
 #[test]
 fn a_stopped_client_says_so_in_the_queue() {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let (first, second) = (runtime().expect("a runtime"), runtime().expect("a runtime"));
+    let first = runtime().expect("a runtime");
+    let second = runtime().expect("a runtime");
     let mut outcomes = Outcomes::new();
     let client = first.block_on(async {
         let node = Node::start(|_| Reaction::Ignore).await;

@@ -166,7 +166,8 @@ impl Committed {
     pub fn nested(&self) -> Option<Committed> {
         match self.results.last() {
             Some(Success::Transaction { revision, index, succeeded, results }) => {
-                let (succeeded, results) = (*succeeded, results.clone());
+                let succeeded = *succeeded;
+                let results = results.clone();
                 Some(Self { revision: *revision, index: *index, succeeded, results })
             }
             Some(_) | None => None,

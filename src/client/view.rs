@@ -159,7 +159,8 @@ async fn keep(client: Client, keys: KeyRange, state: watch::Sender<State>) {
 impl State {
     fn replace(&mut self, entries: Entries, revision: u64) -> bool {
         let has_changed = self.current.is_none() || *self.entries != entries;
-        let (entries, current) = (Arc::new(entries), Some(Instant::now()));
+        let entries = Arc::new(entries);
+        let current = Some(Instant::now());
         *self = Self { entries, revision, current, failure: None };
         has_changed
     }
@@ -178,7 +179,8 @@ mod tests {
     use crate::{Event, EventKind};
 
     fn entry(key: &'static str, mod_revision: u64) -> KeyValue {
-        let (key, value) = (key.into(), "x".into());
+        let key = key.into();
+        let value = "x".into();
         KeyValue { key, value, create_revision: 1, mod_revision, version: 1, lease: 0 }
     }
 

@@ -206,7 +206,8 @@ enum Wake {
 
 impl Driver {
     fn new(config: Config, security: Security, commands: mpsc::UnboundedReceiver<Command>) -> Self {
-        let (listeners, paused) = (HashMap::new(), FuturesUnordered::new());
+        let listeners = HashMap::new();
+        let paused = FuturesUnordered::new();
         let watcher = Watcher::new(config, Moment(0));
         let origin = Instant::now();
         let socket = Socket::Closed;

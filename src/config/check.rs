@@ -78,8 +78,8 @@ impl Check<'_> {
 
     /// The checks of everything outside `[[node]]`.
     pub(super) fn keys(&mut self) {
-        let (heartbeat, election) =
-            (self.number("raft.heartbeat_ms"), self.number("raft.election_timeout_ms"));
+        let heartbeat = self.number("raft.heartbeat_ms");
+        let election = self.number("raft.election_timeout_ms");
         if election < 3 * heartbeat {
             let what = format!(
                 "raft.heartbeat_ms = {heartbeat} is too long for raft.election_timeout_ms = {election}"
@@ -168,8 +168,8 @@ impl Check<'_> {
 
     /// What is kept free has to hold what was accepted and is not on the disk yet.
     fn space(&mut self) {
-        let (free, waits) =
-            (self.number("storage.min_free_bytes"), self.number("raft.uncommitted_bytes"));
+        let free = self.number("storage.min_free_bytes");
+        let waits = self.number("raft.uncommitted_bytes");
         if free > 0 && free < 2 * waits {
             let what = format!(
                 "storage.min_free_bytes = {free} is little beside raft.uncommitted_bytes = {waits}"
@@ -253,7 +253,8 @@ impl Check<'_> {
         let nodes: Vec<Node> = raws.iter().filter_map(|raw| self.node(raw, &ids)).collect();
         self.twice(raws);
         if nodes.len() > 1 && nodes.len().is_multiple_of(2) {
-            let (all, spare) = (nodes.len(), (nodes.len() - 1) / 2);
+            let all = nodes.len();
+            let spare = (nodes.len() - 1) / 2;
             let what = format!("{all} voters may lose {spare}, the same as {}", all - 1);
             self.warn(self.source.name.to_owned(), what, "an odd number serves better");
         }
@@ -292,7 +293,8 @@ impl Check<'_> {
         let dial = self.dial(raw, ids);
         let [client, peer] = <[_; 2]>::try_from(addresses).ok()?;
         let [client_advertise, peer_advertise] = <[_; 2]>::try_from(advertised).ok()?;
-        let (client, peer) = (client?, peer?);
+        let client = client?;
+        let peer = peer?;
         Some(Node {
             id: id?,
             client_advertise: client_advertise.unwrap_or_else(|| client.clone()),

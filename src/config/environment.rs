@@ -11,7 +11,8 @@ use super::report::{ConfigErrors, Problem};
 /// # Errors
 /// Where one of ours is not UTF-8.
 pub fn environment() -> Result<BTreeMap<String, String>, ConfigErrors> {
-    let (mut ours, mut problems) = (BTreeMap::new(), Vec::new());
+    let mut ours = BTreeMap::new();
+    let mut problems = Vec::new();
     for (name, value) in std::env::vars_os() {
         let name = name.to_string_lossy().into_owned();
         let is_ours = name.starts_with("QUORATE__") || name.starts_with("QUORATE_NODE_");

@@ -114,7 +114,8 @@ impl Read {
         };
         let mut raw = RawNode { span: node.span(), ..RawNode::default() };
         for (name, value) in keys {
-            let (key, span) = (name.get_ref().as_ref(), value.span());
+            let key = name.get_ref().as_ref();
+            let span = value.span();
             match (key, value.get_ref()) {
                 ("id", DeValue::Integer(_)) => {
                     raw.id = integer(value.get_ref()).map(|id| (id, span));

@@ -95,7 +95,8 @@ impl fmt::Display for Problem {
         let kind = if self.warning { "warning" } else { "error" };
         write!(f, "{kind}: {}  {}", self.place, self.what)?;
         if let Some(Excerpt { number, line, column, width, remark }) = &self.excerpt {
-            let (pad, carets) = (" ".repeat(column - 1), "^".repeat(*width));
+            let pad = " ".repeat(column - 1);
+            let carets = "^".repeat(*width);
             write!(f, "\n{number:>5} | {line}\n      | {pad}{carets}  {remark}")?;
         }
         if let Some(help) = &self.help {

@@ -96,8 +96,8 @@ fn every_key_has_a_field_and_every_field_a_key() {
         Kind::List => "list",
     };
     let keys: BTreeSet<_> = KEYS.iter().map(|key| (key.name, kind(key))).collect();
-    let (idle, lost): (Vec<_>, Vec<_>) =
-        (keys.difference(&fields).collect(), fields.difference(&keys).collect());
+    let idle: Vec<_> = keys.difference(&fields).collect();
+    let lost: Vec<_> = fields.difference(&keys).collect();
     assert!(
         idle.is_empty() && lost.is_empty(),
         "keys without a field: {idle:?}; fields without a key: {lost:?}"

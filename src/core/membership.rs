@@ -163,7 +163,8 @@ impl Member {
     /// A voter of the first start.
     #[must_use]
     pub fn voter(id: NodeId, peer: impl Into<String>, client: impl Into<String>) -> Self {
-        let (peer, client) = (peer.into(), client.into());
+        let peer = peer.into();
+        let client = client.into();
         Self { id, peer, client, role: MemberRole::Voter, added: Index(0) }
     }
 }

@@ -97,8 +97,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_name_is_reached_although_its_first_addresses_drop_packets() {
-        let ((dead, _kept), (also_dead, _too), (alive, _listener)) =
-            (dropping(), dropping(), listening());
+        let (dead, _kept) = dropping();
+        let (also_dead, _too) = dropping();
+        let (alive, _listener) = listening();
         for turn in 0..4 {
             let addresses = [dead, also_dead, alive];
             assert_eq!(reached(&addresses, turn).await.expect("a connection"), alive);
@@ -107,7 +108,8 @@ mod tests {
 
     #[tokio::test]
     async fn each_attempt_begins_with_another_address() {
-        let ((one, _listener), (other, _too)) = (listening(), listening());
+        let (one, _listener) = listening();
+        let (other, _too) = listening();
         let mut found = Vec::new();
         for turn in 0..3 {
             found.push(reached(&[one, other], turn).await.expect("a connection"));

@@ -21,7 +21,8 @@ pub struct Frame {
 impl Frame {
     /// Takes the first frame off a buffer, if all of it is there.
     pub fn take(buffer: &mut BytesMut) -> Option<Self> {
-        let (first, second) = (*buffer.first()?, *buffer.get(1)?);
+        let first = *buffer.first()?;
+        let second = *buffer.get(1)?;
         let (length, mut header) = match second & 0x7f {
             126 => (u64::from(u16::from_be_bytes(part(buffer, 2)?)), 4),
             127 => (u64::from_be_bytes(part(buffer, 2)?), 10),

@@ -137,7 +137,8 @@ impl Net {
         let run = move || runtime.block_on(async { drop(stopped.await) });
         std::thread::Builder::new().name("proxies".into()).spawn(run).expect("a thread");
         let (changed, _) = watch::channel(0);
-        let (state, next) = (Mutex::default(), AtomicU64::new(1));
+        let state = Mutex::default();
+        let next = AtomicU64::new(1);
         let shared = Arc::new(Shared { seed, state, changed, next });
         Self { shared, runtime: handle, _stop: stop }
     }
@@ -151,7 +152,8 @@ impl Net {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         listener.set_nonblocking(true).expect("a listener can be asynchronous");
         let address = listener.local_addr().expect("an address").to_string();
-        let (shared, target) = (Arc::clone(&self.shared), target.to_owned());
+        let shared = Arc::clone(&self.shared);
+        let target = target.to_owned();
         self.runtime.spawn(async move {
             let listener = TcpListener::from_std(listener).expect("a listener of the runtime");
             let way = Way::new(from, to);

@@ -147,7 +147,8 @@ impl Teller {
     fn choice(&mut self) -> (Bytes, Bytes, i64) {
         let from = self.chance.below(ACCOUNTS);
         let to = (from + 1 + self.chance.below(ACCOUNTS - 1)) % ACCOUNTS;
-        let (from, to) = (account(from), account(to));
+        let from = account(from);
+        let to = account(to);
         let most = self.balance_of(&from).max(0).cast_unsigned();
         (from, to, self.chance.below(most + 1).cast_signed())
     }
@@ -162,7 +163,8 @@ impl Teller {
 
     /// Deposits, unless the bank is there. Whoever loses looks at the books instead.
     fn open(&self) -> Op {
-        let (key, relation) = (Bytes::from_static(NAME), Relation::Equal);
+        let key = Bytes::from_static(NAME);
+        let relation = Relation::Equal;
         let compare = vec![Compare { key, relation, target: Target::Version(0) }];
         let success = deposits(|_| DEPOSIT);
         Op::Transaction(Transaction { compare, success, failure: vec![look()] })
@@ -172,7 +174,8 @@ impl Teller {
     fn transfer(&mut self) -> Op {
         let (from, to, amount) = self.choice();
         let compare = self.unchanged([&from, &to]);
-        let (less, more) = (self.balance_of(&from) - amount, self.balance_of(&to) + amount);
+        let less = self.balance_of(&from) - amount;
+        let more = self.balance_of(&to) + amount;
         let success = vec![put(from, &less), put(to, &more), look()];
         Op::Transaction(Transaction { compare, success, failure: vec![look()] })
     }
@@ -198,7 +201,8 @@ impl Teller {
     /// One transaction within the other, each with a condition of its own.
     fn transfer_in_two_steps(&mut self) -> Op {
         let (from, to, amount) = self.choice();
-        let (less, more) = (self.balance_of(&from) - amount, self.balance_of(&to) + amount);
+        let less = self.balance_of(&from) - amount;
+        let more = self.balance_of(&to) + amount;
         let inner = Transaction {
             compare: self.unchanged([&to]),
             success: vec![put(from.clone(), &less), put(to, &more)],

@@ -37,8 +37,10 @@ impl Habits {
     #[must_use]
     pub fn new(seed: u64, client: u64) -> Self {
         let chance = Chance::stream(seed, "habits", client, 0);
-        let (teller, tenant) = (Teller::new(seed, client), Tenant::new(seed, client));
-        let (seen, warden) = (BTreeMap::new(), None);
+        let teller = Teller::new(seed, client);
+        let tenant = Tenant::new(seed, client);
+        let seen = BTreeMap::new();
+        let warden = None;
         Self {
             client,
             chance,
@@ -198,7 +200,8 @@ mod tests {
     #[test]
     fn every_operation_on_keys_is_called() {
         let mut workload = Plan::of_seed(1, Wish { nodes: None, run_ms: None }).workload;
-        (workload.bank_percent, workload.lease_percent) = (50, 50);
+        workload.bank_percent = 50;
+        workload.lease_percent = 50;
         let mut habits = Habits::new(1, 1);
         habits.learn(&bank::look(), &books());
         let grant = Op::Lease(LeaseOp::Grant { lease: 7, ttl_ms: 1_000 });

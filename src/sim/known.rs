@@ -352,7 +352,8 @@ impl Known {
         let image = self.node_mut(node);
         let mut earlier_logs = std::mem::take(&mut image.earlier_logs);
         earlier_logs.push(std::mem::take(&mut image.durable_log));
-        let (led_in, led_with) = (image.led_in, std::mem::take(&mut image.led_with));
+        let led_in = image.led_in;
+        let led_with = std::mem::take(&mut image.led_with);
         let disk = image.disk + 1;
         *image =
             NodeImage { disk, earlier_logs, not_before, led_in, led_with, ..NodeImage::default() };

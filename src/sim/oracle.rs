@@ -101,8 +101,12 @@ impl Oracle {
     /// When entries are skipped, or one cannot be read.
     pub fn execute(&mut self, index: u64, term: u64, payload: &Payload) {
         assert!(index == self.executions.len() as u64 + 1, "the oracle skips an entry");
-        let (session, id, raised) = (0, 0, 0);
-        let (op, fresh, result) = (None, false, None);
+        let session = 0;
+        let id = 0;
+        let raised = 0;
+        let op = None;
+        let fresh = false;
+        let result = None;
         let mut execution = Execution { index, term, session, id, op, fresh, raised, result };
         let writes = self.writes;
         if let Payload::Command(bytes) = payload {
@@ -145,7 +149,8 @@ impl Oracle {
                 Ok(Success::Resolved(Box::new(self.resolve(session, id))))
             }
             Command::Write { session, id, acked, value_bytes, op } => {
-                (execution.session, execution.id) = (session, id);
+                execution.session = session;
+                execution.id = id;
                 execution.op = Some(op.clone());
                 self.write(execution, acked, value_bytes, op)
             }
@@ -187,7 +192,8 @@ impl Oracle {
                     None if swapped => drop(self.unset(&key)),
                     Some(_) | None => {}
                 }
-                let (entry, revision) = (self.data.get(&key).cloned(), self.writes + 1);
+                let entry = self.data.get(&key).cloned();
+                let revision = self.writes + 1;
                 Ok(Success::CompareAndSwap { revision, index, swapped, entry })
             }
             WriteOp::Increment { key, by } => self.increment(key, by, index),

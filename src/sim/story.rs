@@ -136,7 +136,8 @@ impl Story {
                 format!("client {client}    watch {token} begins at revision {revision}")
             }
             Fact::Told { client, token, events } => {
-                let (revision, count) = (events.revision, events.events.len());
+                let revision = events.revision;
+                let count = events.events.len();
                 format!(
                     "client {client}    watch {token} tells revision {revision}: {count} events"
                 )
@@ -158,7 +159,8 @@ impl Story {
                 out.push_str("    ---- the last events, in full ----\n");
             }
             if line.weighty || place >= from {
-                let (ms, us) = (line.at / 1_000, line.at % 1_000);
+                let ms = line.at / 1_000;
+                let us = line.at % 1_000;
                 writeln!(out, "{ms:>6}.{us:03} ms  {}", line.text).expect("writes into memory");
             }
         }
@@ -193,7 +195,8 @@ pub fn kind(message: &Message) -> &'static str {
 /// A message in words.
 #[must_use]
 pub fn message_words(message: &Message) -> String {
-    let (name, term) = (kind(message), message.term());
+    let name = kind(message);
+    let term = message.term();
     match message {
         Message::PreVote { last, .. } | Message::RequestVote { last, .. } => {
             format!("{name} term {term}, last {last}")

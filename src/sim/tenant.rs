@@ -125,13 +125,15 @@ impl Tenant {
     }
 
     fn put(&mut self, lease: u64) -> Op {
-        let (key, value) = (self.key(), self.token());
+        let key = self.key();
+        let value = self.token();
         Op::Put(Put { key, value, lease, return_previous: self.chance.percent(30) })
     }
 
     /// Moves keys to a lease, and then cannot add to what is no number.
     fn put_in_vain(&mut self, lease: u64) -> Op {
-        let (other, key) = (self.put(lease), self.key());
+        let other = self.put(lease);
+        let key = self.key();
         let put = Op::Put(Put { key: key.clone(), value: self.token(), lease, ..Put::default() });
         let delete = Op::Delete(Delete { key: self.key(), return_previous: false });
         let again = Op::Put(Put { key: key.clone(), value: self.token(), ..Put::default() });
@@ -149,7 +151,8 @@ impl Tenant {
             1..10 => Op::Get(Get { key: self.key(), revision, ..Get::default() }),
             _ => {
                 let keys = KeyRange::prefix(self.chance.pick(&[PREFIX, "k", "n"]));
-                let (limit, reverse) = (self.chance.pick(&[0, 0, 2]), self.chance.percent(30));
+                let limit = self.chance.pick(&[0, 0, 2]);
+                let reverse = self.chance.percent(30);
                 let count_only = self.chance.percent(10);
                 Op::Range(Range { revision, limit, reverse, count_only, ..Range::of(keys) })
             }

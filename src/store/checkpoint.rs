@@ -322,8 +322,8 @@ impl Current {
     fn decode(bytes: &[u8]) -> Option<Self> {
         let (checksum, body) = bytes.split_first_chunk::<8>()?;
         let (generation, runs) = body.split_first_chunk::<8>()?;
-        let (generation, runs) =
-            (u64::from_le_bytes(*generation), u64::from_le_bytes(runs.try_into().ok()?));
+        let generation = u64::from_le_bytes(*generation);
+        let runs = u64::from_le_bytes(runs.try_into().ok()?);
         (xxh3_64(body).to_le_bytes() == *checksum).then_some(Self { generation, runs })
     }
 }

@@ -249,7 +249,8 @@ impl DataDir {
     /// Whether a node was ever met with that incarnation.
     #[must_use]
     pub fn met(&self, node: NodeId, incarnation: u64) -> bool {
-        let (plain, again) = (node.to_string(), format!("{node}@"));
+        let plain = node.to_string();
+        let again = format!("{node}@");
         let of_node = |key: &String| *key == plain || key.starts_with(&again);
         self.peers.iter().any(|(key, known)| of_node(key) && *known == incarnation)
     }
@@ -414,7 +415,8 @@ fn check(path: &Path, identity: &Identity, wanted: &Wanted) -> Result<(), DataDi
     }
     if identity.node != wanted.node.0 || identity.cluster != wanted.cluster_name {
         let wanted = format!("node {} of cluster \"{}\"", wanted.node, wanted.cluster_name);
-        let (node, cluster) = (identity.node, identity.cluster.clone());
+        let node = identity.node;
+        let cluster = identity.cluster.clone();
         return Err(DataDirError::Foreign { path, node, cluster, wanted });
     }
     Ok(())
@@ -452,7 +454,8 @@ fn toml_of<T: Serialize>(value: &T) -> String {
 
 /// Replaces a small file so that a crash leaves the old one or the new one, whole.
 pub(super) fn write(dir: &Path, name: &str, text: &str) -> io::Result<()> {
-    let (new, path) = (dir.join(format!("{name}.new")), dir.join(name));
+    let new = dir.join(format!("{name}.new"));
+    let path = dir.join(name);
     let mut options = OpenOptions::new();
     let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&new)?;
     file.write_all(text.as_bytes())?;

@@ -72,7 +72,8 @@ fn is_whole(name: &str, bytes: &[u8]) -> bool {
 }
 
 fn write_again(file: &File) -> io::Result<()> {
-    let (mut buffer, mut at) = (vec![0; 1 << 20], 0);
+    let mut buffer = vec![0; 1 << 20];
+    let mut at = 0;
     loop {
         match file.read_at(&mut buffer, at) {
             Ok(0) => return file.sync_data(),

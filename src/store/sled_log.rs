@@ -94,14 +94,16 @@ impl SledLog {
         let mut meta = Meta { last: number, checksum, ..self.meta };
         meta.hard_state = staged.hard_state.unwrap_or(meta.hard_state);
         if staged.begins_anew {
-            (meta.first, meta.base) = (number, before);
+            meta.first = number;
+            meta.base = before;
         }
         batch.insert(META, meta.encode());
         self.db.db.apply_batch(batch).map_err(|error| self.db.failed("write", error))?;
         self.db.sync()?;
         self.syncs += 1;
         self.meta = meta;
-        let (last, hard_state) = (self.terms.last().index, meta.hard_state);
+        let last = self.terms.last().index;
+        let hard_state = meta.hard_state;
         self.watermark.save(Mark { batch: number, checksum, last, hard_state })?;
         if staged.begins_anew {
             let gone = std::mem::take(&mut self.extents);

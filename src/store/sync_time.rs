@@ -39,7 +39,8 @@ pub fn sync_times(
     if space == Space::ZeroFilled {
         fill(&file, count.into())?;
     }
-    let (page, started) = ([0xa5; BYTES], Instant::now());
+    let page = [0xa5; BYTES];
+    let started = Instant::now();
     let mut times = Vec::new();
     for number in 0..u64::from(count) {
         let before = Instant::now();

@@ -70,7 +70,8 @@ impl LogStore for TroubledLog {
         }
         if self.trouble.is("fails") {
             let error = io::Error::from_raw_os_error(rustix::io::Errno::IO.raw_os_error());
-            let (path, error) = ("the log".to_owned(), error.to_string());
+            let path = "the log".to_owned();
+            let error = error.to_string();
             return Err(StoreError::Io { action: "sync", path, error, full: false });
         }
         self.log.make_durable()

@@ -133,8 +133,11 @@ fn decode(bytes: &[u8]) -> Option<Mark> {
     if word()? != 1 {
         return None;
     }
-    let (batch, checksum, last) = (word()?, word()?, Index(word()?));
-    let (term, vote) = (Term(word()?), word()?);
+    let batch = word()?;
+    let checksum = word()?;
+    let last = Index(word()?);
+    let term = Term(word()?);
+    let vote = word()?;
     let vote = (vote != 0).then_some(NodeId(vote));
     Some(Mark { batch, checksum, last, hard_state: HardState { term, vote } })
 }

@@ -60,7 +60,8 @@ impl Process {
     pub(crate) fn start(mut command: Command, cluster: &Cluster) -> Self {
         command.arg(cluster.endpoints().join(",")).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap();
-        let (input, waiting) = (child.stdin.take().unwrap(), Waiting::default());
+        let input = child.stdin.take().unwrap();
+        let waiting = Waiting::default();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let answers = Arc::clone(&waiting);
         std::thread::spawn(move || {

@@ -59,7 +59,8 @@ impl Rust {
 
     pub(crate) fn begin(&self, what: &Value) -> oneshot::Receiver<Came> {
         let (sender, came) = oneshot::channel();
-        let (this, what) = (self.clone(), what.clone());
+        let this = self.clone();
+        let what = what.clone();
         tokio::spawn(async move {
             let deed = what[0].as_str().unwrap().to_owned();
             let done = match this.lasting(&deed, &what).await {
@@ -172,7 +173,9 @@ impl Rust {
             }
             "increments" => {
                 for place in 0..8 {
-                    let (client, key, part) = (client.clone(), key.clone(), (count + place) / 8);
+                    let client = client.clone();
+                    let key = key.clone();
+                    let part = (count + place) / 8;
                     tasks.spawn(async move { increments(&client, &key, part).await });
                 }
             }
@@ -232,7 +235,8 @@ impl Rust {
                 let client = self.client().await.ok()?;
                 let (sender, changes) = mpsc::unbounded_channel();
                 *self.changes.lock().await = changes;
-                let (prefix, follows) = (what[1].as_str()?.to_owned(), deed == "follow");
+                let prefix = what[1].as_str()?.to_owned();
+                let follows = deed == "follow";
                 let from = what[2].as_u64().unwrap_or(0);
                 let telling = tokio::spawn(tell(client, prefix, from, follows, sender));
                 self.state.lock().await.watching = Some(telling);

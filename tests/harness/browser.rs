@@ -92,7 +92,8 @@ impl Browser {
         let host = address["ws://".len()..].split('/').next().unwrap_or_default();
         let tcp = TcpStream::connect(host).await.expect("the browser listens");
         let (socket, _) = client_async(&address, tcp).await.expect("the browser's socket");
-        let (tab, complaints) = (Value::Null, vec![]);
+        let tab = Value::Null;
+        let complaints = vec![];
         let mut browser =
             Self { socket, asked: 0, tab, complaints, _process: process, _profile: profile };
         let page = browser.call("Target.createTarget", json!({"url": "about:blank"})).await;

@@ -354,8 +354,9 @@ pub(crate) async fn ask(builder: Builder) -> Option<Status> {
 fn told(statuses: &[Status]) -> String {
     let line = |status: &Status| {
         let Status { node, role, term, commit_index, applied_index, .. } = status;
-        let (first, last, snapshot) =
-            (status.first_index, status.last_index, status.snapshot_index);
+        let first = status.first_index;
+        let last = status.last_index;
+        let snapshot = status.snapshot_index;
         let peers: Vec<String> = status
             .peers
             .iter()

@@ -34,7 +34,8 @@ struct Session {
 impl Load {
     /// Starts that many sessions, each on a key and a connection of its own.
     pub async fn start(sessions: u64, endpoints: &[String]) -> Self {
-        let (stop, acked) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+        let stop = Arc::new(AtomicBool::new(false));
+        let acked = Arc::new(AtomicU64::new(0));
         let mut running = Vec::new();
         for number in 0..sessions {
             let client = Client::builder()
@@ -43,7 +44,8 @@ impl Load {
                 .connect()
                 .await
                 .expect("a client within 30 s");
-            let (stop, acked) = (Arc::clone(&stop), Arc::clone(&acked));
+            let stop = Arc::clone(&stop);
+            let acked = Arc::clone(&acked);
             running.push(tokio::spawn(append_tokens(number, client, stop, acked)));
         }
         Self { stop, acked, sessions: running }
@@ -51,7 +53,8 @@ impl Load {
 
     /// The time until another write is acknowledged.
     pub async fn next_ack(&self) -> Duration {
-        let (started, before) = (Instant::now(), self.acked.load(Ordering::SeqCst));
+        let started = Instant::now();
+        let before = self.acked.load(Ordering::SeqCst);
         while self.acked.load(Ordering::SeqCst) == before {
             assert!(started.elapsed() < Duration::from_secs(30), "no write acknowledged in 30 s");
             tokio::time::sleep(Duration::from_millis(2)).await;
@@ -62,7 +65,8 @@ impl Load {
     /// Ends the load and checks every token. How many were acknowledged, and how many unknown.
     pub async fn finish(self, client: &Client) -> (u64, u64) {
         self.stop.store(true, Ordering::SeqCst);
-        let (mut acked, mut unknown) = (0, 0);
+        let mut acked = 0;
+        let mut unknown = 0;
         for session in self.sessions {
             let session = session.await.expect("a session ends by itself");
             acked += session.acked.len() as u64;

@@ -62,8 +62,10 @@ impl Observer {
         };
         wait_for("end of what there is to watch", Duration::from_secs(60), told).await;
         self.running.abort();
-        let (events, restarts) = (&self.shared.events, &self.shared.restarts);
-        let (events, restarts) = (events.load(Ordering::SeqCst), restarts.load(Ordering::SeqCst));
+        let events = &self.shared.events;
+        let restarts = &self.shared.restarts;
+        let events = events.load(Ordering::SeqCst);
+        let restarts = restarts.load(Ordering::SeqCst);
         (Told { events, restarts }, self.shared.failures().clone())
     }
 }
@@ -117,7 +119,8 @@ impl Shared {
         }
         for event in &told.events {
             self.events.fetch_add(1, Ordering::SeqCst);
-            let (key, version) = (event.entry.key.clone(), event.entry.version);
+            let key = event.entry.key.clone();
+            let version = event.entry.version;
             let is_gone = event.kind == EventKind::Delete;
             let known = versions.insert(key, if is_gone { 0 } else { version });
             let follows = match known {

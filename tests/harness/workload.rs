@@ -110,7 +110,8 @@ impl Recorder {
 
     /// Waits until another call is answered; how long that took.
     pub async fn next_ack(&self, within: Duration) -> Duration {
-        let (started, before) = (Instant::now(), self.acked());
+        let started = Instant::now();
+        let before = self.acked();
         wait_for("answered call", within, async || (self.acked() != before).then_some(())).await;
         started.elapsed()
     }
@@ -175,7 +176,8 @@ impl Load {
                 chooser: Mutex::new(Chooser::new(seed, number)),
             });
             for _ in 0..worker.workload.outstanding {
-                let (worker, stop) = (Arc::clone(&worker), Arc::clone(&stop));
+                let worker = Arc::clone(&worker);
+                let stop = Arc::clone(&stop);
                 tasks.push(tokio::spawn(async move {
                     while !stop.load(Ordering::SeqCst) {
                         worker.work().await;

@@ -67,7 +67,8 @@ async fn no_write_is_done_whose_parameters_are_not_understood() {
         let body =
             if matches!(method, "PUT" | "POST") && path.starts_with("kv") { "x" } else { "" };
         let answer = store.ask(method, path, &[], body);
-        let (status, answer) = (answer.status, answer.json());
+        let status = answer.status;
+        let answer = answer.json();
         assert_eq!((status, &answer["code"]), (400, &"bad_request".into()), "{method} {path}");
         assert!(answer["message"].as_str().unwrap().contains(named), "{path}: {answer}");
     }
@@ -105,17 +106,20 @@ async fn every_write_can_have_a_condition_on_its_revision() {
     ] {
         let body = if method == "DELETE" { "" } else { "x" };
         let answer = store.ask(method, path, &[], body);
-        let (status, answer) = (answer.status, answer.json());
+        let status = answer.status;
+        let answer = answer.json();
         assert_eq!((status, &answer["code"]), (412, &"condition_false".into()), "{method} {path}");
         let numbers = (&answer["mod_revision"], &answer["revision"]);
         assert_eq!(numbers, (&3.into(), &3.into()), "{method} {path}: {answer}");
     }
     let answer = store.ask("POST", "kv/lock?op=append&if_mod_revision=3", &[], "!");
-    let (status, answer) = (answer.status, answer.json());
+    let status = answer.status;
+    let answer = answer.json();
     assert_eq!((status, &answer["length"], &answer["revision"]), (200, &4.into(), &4.into()));
     assert_eq!(store.get("lock").0, "two!");
     let answer = store.ask("DELETE", "kv/lock?if_mod_revision=4", &[], "");
-    let (status, answer) = (answer.status, answer.json());
+    let status = answer.status;
+    let answer = answer.json();
     assert_eq!((status, &answer["deleted"], &answer["revision"]), (200, &1.into(), &5.into()));
     assert_eq!(store.get("lock").0, "404");
     // 0 is a key that is not there.
@@ -130,7 +134,8 @@ async fn tags_are_conditions_of_reads_and_writes() {
     let store = Store::start().await;
     let first = store.ask("PUT", "kv/a", &[], "one").header("ETag");
     assert_eq!(store.get("a"), ("one".to_owned(), first.clone()));
-    let (is, is_not) = ([("If-Match", &first[..])], [("If-None-Match", &first[..])]);
+    let is = [("If-Match", &first[..])];
+    let is_not = [("If-None-Match", &first[..])];
     assert_eq!(store.does("GET", "kv/a", &is, ""), 200);
     let unchanged = store.ask("GET", "kv/a", &is_not, "");
     assert_eq!((unchanged.status, unchanged.header("ETag")), (304, first.clone()));
@@ -155,7 +160,8 @@ async fn tags_are_conditions_of_reads_and_writes() {
     assert_eq!(store.does("POST", "kv/a?op=append", &[("If-None-Match", &either)], "!"), 200);
     assert_eq!(store.get("a").0, "two!!");
     // Only if absent, and only if there.
-    let (none, any) = ([("If-None-Match", "*")], [("If-Match", "*")]);
+    let none = [("If-None-Match", "*")];
+    let any = [("If-Match", "*")];
     assert_eq!(
         (store.does("PUT", "kv/a", &none, "x"), store.does("PUT", "kv/b", &none, "x")),
         (412, 200)

@@ -11,7 +11,8 @@ fn get(address: &str, path: &str) -> u16 {
 async fn each_address_has_its_own_routes_however_a_path_is_spelt() {
     let cluster = Cluster::start(quorate(), 1, "");
     let members = cluster.client().await.members().await.unwrap();
-    let (clients, peers) = (&cluster.addresses[&1], &members[0].peer);
+    let clients = &cluster.addresses[&1];
+    let peers = &members[0].peer;
     for path in ["/v1/raft", "/v1/snapshot"] {
         assert_eq!((upgrade(peers, path), upgrade(clients, path)), (101, 404), "{path}");
     }
@@ -103,7 +104,8 @@ async fn no_answer_is_for_a_cache() {
     let cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
     let follower = *cluster.addresses.keys().find(|id| **id != leader).unwrap();
-    let (leader, follower) = (&cluster.addresses[&leader], &cluster.addresses[&follower]);
+    let leader = &cluster.addresses[&leader];
+    let follower = &cluster.addresses[&follower];
     quorate_harness::wait_for("a redirect", Duration::from_secs(10), async || {
         (get(follower, "/v1/kv/a") == 307).then_some(())
     })

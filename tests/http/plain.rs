@@ -46,7 +46,8 @@ fn until(address: &str, request: &str, is_enough: impl Fn(&[u8]) -> bool) -> Ans
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
-    let (mut answer, mut part) = (Vec::new(), [0; 4096]);
+    let mut answer = Vec::new();
+    let mut part = [0; 4096];
     while !is_enough(&answer) {
         match stream.read(&mut part).unwrap() {
             0 => break,

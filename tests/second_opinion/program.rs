@@ -103,7 +103,8 @@ impl Arguments {
             tally.count(verdict, calls);
             let is_expected = verdict == self.expected();
             if !self.quiet || !is_expected {
-                let (key, calls) = (key.escape_ascii(), calls.len());
+                let key = key.escape_ascii();
+                let calls = calls.len();
                 let milliseconds = started.elapsed().as_millis();
                 println!("{verdict:?}: {key}, {calls} calls, {milliseconds} ms");
             }
@@ -129,7 +130,8 @@ fn explain(shortest: &[Timed]) {
     for timed in &shortest[shortest.len().saturating_sub(20)..] {
         let Timed { client, invoked_ns, ended_ns, call } = timed;
         let ended = ended_ns.map_or_else(|| "never".into(), |ended| ended.to_string());
-        let (op, answer) = (&call.op, &call.answer);
+        let op = &call.op;
+        let answer = &call.answer;
         println!("  client {client}, {invoked_ns} to {ended}: {op:?} gave {answer:?}");
     }
 }

@@ -43,7 +43,8 @@ async fn who_has_no_token_sees_nothing() {
 async fn pages_of_elsewhere_are_kept_out_and_those_of_members_are_not() {
     let cluster = Cluster::start(quorate(), 2, "");
     cluster.leader().await;
-    let (own, other) = (cluster.endpoint(1), cluster.endpoint(2));
+    let own = cluster.endpoint(1);
+    let other = cluster.endpoint(2);
     let upgrade = "upgrade: websocket\r\nconnection: upgrade\r\nsec-websocket-version: 13\r\n\
                    sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==";
     for (host, origin, wanted) in [

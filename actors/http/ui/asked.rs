@@ -140,7 +140,8 @@ async fn operate_as_said(request: &HttpRequest, web: &Web, body: web::Payload) -
     let wish = web.body(&guest, body).await?;
     let wish: Wish = serde_json::from_slice(&wish)
         .map_err(|error| Failure::new(ErrorCode::BadRequest, error.to_string()))?;
-    let (act, admin) = (format!("{wish:?}").to_lowercase(), Admin::from(wish));
+    let act = format!("{wish:?}").to_lowercase();
+    let admin = Admin::from(wish);
     let permit = guest.permit(&Op::Admin(admin.clone()));
     guest.tell(&act, permit.as_ref().err());
     let what = Operation::from(admin);

@@ -87,7 +87,8 @@ pub fn judge_hello(settings: &Settings, hello: &PeerHello) -> Result<(), Refused
         ));
     }
     if hello.cluster != settings.cluster {
-        let (theirs, ours) = (&hello.cluster, &settings.cluster);
+        let theirs = &hello.cluster;
+        let ours = &settings.cluster;
         return Err(refused(
             RefusedWhy::Cluster,
             format!(

@@ -59,7 +59,8 @@ impl FrameLimit {
     }
 
     fn of(bytes: usize, arriving: Option<Arriving>) -> Self {
-        let (bytes, exceeded) = (Cell::new(bytes), Cell::new(None));
+        let bytes = Cell::new(bytes);
+        let exceeded = Cell::new(None);
         Self(Rc::new(Inner { bytes, exceeded, arriving, crowded: Cell::new(false) }))
     }
 

@@ -27,7 +27,8 @@ fn frames_of_every_size_pass_however_they_are_cut() {
     let all: Vec<u8> =
         [0, 1, 125, 126, 300, 65_535, 65_536].iter().flat_map(|n| frame(*n, true)).collect();
     for cut in [1, 2, 3, 7, 1_000, all.len()] {
-        let (mut headers, arriving) = (Headers::default(), Arriving::new(0));
+        let mut headers = Headers::default();
+        let arriving = Arriving::new(0);
         let mut held = Held { arriving: Some(arriving.clone()), bytes: 0 };
         for chunk in all.chunks(cut) {
             assert_eq!(headers.pass(chunk, 65_536, &mut held), Ok(()), "cut into {cut}");
@@ -55,7 +56,8 @@ fn what_is_not_whole_counts_together_until_it_is_or_its_connection_ends() {
     };
     let large = frame(100_000, true);
     let (begin, rest) = large.split_at(500);
-    let ((mut one, mut by_one), (mut two, mut by_two)) = (connection(), connection());
+    let (mut one, mut by_one) = connection();
+    let (mut two, mut by_two) = connection();
     assert_eq!(one.pass(begin, 1 << 20, &mut by_one), Ok(()));
     assert_eq!(two.pass(begin, 1 << 20, &mut by_two), Ok(()));
     let (mut three, mut by_three) = connection();

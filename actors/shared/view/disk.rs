@@ -42,7 +42,8 @@ impl View {
         if !self.space.is_low(log_bytes) || !self.leads() {
             return None;
         }
-        let (own, shortage) = (self.node(), self.space.shortage(log_bytes));
+        let own = self.node();
+        let shortage = self.space.shortage(log_bytes);
         let text = format!(
             "node {own} has {shortage}: nothing was done. Free some space there, or hand leadership over: quorate \
              leader transfer"

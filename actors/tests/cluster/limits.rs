@@ -53,7 +53,8 @@ async fn a_page_of_keys_ends_before_it_is_too_large() {
     for (id, key) in [(1, "a"), (2, "b"), (3, "c")] {
         socket.ask(id, put(key, &"v".repeat(600))).await.unwrap();
     }
-    let (mut after, mut keys) = (String::new(), Vec::new());
+    let mut after = String::new();
+    let mut keys = Vec::new();
     for more in [true, true, false] {
         let answer = Http::get(&nodes[0].client, &format!("/v1/kv?limit=9{after}"));
         let body = answer.split("\r\n\r\n").nth(1).unwrap();

@@ -87,7 +87,8 @@ fn refused(said: impl Into<String>) -> io::Error {
 /// Makes all keys.
 pub(crate) async fn fill<S: Speaks>(address: &str) -> io::Result<()> {
     const TOGETHER: u64 = 200;
-    let (mut line, mut store) = (Line::to(address).await?, S::default());
+    let mut line = Line::to(address).await?;
+    let mut store = S::default();
     store.hello(&mut line).await?;
     for first in (0..KEYS).step_by(200) {
         (first..first + TOGETHER).for_each(|key| store.ask(&mut line, Ask::Create, 0, key));
@@ -131,14 +132,16 @@ async fn drive<S: Speaks>(
     seed: u64,
     until: Instant,
 ) -> io::Result<Vec<f64>> {
-    let (mut line, mut store) = (Line::to(address).await?, S::default());
+    let mut line = Line::to(address).await?;
+    let mut store = S::default();
     store.hello(&mut line).await?;
     let mut chance = Random::new(seed);
     let mut sent = vec![Instant::now(); depth];
     for place in 0..depth {
         store.ask(&mut line, what, place, chance.below(KEYS));
     }
-    let (mut took, mut open) = (vec![], depth);
+    let mut took = vec![];
+    let mut open = depth;
     while open > 0 {
         // What can be sent together is.
         if line.input.buffer().is_empty() {

@@ -25,7 +25,8 @@ impl Default for Nats {
 
 impl Nats {
     fn publish(&self, line: &mut Line, subject: &str, place: usize, payload: &[u8]) {
-        let (inbox, length) = (&self.inbox, payload.len());
+        let inbox = &self.inbox;
+        let length = payload.len();
         write!(line.out, "PUB {subject} {inbox}.{place} {length}\r\n").expect("memory");
         line.out.extend(payload);
         line.out.extend(b"\r\n");
@@ -68,7 +69,8 @@ impl Nats {
     }
 
     async fn try_bucket(address: &str) -> io::Result<usize> {
-        let (mut line, mut store) = (Line::to(address).await?, Self::default());
+        let mut line = Line::to(address).await?;
+        let mut store = Self::default();
         store.hello(&mut line).await?;
         let stream = json!({
             "name": "KV_b", "subjects": ["$KV.b.>"], "num_replicas": 3, "storage": "file",

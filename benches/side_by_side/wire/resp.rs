@@ -65,7 +65,8 @@ impl<const REPLICATED: bool> Speaks for Resp<REPLICATED> {
         if said != "*2" {
             return Err(refused(said));
         }
-        let (here, elsewhere) = (count(line).await?, count(line).await?);
+        let here = count(line).await?;
+        let elsewhere = count(line).await?;
         if here > 0 && elsewhere > 0 {
             return Ok(Some(0));
         }

@@ -102,7 +102,8 @@ impl Speaks for ZooKeeper {
 
     async fn hear(&mut self, line: &mut Line) -> io::Result<Option<usize>> {
         let answer = answer(line).await?;
-        let (xid, error) = (number(&answer, 0), number(&answer, 12));
+        let xid = number(&answer, 0);
+        let error = number(&answer, 12);
         if error != 0 {
             return Err(refused(format!("ZooKeeper answers {error}")));
         }

@@ -86,7 +86,8 @@ fn shape(settings: &Settings) -> Value {
 /// What differs. What the earlier run does not tell, as those of older builds, is taken as equal.
 fn differences(old: &Value, new: &Value) -> Vec<String> {
     let differs = |(place, name): &(&str, &str)| {
-        let (old, new) = (old.pointer(place)?, new.pointer(place)?);
+        let old = old.pointer(place)?;
+        let new = new.pointer(place)?;
         let plain = |value: &Value| match value {
             Value::Null => "none".to_owned(),
             Value::String(text) => text.clone(),

@@ -106,7 +106,8 @@ impl<'a> Load<'a> {
     }
 
     async fn open(&mut self, mut schedule: Schedule) -> io::Result<()> {
-        let (mut alarm, mut set_to) = (Alarm::new()?, None);
+        let mut alarm = Alarm::new()?;
+        let mut set_to = None;
         let mut taken = Vec::with_capacity(BATCH);
         let until = self.record.span.until;
         loop {
@@ -199,7 +200,8 @@ pub(super) async fn fill(
     workload: &mut Workload,
     bar: &ProgressBar,
 ) -> Result<(), Failed> {
-    let (mut outcomes, mut taken) = (Outcomes::new(), Vec::new());
+    let mut outcomes = Outcomes::new();
+    let mut taken = Vec::new();
     let mut under_way = 0;
     let mut keys = (0..settings.keys).zip(clients.iter().cycle());
     loop {

@@ -56,7 +56,8 @@ impl Machine {
         let syncs = match &self.syncs {
             Err(why) => format!("of a sync nothing is known: {directory}: {why}"),
             Ok(times) => {
-                let (p50, p99) = (times.millis(0.5), times.millis(0.99));
+                let p50 = times.millis(0.5);
+                let p99 = times.millis(0.99);
                 let memory = if self.in_memory { ", which is memory and no disk" } else { "" };
                 format!("sync of 4 KiB p50 {p50:.3} ms, p99 {p99:.2} ms in {directory}{memory}")
             }

@@ -128,7 +128,8 @@ async fn observe(
 ) -> Meanwhile {
     bar.set_message(format!("{}, warming up", word(settings.what)));
     wait(origin, settings.warm_up, bar).await;
-    let (before, own) = (Readings::take(members).await, cpu_seconds());
+    let before = Readings::take(members).await;
+    let own = cpu_seconds();
     bar.set_message(format!("{}, measuring", word(settings.what)));
     wait(origin, settings.warm_up + settings.time, bar).await;
     let own_cpu_seconds = cpu_seconds() - own;

@@ -72,7 +72,8 @@ impl Report<'_> {
     }
 
     fn json(&self) -> Value {
-        let (settings, record) = (self.settings, &self.record);
+        let settings = self.settings;
+        let record = &self.record;
         let mut out = json!({
             "operation": word(settings.what), "clients": settings.clients,
             "outstanding": settings.outstanding, "value_bytes": settings.value_bytes,
@@ -107,7 +108,8 @@ impl Report<'_> {
     }
 
     fn lines(&self) -> Vec<String> {
-        let (settings, record) = (self.settings, &self.record);
+        let settings = self.settings;
+        let record = &self.record;
         let mut lines = vec![format!(
             "{}  {:.0}/s   {} in {:.1} s, {}",
             word(settings.what),

@@ -129,7 +129,8 @@ impl Settings {
     /// What is done, for people.
     pub(super) fn words(&self) -> String {
         let plural = |count, one| format!("{count} {one}{}", if count == 1 { "" } else { "s" });
-        let (clients, keys) = (plural(self.clients as u64, "client"), plural(self.keys, "key"));
+        let clients = plural(self.clients as u64, "client");
+        let keys = plural(self.keys, "key");
         let mut words =
             format!("{clients}, {} outstanding, {} B values", self.outstanding, self.value_bytes);
         words.push_str(&format!(", {keys} {}", word(self.distribution)));

@@ -41,7 +41,8 @@ struct Tally {
 /// # Errors
 /// When the watches do not begin, or the writer fails.
 pub(super) async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Failed> {
-    let (watchers, rate) = (args.watchers, args.rate.unwrap_or(RATE));
+    let watchers = args.watchers;
+    let rate = args.rate.unwrap_or(RATE);
     if watchers == 0 || args.value_bytes < size_of::<u64>() || rate == 0 {
         let text = "`bench watch` wants a watcher, a write a second and 8 bytes of value";
         return Err(Failed::usage(text));
@@ -61,7 +62,8 @@ pub(super) async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Faile
         delivered: Cell::new(0),
         last: Cell::new(now),
     };
-    let (before, own) = (Readings::take(&members).await, cpu_seconds());
+    let before = Readings::take(&members).await;
+    let own = cpu_seconds();
     let begun = Instant::now();
     let written = tokio::select! {
         written = write(&writer, args, rate, &tally) => written?,
@@ -71,7 +73,8 @@ pub(super) async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Faile
     let own = cpu_seconds() - own;
     let servers = Servers::between(&before, &Readings::take(&members).await, written);
     let _ = writer.close().await;
-    let (delivered, latency) = (tally.delivered.get(), tally.latency.into_inner());
+    let delivered = tally.delivered.get();
+    let latency = tally.latency.into_inner();
     let per_second = float(delivered) / took;
     if common.json() {
         print_line(json!({
@@ -107,7 +110,8 @@ async fn begin(clients: &[Client], watchers: usize) -> Result<Vec<Watching>, Fai
 
 /// Writes at the rate, then waits for what is on its way; how many writes.
 async fn write(writer: &Client, args: &BenchArgs, rate: u64, tally: &Tally) -> Result<u64, Failed> {
-    let (begun, time) = (Instant::now(), Duration::from_secs(args.seconds));
+    let begun = Instant::now();
+    let time = Duration::from_secs(args.seconds);
     let mut ticks =
         tokio::time::interval(Duration::from_secs(1) / u32::try_from(rate).unwrap_or(1));
     let mut under_way = Vec::new();
@@ -126,7 +130,8 @@ async fn write(writer: &Client, args: &BenchArgs, rate: u64, tally: &Tally) -> R
     for write in under_way {
         write.await?;
     }
-    let (waits, expected) = (Instant::now(), written * args.watchers as u64);
+    let waits = Instant::now();
+    let expected = written * args.watchers as u64;
     while tally.delivered.get() < expected && waits.elapsed() < GRACE {
         ticks.tick().await;
     }

@@ -61,7 +61,8 @@ impl Workload {
 
     /// Sets a key.
     pub(super) fn put(&mut self, key: u64) -> Op {
-        let (key, value) = (self.keys.bytes(key), self.value.clone());
+        let key = self.keys.bytes(key);
+        let value = self.value.clone();
         Op::Put(Put { key, value, ..Put::default() })
     }
 
@@ -85,7 +86,8 @@ impl Workload {
                 self.put(number)
             }
             BenchWhat::Append => {
-                let (key, value) = (self.keys.bytes(number), self.value.clone());
+                let key = self.keys.bytes(number);
+                let value = self.value.clone();
                 // The answer to the append that filled it asked for this.
                 if self.revisions.remove(&number).is_some() {
                     return Op::Put(Put { key, value, ..Put::default() });
@@ -94,7 +96,8 @@ impl Workload {
             }
             BenchWhat::Cas => {
                 let expect = Expect::ModRevision(self.revision(number));
-                let (key, value) = (self.keys.bytes(number), Some(self.value.clone()));
+                let key = self.keys.bytes(number);
+                let value = Some(self.value.clone());
                 Op::CompareAndSwap(CompareAndSwap { key, expect, value })
             }
             BenchWhat::Txn => {
@@ -162,7 +165,8 @@ mod tests {
     }
 
     fn swap(swapped: bool, mod_revision: u64) -> Result<Success, Error> {
-        let (key, value) = (Bytes::new(), Bytes::new());
+        let key = Bytes::new();
+        let value = Bytes::new();
         let entry = KeyValue { key, value, create_revision: 1, mod_revision, version: 1, lease: 0 };
         Ok(Success::CompareAndSwap { revision: 99, index: 1, swapped, entry: Some(entry) })
     }

@@ -56,8 +56,8 @@ fn load(config: &Config, node: &Node, join: &[String]) -> Result<Start, Failed> 
     let keep = Keep { after: opened.1.applied(), bytes: settings.raft.piece_bytes() };
     let (log_store, boot) = recover(config, node, &mut data, first, &mut opened, keep)?;
     let (checkpoints, state) = opened;
-    let (checkpoints, incarnations) =
-        (Box::new(checkpoints.beside_other_work()), Box::new(Known(data)));
+    let checkpoints = Box::new(checkpoints.beside_other_work());
+    let incarnations = Box::new(Known(data));
     Ok(Start { settings, boot, log_store, state, checkpoints, incarnations, disk })
 }
 
@@ -147,7 +147,8 @@ fn ask_once(name: &str, node: NodeId, join: &[String]) -> Result<Result<u64, Fai
 /// nodes have what it had.
 fn open_checkpoints(config: &Config, node: &Node) -> Result<Opened, Failed> {
     let started = Instant::now();
-    let (path, cache) = (node.data_dir.join("state"), config.storage.sled_cache_bytes);
+    let path = node.data_dir.join("state");
+    let cache = config.storage.sled_cache_bytes;
     let opened = match SledCheckpoints::open(&path, cache) {
         Err(CheckpointError::Damaged { what, .. }) => {
             let aside = aside::put(&path).map_err(|error| damaged(node, &error))?;
@@ -167,7 +168,8 @@ fn open_checkpoints(config: &Config, node: &Node) -> Result<Opened, Failed> {
     })?;
     let state = state.unwrap_or_default();
     if state.applied() > Index(0) {
-        let (keys, position) = (state.summary().keys, state.position());
+        let keys = state.summary().keys;
+        let position = state.position();
         let took = started.elapsed().as_millis();
         log::info!("checkpoint: {keys} keys as of {position}, loaded in {took} ms");
     }
@@ -230,7 +232,8 @@ fn take_back(
     opened: &mut Opened,
     begin: Index,
 ) -> Result<(), Failed> {
-    let (path, cache) = (node.data_dir.join("state"), config.storage.sled_cache_bytes);
+    let path = node.data_dir.join("state");
+    let cache = config.storage.sled_cache_bytes;
     let taken = aside::take_back(&path, cache, opened, begin);
     taken.map_err(|error| damaged(node, &error))
 }
@@ -262,7 +265,8 @@ fn open_log(
 
 fn tell_torn(recovered: &Recovered) {
     if let Some(torn) = &recovered.torn {
-        let (path, offset) = (&torn.path, torn.offset);
+        let path = &torn.path;
+        let offset = torn.offset;
         log::warn!(
             "log: cut a torn tail of {path} at byte {offset}; nothing acknowledged was in it"
         );

@@ -64,7 +64,8 @@ fn judged_of(config: &Config, node: &Node) -> Result<String, Failed> {
     let keyrings = keyrings(config, node)?;
     let ends = keyrings.iter().flat_map(|tls| [&tls.clients, &tls.peers]).flat_map(|it| it.ends());
     let Some(first) = ends.min_by_key(|end| end.at) else { return Ok(format!("n{id}: none")) };
-    let (file, until) = (first.file.display(), day(first.at));
+    let file = first.file.display();
+    let until = day(first.at);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     if first.at <= now {
         return Err(unusable(format!(

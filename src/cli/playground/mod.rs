@@ -78,7 +78,8 @@ async fn start(nodes: u64, port: u16) -> Result<(Stage, u64, Duration), Failed> 
 }
 
 fn greet(play: &Play, first: u64, took: Duration) {
-    let (ids, clients) = (play.stage.ids(), play.stage.clients());
+    let ids = play.stage.ids();
+    let clients = play.stage.clients();
     let took = took.as_secs_f64();
     play.tell(format!("{} nodes run, and n{first} leads after {took:.1} s", ids.len()));
     for (id, address) in ids.iter().zip(&clients) {
@@ -126,7 +127,8 @@ async fn run(
     let told = crate::signals::stop();
     tokio::pin!(told);
     let mut random = Random::new(RandomState::new().hash_one(0));
-    let (has_script, mut program) = (script.is_some(), script.unwrap_or_default());
+    let has_script = script.is_some();
+    let mut program = script.unwrap_or_default();
     let mut next = Instant::now();
     let mut looks = tokio::time::interval(Duration::from_millis(250));
     loop {

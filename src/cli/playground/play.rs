@@ -61,7 +61,8 @@ impl Play {
             ProgressStyle::with_template("{msg}")
                 .unwrap_or_else(|_| ProgressStyle::default_spinner()),
         );
-        let (line, shown) = (Arc::clone(&proof), bar.clone());
+        let line = Arc::clone(&proof);
+        let shown = bar.clone();
         tokio::spawn(async move {
             while !shown.is_finished() {
                 shown.set_message(line.line());

@@ -47,7 +47,8 @@ impl Stage {
     pub(super) fn set(size: u64, port: u16) -> Result<Self, Failed> {
         let dir = TempDir::with_prefix("quorate-playground-")
             .map_err(|error| Failed::file("a temporary folder", &error))?;
-        let (clients, peers) = (free(port)?, free(port.saturating_add(PEERS))?);
+        let clients = free(port)?;
+        let peers = free(port.saturating_add(PEERS))?;
         let addresses: BTreeMap<u64, Addresses> = (1..)
             .zip(clients.into_iter().zip(peers))
             .map(|(id, (client, peer))| (id, Addresses { client, peer }))

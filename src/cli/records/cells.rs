@@ -107,7 +107,8 @@ pub(super) fn is_open(line: &[u8]) -> bool {
 }
 
 fn quoted(line: &[u8]) -> Result<Record, String> {
-    let (mut cells, mut rest) = (Vec::new(), Some(line));
+    let mut cells = Vec::new();
+    let mut rest = Some(line);
     while let Some(text) = rest {
         let (cell, behind) = cell(text)?;
         cells.push(Bytes::from(cell));

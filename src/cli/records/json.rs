@@ -40,7 +40,8 @@ pub(super) fn record(text: &[u8], origin: &mut Origin) -> Result<(Record, bool),
     let object = value.as_object().ok_or("a record is a JSON object")?;
     let has_lease = object.get("lease").is_some_and(|it| !it.is_null() && it != 0 && it != "0");
     if origin.is_etcd(object, text) {
-        let (key, value) = (decoded(object, "key")?, decoded(object, "value")?);
+        let key = decoded(object, "key")?;
+        let value = decoded(object, "value")?;
         return Ok((Record { key, value }, has_lease));
     }
     for (key, value, flags) in [("key", "value", "flags"), ("Key", "Value", "Flags")] {

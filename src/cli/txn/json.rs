@@ -22,7 +22,8 @@ pub(super) fn read(text: &str) -> Result<Value, Failed> {
     let mut reader = serde_json::Deserializer::from_str(text);
     let read = Part::Arguments("transaction").deserialize(&mut reader);
     read.and_then(|value| reader.end().map(|()| value)).map_err(|error| {
-        let (line, column) = (error.line(), error.column());
+        let line = error.line();
+        let column = error.column();
         let text = error.to_string();
         let what = text.strip_suffix(&format!(" at line {line} column {column}"));
         Failed::usage(format!("line {line}: {}", what.unwrap_or(&text)))

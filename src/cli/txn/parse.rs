@@ -35,7 +35,9 @@ fn json(text: &str) -> Result<Transaction, Failed> {
     pack::map(&mut out, 1);
     pack::text(&mut out, "transaction");
     write(&mut out, &value)?;
-    let (key_bytes, value_bytes, request_bytes) = (u64::MAX - 1, u64::MAX, u64::MAX);
+    let key_bytes = u64::MAX - 1;
+    let value_bytes = u64::MAX;
+    let request_bytes = u64::MAX;
     let limits =
         Limits { key_bytes, value_bytes, request_bytes, txn_ops: u64::MAX, ..Limits::default() };
     match Requests::new(&out.freeze(), &limits).next() {
@@ -86,7 +88,8 @@ fn write(out: &mut BytesMut, value: &Value) -> Result<(), Failed> {
 
 /// Conditions, what is done if all of them hold, what is done if not; an empty line between them.
 fn paragraphs(text: &str) -> Result<Transaction, Failed> {
-    let (mut txn, mut paragraph) = (Txn::new(), 0);
+    let mut txn = Txn::new();
+    let mut paragraph = 0;
     for (number, line) in text.lines().enumerate() {
         let wrong = |what: &str| Failed::usage(format!("line {}: {what}: {line}", number + 1));
         let words = words(line, paragraph == 0).map_err(|failed| wrong(&failed.message))?;
@@ -167,7 +170,8 @@ fn operation(txn: Txn, words: &[Bytes]) -> Option<Txn> {
 /// Words end at spaces, and those of a condition at the parentheses around its key, except in quotes: in
 /// double ones `\xNN`, `\n`, `\r`, `\t`, `\\` and `\"` stand for bytes, in single ones all is as it stands.
 fn words(line: &str, is_condition: bool) -> Result<Vec<Bytes>, Failed> {
-    let (mut words, mut rest) = (Vec::new(), line);
+    let mut words = Vec::new();
+    let mut rest = line;
     loop {
         // The target and the key: what is compared may have parentheses itself.
         let in_target = is_condition && words.len() < 2;

@@ -106,7 +106,10 @@ impl Book {
         self.next_token += 1;
         let margin = (deadline.since(now) / 4).min(LAST_CHANCE);
         let last_chance = now + (deadline.since(now) - margin);
-        let (refusal, id, waiting, doubt) = (None, None, false, false);
+        let refusal = None;
+        let id = None;
+        let waiting = false;
+        let doubt = false;
         let bytes = if op.is_write() { payload_bytes(&op) } else { 0 };
         let call = Call { op, deadline, last_chance, refusal, id, waiting, doubt, bytes };
         self.calls.insert(token, call);
@@ -117,8 +120,13 @@ impl Book {
 
     /// Takes the session's own write, which has all the time in the world.
     pub(super) fn add_first(&mut self, op: Op) {
-        let (refusal, id, waiting, doubt, bytes) = (None, None, false, false, 0);
-        let (deadline, last_chance) = (Moment(u64::MAX), Moment(u64::MAX));
+        let refusal = None;
+        let id = None;
+        let waiting = false;
+        let doubt = false;
+        let bytes = 0;
+        let deadline = Moment(u64::MAX);
+        let last_chance = Moment(u64::MAX);
         let call = Call { op, deadline, last_chance, refusal, id, waiting, doubt, bytes };
         self.calls.insert(FIRST, call);
         self.fresh.insert(FIRST);
@@ -169,7 +177,8 @@ impl Book {
         let token = self.add(op, now, deadline);
         self.fresh.remove(&token);
         let call = self.calls.get_mut(&token)?;
-        (call.id, call.doubt) = (Some(id), true);
+        call.id = Some(id);
+        call.doubt = true;
         self.unanswered.insert(id, Owner::Call(token));
         self.resend.insert(id, token);
         self.resends = false;

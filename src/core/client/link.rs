@@ -71,7 +71,8 @@ pub(super) struct Route {
 
 impl Route {
     pub(super) fn new(config: &Config) -> Self {
-        let (endpoints, chance) = (config.endpoints.clone(), config.seed);
+        let endpoints = config.endpoints.clone();
+        let chance = config.seed;
         Self {
             endpoints,
             cursor: 0,
@@ -178,7 +179,8 @@ impl Session {
         let Link::Connecting { address } = &self.link else { return };
         self.link = Link::Greeting { address: address.clone() };
         self.heard = self.now;
-        let (token, client) = (self.config.token.clone(), self.config.client_name.clone());
+        let token = self.config.token.clone();
+        let client = self.config.client_name.clone();
         let hello = Op::Hello(Hello { session: self.session, token, client });
         let mut out = BytesMut::new();
         encode_request(&mut out, 0, &hello, 0);
@@ -251,7 +253,8 @@ impl Session {
             let message = format!("{queue} requests are waiting to be sent, the limit is {queue}");
             return Some(Failure::new(ErrorCode::Overloaded, message));
         }
-        let (largest, bytes) = (self.largest(&self.limits()), payload_bytes(op));
+        let largest = self.largest(&self.limits());
+        let bytes = payload_bytes(op);
         (bytes.saturating_add(ENVELOPE_BYTES) > largest).then(|| {
             let message = format!("{}: {bytes} bytes, a request may have {largest}", op.name());
             Failure::new(ErrorCode::TooLarge, message)
@@ -350,7 +353,8 @@ impl Session {
             }
             Link::Open { leaving: Some(leaving), .. } => {
                 if leaving.until <= self.now || !self.book.is_waiting() {
-                    let (next, expired) = (leaving.next.take(), leaving.expired);
+                    let next = leaving.next.take();
+                    let expired = leaving.expired;
                     self.part(next, expired);
                 }
             }
@@ -400,7 +404,8 @@ impl Session {
         {
             return;
         }
-        let (owed, acked) = (self.book.owes(), self.book.acked());
+        let owed = self.book.owes();
+        let acked = self.book.acked();
         if let Some(id) = self.book.ping() {
             let mut out = BytesMut::new();
             encode_request(&mut out, id, &Op::Ping, acked);

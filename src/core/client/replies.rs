@@ -128,7 +128,8 @@ impl Session {
 
     fn succeeded(&mut self, token: u64, id: u64, ok: &[u8]) {
         let Some(call) = self.book.call(token) else { return };
-        let (is_write, is_bye) = (call.op.is_write(), call.op == Op::Bye);
+        let is_write = call.op.is_write();
+        let is_bye = call.op == Op::Bye;
         match decode_success(&call.op, ok) {
             Ok(success) => {
                 if is_write && let Some(failure) = self.foreign(id, &success) {

@@ -72,7 +72,8 @@ impl Rig {
     }
 
     fn run(&mut self) {
-        let (mut actions, mut none) = (0, 0);
+        let mut actions = 0;
+        let mut none = 0;
         while let Some(action) = self.session.poll() {
             actions += 1;
             assert!(actions < 10_000, "the session never rests");
@@ -98,7 +99,8 @@ impl Rig {
         self.sent.clear();
         self.connects.clear();
         self.completed.clear();
-        (self.messages, self.disconnects) = (0, 0);
+        self.messages = 0;
+        self.disconnects = 0;
     }
 
     fn submit(&mut self, op: Op) -> u64 {
@@ -184,7 +186,8 @@ fn get_ok() -> Success {
 #[test]
 fn hello_comes_first_and_then_everything_in_one_message() {
     let mut rig = Rig::new(|_| {});
-    let (first, second) = (rig.submit(put()), rig.submit(get()));
+    let first = rig.submit(put());
+    let second = rig.submit(get());
     rig.run();
     assert_eq!(rig.messages, 0, "nothing before hello is answered");
     rig.session.connected(rig.now);

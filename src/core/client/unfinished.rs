@@ -63,7 +63,8 @@ impl Session {
     /// Keeps a write that is about to be given up, for [`Session::resolve`].
     pub(super) fn keep_unfinished(&mut self, token: u64, id: u64) {
         let Some(call) = self.book.call(token).filter(|_| self.session != Some(0)) else { return };
-        let (op, doubt) = (call.op.clone(), self.book.was_in_doubt(token));
+        let op = call.op.clone();
+        let doubt = self.book.was_in_doubt(token);
         self.unfinished.keep(id, Write { op, doubt, answer: None });
     }
 

@@ -176,7 +176,8 @@ impl Watcher {
         self.hear(now);
         if self.line == Line::Connecting {
             self.line = Line::Greeting;
-            let (token, client) = (self.config.token.clone(), self.config.client_name.clone());
+            let token = self.config.token.clone();
+            let client = self.config.client_name.clone();
             self.send(0, &Op::Hello(Hello { session: Some(0), token, client }));
         }
     }
@@ -331,7 +332,8 @@ impl Watcher {
     fn lose(&mut self) {
         self.line = Line::Idle { until: self.now + self.route.pause(&self.config) };
         self.asked.clear();
-        (self.probed, self.blind) = (None, None);
+        self.probed = None;
+        self.blind = None;
         for followed in self.watches.values_mut() {
             followed.id = None;
             followed.refusals.before.clear();

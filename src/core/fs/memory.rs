@@ -392,7 +392,8 @@ impl File for MemoryFile {
             *left = after;
         }
         disk.trace(|| Traced::Write(self.path.clone(), bytes.len()));
-        let (path, bytes) = (self.path.clone(), bytes.to_vec());
+        let path = self.path.clone();
+        let bytes = bytes.to_vec();
         disk.change(Pending::Write { path, offset, bytes, synced: false });
         Ok(())
     }

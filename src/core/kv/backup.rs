@@ -88,7 +88,9 @@ impl Writer {
         out.extend_from_slice(MAGIC);
         out.put_u32_le(u32::try_from(head.len()).unwrap_or(u32::MAX));
         out.extend_from_slice(&head);
-        let (hash, after, stage) = (Xxh3Default::new(), Bytes::new(), Stage::Chunks);
+        let hash = Xxh3Default::new();
+        let after = Bytes::new();
+        let stage = Stage::Chunks;
         Self { state, hash, after, head: Some(out.freeze()), stage }
     }
 }

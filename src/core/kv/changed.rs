@@ -76,7 +76,8 @@ impl IntoIterator for Changed {
 
     fn into_iter(self) -> Self::IntoIter {
         let keys = self.keys.into_iter().map(|(key, record)| {
-            let (name, value) = (record::key_name(&key), record.encode());
+            let name = record::key_name(&key);
+            let value = record.encode();
             Change::Now(Record { name, value })
         });
         let replies = self.replies.into_iter().map(|(of, id, reply)| {

@@ -168,7 +168,8 @@ impl Changes {
 
     /// The parts of the history that changed or are gone: the last one may have grown.
     fn changed_parts(&self, now: &History) -> Vec<u64> {
-        let ((first, behind), (now_first, now_behind)) = (self.parts, now.numbers());
+        let (first, behind) = self.parts;
+        let (now_first, now_behind) = now.numbers();
         let gone = first..now_first.min(behind);
         gone.chain(behind.saturating_sub(1).max(now_first)..now_behind).collect()
     }

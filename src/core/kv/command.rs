@@ -224,7 +224,8 @@ impl Command {
         let [acked, value_bytes] = [next()?.uint()?, next()?.uint()?];
         let [Token::Map(1), name, fields] = [next()?, next()?, next()?] else { return None };
         let [Token::Bin(key), Token::Bin(value)] = [next()?, next()?] else { return None };
-        let (key, value) = (bytes.slice_ref(key), bytes.slice_ref(value));
+        let key = bytes.slice_ref(key);
+        let value = bytes.slice_ref(value);
         let op = match (name, fields) {
             (Token::Str(b"p"), Token::Array(3)) => {
                 let Token::Bool(return_previous) = next()? else { return None };

@@ -48,13 +48,16 @@ pub(super) struct Record {
 impl Record {
     /// A record of `key` at its creation.
     pub(super) fn created(key: &[u8], value: Held, revision: u64, lease: u64) -> Self {
-        let (create_revision, mod_revision, version) = (revision, revision, 1);
+        let create_revision = revision;
+        let mod_revision = revision;
+        let version = 1;
         Self { value, create_revision, mod_revision, version, lease, hash: 0 }.hashed(key)
     }
 
     /// The record that follows this one when `key` is written.
     fn rewritten(&self, key: &[u8], value: Held, revision: u64, lease: u64) -> Self {
-        let (mod_revision, version) = (revision, self.version + 1);
+        let mod_revision = revision;
+        let version = self.version + 1;
         Self { value, mod_revision, version, lease, hash: 0, ..*self }.hashed(key)
     }
 
@@ -125,7 +128,9 @@ pub(super) struct Data {
 
 impl Default for Data {
     fn default() -> Self {
-        let (map, leases, tally) = (Keyed::default(), Leases::default(), Tally::default());
+        let map = Keyed::default();
+        let leases = Leases::default();
+        let tally = Tally::default();
         Self { map, leases, revision: FIRST_REVISION, tally }
     }
 }
@@ -245,7 +250,9 @@ impl Data {
             }
             WriteOp::RevokeLease { lease } => {
                 let deleted = self.end_lease(lease, changes).ok_or_else(|| no_lease(lease))?;
-                let (revision, index, previous) = (self.revision, index.0, None);
+                let revision = self.revision;
+                let index = index.0;
+                let previous = None;
                 Ok(Success::Delete { revision, index, deleted, previous })
             }
             WriteOp::Access(_) => {
@@ -414,7 +421,8 @@ impl Data {
             changes.written(slot, record.mod_revision);
             self.tally.add(next.tally(key));
             self.tally.remove(record.tally(key));
-            let (create_revision, version) = (next.create_revision, next.version);
+            let create_revision = next.create_revision;
+            let version = next.version;
             let previous = std::mem::replace(record, next);
             changes.history.written(key, record, Some(previous));
             Written { create_revision, version, lease: hangs_on }

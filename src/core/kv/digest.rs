@@ -76,8 +76,10 @@ pub(super) type EntryNumbers = [u64; 4];
 /// The hash of an entry.
 pub(super) fn entry(key: &[u8], value: &[u8], numbers: EntryNumbers) -> u64 {
     let [create, modified, version, lease] = numbers;
-    let (key_length, value_length) = (key.len() as u64, value.len() as u64);
-    let (key, value) = (xxh3_64(key), xxh3_64(value));
+    let key_length = key.len() as u64;
+    let value_length = value.len() as u64;
+    let key = xxh3_64(key);
+    let value = xxh3_64(value);
     row([kind::ENTRY, key_length, key, value_length, value, create, modified, version, lease])
 }
 

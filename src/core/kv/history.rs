@@ -182,7 +182,9 @@ impl History {
     /// An empty one of a node's own that begins behind that revision, and takes at most about so many bytes.
     pub(super) fn behind(revision: u64, bound: usize) -> Self {
         let begun = begun_behind(revision);
-        let (complete_behind, here_behind, begun_behind) = (begun, begun, begun);
+        let complete_behind = begun;
+        let here_behind = begun;
+        let begun_behind = begun;
         let bound = bound as u64;
         Self { bound, complete_behind, here_behind, begun_behind, ..Self::default() }
     }
@@ -204,7 +206,8 @@ impl History {
     pub(super) fn share(&mut self, bound: u64, revision: u64) {
         if !self.is_shared || self.bound == 0 {
             // What a checkpoint holds of it has lower numbers.
-            (self.first, self.bytes) = (self.numbers().1, 0);
+            self.first = self.numbers().1;
+            self.bytes = 0;
             (self.is_shared, self.leaving) = (true, self.chunks.len());
             self.complete_behind = begun_behind(revision);
             self.begun_behind = self.complete_behind;
@@ -314,7 +317,9 @@ impl History {
 
     /// A key was written.
     pub(super) fn written(&mut self, key: &[u8], now: &Record, before: Option<Record>) {
-        let (revision, kind, ended) = (now.mod_revision(), EventKind::Put, 0);
+        let revision = now.mod_revision();
+        let kind = EventKind::Put;
+        let ended = 0;
         if self.bound == 0 {
             return self.passed(revision);
         }
@@ -327,13 +332,16 @@ impl History {
         if self.bound == 0 {
             return self.passed(revision);
         }
-        let (kind, key, before) = (EventKind::Delete, Held::copied(key), Some(before.clone()));
+        let kind = EventKind::Delete;
+        let key = Held::copied(key);
+        let before = Some(before.clone());
         self.add(KeyChange { revision, kind, ended, key, before, now: None });
     }
 
     /// A revision was made of which nothing is kept.
     pub(super) fn passed(&mut self, revision: u64) {
-        (self.complete_behind, self.here_behind) = (revision, revision);
+        self.complete_behind = revision;
+        self.here_behind = revision;
     }
 
     fn add(&mut self, change: KeyChange) {

@@ -35,7 +35,8 @@ impl StateMachine {
     /// The first so many leases, each with its keys.
     #[must_use]
     pub fn held(&self, most: usize) -> Vec<Lease> {
-        let (leases, clock_ms) = (&self.data.leases, self.sessions.clock_ms());
+        let leases = &self.data.leases;
+        let clock_ms = self.sessions.clock_ms();
         let listed = leases.list(0, clock_ms).into_iter().take(most);
         listed.filter_map(|lease| leases.told(lease.lease, clock_ms, true).ok()).collect()
     }

@@ -142,12 +142,15 @@ impl<V: Clone> Keyed<V> {
         let range = self.order.range::<_, [u8]>((start, Bound::Unbounded));
         let mut slots = range.map(|(_, slot)| *slot);
         // Few at first: most who ask want few.
-        let (mut next, mut at, mut ahead) = (Vec::new(), 0, 1);
+        let mut next = Vec::new();
+        let mut at = 0;
+        let mut ahead = 1;
         let ahead_of = move || {
             if at == next.len() {
                 next.clear();
                 next.extend(slots.by_ref().take(ahead));
-                (at, ahead) = (0, (ahead * 2).min(AHEAD));
+                at = 0;
+                ahead = (ahead * 2).min(AHEAD);
                 self.read(&next, &read);
             }
             let slot = *next.get(at)?;
@@ -314,7 +317,8 @@ mod tests {
         fn behaves_as_a_map_and_so_do_its_points_in_time(
             ops in prop::collection::vec((0..4u8, 0..40u64), 0..300),
         ) {
-            let (mut keyed, mut model) = (Keyed::default(), Model::new());
+            let mut keyed = Keyed::default();
+            let mut model = Model::new();
             let mut before = (keyed.clone(), model.clone());
             for (step, (what, number)) in ops.into_iter().enumerate() {
                 // Short ones and long ones, of the longest short length, too.

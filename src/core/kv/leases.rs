@@ -140,7 +140,8 @@ impl Leases {
         for number in numbers {
             let Some(lease) = self.map.get_mut(&number) else { continue };
             self.tally.remove(lease.tally(number));
-            (lease.deadline_ms, lease.queued_ms) = (0, 0);
+            lease.deadline_ms = 0;
+            lease.queued_ms = 0;
             self.tally.add(lease.tally(number));
         }
     }
@@ -176,7 +177,8 @@ impl Leases {
                 self.queue.insert((lease.deadline_ms, number));
             }
         }
-        let (mut ended, mut keys) = (Vec::new(), 0);
+        let mut ended = Vec::new();
+        let mut keys = 0;
         while let Some((at, number)) = self.queue.get_min().copied()
             && at <= clock_ms
             && keys < ENDED_KEYS
@@ -246,7 +248,8 @@ impl Leases {
     pub(super) fn has_only(&self, number: u64, grant: &Grant) -> bool {
         let behind = (number.saturating_add(1), Bytes::new());
         let mut keys = self.keys.range((number, Bytes::new())..behind).map(|(_, key)| key);
-        let (first, last) = (keys.next(), keys.next_back());
+        let first = keys.next();
+        let last = keys.next_back();
         let begin =
             |prefix: &Bytes| [first, last].into_iter().flatten().all(|key| key.starts_with(prefix));
         grant.is_for_all_keys()

@@ -36,7 +36,8 @@ impl<'a> Past<'a> {
 
     /// As [`Data::scan`].
     pub(super) fn scan(&self, scan: &Scan, page: Page, counted: usize) -> Scanned {
-        let (start, end) = (scan.keys.start(), scan.keys.end());
+        let start = scan.keys.start();
+        let end = scan.keys.end();
         let is_within =
             |key: &[u8]| *key >= start[..] && end.as_ref().is_none_or(|end| *key < end[..]);
         let mut replaced: BTreeMap<&[u8], Option<&Record>> = BTreeMap::new();
@@ -65,7 +66,8 @@ fn merged<'a>(
     other: impl Iterator<Item = Entry<'a>>,
     is_first: impl Fn(&[u8], &[u8]) -> bool,
 ) -> impl Iterator<Item = Entry<'a>> {
-    let (mut one, mut other) = (one.peekable(), other.peekable());
+    let mut one = one.peekable();
+    let mut other = other.peekable();
     std::iter::from_fn(move || match (one.peek(), other.peek()) {
         (Some((a, _)), Some((b, _))) if !is_first(a, b) => other.next(),
         (Some(_), _) => one.next(),

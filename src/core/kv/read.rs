@@ -171,13 +171,15 @@ impl StateMachine {
             None => self.data.scan(&Scan::from(range), page, counted),
             Some(past) => past.scan(&Scan::from(range), page, counted),
         };
-        let (revision, index) = (self.revision(), self.applied.index.0);
+        let revision = self.revision();
+        let index = self.applied.index.0;
         Ok(Success::Range { revision, index, entries, count, more })
     }
 
     /// The state at that revision; `None` where it is 0, or what the state is now.
     fn past(&self, revision: u64) -> Result<Option<Past<'_>>, Failure> {
-        let (now, oldest) = (self.revision(), self.history().oldest());
+        let now = self.revision();
+        let oldest = self.history().oldest();
         if revision == 0 || revision == now {
             return Ok(None);
         }
@@ -214,7 +216,9 @@ impl StateMachine {
             Some(_) | None => Bound::Included(prefix),
         };
         let found = self.data.from(start).take_while(|(key, _)| key.starts_with(prefix));
-        let (mut entries, mut bytes, mut more) = (Vec::new(), 0, false);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        let mut more = false;
         for (key, record) in found {
             let entry = record.entry(key.bytes());
             bytes += entry.key.len() + entry.value.len();

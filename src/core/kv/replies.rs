@@ -93,7 +93,8 @@ mod tests {
     proptest! {
         #[test]
         fn behave_as_a_map(ops in prop::collection::vec((0..20u64, 0..9u64), 0..200)) {
-            let (mut replies, mut model) = (Replies::default(), BTreeMap::new());
+            let mut replies = Replies::default();
+            let mut model = BTreeMap::new();
             let mut before = (replies.clone(), model.clone());
             for (id, period) in ops {
                 match period {

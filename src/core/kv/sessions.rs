@@ -163,7 +163,8 @@ impl Sessions {
     pub(super) fn insert(&mut self, id: u64, record: &SessionRecord) {
         let SessionRecord { ttl_ms, window, deadline_ms, forgotten, token } = *record;
         let mut session = Session::new(id, ttl_ms, window, deadline_ms);
-        (session.forgotten, session.token) = (forgotten, token);
+        session.forgotten = forgotten;
+        session.token = token;
         session.own = session.own_tally();
         self.tally.add(session.tally());
         self.deadlines.insert((deadline_ms, id));
@@ -322,8 +323,12 @@ impl Sessions {
 
 impl Session {
     fn new(id: u64, ttl_ms: u64, window: u64, deadline_ms: u64) -> Self {
-        let (replies, own, cached) = (Replies::default(), Tally::default(), Tally::default());
-        let (token, forgotten, period) = (0, 0, 0);
+        let replies = Replies::default();
+        let own = Tally::default();
+        let cached = Tally::default();
+        let token = 0;
+        let forgotten = 0;
+        let period = 0;
         let mut session = Self {
             id,
             ttl_ms,

@@ -83,7 +83,8 @@ mod tests {
         fn behave_as_a_vector_and_so_do_their_points_in_time(
             ops in prop::collection::vec((0..4u8, 0..3 * PAGE * GROUP), 0..100),
         ) {
-            let (mut slots, mut model) = (Slots::default(), Vec::new());
+            let mut slots = Slots::default();
+            let mut model = Vec::new();
             let mut before = (slots.clone(), model.clone());
             for (step, (what, place)) in ops.into_iter().enumerate() {
                 match what {

@@ -116,7 +116,8 @@ impl StateMachine {
     /// that is kept, where older events were let go and none of them was this key's.
     #[must_use]
     pub fn first_event_of(&self, key: &[u8], from: u64) -> u64 {
-        let (history, oldest) = (self.history(), self.history().oldest());
+        let history = self.history();
+        let oldest = self.history().oldest();
         let newest = self.data.map().get(key).map(|record| record.mod_revision());
         let has_all = |newest| history.has_all_of(key, from, newest);
         if (1..oldest).contains(&from) && newest.is_some_and(has_all) { oldest } else { from }
@@ -238,7 +239,8 @@ impl StateMachine {
     pub fn chunk(&self, after: &Bytes, max_bytes: usize) -> Chunk {
         let mut out = BytesMut::with_capacity(max_bytes.min(1 << 20) + 64);
         out.put_u64_le(0);
-        let (mut last, mut count) = (after.clone(), 0);
+        let mut last = after.clone();
+        let mut count = 0;
         let mut records = self.records(after).peekable();
         while let Some(record) = records.peek() {
             let size = 8 + record.name.len() + record.value.len();

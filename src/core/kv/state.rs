@@ -107,7 +107,8 @@ impl StateMachine {
         entry: &Entry,
         command: Option<Result<Command, CommandError>>,
     ) -> Option<OpResult> {
-        let (index, applied) = (entry.index, self.applied.index);
+        let index = entry.index;
+        let applied = self.applied.index;
         assert!(index == applied.next(), "entry {index} is applied after entry {applied}");
         assert!(entry.term >= self.applied.term, "the terms of applied entries fall");
         self.applied = entry.position();
@@ -171,7 +172,9 @@ impl StateMachine {
                 let execute = |changes: &mut Changes| match (op, &by) {
                     (WriteOp::Access(op), Some(by)) => {
                         Arc::make_mut(access).change(index.0, by, *op)?;
-                        let (revision, index, previous) = (data.revision(), index.0, None);
+                        let revision = data.revision();
+                        let index = index.0;
+                        let previous = None;
                         Ok(Success::Put { revision, index, previous })
                     }
                     (op, _) => data.execute(op, value_bytes, index, changes),
@@ -240,7 +243,8 @@ impl StateMachine {
     }
 
     fn mixed(&self, tally: Tally) -> u64 {
-        let (revision, clock_ms) = (self.data.revision(), self.sessions.clock_ms());
+        let revision = self.data.revision();
+        let clock_ms = self.sessions.clock_ms();
         let Position { term, index } = self.applied;
         let members = digest::membership(self.membership.as_ref());
         let items = tally.hash.wrapping_add(digest::store(self.store));

@@ -52,7 +52,8 @@ impl Transaction {
     #[must_use]
     pub fn from_op(from: &client::Transaction) -> Self {
         let steps = |ops: &[Op]| ops.iter().filter_map(Step::from_op).collect();
-        let (success, failure) = (steps(&from.success), steps(&from.failure));
+        let success = steps(&from.success);
+        let failure = steps(&from.failure);
         Self { compare: from.compare.clone(), success, failure }
     }
 

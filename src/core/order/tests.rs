@@ -143,7 +143,9 @@ proptest! {
         steps in prop::collection::vec((any::<bool>(), any::<prop::sample::Index>()), 1..400),
     ) {
         let mut order = Order::new(1_024);
-        let (mut next, mut again, mut done) = (1, Vec::new(), Vec::new());
+        let mut next = 1;
+        let mut again = Vec::new();
+        let mut done = Vec::new();
         for (room, which) in steps {
             let id = if again.is_empty() || which.index(2) == 0 {
                 next += 1;

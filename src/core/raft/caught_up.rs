@@ -51,7 +51,8 @@ mod tests {
 
     #[test]
     fn who_applies_what_comes_has_caught_up_though_there_is_always_more() {
-        let (mut it, interval) = (CaughtUp::default(), Duration::from_micros(100));
+        let mut it = CaughtUp::default();
+        let interval = Duration::from_micros(100);
         assert!(!it.is_by(Index(0)), "it knows nothing yet");
         for now in 0..1_000 {
             it.look(Moment(now), interval, Index(now));
@@ -63,7 +64,8 @@ mod tests {
 
     #[test]
     fn what_a_leader_has_committed_counts_though_it_is_not_here_yet() {
-        let (mut it, interval) = (CaughtUp::default(), Duration::from_micros(100));
+        let mut it = CaughtUp::default();
+        let interval = Duration::from_micros(100);
         it.hear(Index(1_000));
         for now in 0..500 {
             it.look(Moment(now), interval, Index(7));

@@ -145,7 +145,8 @@ impl Node {
         let applied = self.applying.applied;
         // A snapshot may hold what the log has in memory and the disk has not got yet.
         let limit = self.compaction.checkpoint.min(applied).min(self.disk.handed_last);
-        let (entries, bytes) = (self.config.trailing_entries, self.config.snapshot_bytes as u64);
+        let entries = self.config.trailing_entries;
+        let bytes = self.config.snapshot_bytes as u64;
         let needless = self.log.before_the_tail(entries, bytes).min(limit);
         let kept = self.kept_behind(now);
         self.compaction.keeps_more = kept < needless;

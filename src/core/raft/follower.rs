@@ -82,7 +82,8 @@ impl Node {
     /// Raft §5.1: a higher term makes a follower; a lower one is answered with ours, so that
     /// its sender learns it, or ignored where it is an answer. Says whether to go on.
     fn passes_terms(&mut self, now: Moment, from: NodeId, message: &Message) -> bool {
-        let (theirs, ours) = (message.term(), self.term());
+        let theirs = message.term();
+        let ours = self.term();
         match message {
             // These look at the terms themselves: they may have to change nothing.
             Message::PreVote { .. } | Message::RequestVote { .. } => true,

@@ -44,7 +44,8 @@ impl Node {
             }
         };
         let lacked_by_none = lacked_by_none.unwrap_or(limit);
-        let (entries, bytes) = (self.config.trailing_entries, self.config.memory_bytes);
+        let entries = self.config.trailing_entries;
+        let bytes = self.config.memory_bytes;
         let entries = entries.min(NEWEST);
         // What nobody lacks goes first, but for a tail. Only where that leaves too many bytes does more go:
         // whoever lacks it gets it from the disk.
@@ -113,7 +114,8 @@ impl Node {
             self.note(Note::NeedsSnapshot { peer });
         } else if progress.fetching.is_none() {
             progress.fetching = Some((after, now));
-            let (entries, bytes) = (self.config.batch_entries, self.config.batch_bytes);
+            let entries = self.config.batch_entries;
+            let bytes = self.config.batch_bytes;
             self.out.fetches.push(Fetch { peer, after, to, entries, bytes });
         }
     }

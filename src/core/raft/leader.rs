@@ -236,7 +236,8 @@ impl Node {
                 break;
             };
             let prev = crate::types::Position { term: prev_term, index: prev_index };
-            let (most, most_bytes) = (config.batch_entries, config.batch_bytes);
+            let most = config.batch_entries;
+            let most_bytes = config.batch_bytes;
             let entries = self.log.slice(prev_index, last, most, most_bytes);
             let sent_last = entries.last().map_or(prev_index, |entry| entry.index);
             let bytes = entries.iter().map(Entry::weight).sum();
@@ -275,7 +276,8 @@ impl Node {
         prev: Index,
         outcome: AppendOutcome,
     ) {
-        let (last, begin) = (self.log.last().index, self.log.begin());
+        let last = self.log.last().index;
+        let begin = self.log.begin();
         if let AppendOutcome::Rejected(hint) = outcome
             && prev > Index(0)
             && self.lost_its_log(from, hint.index)

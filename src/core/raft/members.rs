@@ -145,7 +145,8 @@ impl Node {
         }
         let voters: Vec<NodeId> = newest.voters().collect();
         let others = newest.ids().filter(|id| !voters.contains(id)).collect();
-        let (index, joint) = (self.log.membership_index(), newest.is_joint());
+        let index = self.log.membership_index();
+        let joint = newest.is_joint();
         self.note(Note::Members { index, voters, others, joint });
         // The caller makes ways to those who came, and ends those to whoever left.
         self.out.membership = Some(newest.clone());
@@ -211,7 +212,8 @@ impl Node {
             return;
         }
         let enough = self.caught_up_from();
-        let (timeout, patience) = (self.config.election_timeout, self.config.promote_after);
+        let timeout = self.config.election_timeout;
+        let patience = self.config.promote_after;
         let Role::Leader(leader) = &mut self.role else { return };
         let mut ready = Vec::new();
         for id in learners {

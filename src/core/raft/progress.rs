@@ -135,7 +135,8 @@ impl Progress {
     pub(crate) fn snapshot_installed(&mut self, index: Index) {
         self.wants_snapshot = false;
         self.snapshot = None;
-        (self.returns, self.has_choice) = (false, false);
+        self.returns = false;
+        self.has_choice = false;
         if self.state == ProgressState::Snapshot {
             self.probe_from(index.next());
         }

@@ -147,7 +147,8 @@ impl Node {
     /// Releases the reads whose round a quorum has answered. An answer to a later round
     /// confirms the earlier ones too: leadership held after they started.
     pub(super) fn confirm_reads(&mut self, now: Moment) {
-        let (own, term) = (self.config.id, self.term());
+        let own = self.config.id;
+        let term = self.term();
         let Role::Leader(leader) = &mut self.role else { return };
         let confirmed = self.membership.reached(|id| match leader.progress.get(&id) {
             _ if id == own => leader.round,

@@ -159,10 +159,13 @@ impl<'a> Line<'a> {
         let put = self.entry("put").map(|entry| (EventKind::Put, entry));
         let gone =
             self.get("delete").and_then(|text| text.split_once(':')).map(|(key, revision)| {
-                let (key, mod_revision) =
-                    (Bytes::copy_from_slice(key.as_bytes()), revision.parse());
-                let (value, mod_revision) = (Bytes::new(), mod_revision.expect("a number"));
-                let (create_revision, version, lease) = (0, 0, 0);
+                let key = Bytes::copy_from_slice(key.as_bytes());
+                let mod_revision = revision.parse();
+                let value = Bytes::new();
+                let mod_revision = mod_revision.expect("a number");
+                let create_revision = 0;
+                let version = 0;
+                let lease = 0;
                 let entry = KeyValue { key, value, create_revision, mod_revision, version, lease };
                 (EventKind::Delete, entry)
             });
@@ -172,7 +175,8 @@ impl<'a> Line<'a> {
     }
 
     fn success(&self) -> Success {
-        let (revision, index) = (self.number("revision"), self.number("index"));
+        let revision = self.number("revision");
+        let index = self.number("index");
         match self.words[..] {
             ["ok", "hello"] => Success::Hello(Welcome {
                 session: self.number("session"),
@@ -189,11 +193,13 @@ impl<'a> Line<'a> {
             ["ok", "put"] => Success::Put { revision, index, previous: self.previous() },
             ["ok", "get"] => Success::Get { revision, index, entry: self.entry("entry") },
             ["ok", "delete"] => {
-                let (deleted, previous) = (self.number("deleted"), self.previous());
+                let deleted = self.number("deleted");
+                let previous = self.previous();
                 Success::Delete { revision, index, deleted, previous }
             }
             ["ok", "compare_and_swap"] => {
-                let (swapped, entry) = (self.flag("swapped"), self.entry("entry"));
+                let swapped = self.flag("swapped");
+                let entry = self.entry("entry");
                 Success::CompareAndSwap { revision, index, swapped, entry }
             }
             ["ok", "increment"] => {
@@ -378,7 +384,8 @@ fn each_frame_is_decoded_as_its_line_says() {
             let got: Vec<_> = Requests::new(&block.frame, &Limits::default()).collect();
             let expected: Vec<_> = lines
                 .map(|line| {
-                    let (id, acked) = (line.number("id"), line.number("acked"));
+                    let id = line.number("id");
+                    let acked = line.number("acked");
                     Ok(Decoded::Request(Request { id, op: line.op(), acked }))
                 })
                 .collect();

@@ -113,7 +113,8 @@ fn what_is_dumped_can_be_injected() {
 
 #[test]
 fn a_difference_shows_what_was_expected_and_what_happened() {
-    let (old, new) = ("1\n2\n3\n4\n5\n6\nold\n8", "1\n2\n3\n4\n5\n6\nnew\n8");
+    let old = "1\n2\n3\n4\n5\n6\nold\n8";
+    let new = "1\n2\n3\n4\n5\n6\nnew\n8";
     let shown = file::difference(old, new);
     assert_eq!(shown, "  ...\n  4\n  5\n  6\n- old\n+ new\n  8\n");
 }

@@ -108,7 +108,8 @@ fn requests() -> Vec<Op> {
 }
 
 fn entry(key: &str) -> KeyValue {
-    let (key, value) = (text(key), text("10"));
+    let key = text(key);
+    let value = text("10");
     KeyValue { key, value, create_revision: 3, mod_revision: 300, version: 2, lease: 0 }
 }
 
@@ -126,7 +127,8 @@ fn welcome() -> Success {
 }
 
 fn successes() -> Vec<Success> {
-    let (revision, index) = (300, 70_000);
+    let revision = 300;
+    let index = 70_000;
     let mut all = vec![welcome(), Success::Empty];
     for found in [None, Some(entry("a")), Some(KeyValue { lease: 1 << 52, ..entry("a") })] {
         all.push(Success::Get { revision, index, entry: found.clone() });
@@ -235,7 +237,8 @@ fn told(frame: &mut &[u8], out: &mut String) {
 
 fn row(kind: &str, outcome: &str, frame: &[u8]) -> String {
     let hex: String = frame.iter().map(|byte| format!("{byte:02x}")).collect();
-    let (mut says, mut rest) = (String::new(), frame);
+    let mut says = String::new();
+    let mut rest = frame;
     told(&mut rest, &mut says);
     assert!(rest.is_empty(), "a frame is one value");
     format!(

@@ -122,7 +122,9 @@ impl Wal {
         most_bytes: usize,
     ) -> Vec<Entry> {
         let seed = format::seed(&self.options.identity, sequence);
-        let (mut found, mut bytes, mut offset) = (Vec::new(), 0, 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
+        let mut offset = 0;
         let mut wanted = after.next();
         while wanted <= to
             && found.len() < most.max(1)

@@ -254,7 +254,8 @@ pub(super) fn decode_record(file: &Bytes, offset: usize, seed: u64) -> Option<Re
         return None;
     }
     let payload = file.slice(offset + RECORD..offset + RECORD + length);
-    let (chain, synced) = (number(whole, 8)?, number(whole, 16)?);
+    let chain = number(whole, 8)?;
+    let synced = number(whole, 16)?;
     Some(Record { kind, chain, synced, checksum: written, payload, size })
 }
 
@@ -284,7 +285,8 @@ pub fn encode_entry(out: &mut Vec<u8>, entry: &Entry) {
 
 /// The entry in a record's payload.
 pub fn decode_entry(bytes: &Bytes) -> Option<Entry> {
-    let (term, index) = (Term(number(bytes, 0)?), Index(number(bytes, 8)?));
+    let term = Term(number(bytes, 0)?);
+    let index = Index(number(bytes, 8)?);
     let content = bytes.get(17..)?;
     let payload = match bytes.get(16)? {
         0 if content.is_empty() => Payload::Noop,
@@ -311,7 +313,8 @@ pub(super) fn encode_hard_state(hard_state: HardState) -> [u8; 16] {
 
 /// The term and vote in a record's payload.
 pub(super) fn decode_hard_state(bytes: &[u8]) -> Option<HardState> {
-    let (term, vote) = (number(bytes, 0)?, number(bytes, 8)?);
+    let term = number(bytes, 0)?;
+    let vote = number(bytes, 8)?;
     Some(HardState { term: Term(term), vote: (vote != 0).then_some(NodeId(vote)) })
 }
 

@@ -80,7 +80,8 @@ pub(super) fn recover(fs: &dyn Fs, options: &Options, keep: Keep) -> Result<Foun
         let last = place + 1 == sequences.len();
         let file = Reader::open(fs, &format::path(*sequence))?;
         let bytes = file.length as u64;
-        let (path, sequence) = (format::path(*sequence), *sequence);
+        let path = format::path(*sequence);
+        let sequence = *sequence;
         let seed = format::seed(&options.identity, sequence);
         let mut segment = Segment { path, sequence, file, last, seed };
         let Some(header) = segment.header(options)? else {
@@ -94,7 +95,8 @@ pub(super) fn recover(fs: &dyn Fs, options: &Options, keep: Keep) -> Result<Foun
         segment.check_sequel(place == 0, &header, &mut state)?;
         state.cuts_from = None;
         found.tail = Some(segment.read(header.reused, &mut state, &mut found)?);
-        let (base, cuts_from) = (header.base, state.cuts_from);
+        let base = header.base;
+        let cuts_from = state.cuts_from;
         found.segments.push(Extent { sequence, base, bytes, cuts_from });
     }
     found.recovered.hard_state = state.hard_state;
@@ -233,7 +235,8 @@ impl Segment {
             Err(BadHeader::Damaged) => return Err(self.damaged(0, "its header is damaged")),
         };
         if header.identity != options.identity {
-            let (ours, theirs) = (options.identity, header.identity);
+            let ours = options.identity;
+            let theirs = header.identity;
             let what = format!(
                 "it is of node {} in cluster {:016x}, incarnation {:x}; this is node {} in cluster {:016x}, incarnation {:x}",
                 theirs.node,
@@ -297,7 +300,8 @@ impl Segment {
             synced = synced.max(record.synced);
         }
         let end = offset as u64;
-        let (sequence, length) = (self.sequence, self.file.length as u64);
+        let sequence = self.sequence;
+        let length = self.file.length as u64;
         if state.sealed {
             return Ok(Tail {
                 sequence,

@@ -73,7 +73,8 @@ impl Replay {
     /// # Errors
     /// What is wrong, where it does not follow the last one.
     pub fn append(&mut self, entry: Entry) -> Result<(), &'static str> {
-        let (last, position) = (self.terms.last(), entry.position());
+        let last = self.terms.last();
+        let position = entry.position();
         if position.index != last.index.next() {
             return Err("an entry is missing");
         }

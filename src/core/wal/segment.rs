@@ -51,9 +51,11 @@ impl Segment {
             None => Self::begin(fs, options, header, &path).map_err(failed)?,
         };
         fs.sync_dir(format::DIR).map_err(failed)?;
-        let (end, chain) = (HEADER as u64, checksum_of_header(&header.encode()));
+        let end = HEADER as u64;
+        let chain = checksum_of_header(&header.encode());
         let seed = format::seed(&options.identity, header.sequence);
-        let (sequence, base) = (header.sequence, header.base);
+        let sequence = header.sequence;
+        let base = header.base;
         Ok(Self {
             sequence,
             base,
@@ -139,7 +141,8 @@ impl Segment {
         file.sync().map_err(failed)?;
         fs.sync_dir(format::DIR).map_err(failed)?;
         let seed = format::seed(&options.identity, tail.sequence);
-        let (end, chain) = (tail.end, tail.chain);
+        let end = tail.end;
+        let chain = tail.chain;
         let Extent { sequence, base, cuts_from, .. } = *extent;
         let segment =
             Self { sequence, base, cuts_from, path, file, end, chain, synced: end, length, seed };
@@ -186,7 +189,8 @@ impl Segment {
     /// Vouches for what was just synced.
     pub(super) fn mark(&mut self) -> Result<(), StoreError> {
         let mut mark = Vec::new();
-        let (chain, synced) = (self.chain, self.synced);
+        let chain = self.chain;
+        let synced = self.synced;
         let chain = encode_record(&mut mark, Kind::Mark, &[], chain, synced, self.seed);
         self.write(&mut mark, chain)
     }

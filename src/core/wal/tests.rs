@@ -286,7 +286,8 @@ fn reusing_log() -> (MemoryFs, Vec<Entry>) {
     let mut wal = long_log(&fs, 30);
     wal.trim(Index(28)).unwrap();
     reclaim(&mut wal, u64::MAX);
-    let (mut index, before) = (wal.last_index().0, names(&fs));
+    let mut index = wal.last_index().0;
+    let before = names(&fs);
     while names(&fs) == before {
         index += 1;
         wal.append(&[entry(index, 30, 200)]).unwrap();

@@ -152,7 +152,8 @@ impl Wal {
         }
         self.segment.grow(out.len() as u64, self.options.preallocate_bytes)?;
         payloads.clear();
-        (*size, *before) = (0, None);
+        *size = 0;
+        *before = None;
         self.segment.write(out, chain)?;
         self.segment.sync()?;
         self.syncs += 1;
@@ -229,7 +230,8 @@ impl Wal {
     fn let_go(&mut self, gone: &[Extent]) -> Result<(), StoreError> {
         let before = self.spares.len();
         for extent in gone {
-            let (path, bytes) = (format::path(extent.sequence), extent.bytes);
+            let path = format::path(extent.sequence);
+            let bytes = extent.bytes;
             if self.spares.len() == SPARES || bytes > 2 * self.options.segment_bytes {
                 self.gone.push_back(Spare { path, bytes });
                 continue;

@@ -77,7 +77,9 @@ const SAME: usize = 1 << 14;
 
 impl Default for Bounds {
     fn default() -> Self {
-        let (lag_events, lag_bytes, part_events) = (1_000, 4 << 20, 2_048);
+        let lag_events = 1_000;
+        let lag_bytes = 4 << 20;
+        let part_events = 2_048;
         Self { watches: 10_000, watches_per_session: 128, lag_events, lag_bytes, part_events }
     }
 }
@@ -231,8 +233,10 @@ impl Watches {
         if let Some((_, at)) = progress {
             self.due.insert((at, name));
         }
-        let (keys, filters) = (Keys::of(&watch.keys), watch.filters.clone());
-        let (previous, place) = (Previous::of(begin), Place::Full);
+        let keys = Keys::of(&watch.keys);
+        let filters = watch.filters.clone();
+        let previous = Previous::of(begin);
+        let place = Place::Full;
         self.watches.insert(name, Watch { keys, filters, previous, progress, next, place });
         let connection = self.connections.entry(name.0).or_default();
         connection.watches += 1;
@@ -378,7 +382,9 @@ impl Watches {
         }
         let ahead = self.queue.range((self.sweep, (0, 0))..).next();
         let Some((from, _)) = ahead.or(self.queue.first()).copied() else { return false };
-        let (last, mut to, mut count) = (self.told, self.told, 0);
+        let last = self.told;
+        let mut to = self.told;
+        let mut count = 0;
         let known = history.from(from).take_while(|change| change.revision() <= last);
         each_revision(known, |changes| {
             if count >= self.bounds.part_events {
@@ -406,7 +412,8 @@ impl Watches {
     /// are told from the revision `behind` on.
     fn tell(&mut self, changes: &[&KeyChange], behind: Option<u64>, out: &mut Notices) {
         let index = if behind.is_some() { &self.behind } else { &self.live };
-        let (revision, mut telling) = (revision_of(changes), Telling::of(changes));
+        let revision = revision_of(changes);
+        let mut telling = Telling::of(changes);
         let mut places = Vec::new();
         for name in watching(index, changes) {
             let Some(watch) = self.watches.get(&name) else { continue };
@@ -458,7 +465,8 @@ impl Watches {
 
 /// Who watches any of these keys, each once.
 fn watching(index: &Index, changes: &[&KeyChange]) -> Vec<Name> {
-    let (mut names, mut distinct) = (Vec::new(), 0);
+    let mut names = Vec::new();
+    let mut distinct = 0;
     for change in changes {
         index.watching(change.key(), |name| names.push(name));
         // Many keys, each watched by as many: what is the same goes before it takes much room.

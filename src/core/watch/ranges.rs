@@ -80,8 +80,11 @@ impl Ranges {
 
 fn insert(link: &mut Link, range: &Range, name: Name, priority: u64) {
     let Some(node) = link else {
-        let (names, furthest) = (BTreeSet::from([name]), range.1.clone());
-        let (range, left, right) = (range.clone(), None, None);
+        let names = BTreeSet::from([name]);
+        let furthest = range.1.clone();
+        let range = range.clone();
+        let left = None;
+        let right = None;
         *link = Some(Box::new(Node { range, names, priority, furthest, left, right }));
         return;
     };
@@ -134,7 +137,8 @@ fn remove(link: &mut Link, range: &Range, name: Name) {
         Ordering::Equal => {
             node.names.remove(&name);
             if node.names.is_empty() {
-                let (left, right) = (node.left.take(), node.right.take());
+                let left = node.left.take();
+                let right = node.right.take();
                 *link = joined(left, right);
                 return;
             }
@@ -203,10 +207,12 @@ mod tests {
         fn it_finds_what_a_walk_of_all_finds(
             ops in prop::collection::vec((any::<bool>(), 0..8u32, 0..8u32, 0..6u64), 0..80),
         ) {
-            let (mut ranges, mut all) = (Ranges::default(), BTreeSet::new());
+            let mut ranges = Ranges::default();
+            let mut all = BTreeSet::new();
             for (is_added, start, length, name) in ops {
                 let end = if length == 0 { End::Open } else { End::Before(key(start + length)) };
-                let (range, name) = ((key(start), end), (name / 2, name % 2));
+                let range = (key(start), end);
+                let name = (name / 2, name % 2);
                 if is_added {
                     ranges.insert(&range, name);
                     all.insert((range, name));

@@ -78,8 +78,8 @@ impl Rig {
         for keys in revisions {
             self.revision += 1;
             for key in keys {
-                let (name, is_gone) =
-                    (Bytes::from(vec![b'a' + key / 4, b'a' + key % 4]), key % 3 == 0);
+                let name = Bytes::from(vec![b'a' + key / 4, b'a' + key % 4]);
+                let is_gone = key % 3 == 0;
                 let value = (!is_gone).then_some(&[7; 50][..]);
                 self.history.happened(self.revision, &name, value);
                 let kind = if is_gone { EventKind::Delete } else { EventKind::Put };
@@ -97,12 +97,11 @@ impl Rig {
         let op = WatchOp::Begin(watch.clone().into());
         self.watches.request(name.0, name.1, &op, self.now, &self.history, &mut out);
         let from = if watch.from_revision == 0 { self.revision + 1 } else { watch.from_revision };
-        let (keys, filters) = (watch.keys.clone(), watch.filters.clone());
+        let keys = watch.keys.clone();
+        let filters = watch.filters.clone();
         let asked = Asked { keys, filters, from, told: Vec::new(), progress: 0, ended: false };
-        let (all, here) = (
-            self.watches.len(),
-            self.asked.iter().filter(|(of, asked)| of.0 == name.0 && !asked.ended),
-        );
+        let all = self.watches.len();
+        let here = self.asked.iter().filter(|(of, asked)| of.0 == name.0 && !asked.ended);
         let is_new = self.asked.get(&name).is_none_or(|asked| asked.ended);
         let here = here.count();
         let notices: Vec<_> = out.into_iter().flat_map(|(_, notices)| notices).collect();
@@ -344,7 +343,8 @@ fn a_long_way_through_the_history_is_taken_in_parts_and_holds_up_nobody_near() {
     };
     begin(1, 2);
     begin(2, last);
-    let (mut parts, mut near) = (0, None);
+    let mut parts = 0;
+    let mut near = None;
     loop {
         let mut out = Notices::default();
         let more = watches.catch_up(&history, &mut out);
@@ -432,12 +432,14 @@ fn what_is_too_long_to_be_told_ends_a_watch_with_the_revision_to_go_on_from() {
 /// What a node does with a log of these puts of one key.
 fn apply(state: &mut StateMachine, values: std::ops::Range<u64>) {
     let put = |value: u64| {
-        let (key, value) = (Bytes::from("a"), Bytes::from(value.to_string()));
+        let key = Bytes::from("a");
+        let value = Bytes::from(value.to_string());
         let op = WriteOp::Put { key, value, return_previous: false, lease: 0 };
         Command::Write { session: 0, id: 0, acked: 0, value_bytes: 100, op }
     };
     for command in values.map(put) {
-        let (index, payload) = (state.applied().next(), Payload::Command(command.encode()));
+        let index = state.applied().next();
+        let payload = Payload::Command(command.encode());
         state.apply(&Entry { term: Term(1), index, payload });
     }
 }

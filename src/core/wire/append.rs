@@ -62,7 +62,8 @@ pub(super) fn read(body: &[u8]) -> Option<Message> {
         return None;
     };
     let prev = Position { term: Term(prev_term.uint()?), index: Index(prev_index.uint()?) };
-    let (term, commit) = (Term(term.uint()?), Index(commit.uint()?));
+    let term = Term(term.uint()?);
+    let commit = Index(commit.uint()?);
     // Each takes four bytes at least: a count that lies reserves no more than the message.
     let mut entries = Vec::with_capacity(count.min(shared.len() / 4));
     for _ in 0..count {

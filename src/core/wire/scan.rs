@@ -235,7 +235,8 @@ impl<'a> Reader<'a> {
         names: [&str; N],
         max_depth: usize,
     ) -> Result<Picked<'a, N>, ScanError> {
-        let (mut found, mut other) = ([None; N], None);
+        let mut found = [None; N];
+        let mut other = None;
         for _ in 0..pairs {
             let name = Reader::new(self.raw(max_depth)?).token()?.bytes();
             let value = self.raw(max_depth)?;

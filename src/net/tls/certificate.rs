@@ -62,7 +62,8 @@ pub fn judge_issuer(certificate: &CertificateDer<'_>, cas: &[u8]) -> Result<(), 
     let anchors: Vec<_> =
         cas.iter().filter_map(|ca| webpki::anchor_from_trusted_cert(ca).ok()).collect();
     let parsed = webpki::EndEntityCert::try_from(certificate).map_err(|error| error.to_string())?;
-    let (algorithms, usage) = (webpki::ALL_VERIFICATION_ALGS, webpki::KeyUsage::client_auth());
+    let algorithms = webpki::ALL_VERIFICATION_ALGS;
+    let usage = webpki::KeyUsage::client_auth();
     let judged =
         parsed.verify_for_usage(algorithms, &anchors, &[], UnixTime::now(), usage, None, None);
     judged.map(drop).map_err(|error| error.to_string())
@@ -80,7 +81,8 @@ pub fn day(seconds: u64) -> String {
 pub fn date(seconds: u64) -> (u64, u8, u8) {
     // Howard Hinnant, "chrono-Compatible Low-Level Date Algorithms", civil_from_days.
     let days = seconds / 86_400 + 719_468;
-    let (era, of_era) = (days / 146_097, days % 146_097);
+    let era = days / 146_097;
+    let of_era = days % 146_097;
     let year = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
     let of_year = of_era - (365 * year + year / 4 - year / 100);
     let from_march = (5 * of_year + 2) / 153;
@@ -139,7 +141,8 @@ fn seconds((tag, text): (u8, &[u8])) -> Option<u64> {
 /// The days from 1970 to a date; the inverse of [`day`].
 fn days(year: u64, month: u64, day: u64) -> Option<u64> {
     let year = year - u64::from(month <= 2);
-    let (era, of_era) = (year / 400, year % 400);
+    let era = year / 400;
+    let of_era = year % 400;
     let from_march = (month + 9) % 12;
     let of_year = (153 * from_march + 2) / 5 + day.checked_sub(1)?;
     (era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year).checked_sub(719_468)

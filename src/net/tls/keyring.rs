@@ -285,7 +285,8 @@ fn client(
     let builder = ClientConfig::builder_with_provider(Arc::clone(provider));
     let builder = builder.with_safe_default_protocol_versions()?;
     let builder = if role == Role::Member {
-        let (roots, provider) = (Arc::clone(roots), Arc::clone(provider));
+        let roots = Arc::clone(roots);
+        let provider = Arc::clone(provider);
         let members = Arc::new(Members { roots, provider });
         builder.dangerous().with_custom_certificate_verifier(members)
     } else {
@@ -309,7 +310,8 @@ fn server(
     let builder = if role == (Role::Server { clients_prove: false }) {
         builder.with_no_client_auth()
     } else {
-        let (roots, provider) = (Arc::clone(roots), Arc::clone(provider));
+        let roots = Arc::clone(roots);
+        let provider = Arc::clone(provider);
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
         let verifier = verifier.map_err(|error| format!("{}: {error}", ca.display()))?;
         builder.with_client_cert_verifier(verifier)

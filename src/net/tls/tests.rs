@@ -71,14 +71,16 @@ async fn echoed(server: &Arc<Keyring>, client: &Arc<Keyring>) -> Result<Stream, 
 #[tokio::test]
 async fn what_is_refused_is_refused_with_the_reason_and_a_command() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (ours, theirs) = (dir.path().join("ca.pem"), dir.path().join("other.pem"));
-    let (signer, _other) = (ca(&ours), ca(&theirs));
+    let ours = dir.path().join("ca.pem");
+    let theirs = dir.path().join("other.pem");
+    let signer = ca(&ours);
+    let _other = ca(&theirs);
     let good = leaf(&signer, dir.path(), "good", "127.0.0.1", 2090);
     let named = leaf(&signer, dir.path(), "named", "db.example", 2090);
     let old = leaf(&signer, dir.path(), "old", "127.0.0.1", 2020);
     let server = |pair| keyring(&ours, Some(pair), Role::Server { clients_prove: false });
-    let (client, stranger) =
-        (keyring(&ours, None, Role::Client), keyring(&theirs, None, Role::Client));
+    let client = keyring(&ours, None, Role::Client);
+    let stranger = keyring(&theirs, None, Role::Client);
     assert!(echoed(&server(&good), &client).await.expect("all is well").is_encrypted());
     let cases = [
         (server(&good), &stranger, "not signed by a CA that is trusted here"),

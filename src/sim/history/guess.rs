@@ -17,7 +17,8 @@ pub(super) fn explains(operations: &[&Operation]) -> bool {
         order.push((index, is_read, operation.invoked, operation, told));
     }
     order.sort_by_key(|(index, is_read, invoked, ..)| (*index, *is_read, *invoked));
-    let (mut state, mut newest): (State, u64) = (None, 0);
+    let mut state: State = None;
+    let mut newest: u64 = 0;
     for (_, _, invoked, operation, told) in order {
         if operation.ended.is_some_and(|ended| ended < newest) {
             return false;

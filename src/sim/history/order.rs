@@ -210,7 +210,8 @@ impl<'a> Floors<'a> {
         let mut highest: Option<Floor<'a>> = None;
         for floor in &mut by_end {
             if let Some(highest) = highest.filter(|highest| highest.index > floor.index) {
-                (floor.index, floor.operation) = (highest.index, highest.operation);
+                floor.index = highest.index;
+                floor.operation = highest.operation;
             }
             highest = Some(*floor);
         }

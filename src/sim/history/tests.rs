@@ -104,9 +104,11 @@ impl Run {
 
     /// What clients do with a store that is then lost; they were answered all the same.
     fn elsewhere(&mut self, act: impl FnOnce(&mut Self)) {
-        let (machine, log) = (self.machine.clone(), self.log.clone());
+        let machine = self.machine.clone();
+        let log = self.log.clone();
         act(self);
-        (self.machine, self.log) = (machine, log);
+        self.machine = machine;
+        self.log = log;
     }
 
     /// What an operation was told, to falsify it.

@@ -213,7 +213,8 @@ impl<'a> Search<'a> {
         pair(&mut maybes);
         let taken = vec![0; (calls.len() + maybes.len()).div_ceil(64)];
         let list = List::new(&times);
-        let (memo, path) = (Memo::default(), Vec::new());
+        let memo = Memo::default();
+        let path = Vec::new();
         Self { calls, maybes, list, taken, state: None, memo, path, chain, is_limited: false }
     }
 
@@ -379,10 +380,12 @@ impl List {
             entries.push((*ended, true, 2 * operation + 2));
         }
         entries.sort_unstable();
-        let (mut next, mut previous) = (vec![0; entries.len() + 1], vec![0; entries.len() + 1]);
+        let mut next = vec![0; entries.len() + 1];
+        let mut previous = vec![0; entries.len() + 1];
         let mut last = 0;
         for (_, _, entry) in entries {
-            (next[last], previous[entry]) = (entry, last);
+            next[last] = entry;
+            previous[entry] = last;
             last = entry;
         }
         previous[0] = last;
@@ -411,7 +414,8 @@ impl List {
     /// Takes out a call and its return.
     fn lift(&mut self, call: usize) {
         for entry in [call, call + 1] {
-            let (next, previous) = (self.next[entry], self.previous[entry]);
+            let next = self.next[entry];
+            let previous = self.previous[entry];
             self.next[previous] = next;
             self.previous[next] = previous;
         }
@@ -420,7 +424,8 @@ impl List {
     /// Puts back what was lifted last.
     fn unlift(&mut self, call: usize) {
         for entry in [call + 1, call] {
-            let (next, previous) = (self.next[entry], self.previous[entry]);
+            let next = self.next[entry];
+            let previous = self.previous[entry];
             self.next[previous] = entry;
             self.previous[next] = entry;
         }

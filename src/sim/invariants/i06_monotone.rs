@@ -74,7 +74,8 @@ impl Invariant for Monotone {
                 if status.commit < shown.commit || status.applied < shown.applied {
                     return Err(format!("node {node} goes back to commit {}", status.commit));
                 }
-                (shown.commit, shown.applied) = (status.commit, status.applied);
+                shown.commit = status.commit;
+                shown.applied = status.applied;
             }
             _ => {}
         }

@@ -18,7 +18,8 @@ pub(super) struct PromisesAreDurable;
 
 fn broken(known: &Known, from: NodeId, to: NodeId, message: &Message) -> Option<&'static str> {
     let image = known.nodes.get(&from)?;
-    let (durable, term) = (image.durable_hard_state, message.term());
+    let durable = image.durable_hard_state;
+    let term = message.term();
     match message {
         Message::PreVote { .. } | Message::PreVoteReply { granted: true, .. } => return None,
         Message::RequestVote { .. } => {

@@ -43,7 +43,9 @@ impl Invariant for AtMostOnce {
         if known.newly_executed.is_none() || !execution.fresh || execution.session == 0 {
             return Ok(());
         }
-        let (session, id, index) = (execution.session, execution.id, execution.index);
+        let session = execution.session;
+        let id = execution.id;
+        let index = execution.index;
         match self.executed.insert((session, id), index) {
             None => Ok(()),
             Some(first) => Err(format!(

@@ -74,7 +74,9 @@ impl ClientOutcomes {
         if !worked || execution.op.is_none() {
             return Ok(());
         }
-        let (session, id, index) = (execution.session, execution.id, execution.index);
+        let session = execution.session;
+        let id = execution.id;
+        let index = execution.index;
         let Some(call) = self.posted.get(&(session, id)) else {
             if does_nothing(execution) {
                 return Ok(());

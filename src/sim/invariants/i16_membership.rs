@@ -64,7 +64,8 @@ impl MembershipOfTheLog {
                     "node {node} has at {at} members that do not complete the change at {before}"
                 ));
             }
-            let (before_it, after_it) = (voters(old), voters(membership));
+            let before_it = voters(old);
+            let after_it = voters(membership);
             let joins = membership.is_joint() && membership.outgoing == before_it;
             if !old.is_joint() && before_it != after_it && !joins {
                 return Err(format!(
@@ -94,7 +95,8 @@ impl MembershipOfTheLog {
         let own = appended.into_iter().filter(|appended| appended.term == status.term);
         for Appended { term, before, completes } in own.filter(|_| status.role == RoleKind::Leader)
         {
-            let (node, commit) = (status.id, status.commit);
+            let node = status.id;
+            let commit = status.commit;
             if before > commit {
                 return Err(format!(
                     "node {node} changes the members while those at {before} are not committed"

@@ -86,7 +86,8 @@ impl Invariant for TheDiskKeeps {
         }
         let all: usize = before.waiting.iter().map(|persist| persist.entries.len() + 3).sum();
         for count in 0..=all {
-            let (mut log, mut hard) = (before.durable_log.clone(), before.durable_hard_state);
+            let mut log = before.durable_log.clone();
+            let mut hard = before.durable_hard_state;
             let mut left = count;
             for persist in &before.waiting {
                 if !records(persist, &known.committed, &mut log, &mut hard, &mut left) {

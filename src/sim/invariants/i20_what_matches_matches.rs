@@ -26,7 +26,8 @@ impl Invariant for WhatMatchesMatches {
         let Some(leader) = known.nodes.get(node) else { return Ok(()) };
         for follower in &status.followers {
             let Some(image) = known.nodes.get(&follower.id) else { continue };
-            let (id, at) = (follower.id, follower.match_index);
+            let id = follower.id;
+            let at = follower.match_index;
             let meant = image.is_member(&status.membership, id);
             if at.0 == 0 || image.hard_state.term > status.term || !meant {
                 continue;

@@ -82,7 +82,8 @@ impl Oracle {
         let found = self.range(keys);
         self.data.retain(|key, _| !is_in(keys, key));
         self.writes += u64::from(!found.is_empty());
-        let (revision, deleted) = (self.writes + 1, found.len() as u64);
+        let revision = self.writes + 1;
+        let deleted = found.len() as u64;
         let previous = return_previous.then_some(found);
         Ok(Success::DeleteRange { revision, index, deleted, previous })
     }
@@ -93,7 +94,8 @@ impl Oracle {
         value_bytes: u64,
         index: u64,
     ) -> OpResult {
-        let (data, writes) = (self.data.clone(), self.writes);
+        let data = self.data.clone();
+        let writes = self.writes;
         let mut has_written = false;
         let result = self.branch(transaction, value_bytes, index, &mut has_written);
         self.writes = writes;

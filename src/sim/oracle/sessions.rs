@@ -66,7 +66,9 @@ impl Oracle {
         value_bytes: u64,
         op: WriteOp,
     ) -> OpResult {
-        let (index, session, id) = (execution.index, execution.session, execution.id);
+        let index = execution.index;
+        let session = execution.session;
+        let id = execution.id;
         if session == 0 {
             execution.fresh = true;
             return self.operate_and_note(op, value_bytes, index);

@@ -167,7 +167,8 @@ fn workload(chance: &mut Chance) -> Workload {
     let clients = chance.pick(&[1, 2, 3, 4, 5, 6, 8]);
     // About 20 to 200 calls a second in all.
     let mean_us = chance.pick(&[5_000, 10_000, 20_000, 30_000, 50_000]);
-    let (outstanding, keys) = (chance.pick(&[1, 1, 2, 4, 8]), chance.pick(&[1, 2, 3, 5, 10, 20]));
+    let outstanding = chance.pick(&[1, 1, 2, 4, 8]);
+    let keys = chance.pick(&[1, 2, 3, 5, 10, 20]);
     Workload {
         clients,
         // With too many at one key at once the search for an order never ends.
@@ -371,7 +372,8 @@ fn fault(chance: &mut Chance, kind: Kind, nodes: u64) -> Fault {
             Fault::CrashAt { node, point, power: power(chance), down_ms: ms }
         }
         Kind::CrashLoop => {
-            let (times, every_ms) = (chance.between(2, 6), chance.between(1, 150));
+            let times = chance.between(2, 6);
+            let every_ms = chance.between(1, 150);
             Fault::CrashLoop { node, times, every_ms, power: power(chance) }
         }
         Kind::CrashAll => Fault::CrashAll { power: power(chance), down_ms: ms },
@@ -392,7 +394,8 @@ fn fault(chance: &mut Chance, kind: Kind, nodes: u64) -> Fault {
             Fault::Clog { from, to, ms: long }
         }
         Kind::Storm => {
-            let (loss_percent, duplicate_percent) = (chance.between(0, 40), chance.between(0, 40));
+            let loss_percent = chance.between(0, 40);
+            let duplicate_percent = chance.between(0, 40);
             Fault::Storm { loss_percent, duplicate_percent, ms: long }
         }
         Kind::Replay => Fault::Replay { messages: chance.pick(&[1, 5, 30]) },

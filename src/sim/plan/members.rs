@@ -140,7 +140,8 @@ fn order(chance: &mut Chance, machines: u64) -> Order {
     let force = chance.percent(20);
     match chance.below(100) {
         0..35 => {
-            let (standby, old_disk_speaks) = (chance.percent(15), !chance.percent(70));
+            let standby = chance.percent(15);
+            let old_disk_speaks = !chance.percent(70);
             Order::Add { node: chance.between(1, machines), standby, old_disk_speaks }
         }
         35..50 => Order::Promote { force },

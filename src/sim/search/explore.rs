@@ -24,7 +24,9 @@ pub fn explore(start: &Start, bounds: &Bounds) -> Explored {
     search.run();
     let machines = search.reactions.machines();
     let complete = search.violation.is_none() && !search.cut_short;
-    let (states, transitions, deepest) = (search.steps.len(), search.transitions, search.deepest);
+    let states = search.steps.len();
+    let transitions = search.transitions;
+    let deepest = search.deepest;
     Explored { states, transitions, machines, deepest, complete, violation: search.violation }
 }
 

@@ -172,7 +172,8 @@ impl Machine {
                 next.step(Input::Connected { peer: *peer }, &mut outcome);
             }
             Event::Receive(packet) => {
-                let (from, message) = (packet.from, packet.message.clone());
+                let from = packet.from;
+                let message = packet.message.clone();
                 next.step(Input::Received { from, message }, &mut outcome);
             }
         }
@@ -300,8 +301,10 @@ impl Machine {
         if role == RoleKind::Follower && leader.is_some() {
             self.now = self.now + ELECTION_TIMEOUT;
         }
-        (self.role, self.term) = (role, term);
-        (self.commit, self.applied) = (commit, applied);
+        self.role = role;
+        self.term = term;
+        self.commit = commit;
+        self.applied = applied;
         self.chain = chain_of(&self.log);
         self.print = print_of(|into| {
             self.node.fingerprint(self.now, into);

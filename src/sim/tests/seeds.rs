@@ -19,7 +19,8 @@ fn every_claim_holds_in_a_hundred_short_runs() {
 #[test]
 fn a_seed_gives_the_same_run_twice() {
     for seed in 0..20 {
-        let (one, other) = (world::run(&short(seed), false), world::run(&short(seed), true));
+        let one = world::run(&short(seed), false);
+        let other = world::run(&short(seed), true);
         assert_eq!(one.watch.trace, other.watch.trace, "seed {seed}");
         assert_eq!(one.watch.tally, other.watch.tally, "seed {seed}");
         assert_eq!(one.virtual_us, other.virtual_us, "seed {seed}");

@@ -80,7 +80,8 @@ impl World {
 
     /// A client that knows these addresses.
     pub(super) fn add_client_of(&mut self, id: u64, endpoints: Vec<String>, mut chance: Chance) {
-        let (plan, now) = (&self.plan, self.now);
+        let plan = &self.plan;
+        let now = self.now;
         let habits = self.habits_of(plan.seed, id);
         let pinned = endpoints.len() == 1 && chance.percent(50);
         let config = Config {
@@ -113,7 +114,8 @@ impl World {
             return false;
         };
         let mut chance = Chance::stream(self.plan.seed, "heir", id, calls);
-        let (session, next_id) = (client.session.session(), client.session.next_id());
+        let session = client.session.session();
+        let next_id = client.session.next_id();
         // Nodes of version 0.1.0 rely on the program to hand over an id that is up to date.
         if !self.plan.upgrade_ms.is_empty() || client.will.is_none() && chance.percent(20) {
             client.will = session.map(|session| Resume { session, next_id });
@@ -124,7 +126,8 @@ impl World {
     /// Nobody hears any more what becomes of its calls.
     pub(super) fn take_over(&mut self, id: u64) {
         let Some(client) = self.clients.get_mut(&id) else { return };
-        let (resume, wall_clock) = (client.will.take(), Some(SINCE_1970 + self.now));
+        let resume = client.will.take();
+        let wall_clock = Some(SINCE_1970 + self.now);
         let config = Config { resume, wall_clock, ..client.config.clone() };
         client.session = Session::new(config, Moment(self.now));
         self.let_be(id);
@@ -181,7 +184,8 @@ impl World {
         let now = self.now;
         let Some(client) = self.clients.get_mut(&id) else { return };
         client.messages += 1;
-        let (session, message) = (client.session.session(), client.messages);
+        let session = client.session.session();
+        let message = client.messages;
         for decoded in Requests::new(frame, &Limits::default()) {
             let Ok(Decoded::Request(request)) = decoded else { continue };
             if matches!(&request.op, Op::Hello(hello) if hello.session.is_some()) {
@@ -197,7 +201,9 @@ impl World {
             let open = client.open.values().find(|(_, op)| *op == request.op);
             let Some(call) = known.or(open.map(|(call, _)| *call)) else { continue };
             client.posted.insert(key, call);
-            let (client, id, acked) = (id, request.id, request.acked);
+            let client = id;
+            let id = request.id;
+            let acked = request.acked;
             self.observer.tell(now, &Fact::Posted { client, call, session, id, acked, message });
         }
     }

@@ -16,7 +16,8 @@ use crate::plan::Point;
 impl World {
     /// A fact for a node that is up; it drains soon, with all that arrives until then.
     pub(super) fn feed(&mut self, id: NodeId, input: Input) {
-        let (now, drain_us) = (self.now, self.plan.knobs.drain_us);
+        let now = self.now;
+        let drain_us = self.plan.knobs.drain_us;
         let window = self.plan.knobs.window;
         let machine = self.machine_mut(id);
         let local = machine.clock.at(now);
@@ -76,7 +77,8 @@ impl World {
     /// Drains, and does what comes of it. A look at the deadlines that gives nothing is not
     /// worth a word.
     fn act(&mut self, id: NodeId, only_deadlines: bool) {
-        let (now, window) = (self.now, self.plan.knobs.window);
+        let now = self.now;
+        let window = self.plan.knobs.window;
         let machine = self.machine_mut(id);
         let local = machine.clock.at(now);
         let Some(process) = &mut machine.process else { return };
@@ -182,7 +184,8 @@ impl World {
     // ---- the log ----
 
     fn begin_sync(&mut self, id: NodeId) {
-        let (now, disks) = (self.now, self.plan.disks.clone());
+        let now = self.now;
+        let disks = self.plan.disks.clone();
         let machine = self.machine_mut(id);
         let slow = machine.chance.millionths(disks.slow_millionths);
         let takes = disks.sync_us + machine.chance.around(disks.jitter_us);
@@ -254,9 +257,11 @@ impl World {
     // ---- the state ----
 
     pub(super) fn hand_to_state(&mut self, id: NodeId, work: Work) {
-        let (now, apply_us) = (self.now, self.plan.knobs.apply_us);
+        let now = self.now;
+        let apply_us = self.plan.knobs.apply_us;
         let machine = self.machine_mut(id);
-        let (at, epoch) = (now + apply_us * machine.slow, machine.epoch);
+        let at = now + apply_us * machine.slow;
+        let epoch = machine.epoch;
         let Some(process) = &mut machine.process else { return };
         process.work.push_back(work);
         if process.work.len() == 1 {
@@ -269,7 +274,8 @@ impl World {
         if !self.runs(id, epoch, || Event::Apply { node: id, epoch }) {
             return;
         }
-        let (now, apply_us) = (self.now, self.plan.knobs.apply_us);
+        let now = self.now;
+        let apply_us = self.plan.knobs.apply_us;
         let machine = self.machine_mut(id);
         let at = now + apply_us * machine.slow;
         let Some(process) = &mut machine.process else { return };

@@ -132,7 +132,8 @@ impl World {
             let machine = self.machine_mut(id);
             machine.paused_until = machine.paused_until.min(now);
             machine.stalled_until = machine.stalled_until.min(now);
-            (machine.slow, machine.armed) = (1, None);
+            machine.slow = 1;
+            machine.armed = None;
         }
         self.queue.release(now);
         self.mend(&core, &mut chance);
@@ -168,7 +169,8 @@ impl World {
                 let listens = core.contains(from) && [2, 3].contains(into) && !core.contains(to);
                 let cuts = u64::from(!(inside || speaks || listens));
                 if let Some(link) = self.network.link(*from, *to) {
-                    (link.cuts, link.clogs) = (cuts, 0);
+                    link.cuts = cuts;
+                    link.clogs = 0;
                 }
                 open.push((*from, *to));
             }

@@ -128,7 +128,8 @@ impl World {
             return;
         }
         let machine = self.machine(node);
-        let (stands, epoch) = (machine.is_up(), machine.epoch);
+        let stands = machine.is_up();
+        let epoch = machine.epoch;
         if let Some(known) = self.conns.get_mut(&conn) {
             known.epoch = epoch;
             self.queue.push(self.now + latency, Event::Opened { conn, stands });
@@ -168,7 +169,9 @@ impl World {
         let clients: Vec<u64> = self.ends.keys().copied().collect();
         for client in clients {
             if let Some(end) = self.ends.get_mut(&client) {
-                (end.conn, end.wake_at, end.spins) = (None, u64::MAX, 0);
+                end.conn = None;
+                end.wake_at = u64::MAX;
+                end.spins = 0;
             }
             self.noticed(client, &Noticed::Lost);
         }

@@ -196,7 +196,8 @@ impl World {
 
     /// The leader is told to hand leadership over.
     fn transfer(&mut self, to: Target) {
-        let (now, to) = (self.now, self.resolve(to));
+        let now = self.now;
+        let to = self.resolve(to);
         let Some(id) = self.leader() else { return };
         let Some(process) = &mut self.machine_mut(id).process else { return };
         let ticket = process.ticket(Waiting::Nobody);
@@ -226,12 +227,14 @@ impl World {
                 self.cut(pairs, Some(ms));
             }
             Fault::Reset { a, b } => {
-                let (a, b) = (self.resolve(a), self.resolve(b));
+                let a = self.resolve(a);
+                let b = self.resolve(b);
                 self.break_link(a, b);
                 self.break_link(b, a);
             }
             Fault::Clog { from, to, ms } => {
-                let (from, to) = (self.resolve(from), self.resolve(to));
+                let from = self.resolve(from);
+                let to = self.resolve(to);
                 if let Some(link) = self.network.link(from, to) {
                     link.clogs += 1;
                     self.queue.push(now + ms * 1_000, Event::Lift(Lift::Clog(from, to)));

@@ -73,14 +73,16 @@ fn numbered(op: WriteOp, mut chance: Chance) -> WriteOp {
 
 impl World {
     fn limits(&self) -> Limits {
-        let (window, session_ttl_ms) = (self.plan.knobs.window, self.plan.knobs.session_ttl_ms);
+        let window = self.plan.knobs.window;
+        let session_ttl_ms = self.plan.knobs.session_ttl_ms;
         Limits { window, session_ttl_ms, ..Limits::default() }
     }
 
     /// Bytes have reached the node.
     pub(super) fn at_node(&mut self, conn: u64, frame: &Bytes) {
         let Some(known) = self.conns.get(&conn).filter(|known| !known.mute) else { return };
-        let (node, epoch) = (known.node, known.epoch);
+        let node = known.node;
+        let epoch = known.epoch;
         if self.requeue_if_paused(node, || Event::ToNode { conn, frame: frame.clone() }) {
             return;
         }
@@ -239,8 +241,10 @@ impl World {
     }
 
     fn welcome(&self, session: u64, node: NodeId) -> Welcome {
-        let (limits, leader) = (self.limits(), self.leader_of(node));
-        let (cluster, version) = ("simulated".to_owned(), String::new());
+        let limits = self.limits();
+        let leader = self.leader_of(node);
+        let cluster = "simulated".to_owned();
+        let version = String::new();
         let store = self.store_of(node);
         Welcome { session, node, leader, cluster, version, limits, store, next_id: 0 }
     }
@@ -267,7 +271,8 @@ impl World {
     fn propose(&mut self, conn: u64, command: &Command, waiting: Waiting) {
         let Some(&Conn { node, token, .. }) = self.conns.get(&conn) else { return };
         self.found_store(node);
-        let (now, mut bytes) = (self.now, BytesMut::new());
+        let now = self.now;
+        let mut bytes = BytesMut::new();
         command.encode_by(token, &mut bytes);
         let bytes = bytes.freeze();
         if self.postponed(node, &bytes).is_some() {
@@ -275,7 +280,8 @@ impl World {
         }
         let Some(process) = &mut self.machine_mut(node).process else { return };
         let ticket = process.ticket(waiting);
-        let (command, lease) = (Some(&bytes), None);
+        let command = Some(&bytes);
+        let lease = None;
         self.observer.tell(now, &Fact::Asked { node, ticket, command, lease });
         self.feed(node, Input::Propose(vec![(ticket, bytes)]));
     }

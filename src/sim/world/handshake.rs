@@ -97,7 +97,8 @@ impl World {
     pub(super) fn shake_hands(&mut self, from: NodeId, to: NodeId) -> bool {
         self.old_disk_speaks(from, to);
         let (dials, accepts) = self.disks(from, to);
-        let (from_added, to_added) = (self.machine(from).added(), self.machine(to).added());
+        let from_added = self.machine(from).added();
+        let to_added = self.machine(to).added();
         let there = self.machine_mut(from).judge(to, accepts, to_added);
         let back = self.machine_mut(to).judge(from, dials, from_added);
         for verdict in [there, back] {
@@ -133,7 +134,8 @@ impl World {
     /// Whether a receiver ends the connection on which a message came: its sender was removed, or came
     /// with a former disk before the receiver could know.
     pub(super) fn is_cut_off(&mut self, from: NodeId, to: NodeId) -> bool {
-        let (incarnation, added) = (self.machine(from).incarnation, self.machine(from).added());
+        let incarnation = self.machine(from).incarnation;
+        let added = self.machine(from).added();
         match self.machine_mut(to).judge(from, incarnation, added) {
             Err(TurnedAway::Removed) => {
                 self.observer.sometimes(Sometimes::RemovedNodeSpoke);

@@ -43,7 +43,8 @@ impl World {
         // Damage that nothing depends on, such as to the header of a segment that is still empty,
         // is made good. What was found must be what was synced, as at every start (I17).
         machine.rotten = false;
-        let (bytes, epoch) = (quorate_core::store::LogStore::bytes(&process.wal), machine.epoch);
+        let bytes = quorate_core::store::LogStore::bytes(&process.wal);
+        let epoch = machine.epoch;
         machine.process = Some(process);
         machine.paused_until = 0;
         if started.recovered.torn.is_some() {
@@ -59,7 +60,8 @@ impl World {
             observer.sometimes(Sometimes::UnsyncedSurvived);
         }
         observer.tally.starts += 1;
-        let (hard_state, log) = (recovered.hard_state, recovered.entries.as_slice());
+        let hard_state = recovered.hard_state;
+        let log = recovered.entries.as_slice();
         let base = recovered.base;
         observer
             .tell(now, &Fact::Started { node: id, hard_state, raised, base, log, state, reset });
@@ -163,7 +165,8 @@ impl World {
     /// Of the write and sync that were going on, some had been done.
     fn leave_half_written(&mut self, id: NodeId) {
         let machine = self.machines.get_mut(&id).expect("only nodes that are there are named");
-        let (half, at) = (machine.chance.percent(60), machine.chance.between(1, 3));
+        let half = machine.chance.percent(60);
+        let at = machine.chance.between(1, 3);
         let knobs = &self.plan.knobs;
         if !half || machine.process.as_ref().is_none_or(|process| process.syncing.is_empty()) {
             return;

@@ -232,10 +232,17 @@ impl Machine {
         self.incarnation += 1;
         self.fs = new_disk();
         self.met.clear();
-        (self.joins, self.fresh) = (true, true);
-        (self.gone, self.rotten, self.retired) = (false, false, false);
-        (self.checkpoint, self.trimmed, self.full) = (None, false, false);
-        (self.armed, self.power_goes, self.down_us) = (None, None, 0);
+        self.joins = true;
+        self.fresh = true;
+        self.gone = false;
+        self.rotten = false;
+        self.retired = false;
+        self.checkpoint = None;
+        self.trimmed = false;
+        self.full = false;
+        self.armed = None;
+        self.power_goes = None;
+        self.down_us = 0;
     }
 
     pub(super) fn is_up(&self) -> bool {
@@ -299,7 +306,8 @@ impl Machine {
         let pieces = self.fs.unsynced() as u64;
         let chance = &mut self.chance;
         let count = usize::try_from(chance.below(pieces + 1)).unwrap_or(0);
-        let (mask, cut) = (chance.draw(), usize::try_from(chance.below(400)).unwrap_or(0));
+        let mask = chance.draw();
+        let cut = usize::try_from(chance.below(400)).unwrap_or(0);
         match power {
             Power::Process => self.fs.crash(Crash::Nothing),
             Power::Synced => self.fs.crash(Crash::SyncedOnly),
@@ -315,7 +323,8 @@ impl Machine {
         let knobs = &plan.knobs;
         self.set_disk_faults(knobs, Faults::default());
         let identity = Identity { cluster: 7, node: self.id, incarnation: self.incarnation };
-        let (segment_bytes, preallocate_bytes) = (knobs.segment_bytes, knobs.preallocate_bytes);
+        let segment_bytes = knobs.segment_bytes;
+        let preallocate_bytes = knobs.preallocate_bytes;
         let options = Options { segment_bytes, preallocate_bytes, identity };
         // The node gets what it needs; all of it is looked at.
         let mut all = inspect(&self.fs, &options)?;
@@ -331,7 +340,8 @@ impl Machine {
             wal.save_hard_state(first.hard_state)?;
             wal.append(&first.entries)?;
             wal.sync()?;
-            (recovered.hard_state, recovered.entries) = (first.hard_state, first.entries);
+            recovered.hard_state = first.hard_state;
+            recovered.entries = first.entries;
             all = recovered.clone();
         }
         self.epoch += 1;
@@ -357,7 +367,8 @@ impl Machine {
         let started = Started { recovered: all, state: state.position(), raised, reset };
         self.trimmed = boot.base.index.0 > boot.settled.entries;
         let node = Node::new(self.config(plan), boot, self.clock.at(now));
-        let (lag_events, part_events) = (plan.upkeep.lag_events, plan.upkeep.part_events);
+        let lag_events = plan.upkeep.lag_events;
+        let part_events = plan.upkeep.part_events;
         let bounds = Bounds { lag_events, part_events, ..Bounds::default() };
         let publisher = Publisher::of(&mut state, bounds, plan.upkeep.history_bytes);
         let process = Process {

@@ -23,7 +23,8 @@ impl World {
 
     /// To be called when nothing is under way any more.
     pub(super) fn make_anew(&mut self) {
-        let (now, seed) = (self.now, self.plan.seed);
+        let now = self.now;
+        let seed = self.plan.seed;
         for id in self.ids() {
             // What was scheduled before is void.
             let epoch = self.machine(id).epoch + 1;
@@ -32,7 +33,8 @@ impl World {
         }
         self.network = Network::new(seed, self.plan.nodes, self.plan.machines());
         self.network.calm = true;
-        (self.calm, self.silent) = (false, false);
+        self.calm = false;
+        self.silent = false;
         // What was on its way ends with the processes; each client notices that its connection does.
         self.queue = Queue::default();
         self.errands.clear();

@@ -145,7 +145,9 @@ impl World {
     }
 
     fn fate(&mut self, from: NodeId, to: NodeId) -> (Fate, u64) {
-        let (now, plan, calm) = (self.now, self.plan.network.clone(), self.network.calm);
+        let now = self.now;
+        let plan = self.plan.network.clone();
+        let calm = self.network.calm;
         let (loss, double) = self.network.storm;
         let Some(link) = self.network.link(from, to) else { return (Fate::Lost, 0) };
         let connection = if plan.streams { link.connection } else { 0 };
@@ -195,7 +197,9 @@ impl World {
         if self.requeue_if_paused(*to, || Event::Deliver(packet.clone())) {
             return;
         }
-        let (from, to, message) = (*from, *to, message.clone());
+        let from = *from;
+        let to = *to;
+        let message = message.clone();
         if self.is_cut_off(from, to) {
             return self.break_link(from, to);
         }
@@ -285,7 +289,8 @@ impl World {
             self.queue.push(again, Event::Dial { from, to });
             return;
         }
-        (link.connected, link.dials) = (true, false);
+        link.connected = true;
+        link.dials = false;
         link.last_arrival = now;
         self.exchange_levels(from, to);
         self.feed(from, Input::Connected { peer: to });

@@ -77,7 +77,9 @@ impl Wish {
         match self {
             Wish::Member { standby } => {
                 let role = if standby { MemberRole::Standby } else { MemberRole::Learner };
-                let (peer, client, added) = (String::new(), format!("n{node}"), Index(0));
+                let peer = String::new();
+                let client = format!("n{node}");
+                let added = Index(0);
                 vec![Change::Add(Member { id: node, peer, client, role, added })]
             }
             Wish::Promoted => learners.collect(),

@@ -15,9 +15,12 @@ use crate::facts::Fact;
 impl World {
     /// A leader sees to it that the store has a number and a history.
     pub(super) fn found_store(&mut self, id: NodeId) {
-        let (now, history_bytes) = (self.now, self.plan.upkeep.history_bytes as u64);
+        let now = self.now;
+        let history_bytes = self.plan.upkeep.history_bytes as u64;
         let machine = self.machine_mut(id);
-        let (local, leads, epoch) = (machine.clock.at(now), machine.leads(), machine.epoch);
+        let local = machine.clock.at(now);
+        let leads = machine.leads();
+        let epoch = machine.epoch;
         let number = drawn(Chance::stream(self.plan.seed, "store", id.0, epoch).draw());
         let Some(process) = &mut self.machine_mut(id).process else { return };
         let mut lacks = process.state.lacks(number, history_bytes);
@@ -42,7 +45,8 @@ impl World {
         let ticketed = ticketed.map(|(command, waiting)| (process.ticket(waiting), command));
         let ticketed: Vec<(Ticket, Bytes)> = ticketed.collect();
         for (ticket, command) in &ticketed {
-            let (ticket, command) = (*ticket, Some(command));
+            let ticket = *ticket;
+            let command = Some(command);
             self.observer.tell(self.now, &Fact::Asked { node: id, ticket, command, lease: None });
         }
         let tickets = ticketed.iter().map(|(ticket, _)| *ticket).collect();
@@ -56,7 +60,8 @@ impl World {
         let machine = self.machine_mut(id);
         let local = machine.clock.at(now);
         let Some(process) = &mut machine.process else { return };
-        let (leads, timed) = (process.node.has_applied_what_was_before(), process.timed());
+        let leads = process.node.has_applied_what_was_before();
+        let timed = process.timed();
         let Some(advance_ms) = process.pacemaker.due(local, leads, timed) else {
             return self.refuse_renewals(id);
         };
@@ -103,7 +108,8 @@ impl Process {
     fn timed(&self) -> Timed {
         let summary = self.state.summary();
         let count = usize::try_from(summary.sessions + summary.leases).unwrap_or(usize::MAX);
-        let (next_end, has_renewals) = (self.state.next_end(), !self.renewals.is_empty());
+        let next_end = self.state.next_end();
+        let has_renewals = !self.renewals.is_empty();
         Timed { count, next_end, has_renewals }
     }
 }

@@ -94,8 +94,10 @@ impl World {
         let number = process.pieces;
         sending.number = number;
         let chunk = sending.state.chunk(&sending.after, upkeep.piece_bytes);
-        let (position, after) = (sending.state.position(), sending.after.clone());
-        let (bytes, done) = (chunk.bytes, chunk.done);
+        let position = sending.state.position();
+        let after = sending.after.clone();
+        let bytes = chunk.bytes;
+        let done = chunk.done;
         let piece = Piece::Records { position, number, after, bytes, done };
         self.transmit(id, peer, &piece);
         let again = self.now + upkeep.resend_ms * 1_000;
@@ -125,7 +127,9 @@ impl World {
 
     /// A piece arrives.
     pub(super) fn parcel(&mut self, parcel: &Parcel) {
-        let (from, to, connection) = (parcel.from, parcel.to, parcel.connection);
+        let from = parcel.from;
+        let to = parcel.to;
+        let connection = parcel.connection;
         if self.network.is_cut(from, to) || !self.is_way(from, to, connection, parcel.disks) {
             return;
         }
@@ -182,7 +186,8 @@ impl World {
 
     fn take_records(&mut self, id: NodeId, from: NodeId, piece: &Piece) -> Option<Piece> {
         let Piece::Records { position, number, after, bytes, done } = piece else { return None };
-        let (position, number) = (*position, *number);
+        let position = *position;
+        let number = *number;
         let Self { machines, observer, .. } = self;
         let process = machines.get_mut(&id)?.process.as_mut()?;
         if process.received.is_some() || process.installs {

@@ -43,7 +43,8 @@ impl World {
 
     /// What a follower lacks is read from the log: by whoever writes it, so that it takes its time.
     pub(super) fn fetch(&mut self, id: NodeId, fetch: Fetch) {
-        let (now, mean) = (self.now, self.plan.disks.jitter_us);
+        let now = self.now;
+        let mean = self.plan.disks.jitter_us;
         let machine = self.machine_mut(id);
         let at = (now + machine.chance.around(mean)).max(machine.stalled_until);
         let epoch = machine.epoch;
@@ -76,7 +77,8 @@ impl World {
     }
 
     fn begin_store(&mut self, id: NodeId) {
-        let (now, mean) = (self.now, self.plan.upkeep.store_us);
+        let now = self.now;
+        let mean = self.plan.upkeep.store_us;
         let machine = self.machine_mut(id);
         let at = now + machine.chance.around(mean);
         let epoch = machine.epoch;
@@ -100,7 +102,8 @@ impl World {
         let Some(process) = &mut machine.process else { return };
         process.stores = false;
         let Some(Storing { state, changes }) = process.storing.pop_front() else { return };
-        let (position, state_bytes) = (state.position(), state.summary().state_bytes);
+        let position = state.position();
+        let state_bytes = state.summary().state_bytes;
         // One that was begun before a snapshot was installed is older than that.
         let newest = machine.checkpoint.as_ref().map(Checkpoint::position);
         let installs = changes.is_none();
@@ -150,7 +153,8 @@ impl World {
     /// The state is replaced by that of a snapshot. Who waits for it to be reached is answered.
     pub(super) fn install(&mut self, id: NodeId, mut state: StateMachine) {
         let now = self.now;
-        let (position, hash) = (state.position(), fingerprint(&state));
+        let position = state.position();
+        let hash = fingerprint(&state);
         let machine = self.machine_mut(id);
         let local = machine.clock.at(now);
         let joins = machine.joins;

@@ -46,7 +46,8 @@ struct Followed {
 impl World {
     pub(super) fn add_watchers(&mut self) {
         for number in 0..self.plan.workload.watchers {
-            let (id, seed) = (WATCHERS + number, self.plan.seed);
+            let id = WATCHERS + number;
+            let seed = self.plan.seed;
             let mut chance = Chance::stream(seed, STREAM, number, 0);
             let config = Config {
                 endpoints: (1..=self.plan.machines()).map(|id| format!("n{id}")).collect(),
@@ -84,7 +85,8 @@ impl World {
                 if *told > Some(EMPTY) {
                     continue;
                 }
-                let (client, token) = (*client, *token);
+                let client = *client;
+                let token = *token;
                 self.observer.tell(self.now, &Fact::Watched { client, token, watch });
                 if let Some(revision) = *told {
                     self.observer.tell(self.now, &Fact::WatchBegan { client, token, revision });
@@ -94,7 +96,8 @@ impl World {
     }
 
     pub(super) fn watcher_noticed(&mut self, id: u64, what: &Noticed<'_>) {
-        let (at, now) = (self.now, Moment(self.now));
+        let at = self.now;
+        let now = Moment(self.now);
         let Some(watching) = self.watchers.get_mut(&id) else { return };
         match what {
             Noticed::Connected => watching.watcher.connected(now),
@@ -139,7 +142,8 @@ impl World {
     }
 
     fn told(&mut self, id: u64, token: u64, events: &Events) {
-        let (now, calm) = (self.now, self.calm);
+        let now = self.now;
+        let calm = self.calm;
         let conn = self.ends.get(&id).and_then(|end| end.conn).unwrap_or(0);
         let Some(watching) = self.watchers.get_mut(&id) else { return };
         let Some(followed) = watching.watches.get_mut(&token) else { return };
@@ -211,7 +215,8 @@ impl Watching {
             1 => vec![EventKind::Delete],
             _ => vec![],
         };
-        let (return_previous, progress_ms) = (chance.percent(50), chance.pick(&[0, 100, 1_000]));
+        let return_previous = chance.percent(50);
+        let progress_ms = chance.pick(&[0, 100, 1_000]);
         Watch { keys, from_revision, filters, return_previous, progress_ms }
     }
 }

@@ -70,8 +70,10 @@ impl World {
     fn give(&mut self, notices: Notices) {
         for (conn, notices) in notices {
             let Some(node) = self.conns.get(&conn).map(|known| known.node) else { continue };
-            let (mut frame, store) = (BytesMut::new(), self.store_of(node));
-            let (mut events, mut bytes) = (0, 0);
+            let mut frame = BytesMut::new();
+            let store = self.store_of(node);
+            let mut events = 0;
+            let mut bytes = 0;
             for (id, notice) in notices {
                 match notice {
                     Notice::Answer(result) => {
@@ -80,7 +82,8 @@ impl World {
                     Notice::End(failure) => encode_answer(&mut frame, id, &Err(failure)),
                     Notice::Event(event) => {
                         encode_reply(&mut frame, id, &event);
-                        (events, bytes) = (events + 1, bytes + event.len());
+                        events = events + 1;
+                        bytes = bytes + event.len();
                     }
                 }
             }
@@ -98,7 +101,8 @@ impl World {
         let Some(known) = self.conns.get(&conn).filter(|known| !known.deaf && !known.mute) else {
             return;
         };
-        let (node, epoch) = (known.node, known.epoch);
+        let node = known.node;
+        let epoch = known.epoch;
         let machine = self.machine_mut(node);
         if let Some(process) = &mut machine.process
             && machine.epoch == epoch

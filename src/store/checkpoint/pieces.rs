@@ -249,7 +249,9 @@ pub(super) struct Reader {
 impl Reader {
     /// Of a run that is in these parts, in order.
     pub(super) fn new(run: Run, parts: Vec<sled::Tree>) -> Self {
-        let (parts, part, buffer) = (parts.into_iter(), None, vec![]);
+        let parts = parts.into_iter();
+        let part = None;
+        let buffer = vec![];
         Self { run, parts, part, piece: 0, buffer, at: 0, records: 0, bytes: 0, done: false }
     }
 

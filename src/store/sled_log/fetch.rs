@@ -27,7 +27,8 @@ impl SledLog {
         let Some(first) = first else { return Ok(None) };
         let prev = self.terms.at(after);
         let mut found = Vec::<Entry>::new();
-        let (mut wanted, mut bytes) = (after.next(), 0);
+        let mut wanted = after.next();
+        let mut bytes = 0;
         for extent in self.extents.range(first..) {
             let mut payload = payload(&self.db, *extent)?;
             while let Some(item) = next_item(&mut payload) {

@@ -149,7 +149,9 @@ fn checksum(number: u64, chain: u64, payload: &[u8]) -> u64 {
 /// A record that was read back: checksum, chain, payload. `None` where it is not whole.
 pub(super) fn parse_record(number: u64, whole: &Bytes) -> Option<(u64, u64, Bytes)> {
     let mut head = whole.get(..HEAD)?;
-    let (written, chain, length) = (head.get_u64_le(), head.get_u64_le(), head.get_u32_le());
+    let written = head.get_u64_le();
+    let chain = head.get_u64_le();
+    let length = head.get_u32_le();
     let payload = whole.slice(HEAD..);
     let right = payload.len() == length as usize && checksum(number, chain, &payload) == written;
     right.then_some((written, chain, payload))

@@ -96,7 +96,8 @@ fn check_identity(path: &Path, whose: &[u8], ours: &Identity) -> Result<(), Stor
 
 /// The log holds at least what was durable once.
 fn check_mark(path: &Path, meta: &Meta, mark: &Mark) -> Result<(), StoreError> {
-    let (ours, theirs) = (meta.hard_state, mark.hard_state);
+    let ours = meta.hard_state;
+    let theirs = mark.hard_state;
     let same = meta.last == mark.batch;
     let lost = meta.last < mark.batch
         || ours.term < theirs.term

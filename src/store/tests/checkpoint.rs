@@ -129,7 +129,8 @@ fn checkpoints_that_are_in_use_are_not_taken_for_damaged() {
 fn a_snapshot_that_came_in_replaces_everything() {
     let dir = TempDir::new().unwrap();
     let (mut store, _) = open(dir.path()).unwrap();
-    let (mut old, mut new) = (StateMachine::new(), StateMachine::new());
+    let mut old = StateMachine::new();
+    let mut new = StateMachine::new();
     for key in 0..100 {
         put(&mut old, key, 50);
         put(&mut new, key + 50, 70_000);
@@ -199,7 +200,8 @@ proptest! {
                     write(&mut state, session, id, WriteOp::Increment { key, by: 1 });
                 }
                 Step::Lease(lease, renewed) => {
-                    let (key, value) = (Bytes::from(format!("key/{lease}")), Bytes::new());
+                    let key = Bytes::from(format!("key/{lease}"));
+                    let value = Bytes::new();
                     write(&mut state, 0, 0, WriteOp::GrantLease { lease, ttl_ms: 40 });
                     write(&mut state, 0, 0, WriteOp::Put { key, value, return_previous: false, lease });
                     apply(&mut state, &Command::Clock { advance_ms: 15, renewed: vec![renewed] });
@@ -339,7 +341,8 @@ fn a_process_killed_while_it_saves_leaves_a_checkpoint_that_is_no_older_than_it_
         );
         let (store, found) = open(dir.path()).unwrap();
         let found = found.unwrap();
-        let (index, hash) = (found.applied().0, format!("{:016x}", found.recompute_hash()));
+        let index = found.applied().0;
+        let hash = format!("{:016x}", found.recompute_hash());
         let last = said.last().unwrap().split_once(' ').unwrap();
         let last_index: u64 = last.0.parse().unwrap();
         assert!(index >= last_index, "{index} after {last_index} was said to be durable");

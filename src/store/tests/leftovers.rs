@@ -36,7 +36,8 @@ fn snapshot(dir: &Path) -> PathBuf {
 
 /// All that can be left of a start: a snapshot that was begun, and files that were cut short.
 fn leftovers(dir: &Path) -> Vec<(String, Vec<u8>)> {
-    let (snapshot, conf) = (snapshot(dir), std::fs::read(dir.join("conf")).unwrap());
+    let snapshot = snapshot(dir);
+    let conf = std::fs::read(dir.join("conf")).unwrap();
     let whole = std::fs::read(&snapshot).unwrap();
     let name = snapshot.file_name().unwrap().to_string_lossy().into_owned();
     let mut all = Vec::new();
@@ -133,8 +134,8 @@ fn a_file_that_was_cut_short_anywhere_is_made_anew_and_a_whole_one_stays() {
     let (from, _) = of_a_checkpoint();
     let dir = TempDir::new().unwrap();
     for path in [snapshot(from.path()), from.path().join("conf")] {
-        let (whole, path) =
-            (std::fs::read(&path).unwrap(), dir.path().join(path.file_name().unwrap()));
+        let whole = std::fs::read(&path).unwrap();
+        let path = dir.path().join(path.file_name().unwrap());
         for cut in 0..=whole.len() {
             std::fs::write(&path, &whole[..cut]).unwrap();
             put_in_order(dir.path()).unwrap();

@@ -74,7 +74,8 @@ fn a_loss_of_power_in_the_middle_of_a_checkpoint_leaves_the_one_before() {
     let dir = TempDir::new().unwrap();
     let (mut store, _) = open(dir.path()).unwrap();
     let mut state = StateMachine::new();
-    let (mut durable, mut losses) = (Vec::new(), 0_u64);
+    let mut durable = Vec::new();
+    let mut losses = 0_u64;
     let mut saved: Vec<Option<(Position, u64)>> = vec![None];
     for round in 0..8 {
         for key in 0..100 {
@@ -82,7 +83,8 @@ fn a_loss_of_power_in_the_middle_of_a_checkpoint_leaves_the_one_before() {
         }
         saved.push(Some((state.position(), state.hash())));
         let may_be = saved[saved.len() - 2..].to_vec();
-        let (mut before, mut count) = (std::mem::take(&mut durable), losses);
+        let mut before = std::mem::take(&mut durable);
+        let mut count = losses;
         let watcher = move |path: &Path, stage: Stage| {
             let db = std::fs::read(path.join("db")).unwrap();
             if stage == Stage::Durable {

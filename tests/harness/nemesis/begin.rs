@@ -320,7 +320,7 @@ impl Nemesis<'_> {
 
     /// Starts two nodes on each other's directory; both must refuse.
     fn swap(&mut self, a: Target, b: Target) -> Option<()> {
-        let (a, b) = (self.seize(a)?, b);
+        let a = self.seize(a)?;
         let Some(b) = self.seize(b) else {
             self.busy.remove(&a);
             return None;

@@ -66,7 +66,8 @@ impl Nemesis<'_> {
 
     /// The way between two targets; `None` if they are one.
     pub(super) fn way(&self, from: Target, to: Target) -> Option<Way> {
-        let (from, to) = (self.resolve(from), self.resolve(to));
+        let from = self.resolve(from);
+        let to = self.resolve(to);
         (from != to).then(|| Way::nodes(from, to))
     }
 }

@@ -17,7 +17,9 @@ pub(super) fn place(random: &mut Random, length: usize) -> usize {
 pub(super) const KINDS: &[Draw] = &[
     |r, n| shared(Fault::Crash { node: node(r, n), power: Power::Process, down_ms: ms(r) }),
     |r, n| {
-        let (node, times, every_ms) = (node(r, n), 2 + r.below(2), 200 + r.below(400));
+        let node = node(r, n);
+        let times = 2 + r.below(2);
+        let every_ms = 200 + r.below(400);
         shared(Fault::CrashLoop { node, times, every_ms, power: Power::Process })
     },
     |r, _| shared(Fault::CrashAll { power: Power::Process, down_ms: 200 + r.below(300) }),
@@ -51,7 +53,8 @@ pub(super) const KINDS: &[Draw] = &[
         shared(Fault::Clog { from, to, ms: ms(r) })
     },
     |r, _| {
-        let (loss_percent, duplicate_percent) = (5 + r.below(20), 5 + r.below(20));
+        let loss_percent = 5 + r.below(20);
+        let duplicate_percent = 5 + r.below(20);
         shared(Fault::Storm { loss_percent, duplicate_percent, ms: ms(r) })
     },
     |r, _| shared(Fault::Replay { messages: 20 + r.below(200) }),

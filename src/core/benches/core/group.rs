@@ -94,7 +94,8 @@ impl Group {
             }
             inputs.push((place, Input::Applied { index: last.index }));
             if effects.capture {
-                let (position, rest) = (last.position(), Duration::ZERO);
+                let position = last.position();
+                let rest = Duration::ZERO;
                 inputs.push((place, Input::Captured { position, rest, state_bytes: u64::MAX }));
             }
         }

@@ -63,7 +63,8 @@ fn commit(criterion: &mut Criterion) {
 fn codec(criterion: &mut Criterion) {
     let mut bench = criterion.benchmark_group("appends of 64 entries");
     bench.throughput(Throughput::Elements(64));
-    let (prev, commit) = (Position { term: Term(1), index: Index(0) }, Index(0));
+    let prev = Position { term: Term(1), index: Index(0) };
+    let commit = Index(0);
     let message =
         Message::AppendEntries { term: Term(1), prev, commit, entries: entries(1, 64, KEYS) };
     let encoded = || {
@@ -137,10 +138,12 @@ fn log(criterion: &mut Criterion) {
     bench.throughput(Throughput::Elements(64));
     bench.bench_function("64 entries, one sync", |bench| {
         let open = || Wal::open(Arc::new(MemoryFs::default()), options).expect("an empty log").0;
-        let (mut wal, mut next) = (open(), 1);
+        let mut wal = open();
+        let mut next = 1;
         bench.iter(|| {
             if next > 65_536 {
-                (wal, next) = (open(), 1);
+                wal = open();
+                next = 1;
             }
             wal.append(&entries(next, 64, KEYS)).expect("it follows");
             wal.sync().expect("memory does not fail");

@@ -27,7 +27,8 @@ fn what_was_only_refused_was_not_executed() {
 #[test]
 fn a_write_that_was_sent_is_unknown_and_a_read_is_not() {
     let mut rig = Rig::greeted(|config| config.silence = Duration::from_secs(60));
-    let (write, read) = (rig.submit(put()), rig.submit(get()));
+    let write = rig.submit(put());
+    let read = rig.submit(get());
     rig.run();
     rig.after(10_000);
     assert!(matches!(rig.outcome(write), Outcome::Unknown { session: 9, id: 1, .. }));
@@ -50,7 +51,8 @@ fn a_refusal_does_not_settle_an_earlier_sending() {
 #[test]
 fn a_refusal_is_not_risked_when_there_is_no_time_for_another_answer() {
     let mut rig = Rig::greeted(|config| config.silence = Duration::from_secs(60));
-    let (write, read) = (rig.submit(put()), rig.submit(get()));
+    let write = rig.submit(put());
+    let read = rig.submit(get());
     rig.run();
     rig.after(9_901);
     rig.sent.clear();

@@ -5,7 +5,9 @@ use super::*;
 #[test]
 fn a_lost_write_is_sent_again_under_its_id_and_a_read_under_a_new_one() {
     let mut rig = Rig::greeted(|_| {});
-    let (write, read, later) = (rig.submit(put()), rig.submit(get()), rig.submit(put()));
+    let write = rig.submit(put());
+    let read = rig.submit(get());
+    let later = rig.submit(put());
     rig.run();
     assert_eq!(rig.ids(), [1, 2, 3]);
     rig.lose();

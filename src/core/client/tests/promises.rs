@@ -159,7 +159,8 @@ impl World {
     }
 
     fn cut(&mut self) {
-        (self.connecting, self.connected) = (false, false);
+        self.connecting = false;
+        self.connected = false;
         self.replies.clear();
     }
 
@@ -213,7 +214,8 @@ impl World {
                 self.tokens.insert(token, value);
             }
             3 if self.connecting => {
-                (self.connecting, self.connected) = (false, true);
+                self.connecting = false;
+                self.connected = true;
                 self.session.connected(self.now);
             }
             4 if (self.connecting || self.connected) && self.chance.one_in(4) => {
@@ -282,7 +284,9 @@ proptest! {
 
 #[test]
 fn chance_meets_every_outcome() {
-    let (mut done, mut certain, mut unknown) = (0, 0, 0);
+    let mut done = 0;
+    let mut certain = 0;
+    let mut unknown = 0;
     for seed in 0..50 {
         for outcome in run(seed, false).values() {
             match outcome {

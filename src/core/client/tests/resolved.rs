@@ -60,7 +60,8 @@ fn a_refusal_that_came_late_says_that_it_was_not_executed() {
 #[test]
 fn behind_a_whole_window_of_writes_nobody_can_tell_any_more() {
     let mut rig = Rig::greeted(|config| {
-        (config.silence, config.window) = (Duration::from_secs(60), 1);
+        config.silence = Duration::from_secs(60);
+        config.window = 1;
     });
     rig.call(put());
     rig.after(10_000);

@@ -111,7 +111,8 @@ fn without_a_session_a_lost_write_is_unknown_at_once_and_never_sent_again() {
     let mut rig = Rig::new(|config| config.sessionless = true);
     rig.greet(0, 1);
     rig.clear();
-    let (write, read) = (rig.submit(put()), rig.submit(get()));
+    let write = rig.submit(put());
+    let read = rig.submit(get());
     rig.run();
     assert_eq!(rig.ids(), [1, 2]);
     rig.lose();

@@ -73,7 +73,8 @@ fn a_revision_that_falls_shows_another_store_where_nodes_do_not_tell() {
     rig.clear();
     says_hello(&mut rig);
     rig.reply(0, &of(0, 9, 0));
-    let (other, next) = (rig.call(put()), rig.call(put()));
+    let other = rig.call(put());
+    let next = rig.call(put());
     rig.reply(4, &written(7));
     assert!(matches!(rig.outcome(other), Outcome::Unknown { session: 9, id: 4, .. }));
     rig.after(300);

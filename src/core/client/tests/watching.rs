@@ -155,8 +155,12 @@ impl Rig {
 }
 
 fn event(revision: u64) -> Event {
-    let (key, value) = (Bytes::from("p"), Bytes::new());
-    let (create_revision, mod_revision, version, lease) = (revision, revision, 1, 0);
+    let key = Bytes::from("p");
+    let value = Bytes::new();
+    let create_revision = revision;
+    let mod_revision = revision;
+    let version = 1;
+    let lease = 0;
     let entry = KeyValue { key, value, create_revision, mod_revision, version, lease };
     Event { kind: EventKind::Put, entry, previous: None }
 }
@@ -225,7 +229,8 @@ fn only_when_no_node_keeps_the_events_does_it_end() {
 fn a_node_that_is_cut_off_and_keeps_the_events_does_not_hold_it_for_ever() {
     let mut rig = Rig::new();
     rig.tell(11..12);
-    (rig.compacted, rig.cut_off) = (true, "c:1");
+    rig.compacted = true;
+    rig.cut_off = "c:1";
     rig.watcher.disconnected(rig.now);
     for _ in 0..60 {
         rig.pass(Duration::from_secs(1));
@@ -237,7 +242,8 @@ fn a_node_that_is_cut_off_and_keeps_the_events_does_not_hold_it_for_ever() {
 fn the_only_node_that_keeps_the_events_is_found_again_however_often_it_is_lost() {
     let mut rig = Rig::new();
     rig.tell(11..12);
-    (rig.compacted, rig.cut_off) = (true, "a:1");
+    rig.compacted = true;
+    rig.cut_off = "a:1";
     for _ in 0..100 {
         if !rig.asked.is_empty() {
             rig.watcher.disconnected(rig.now);

@@ -42,7 +42,10 @@ pub(super) struct Refusals {
 
 impl Followed {
     pub(super) fn new(begin: Begin) -> Self {
-        let (began, id, paused, refusals) = (false, None, false, Refusals::default());
+        let began = false;
+        let id = None;
+        let paused = false;
+        let refusals = Refusals::default();
         Self { begin, began, id, paused, refusals, quiet_until: Moment(0) }
     }
 

@@ -107,7 +107,8 @@ impl Filled {
             Ok(0) | Err(_) => page.entries,
             Ok(limit) => limit.min(page.entries),
         };
-        let (entries, bytes) = (Vec::new(), 0);
+        let entries = Vec::new();
+        let bytes = 0;
         Self { entries, bytes, limit, most_bytes: page.bytes, keys_only: scan.keys_only }
     }
 
@@ -129,7 +130,8 @@ impl Filled {
 impl Data {
     /// Reads a page of a range, and counts up to `counted` keys beyond it.
     pub(in crate::kv) fn scan(&self, scan: &Scan, page: Page, counted: usize) -> Scanned {
-        let (start, end) = (&scan.keys.start()[..], scan.keys.end());
+        let start = &scan.keys.start()[..];
+        let end = scan.keys.end();
         let end = end.as_deref();
         let count =
             |most: usize| self.map.keys_between(start, end).take(most).fold(0, |sum, _| sum + 1);
@@ -198,7 +200,8 @@ impl Data {
 
     /// The entries of these keys, unless they bear more than `room` bytes.
     fn entries(&self, keys: &[Bytes], room: u64) -> Result<Vec<KeyValue>, Failure> {
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
         for key in keys {
             let Some(record) = self.map.get(key) else { continue };
             let entry = record.entry(key.clone());
@@ -222,8 +225,12 @@ impl Data {
         if self.map.len() >= MANY {
             self.fetch(transaction.keys());
         }
-        let (revision, tally, room) = (self.revision, self.tally, answer_bytes(value_bytes));
-        let (has_written, removed, before) = (false, changes.removed_keys(), Vec::new());
+        let revision = self.revision;
+        let tally = self.tally;
+        let room = answer_bytes(value_bytes);
+        let has_written = false;
+        let removed = changes.removed_keys();
+        let before = Vec::new();
         let mut run =
             Run { value_bytes, index, revision, tally, has_written, room, removed, before };
         // What it does on the way nobody sees, and those who watch do not, either.
@@ -261,12 +268,14 @@ impl Data {
                 Failure { message, ..failure }
             })?);
         }
-        let (revision, index) = (self.revision, run.index.0);
+        let revision = self.revision;
+        let index = run.index.0;
         Ok(Success::Transaction { revision, index, succeeded, results })
     }
 
     fn step(&mut self, step: Step, run: &mut Run, changes: &mut Changes) -> OpResult {
-        let (revision, index) = (self.revision, run.index.0);
+        let revision = self.revision;
+        let index = run.index.0;
         let result = match step {
             Step::Write(WriteOp::Transaction(inner)) => return self.branch(*inner, run, changes),
             Step::Write(op) => self.write_within(op, run, changes)?,
@@ -347,7 +356,8 @@ impl Data {
             changes.written(slot, 0);
         }
         changes.not_removed(run.removed);
-        (self.revision, self.tally) = (run.revision, run.tally);
+        self.revision = run.revision;
+        self.tally = run.tally;
     }
 
     fn holds(&self, Compare { key, relation, target }: &Compare) -> bool {

@@ -78,8 +78,8 @@ fn a_token_that_is_gone_writes_nothing() {
 #[test]
 fn a_session_is_its_tokens() {
     let mut replica = Replica::default();
-    let (ann, bob) =
-        (replica.create("ann", Role::Writer, "a"), replica.create("bob", Role::Writer, "b"));
+    let ann = replica.create("ann", Role::Writer, "a");
+    let bob = replica.create("bob", Role::Writer, "b");
     let root = replica.create("root", Role::Admin, "");
     let session = replica.open_by(ann);
     let reply = replica.by(ann, write(session, 1, put("a", "secret")));
@@ -151,8 +151,8 @@ fn where_tokens_are_required_nobody_writes_without_one() {
 #[test]
 fn nobody_locks_the_cluster_or_gives_more_than_they_have() {
     let mut replica = Replica::default();
-    let (root, ops) =
-        (replica.create("root", Role::Admin, ""), replica.create("ops", Role::Admin, "ops/"));
+    let root = replica.create("root", Role::Admin, "");
+    let ops = replica.create("ops", Role::Admin, "ops/");
     replica.access(AccessOp::Set(Mode::Require)).unwrap();
     let mut change = |by, op| code(&replica.by(by, once(access(op))));
     assert_eq!(change(root, revoke("root")), Some(ErrorCode::BadRequest), "the last one");

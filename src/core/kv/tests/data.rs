@@ -85,7 +85,8 @@ fn an_append_adds_at_the_end_and_a_missing_key_counts_as_empty() {
 fn an_append_beyond_the_limit_names_size_and_limit_and_changes_nothing() {
     let mut replica = Replica::default();
     replica.write(put("a", &"x".repeat(64))).unwrap();
-    let (before, bytes_before) = (replica.entry("a"), replica.state.summary().state_bytes);
+    let before = replica.entry("a");
+    let bytes_before = replica.state.summary().state_bytes;
     let refused = replica.write(append("a", "y"));
     assert_eq!(code(&refused), Some(ErrorCode::TooLarge));
     let message = refused.unwrap_err().message;
@@ -108,7 +109,8 @@ fn a_swap_that_finds_what_it_expects_writes() {
         let swapped = replica.write(swap("a", expect, value));
         let entry = replica.entry("a");
         assert_eq!(entry.as_ref().map(|entry| entry.version), Some(version));
-        let (revision, index) = (version + 1, version);
+        let revision = version + 1;
+        let index = version;
         let expected = Success::CompareAndSwap { revision, index, swapped: true, entry };
         assert_eq!(swapped, Ok(expected));
     }
@@ -189,7 +191,8 @@ fn nothing_that_is_kept_keeps_an_entry_alive() {
     let mut replica = Replica::default();
     let session = replica.open(1_000, 100);
     let long = |letter: &str| bytes(&letter.repeat(60));
-    let (key, value) = (long("k"), long("v"));
+    let key = long("k");
+    let value = long("v");
     let rewrite =
         WriteOp::Put { key: key.clone(), value: value.clone(), return_previous: true, lease: 0 };
     let append = |key| WriteOp::Append { key, value: bytes("x") };

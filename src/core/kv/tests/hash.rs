@@ -168,7 +168,8 @@ proptest! {
 
     #[test]
     fn replicas_of_one_log_agree(log in any_log()) {
-        let (left, right) = (replay(&log), replay(&log));
+        let left = replay(&log);
+        let right = replay(&log);
         prop_assert_eq!(left.state.summary(), right.state.summary());
     }
 
@@ -179,7 +180,8 @@ proptest! {
     ) {
         let mut other = log.clone();
         let at = at.index(log.len() + 1);
-        let (mut left, mut right) = (log, std::mem::take(&mut other));
+        let mut left = log;
+        let mut right = std::mem::take(&mut other);
         left.insert(at, Command::Write {
             session: 0, id: 0, acked: 0, value_bytes: 9, op: put("z", "left"),
         });

@@ -120,7 +120,8 @@ proptest! {
         for (command, what) in log.iter().zip(lives) {
             prop_assert_eq!(plain.apply(command), other.replica.apply(command));
             other.live(what);
-            let (history, others) = (plain.state.history(), other.replica.state.history());
+            let history = plain.state.history();
+            let others = other.replica.state.history();
             prop_assert_eq!(history.fingerprint(), others.fingerprint());
             prop_assert_eq!(history.oldest(), others.oldest());
         }

@@ -119,7 +119,8 @@ fn a_revoked_lease_takes_its_keys_and_its_number_is_free() {
     replica.write(lend("a", 7)).unwrap();
     let revoke = WriteOp::RevokeLease { lease: 7 };
     let revoked = replica.write(revoke.clone());
-    let (revision, index) = (3, replica.state.applied().0);
+    let revision = 3;
+    let index = replica.state.applied().0;
     assert_eq!(revoked, Ok(Success::Delete { revision, index, deleted: 1, previous: None }));
     assert_eq!(code(&replica.write(revoke)), Some(ErrorCode::NotFound));
     replica.grant(7).unwrap();

@@ -155,7 +155,8 @@ fn a_clone_is_a_point_in_time() {
     let mut replica = Replica::default();
     let session = replica.open(1_000, 8);
     replica.write_as(session, 1, 0, put("a", "1")).unwrap();
-    let (earlier, summary) = (replica.clone(), replica.state.summary());
+    let earlier = replica.clone();
+    let summary = replica.state.summary();
     replica.write_as(session, 2, 1, put("a", "2")).unwrap();
     replica.write(put("b", "3")).unwrap();
     replica.advance(5_000);

@@ -145,7 +145,8 @@ impl Model {
         self.data.retain(|_, entry| entry.lease != number);
         let deleted = (before - self.data.len()) as u64;
         self.revision += deleted.min(1);
-        let (revision, index) = (self.revision, self.index);
+        let revision = self.revision;
+        let index = self.index;
         Ok(Success::Delete { revision, index, deleted, previous: None })
     }
 
@@ -189,7 +190,8 @@ impl Model {
                     None if swapped => drop(self.unset(&key)),
                     Some(_) | None => {}
                 }
-                let (revision, entry) = (self.revision, self.data.get(&key).cloned());
+                let revision = self.revision;
+                let entry = self.data.get(&key).cloned();
                 Ok(Success::CompareAndSwap { revision, index, swapped, entry })
             }
             WriteOp::Increment { key, by } => {
@@ -231,7 +233,8 @@ impl Model {
 
     /// A copy is changed, and takes the place of the data where nothing fails.
     fn transact(&mut self, transaction: &Transaction) -> Result<Success, ErrorCode> {
-        let (data, revision) = (self.data.clone(), self.revision);
+        let data = self.data.clone();
+        let revision = self.revision;
         let result = self.branch(transaction, revision);
         let is_changed = result.as_ref().is_ok_and(|(_, has_written)| *has_written);
         self.revision = revision + u64::from(is_changed);
@@ -254,7 +257,8 @@ impl Model {
     ) -> Result<(Success, bool), ErrorCode> {
         let succeeded = transaction.compare.iter().all(|compare| self.holds(compare));
         let steps = if succeeded { &transaction.success } else { &transaction.failure };
-        let (mut results, mut has_written) = (vec![], false);
+        let mut results = vec![];
+        let mut has_written = false;
         for step in steps {
             self.revision = revision;
             let index = self.index;
@@ -324,7 +328,8 @@ impl Model {
         let lease = lease.or_else(|| Some(self.data.get(key)?.lease)).unwrap_or(0);
         let (create_revision, version) =
             self.data.get(key).map_or((self.revision, 0), |e| (e.create_revision, e.version));
-        let (mod_revision, version) = (self.revision, version + 1);
+        let mod_revision = self.revision;
+        let version = version + 1;
         let key = key.clone();
         let entry = KeyValue { key, value, create_revision, mod_revision, version, lease };
         self.data.insert(entry.key.clone(), entry);
@@ -365,9 +370,11 @@ proptest! {
 
     #[test]
     fn the_state_machine_answers_as_the_model_does(log in any_log()) {
-        let (mut replica, mut model) = (Replica::default(), Model::new());
+        let mut replica = Replica::default();
+        let mut model = Model::new();
         for command in &log {
-            let (given, expected) = (replica.apply(command), model.apply(command));
+            let given = replica.apply(command);
+            let expected = model.apply(command);
             prop_assert_eq!(given.map_err(|failure| failure.code).map(wordless), expected, "{:?}", command);
             let summary = replica.state.summary();
             prop_assert_eq!(summary.revision, model.revision);

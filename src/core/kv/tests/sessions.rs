@@ -213,7 +213,9 @@ fn every_command_of_a_session_moves_its_deadline() {
 #[test]
 fn only_the_sessions_whose_deadline_passed_expire() {
     let mut replica = Replica::default();
-    let (long, short, equal) = (replica.open(300, 1), replica.open(100, 1), replica.open(100, 1));
+    let long = replica.open(300, 1);
+    let short = replica.open(100, 1);
+    let equal = replica.open(100, 1);
     replica.advance(50);
     let late = replica.open(100, 1);
     replica.advance(50);

@@ -72,7 +72,8 @@ fn a_failing_operation_takes_back_all_before_it_and_is_named() {
     let session = replica.open(1_000, 8);
     replica.write(put("name", "x")).unwrap();
     replica.write(put("gone", "y")).unwrap();
-    let (before, hash) = (replica.state.list(b"", None, at_most(9)).entries, replica.state.tally());
+    let before = replica.state.list(b"", None, at_most(9)).entries;
+    let hash = replica.state.tally();
     let keys = KeyRange::prefix("gone");
     let delete = Op::DeleteRange(DeleteRange { keys, return_previous: false });
     let all = doing(vec![set("new", "1"), delete, set("gone", "2"), add("name", 1)]);
@@ -186,7 +187,8 @@ fn a_range_is_read_in_pages_both_ways() {
     replica.write(put("l", "v")).unwrap();
     for reverse in [false, true] {
         let mut range = Range { limit: 3, reverse, ..Range::of(KeyRange::prefix("k")) };
-        let (mut keys, mut counts) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut counts = Vec::new();
         loop {
             let page = replica.state.range(&range, at_most(4));
             let Ok(Success::Range { entries, count, more, .. }) = page else { panic!("{page:?}") };
@@ -248,7 +250,8 @@ fn no_more_keys_are_removed_at_once_than_all_nodes_can_bear() {
         let DeleteRange { keys, return_previous } = removal(prefix);
         WriteOp::DeleteRange { keys, return_previous }
     };
-    let (before, revision) = (replica.state.hash(), replica.revision());
+    let before = replica.state.hash();
+    let revision = replica.revision();
     assert_eq!(code(&replica.write(whole("key/"))), Some(ErrorCode::TooLarge));
     let parts = ["key/00", "key/01", "key/02", "key/03", "key/04", "key/05", "key/06", "key/07"];
     let mut parts: Vec<Op> = parts.map(|prefix| Op::DeleteRange(removal(prefix))).to_vec();

@@ -16,7 +16,8 @@ fn numbers_that_no_cluster_reaches_are_dropped() {
     let mut solo = Solo::new(3, &[], 1, None);
     let far = Position { term: Term(1), index: Index(HUGE) };
     let entry = Entry { term: Term(1), index: Index(0), payload: Payload::Noop };
-    let (term, commit) = (Term(1), Index(0));
+    let term = Term(1);
+    let commit = Index(0);
     let entries = vec![entry];
     assert!(dropped(&mut solo, Message::AppendEntries { term, prev: far, commit, entries }));
     let entries = vec![];

@@ -29,7 +29,8 @@ fn tiny(config: &mut Config) {
 fn strike(cluster: &mut Cluster, chance: &mut Random) {
     let ids = cluster.ids();
     let pick = |chance: &mut Random| 1 + chance.below(ids.len() as u64);
-    let (mut a, b) = (pick(chance), pick(chance));
+    let mut a = pick(chance);
+    let b = pick(chance);
     // Leaders have more to lose.
     if chance.below(2) == 0
         && let Some(leader) = ids.iter().copied().find(|id| cluster.is_leader(*id))
@@ -81,7 +82,9 @@ fn strike(cluster: &mut Cluster, chance: &mut Random) {
         15 if chance.below(4) == 0 => cluster.feed(a, Input::StepDown),
         _ => {
             let delay = 1 + chance.below(60);
-            let (drop, double, lazy) = (chance.below(40), chance.below(30), chance.below(60));
+            let drop = chance.below(40);
+            let double = chance.below(30);
+            let lazy = chance.below(60);
             cluster.faults = Faults { drop, double, delay, lazy };
         }
     }

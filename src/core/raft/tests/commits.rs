@@ -170,7 +170,8 @@ fn reads_that_come_while_a_round_is_on_its_way_share_the_next_one_or_do_not_wait
         round(&effects.messages).expect("a read starts a round at once")
     };
     // Nobody knows yet how near the others are.
-    let (_, known) = (asks(&mut solo, 8), asks(&mut solo, 9));
+    let _ = asks(&mut solo, 8);
+    let known = asks(&mut solo, 9);
     solo.hear(2, answered(term, known));
     let first = asks(&mut solo, 1);
     assert_eq!(round(&solo.feed([Input::Read(vec![Ticket(2)])]).messages), None);
@@ -192,11 +193,13 @@ fn a_deposed_leader_fails_its_reads_and_writes() {
     let mut cluster = Cluster::new(3);
     cluster.elect_node(1);
     cluster.isolate(1);
-    let (read, write) = (cluster.read(1), cluster.propose(1));
+    let read = cluster.read(1);
+    let write = cluster.propose(1);
     cluster.run_until(5_000, "another leader", |cluster| {
         cluster.leader().is_some_and(|leader| leader != 1)
     });
-    let (late_read, late_write) = (cluster.read(1), cluster.propose(1));
+    let late_read = cluster.read(1);
+    let late_write = cluster.propose(1);
     cluster.heal();
     cluster.settle();
     let ends = [

@@ -8,7 +8,8 @@ use crate::types::{Entry, HardState, Index, NodeId, Term, Ticket};
 
 fn append(term: u64, prev: (u64, u64), entries: &[(u64, u64)]) -> Message {
     let entries: Vec<Entry> = entries.iter().map(|(i, t)| foreign(*i, *t)).collect();
-    let (prev, commit) = (at(prev.0, prev.1), Index(0));
+    let prev = at(prev.0, prev.1);
+    let commit = Index(0);
     Message::AppendEntries { term: Term(term), prev, commit, entries }
 }
 

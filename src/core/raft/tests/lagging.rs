@@ -153,7 +153,8 @@ fn a_new_leader_sends_the_state_as_well_once_it_knows_what_is_lacked() {
     solo.feed([Input::StepDown]);
     let term = solo.lead();
     let tried = appends(&solo.feed([Input::Connected { peer: NodeId(3) }]));
-    let (prev, outcome) = (Index(tried[0].0), AppendOutcome::Rejected(at(30, 1)));
+    let prev = Index(tried[0].0);
+    let outcome = AppendOutcome::Rejected(at(30, 1));
     let effects = solo.hear(3, Message::AppendEntriesReply { term, prev, outcome });
     assert_eq!((effects.fetches, effects.snapshots), (vec![], Some(vec![NodeId(3)])));
 }
@@ -187,7 +188,9 @@ fn who_has_applied_all_that_it_has_but_not_all_that_is_committed_has_not_caught_
     let mut solo = Solo::new(3, &[], 1, None);
     let mut get = |from: u64| {
         let entries = (from..from + 10).map(|index| foreign(index, 1)).collect();
-        let (term, prev, commit) = (Term(1), at(from - 1, 1), Index(21));
+        let term = Term(1);
+        let prev = at(from - 1, 1);
+        let commit = Index(21);
         solo.hear(2, Message::AppendEntries { term, prev, commit, entries });
         solo.sync();
         apply(&mut solo);
@@ -203,7 +206,9 @@ fn who_has_applied_all_that_it_has_but_not_all_that_is_committed_has_not_caught_
 fn with_something_to_apply() -> (Solo, Effects) {
     let mut solo = Solo::new(3, &[], 1, None);
     let entries = (2..=101).map(|index| foreign(index, 1)).collect();
-    let (term, prev, commit) = (Term(1), at(1, 1), Index(101));
+    let term = Term(1);
+    let prev = at(1, 1);
+    let commit = Index(101);
     solo.feed([Input::SnapshotComes]);
     solo.hear(2, Message::AppendEntries { term, prev, commit, entries });
     let effects = solo.sync();
@@ -264,7 +269,8 @@ fn a_rejection_below_memory_is_followed_up_on_the_disk() {
     let term = solo.lead();
     let tried = appends(&solo.feed([Input::Connected { peer: NodeId(3) }]));
     let [(prev, 1)] = tried[..] else { panic!("one append was expected: {tried:?}") };
-    let (prev, outcome) = (Index(prev), AppendOutcome::Rejected(at(30, 1)));
+    let prev = Index(prev);
+    let outcome = AppendOutcome::Rejected(at(30, 1));
     let effects = solo.hear(3, Message::AppendEntriesReply { term, prev, outcome });
     assert_eq!(effects.fetches.first().map(|fetch| fetch.after), Some(Index(30)));
     assert_eq!(effects.snapshots, None);
@@ -352,7 +358,9 @@ fn a_follower_keeps_on_disk_what_its_leader_says() {
     solo.node.config.trailing_entries = TAIL;
     solo.node.config.memory_bytes = 100;
     let entries = (2..=101).map(|index| foreign(index, 1)).collect();
-    let (term, prev, commit) = (Term(1), at(1, 1), Index(101));
+    let term = Term(1);
+    let prev = at(1, 1);
+    let commit = Index(101);
     let beat = |kept| Message::Heartbeat { term, commit, round: 1, kept_behind: Index(kept) };
     solo.hear(2, Message::AppendEntries { term, prev, commit, entries });
     solo.sync();
@@ -368,7 +376,8 @@ fn what_was_read_for_an_earlier_leadership_is_dropped() {
     let mut solo = with_a_laggard(100);
     let back = solo.feed([Input::Connected { peer: NodeId(3) }]);
     let late = read(&back.fetches[0]);
-    let (term, commit) = (Term(3), Index(0));
+    let term = Term(3);
+    let commit = Index(0);
     solo.hear(2, Message::Heartbeat { term, commit, round: 1, kept_behind: Index(0) });
     assert_eq!(appends(&solo.feed([late])), []);
 }
@@ -384,7 +393,8 @@ fn a_conflict_below_memory_is_found_in_few_tries() {
     let mut tries = Vec::new();
     loop {
         let hint = at((prev - 1).min(90), 1);
-        let (index, outcome) = (Index(prev), AppendOutcome::Rejected(hint));
+        let index = Index(prev);
+        let outcome = AppendOutcome::Rejected(hint);
         let reply = Message::AppendEntriesReply { term, prev: index, outcome };
         let effects = solo.hear(3, reply);
         let fetch = effects.fetches.first().expect("it is read from the disk");
@@ -415,7 +425,8 @@ fn what_was_kept_before_a_start_goes_with_the_first_heartbeat_or_where_space_is_
         Solo { node, now: 0, seq: 0 }
     };
     assert_eq!(started().feed([Input::ShortOfSpace(true)]).trim, Some(Index(90)));
-    let (term, commit) = (Term(1), Index(100));
+    let term = Term(1);
+    let commit = Index(100);
     let beat = Message::Heartbeat { term, commit, round: 1, kept_behind: Index(100) };
     assert_eq!(started().hear(2, beat).trim, Some(Index(90)));
 }

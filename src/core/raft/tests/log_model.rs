@@ -65,7 +65,8 @@ impl Model {
         match op {
             Op::Append(step, payload) => {
                 let last = self.last();
-                let (term, index) = (Term(last.term.0 + step), last.index.next());
+                let term = Term(last.term.0 + step);
+                let index = last.index.next();
                 let entry = Entry { term, index, payload: payload.clone() };
                 log.append(entry.clone());
                 self.entries.push(entry);
@@ -129,9 +130,11 @@ impl Model {
 
     /// Of what only the disk has the bytes are known about, and never too few.
     fn is_weighed_by(&self, log: &Log) {
-        let (last, mut before) = (self.last().index, log.bytes_behind(self.begin));
+        let last = self.last().index;
+        let mut before = log.bytes_behind(self.begin);
         for index in (self.begin.0..=last.0).map(Index) {
-            let (told, behind) = (log.bytes_behind(index), self.bytes_behind(index));
+            let told = log.bytes_behind(index);
+            let behind = self.bytes_behind(index);
             assert!((behind..=before).contains(&told), "{told} behind {index} are {behind}");
             assert!(index < self.base.index || told == behind, "{told} of {behind} in memory");
             before = told;

@@ -118,7 +118,9 @@ fn a_follower_keeps_what_another_lacks_for_it_may_lead_next() {
     let mut solo = Solo::new(3, &[], 1, None);
     solo.node.config.trailing_entries = TAIL;
     let entries = (2..=101).map(|index| foreign(index, 1)).collect();
-    let (term, prev, commit) = (Term(1), at(1, 1), Index(101));
+    let term = Term(1);
+    let prev = at(1, 1);
+    let commit = Index(101);
     solo.hear(2, Message::AppendEntries { term, prev, commit, entries });
     solo.sync();
     apply(&mut solo);
@@ -179,7 +181,9 @@ fn what_a_follower_lacks_is_kept_in_memory_only_as_far_as_there_is_room() {
 fn write_on(solo: &mut Solo, count: u64) -> bool {
     write(solo, count);
     let index = solo.node.status().last_index;
-    let (term, prev, outcome) = (Term(2), Index(0), AppendOutcome::Accepted(index));
+    let term = Term(2);
+    let prev = Index(0);
+    let outcome = AppendOutcome::Accepted(index);
     let reply = Message::AppendEntriesReply { term, prev, outcome };
     let captures = solo.hear(2, reply).capture;
     assert!(!apply(solo).capture, "as it is handed out");
@@ -189,7 +193,8 @@ fn write_on(solo: &mut Solo, count: u64) -> bool {
 /// The checkpoint of all that is applied is durable; the next one is to rest for 90 ms.
 fn stored(solo: &mut Solo) {
     let status = solo.node.status();
-    let (position, rest) = (at(status.applied.0, status.term.0), Duration::from_millis(90));
+    let position = at(status.applied.0, status.term.0);
+    let rest = Duration::from_millis(90);
     solo.feed([Input::Captured { position, rest, state_bytes: u64::MAX }]);
 }
 
@@ -214,7 +219,8 @@ fn a_checkpoint_that_took_long_is_not_followed_by_another_at_once() {
 /// After how many entries, a few at a time, a node with that seed makes its next checkpoint although it rests.
 fn rests_for(seed: u64) -> u64 {
     let mut solo = leader();
-    (solo.node.config.snapshot_entries, solo.node.config.seed) = (1_000, seed);
+    solo.node.config.snapshot_entries = 1_000;
+    solo.node.config.seed = seed;
     assert!(write_on(&mut solo, 1_000));
     stored(&mut solo);
     let mut writes = (1..).filter(|_| write_on(&mut solo, 20));
@@ -232,12 +238,14 @@ fn nodes_that_apply_the_same_do_not_make_their_checkpoints_at_the_same_moment() 
 fn a_checkpoint_that_came_as_a_snapshot_is_not_followed_by_another_at_once() {
     let mut solo = Solo::new(3, &[], 2, None);
     solo.node.config.snapshot_entries = 20;
-    let (position, membership) = (at(100, 2), solo.node.membership.clone());
+    let position = at(100, 2);
+    let membership = solo.node.membership.clone();
     let install = solo.feed([Input::SnapshotReceived { position, membership }]).install;
     assert!(install.expect("a verdict").accept);
     solo.feed([Input::Installed { position, rest: Duration::from_millis(90) }]);
     let entries = (101..=125).map(|index| foreign(index, 2)).collect();
-    let (term, commit) = (Term(2), Index(125));
+    let term = Term(2);
+    let commit = Index(125);
     let append = Message::AppendEntries { term, prev: position, commit, entries };
     solo.hear(2, append);
     assert!(!solo.sync().capture, "it rests");

@@ -8,7 +8,8 @@ use crate::types::{Entry, Index, NodeId, Term, Ticket};
 
 fn append(term: u64, prev: (u64, u64), commit: u64, entries: &[(u64, u64)]) -> Message {
     let entries = entries.iter().map(|(index, term)| foreign(*index, *term)).collect();
-    let (prev, commit) = (at(prev.0, prev.1), Index(commit));
+    let prev = at(prev.0, prev.1);
+    let commit = Index(commit);
     Message::AppendEntries { term: Term(term), prev, commit, entries }
 }
 

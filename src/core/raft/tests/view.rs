@@ -68,7 +68,9 @@ impl Cluster {
             None => format!("  {id}: down\n"),
             Some(node) => {
                 let s = node.status();
-                let (term, last, durable) = (s.term, node.log.last(), s.durable_index);
+                let term = s.term;
+                let last = node.log.last();
+                let durable = s.durable_index;
                 let deadline = node.election_deadline.0 / 1_000;
                 format!(
                     "  {id}: {:?} term {term} last {last} durable {durable} commit {} applied {} \

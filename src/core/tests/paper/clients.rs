@@ -77,7 +77,8 @@ fn an_executed_command_is_answered_without_executing_it_again() {
 #[test]
 fn each_client_has_its_own_serial_numbers() {
     let mut replica = Replica::default();
-    let (one, other) = (replica.register(), replica.register());
+    let one = replica.register();
+    let other = replica.register();
     let first = replica.add(one, 1, 0);
     let second = replica.add(other, 1, 0);
     assert_ne!(first, second);
@@ -169,7 +170,8 @@ fn a_clients_identifier_is_the_index_of_its_registration() {
 #[test]
 fn sessions_expire_at_the_same_entry_everywhere() {
     let mut replica = Replica::default();
-    let (early, late) = (replica.register(), replica.register());
+    let early = replica.register();
+    let late = replica.register();
     let mut hashes = vec![];
     for round in 1..=6 {
         replica

@@ -11,8 +11,8 @@ use super::server::*;
 /// current term to the larger value".
 #[test]
 fn the_smaller_term_gives_way_to_the_larger() {
-    let (mut behind, mut ahead) =
-        (Server::numbered(1, 3, &[], 2, 1), Server::numbered(2, 3, &[], 6, 2));
+    let mut behind = Server::numbered(1, 3, &[], 2, 1);
+    let mut ahead = Server::numbered(2, 3, &[], 6, 2);
     let said = ahead.hear(1, heartbeat(2, 0, 1));
     assert_eq!(ahead.term(), 6);
     behind.hear(2, said.only().clone());

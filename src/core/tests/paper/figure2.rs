@@ -318,7 +318,8 @@ fn an_inconsistency_moves_the_next_index_back_and_is_tried_again() {
 #[test]
 fn the_commit_index_is_the_largest_that_a_majority_holds() {
     // Entries 1 to 3 are of term 1, the leader's own term begins with entry 4.
-    let (last, own_from) = (6, 4);
+    let last = 6;
+    let own_from = 4;
     for followers in 2..=4 {
         for case in 0..(last + 1u64).pow(followers) {
             let mut leader = Server::leader(u64::from(followers) + 1, &[1, 1], 1);

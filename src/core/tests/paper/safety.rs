@@ -123,7 +123,8 @@ fn logs_match_and_state_machines_agree_through_changes_of_leaders() {
 }
 
 fn logs_match(group: &Group, one: u64, other: u64) {
-    let (left, right) = (&group.servers[&one].log, &group.servers[&other].log);
+    let left = &group.servers[&one].log;
+    let right = &group.servers[&other].log;
     let same = |place: &usize| left[*place].term == right[*place].term;
     let last = (0..left.len().min(right.len())).rev().find(same);
     let until = last.expect("the first entry is the same everywhere");

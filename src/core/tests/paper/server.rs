@@ -51,7 +51,8 @@ impl Server {
         boot.entries.extend((2..).zip(terms).map(|(index, term)| entry(index, *term)));
         boot.hard_state = HardState { term: Term(term), vote: None };
         let config = Config::new(NodeId(id), seed);
-        let (log, hard_state) = (boot.entries.clone(), boot.hard_state);
+        let log = boot.entries.clone();
+        let hard_state = boot.hard_state;
         let node = Node::new(config.clone(), boot, Moment(0));
         Self { node, now: 0, config, log, hard_state, pending: vec![] }
     }
@@ -165,7 +166,8 @@ impl Server {
     /// The process dies with what was not synced, and starts again.
     pub(crate) fn restart(&mut self) {
         self.pending.clear();
-        let (hard_state, entries) = (self.hard_state, self.log.clone());
+        let hard_state = self.hard_state;
+        let entries = self.log.clone();
         let boot = Boot { hard_state, entries, ..Boot::default() };
         self.node = Node::new(self.config.clone(), boot, Moment(self.now * 1_000));
     }

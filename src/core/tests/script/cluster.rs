@@ -150,7 +150,8 @@ impl Cluster {
             self.say(format!("{from} answer {} at {index}", dump::ticket(ticket)));
         }
         for (ticket, refusal) in effects.refused {
-            let (ticket, why) = (dump::ticket(ticket), dump::refusal(refusal));
+            let ticket = dump::ticket(ticket);
+            let why = dump::refusal(refusal);
             self.say(format!("{from} refuse {ticket}: {why}"));
         }
         for ticket in effects.done {

@@ -45,7 +45,8 @@ pub(crate) fn render(blocks: &[Block]) -> String {
 
 /// The lines that differ, with a few around them: `-` as expected, `+` as it is.
 pub(crate) fn difference(expected: &str, actual: &str) -> String {
-    let (old, new): (Vec<&str>, Vec<&str>) = (expected.lines().collect(), actual.lines().collect());
+    let old: Vec<&str> = expected.lines().collect();
+    let new: Vec<&str> = actual.lines().collect();
     let marked = mark(&old, &new);
     let near = |at: usize| {
         let from = at.saturating_sub(CONTEXT);
@@ -77,12 +78,14 @@ fn mark<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
             };
         }
     }
-    let (mut i, mut j) = (0, 0);
+    let mut i = 0;
+    let mut j = 0;
     let mut marked = vec![];
     while i < old.len() || j < new.len() {
         if i < old.len() && j < new.len() && old[i] == new[j] {
             marked.push((' ', old[i]));
-            (i, j) = (i + 1, j + 1);
+            i = i + 1;
+            j = j + 1;
         } else if j == new.len() || (i < old.len() && common[i + 1][j] >= common[i][j + 1]) {
             marked.push(('-', old[i]));
             i += 1;

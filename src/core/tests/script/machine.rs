@@ -162,7 +162,8 @@ impl Machine {
         self.applying.clear();
         self.fetches.clear();
         self.storing.clear();
-        (self.replacing, self.received) = (None, None);
+        self.replacing = None;
+        self.received = None;
         let pending = std::mem::take(&mut self.pending);
         for persist in pending.iter().take(keep) {
             self.disk.write(persist);

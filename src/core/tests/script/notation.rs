@@ -223,26 +223,31 @@ pub(crate) fn parse_message(text: &str) -> Result<Message, String> {
         },
         "RequestVoteReply" => Message::RequestVoteReply { term, granted: fields.granted()? },
         "AppendEntries" => {
-            let (prev, commit) = (fields.position("after")?, fields.index("commit")?);
+            let prev = fields.position("after")?;
+            let commit = fields.index("commit")?;
             Message::AppendEntries { term, prev, commit, entries: parse_entries(list)? }
         }
         "AppendEntriesReply" => {
-            let (prev, outcome) = (fields.index("after")?, fields.outcome()?);
+            let prev = fields.index("after")?;
+            let outcome = fields.outcome()?;
             Message::AppendEntriesReply { term, prev, outcome }
         }
         "Heartbeat" => {
-            let (commit, round) = (fields.index("commit")?, fields.number("round")?);
+            let commit = fields.index("commit")?;
+            let round = fields.number("round")?;
             Message::Heartbeat { term, commit, round, kept_behind: Index(0) }
         }
         "HeartbeatReply" => {
-            let (round, last) = (fields.number("round")?, fields.index("last")?);
+            let round = fields.number("round")?;
+            let last = fields.index("last")?;
             Message::HeartbeatReply { term, round, last }
         }
         "TimeoutNow" => Message::TimeoutNow { term },
         "WantSnapshot" => Message::WantSnapshot { term },
         "ReadIndex" => Message::ReadIndex { term, id: fields.number("question")? },
         "ReadIndexReply" => {
-            let (id, index) = (fields.number("question")?, fields.index("index")?);
+            let id = fields.number("question")?;
+            let index = fields.index("index")?;
             Message::ReadIndexReply { term, id, index }
         }
         _ => return Err(format!("no such message: {kind}")),

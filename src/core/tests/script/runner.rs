@@ -146,7 +146,8 @@ fn command(cluster: &mut Cluster, line: &str) -> Result<(), String> {
         }
         "change" => change(cluster, &mut args)?,
         "transfer" => {
-            let (id, to) = (args.node()?, args.words.pop_front().map(parse_name).transpose()?);
+            let id = args.node()?;
+            let to = args.words.pop_front().map(parse_name).transpose()?;
             cluster.transfer(id, to)?;
         }
         "cut" | "isolate" | "heal" => links(cluster, verb, &mut args)?,
@@ -162,14 +163,16 @@ fn command(cluster: &mut Cluster, line: &str) -> Result<(), String> {
 fn time(cluster: &mut Cluster, verb: &str, args: &mut Args<'_>) -> Result<(), String> {
     match verb {
         "tick" => {
-            let (ms, ids) = (args.ms()?, args.nodes(cluster)?);
+            let ms = args.ms()?;
+            let ids = args.nodes(cluster)?;
             for _ in 0..ms / STEP {
                 ids.iter().try_for_each(|id| cluster.tick(*id, STEP))?;
             }
             Ok(())
         }
         "pause" => {
-            let (ms, id) = (args.ms()?, args.node()?);
+            let ms = args.ms()?;
+            let id = args.node()?;
             cluster.machine(id)?.clock += ms;
             Ok(())
         }
@@ -229,7 +232,8 @@ fn elect(cluster: &mut Cluster, id: NodeId) -> Result<(), String> {
 fn inject(cluster: &mut Cluster, rest: &str) -> Result<(), String> {
     let (from, rest) = rest.split_once(" -> ").ok_or("from whom -> to whom?")?;
     let (to, text) = rest.split_once(' ').ok_or("which message?")?;
-    let (from, to) = (parse_name(from)?, parse_name(to)?);
+    let from = parse_name(from)?;
+    let to = parse_name(to)?;
     cluster.deliver(Packet { from, to, message: parse_message(text.trim())? })
 }
 
@@ -239,7 +243,8 @@ fn take(packets: &mut Vec<Packet>, args: &mut Args<'_>) -> Result<Vec<Packet>, S
     let to = args.options.remove("to").map(parse_name).transpose()?;
     let what = args.options.remove("kind");
     let mut left = args.count("only")?.unwrap_or(usize::MAX);
-    let (mut taken, mut others) = (vec![], vec![]);
+    let mut taken = vec![];
+    let mut others = vec![];
     for packet in packets.drain(..) {
         let matches = from.is_none_or(|from| from == packet.from)
             && to.is_none_or(|to| to == packet.to)
@@ -347,7 +352,8 @@ fn machine(cluster: &mut Cluster, verb: &str, args: &mut Args<'_>) -> Result<(),
 fn show(cluster: &mut Cluster, verb: &str, args: &mut Args<'_>) -> Result<(), String> {
     if verb == "flight" {
         let line = |word: &str, packet: &Packet| {
-            let (from, to) = (name(packet.from), name(packet.to));
+            let from = name(packet.from);
+            let to = name(packet.to);
             format!("{word} {from} -> {to}  {}", message(&packet.message))
         };
         let mut lines: Vec<_> = cluster.flight.iter().map(|p| line("in flight", p)).collect();

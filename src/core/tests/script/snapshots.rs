@@ -58,7 +58,9 @@ impl Cluster {
             self.machine(id)?.disk.trim(to);
         }
         for fetch in &effects.fetches {
-            let (peer, after, to) = (name(fetch.peer), fetch.after, fetch.to);
+            let peer = name(fetch.peer);
+            let after = fetch.after;
+            let to = fetch.to;
             self.say(format!("{own} fetch  what {peer} lacks: ({after}, {to}]"));
             self.machine(id)?.fetches.push_back(*fetch);
         }
@@ -85,7 +87,8 @@ impl Cluster {
     pub(crate) fn read_back(&mut self, id: NodeId) -> Result<(), String> {
         while let Some(fetch) = self.machine(id)?.fetches.pop_front() {
             let found = self.machine(id)?.disk.read(&fetch);
-            let (peer, after) = (fetch.peer, fetch.after);
+            let peer = fetch.peer;
+            let after = fetch.after;
             let count = found.as_ref().map_or(0, |found| found.entries.len());
             let cause = format!("{} read   {count} entries behind {after}", name(id));
             self.below(cause, |cluster| cluster.feed(id, [Input::Fetched { peer, after, found }]))?;
@@ -137,7 +140,8 @@ impl Cluster {
             return Ok(());
         }
         self.below(cause, |cluster| {
-            let (rest, state_bytes) = (Duration::ZERO, u64::MAX);
+            let rest = Duration::ZERO;
+            let state_bytes = u64::MAX;
             cluster.feed(id, [Input::Captured { position, rest, state_bytes }])
         })
     }

@@ -5,7 +5,8 @@ use crate::store::Fetched;
 
 /// All that is behind `after`, in as many goes as it takes.
 fn all_behind(wal: &mut Wal, after: Index, most: (usize, usize)) -> Vec<Entry> {
-    let (to, mut all) = (wal.last_index(), Vec::<Entry>::new());
+    let to = wal.last_index();
+    let mut all = Vec::<Entry>::new();
     let mut from = after;
     while from < to {
         let Fetched { prev, entries } = wal.fetch(from, to, most.0, most.1).unwrap().unwrap();

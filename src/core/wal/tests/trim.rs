@@ -6,7 +6,8 @@ use super::*;
 fn a_trimmed_log_keeps_what_is_behind_the_checkpoint_and_its_term_and_vote() {
     let fs = MemoryFs::default();
     let mut wal = long_log(&fs, 40);
-    let (before, bytes) = (names(&fs).len(), wal.bytes());
+    let before = names(&fs).len();
+    let bytes = wal.bytes();
     wal.trim(Index(30)).unwrap();
     reclaim(&mut wal, 1_000);
     assert!(names(&fs).len() < before - 3 && wal.bytes() < bytes / 2);
@@ -66,7 +67,8 @@ fn a_restart_keeps_the_room_behind_the_end_of_a_reused_segment() {
     let mut wal = long_log(&fs, 40);
     wal.trim(Index(30)).unwrap();
     let spares = || names(&fs).iter().filter(|name| name.ends_with("spare")).count();
-    let (before, mut end) = (spares(), 40);
+    let before = spares();
+    let mut end = 40;
     // Until the last segment is one that was another before.
     while spares() == before {
         end += 1;

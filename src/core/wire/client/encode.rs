@@ -93,7 +93,8 @@ fn put_arguments(out: &mut BytesMut, op: &Op) {
             uint(out, "watch", *watch);
         }
         Op::Hello(hello) => {
-            let (token, client) = (hello.token.as_deref(), hello.client.as_deref());
+            let token = hello.token.as_deref();
+            let client = hello.client.as_deref();
             pack::map(out, 1 + count([token.is_some(), client.is_some()]));
             pack::text(out, "session");
             match hello.session {

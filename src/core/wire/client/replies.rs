@@ -90,30 +90,36 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
         Op::Ping | Op::Bye => ok.pick([]).map(|[]| Success::Empty),
         Op::Put(_) => {
             let [revision, index, previous] = ok.pick(["revision", "index", "previous"])?;
-            let (revision, index) = (uint(revision)?, uint(index)?);
+            let revision = uint(revision)?;
+            let index = uint(index)?;
             Ok(Success::Put { revision, index, previous: previous_entry(previous)? })
         }
         Op::Append(_) => {
             let [revision, index, length] = ok.pick(["revision", "index", "length"])?;
-            let (revision, index) = (uint(revision)?, uint(index)?);
+            let revision = uint(revision)?;
+            let index = uint(index)?;
             Ok(Success::Append { revision, index, length: uint(length)? })
         }
         Op::Get(_) => {
             let [revision, index, value] = ok.pick(["revision", "index", "entry"])?;
-            let (revision, index) = (uint(revision)?, uint(index)?);
+            let revision = uint(revision)?;
+            let index = uint(index)?;
             Ok(Success::Get { revision, index, entry: entry(value)? })
         }
         Op::Delete(_) => {
             let [revision, index, deleted, previous] =
                 ok.pick(["revision", "index", "deleted", "previous"])?;
-            let (revision, index, deleted) = (uint(revision)?, uint(index)?, uint(deleted)?);
+            let revision = uint(revision)?;
+            let index = uint(index)?;
+            let deleted = uint(deleted)?;
             let previous = previous_entry(previous)?;
             Ok(Success::Delete { revision, index, deleted, previous })
         }
         Op::CompareAndSwap(_) => {
             let [revision, index, swapped, value] =
                 ok.pick(["revision", "index", "swapped", "entry"])?;
-            let (revision, index) = (uint(revision)?, uint(index)?);
+            let revision = uint(revision)?;
+            let index = uint(index)?;
             let Token::Bool(swapped) = swapped.token()? else {
                 return Err(swapped.must_be("a boolean"));
             };
@@ -121,7 +127,8 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
         }
         Op::Increment(_) => {
             let [revision, index, number] = ok.pick(["revision", "index", "number"])?;
-            let (revision, index) = (uint(revision)?, uint(index)?);
+            let revision = uint(revision)?;
+            let index = uint(index)?;
             let number = number.token()?.int().ok_or_else(|| number.must_be("an integer"))?;
             Ok(Success::Increment { revision, index, number })
         }
@@ -130,7 +137,9 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
         Op::Transaction(transaction) => multi_key::transaction(transaction, ok),
         Op::Lease(LeaseOp::Revoke(_)) => {
             let [revision, index, deleted] = ok.pick(["revision", "index", "deleted"])?;
-            let (revision, index, deleted) = (uint(revision)?, uint(index)?, uint(deleted)?);
+            let revision = uint(revision)?;
+            let index = uint(index)?;
+            let deleted = uint(deleted)?;
             Ok(Success::Delete { revision, index, deleted, previous: None })
         }
         Op::Lease(LeaseOp::List(_)) => lease::leases(ok),
@@ -138,13 +147,15 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
         Op::Resolve { .. } => lease::resolved(ok),
         Op::Compact { .. } => {
             let [revision, index, oldest] = ok.pick(["revision", "index", "oldest"])?;
-            let (revision, index) = (uint(revision)?, uint(index)?);
+            let revision = uint(revision)?;
+            let index = uint(index)?;
             Ok(Success::Compact { revision, index, oldest: uint(oldest)? })
         }
         Op::Tokens => access::tokens(ok),
         Op::Access(_) => {
             let [revision, index] = ok.pick(["revision", "index"])?;
-            let (revision, index) = (uint(revision)?, uint(index)?);
+            let revision = uint(revision)?;
+            let index = uint(index)?;
             Ok(Success::Put { revision, index, previous: None })
         }
         Op::Status => {

@@ -48,7 +48,8 @@ impl Watch {
     /// A watch of these keys from now on, without more.
     #[must_use]
     pub fn of(keys: Watched) -> Self {
-        let (filters, return_previous) = (Vec::new(), false);
+        let filters = Vec::new();
+        let return_previous = false;
         Self { keys, from_revision: 0, filters, return_previous, progress_ms: 0 }
     }
 }

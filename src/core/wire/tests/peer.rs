@@ -45,7 +45,9 @@ fn message() -> impl Strategy<Value = Message> {
     );
     let small = (any::<[u64; 3]>(), position(), any::<bool>(), 0..13).prop_map(
         |([term, index, round], last, granted, kind)| {
-            let (term, prev, commit) = (Term(term), Index(index), Index(index));
+            let term = Term(term);
+            let prev = Index(index);
+            let commit = Index(index);
             let accepted = AppendOutcome::Accepted(last.index);
             let rejected = AppendOutcome::Rejected(last);
             match kind {
@@ -89,7 +91,8 @@ fn handshake() -> impl Strategy<Value = Handshake> {
                     added,
                     nonce,
                 )| {
-                    let (from, to) = (NodeId(from), NodeId(to));
+                    let from = NodeId(from);
+                    let to = NodeId(to);
                     Handshake::Hello(PeerHello {
                         version,
                         cluster,
@@ -237,7 +240,8 @@ proptest! {
 #[test]
 fn lengths_that_lie_are_errors() {
     let members = vec![Member::voter(NodeId(1), "p", "c")];
-    let (term, index) = (Term(1), Index(1));
+    let term = Term(1);
+    let index = Index(1);
     let entry = |payload| Entry { term, index, payload };
     let entries = vec![
         entry(Payload::Command(Bytes::from_static(b"x"))),

@@ -331,7 +331,9 @@ fn outcome() -> impl Strategy<Value = (Op, Success)> {
                 Op::Watch(WatchOp::Begin(_)) => Success::Watch { watch: count, revision },
                 Op::Members | Op::Admin(_) => {
                     let text = number.to_string();
-                    let (peer, client, role) = (text.clone(), text.clone(), text);
+                    let peer = text.clone();
+                    let client = text.clone();
+                    let role = text;
                     Success::Members(vec![MemberInfo { id: NodeId(index), peer, client, role }])
                 }
             };

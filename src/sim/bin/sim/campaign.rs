@@ -52,7 +52,9 @@ pub(crate) fn campaign(args: &Args) -> ExitCode {
         return ExitCode::from(2);
     }
     println!("canary: a cluster on disks that lie is found out, as it must be");
-    let (started, cpu, commit) = (Instant::now(), cpu_time(), ledger::commit());
+    let started = Instant::now();
+    let cpu = cpu_time();
+    let commit = ledger::commit();
     let findings = run_all(args);
     let cpu = cpu_time().saturating_sub(cpu);
     tell(&findings, started.elapsed(), cpu);

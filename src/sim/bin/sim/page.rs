@@ -60,7 +60,8 @@ fn all_mutants() -> usize {
 fn replaced(page: &str, parts: &[Part]) -> Result<String, &'static str> {
     let mut page = page.to_owned();
     for (name, text) in parts {
-        let (begin, end) = (format!("<!-- begin: {name} -->"), format!("<!-- end: {name} -->"));
+        let begin = format!("<!-- begin: {name} -->");
+        let end = format!("<!-- end: {name} -->");
         let from = page.find(&begin).ok_or(*name)? + begin.len();
         let to = from + page.get(from..).and_then(|rest| rest.find(&end)).ok_or(*name)?;
         page.replace_range(from..to, &format!("\n{}\n", text.trim_end()));
@@ -117,8 +118,10 @@ fn totals(ledger: &Ledger) -> String {
     );
     let mut row = |name: &str, commit: &str, campaigns: &[Campaign]| {
         let add = |of: fn(&Campaign) -> u64| campaigns.iter().map(of).sum::<u64>();
-        let (virtual_ms, cpu_ms) = (add(|c| c.virtual_ms), add(|c| c.cpu_ms));
-        let (hours, tenth) = (virtual_ms / 3_600_000, virtual_ms / 360_000 % 10);
+        let virtual_ms = add(|c| c.virtual_ms);
+        let cpu_ms = add(|c| c.cpu_ms);
+        let hours = virtual_ms / 3_600_000;
+        let tenth = virtual_ms / 360_000 % 10;
         writeln!(
             out,
             "| {name} | {commit} | {} | {}.{tenth} | {} | {} | {} | {} | {} | {} |",
@@ -151,7 +154,8 @@ fn tortures(ledger: &Ledger) -> String {
          |---|---|---|---|---|---|---|---|---|---|---|---|---|\n",
     );
     for run in &ledger.tortures {
-        let (minutes, tenth) = (run.seconds / 60, run.seconds % 60 / 6);
+        let minutes = run.seconds / 60;
+        let tenth = run.seconds % 60 / 6;
         writeln!(
             out,
             "| {} | {} | {} | {minutes}.{tenth} | {} ({}) | {} | {} | {} | {} | {} | {} | {} ms | {} |",
@@ -223,7 +227,8 @@ fn mutants(ledger: &Ledger) -> String {
     for found in &ledger.mutants {
         let by = found.by.as_deref().unwrap_or("**not found**");
         let seeds = found.seeds.map_or("–".to_owned(), grouped);
-        let (mutant, sentence) = (&found.mutant, &found.sentence);
+        let mutant = &found.mutant;
+        let sentence = &found.sentence;
         writeln!(out, "| `{mutant}`: {sentence} | {by} | {seeds} |").expect("writes into memory");
     }
     out

@@ -101,7 +101,8 @@ fn changed(source: &str, diff: &str) -> Result<String, String> {
             let kept = lines().filter(|line| line.is_empty() || line.starts_with(marks));
             kept.map(|line| format!("{}\n", line.get(1..).unwrap_or_default())).collect()
         };
-        let (right, wrong) = (with([' ', '-']), with([' ', '+']));
+        let right = with([' ', '-']);
+        let wrong = with([' ', '+']);
         changes.push((only_place(source, &right)?, wrong));
     }
     changes.sort_by_key(|(place, _)| place.start);

@@ -64,7 +64,8 @@ fn a_stale_read_with_a_fresh_index_is_seen() {
     let stale = run.done(2, (40, 50), get());
     run.done(1, (20, 30), put("b"));
     if let Success::Get { index, revision, .. } = run.told(stale) {
-        (*index, *revision) = (2, 3);
+        *index = 2;
+        *revision = 3;
     }
     run.fails(Rule::Answer, Rule::Answer);
 }
@@ -217,7 +218,8 @@ fn a_delete_that_deletes_nothing_though_it_should_is_seen() {
     run.done(1, (0, 10), put("a"));
     run.history.reverse();
     if let Success::Delete { index, revision, .. } = run.told(1) {
-        (*index, *revision) = (2, 2);
+        *index = 2;
+        *revision = 2;
     }
     run.log.push(LoggedWrite { index: 2, op: delete() });
     run.fails(Rule::Answer, Rule::Answer);

@@ -247,7 +247,8 @@ fn a_stale_read_may_lie_in_the_past_but_must_have_been_true() {
 fn keys_are_checked_apart_and_revisions_together() {
     let mut run = Run::new();
     for round in 0..40 {
-        let (at, key) = (round * 100, format!("key {}", round % 5));
+        let at = round * 100;
+        let key = format!("key {}", round % 5);
         run.done(1, (at, at + 50), put_to(&key, &round.to_string()));
         run.done(2, (at + 10, at + 90), get_of(&key));
         run.noop();

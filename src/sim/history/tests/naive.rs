@@ -29,7 +29,8 @@ fn operation() -> impl Strategy<Value = Operation> {
     let what = (0..5_u8, value, 1..4_u64, any::<bool>());
     (what, 0..30_u64, 1..20_u64, 0..5_u8).prop_map(|(what, invoked, length, fate)| {
         let (kind, value, number, yes) = what;
-        let (revision, index) = (0, 0);
+        let revision = 0;
+        let index = 0;
         let entry = KeyValue {
             key: bytes("k"),
             value: bytes(value),

@@ -18,7 +18,8 @@ fn a_counterexample_is_the_shortest_prefix_as_a_timeline() {
     run.done(2, (10_000, 11_000), get());
     run.done(2, (12_000, 13_000), put("d"));
     if let Success::Get { index, revision, .. } = run.told(stale) {
-        (*index, *revision) = (2, 3);
+        *index = 2;
+        *revision = 3;
     }
     let Verdict::Violation(example) = run.wgl() else { panic!("no violation") };
     assert_eq!(wgl::check(&example.operations, BUDGET), Verdict::Violation(example.clone()));
@@ -145,7 +146,8 @@ impl Run {
 fn crowded() -> Run {
     let mut run = Run::new();
     for round in 0..200_u64 {
-        let (moment, value) = (1_000 + 10 * round, format!("{round},"));
+        let moment = 1_000 + 10 * round;
+        let value = format!("{round},");
         let times = (moment - 7 * (round * 13 % 8), moment + 6 * (round * 7 % 9));
         let client = round % 10;
         let op = match round % 5 {

@@ -71,7 +71,8 @@ fn run(steps: &[Step]) -> Run {
     for (place, step) in steps.iter().enumerate() {
         let moment = 100 + 10 * place as u64;
         let times = (moment - step.earlier, moment + step.later);
-        let (client, op) = (place as u64, step.op.clone());
+        let client = place as u64;
+        let op = step.op.clone();
         match step.ending {
             Ending::Done => {
                 run.done(client, times, op);
@@ -219,7 +220,9 @@ proptest! {
 #[test]
 fn most_lies_are_seen_without_the_log() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
-    let (mut lies, mut found, mut searched) = (0, 0, 0);
+    let mut lies = 0;
+    let mut found = 0;
+    let mut searched = 0;
     for seed in 0..400_usize {
         let steps = prop::collection::vec(step(), 15..25).new_tree(&mut runner).unwrap().current();
         let mut run = run(&steps);

@@ -15,7 +15,8 @@ fn opened() -> Bytes {
 }
 
 fn asks() -> Op {
-    let (key, value) = (Bytes::from_static(b"k"), Bytes::from_static(b"x"));
+    let key = Bytes::from_static(b"k");
+    let value = Bytes::from_static(b"x");
     Op::Put(Put { key, value, lease: 0, return_previous: false })
 }
 
@@ -119,7 +120,8 @@ fn i12_a_call_that_ends_twice_or_that_nobody_made_is_noticed() {
 
 #[test]
 fn i14_an_answer_of_ones_own_is_fine() {
-    let (mut feed, command) = (Feed::of("I14"), put(2, 1, "x"));
+    let mut feed = Feed::of("I14");
+    let command = put(2, 1, "x");
     feed.ask(1, 7, Some(&command)).unwrap();
     feed.stage(1, &entries(vec![write(2, 1, &command)])).unwrap();
     feed.apply(1, &write(2, 1, &command), Some(7), None, 0).unwrap();
@@ -128,7 +130,8 @@ fn i14_an_answer_of_ones_own_is_fine() {
 
 #[test]
 fn i14_anothers_answer_and_a_second_one_are_noticed() {
-    let (mut feed, command) = (Feed::of("I14"), put(2, 1, "x"));
+    let mut feed = Feed::of("I14");
+    let command = put(2, 1, "x");
     feed.ask(1, 7, Some(&command)).unwrap();
     feed.apply(1, &write(2, 1, &put(2, 2, "y")), Some(7), None, 0).unwrap_err();
     feed.apply(1, &write(2, 1, &command), Some(7), None, 0).unwrap_err();
@@ -145,7 +148,8 @@ fn i14_who_waits_for_ever_is_noticed_unless_his_node_ended() {
 
 #[test]
 fn i14_what_was_refused_for_certain_is_in_no_log() {
-    let (mut feed, command) = (Feed::of("I14"), put(2, 1, "x"));
+    let mut feed = Feed::of("I14");
+    let command = put(2, 1, "x");
     feed.ask(1, 7, Some(&command)).unwrap();
     let why = Refusal::NoLeader;
     feed.tell(&Fact::Refused { node: NodeId(1), ticket: Ticket(7), why }).unwrap();

@@ -62,7 +62,8 @@ fn i9_another_disk_may_vote_again_and_the_same_one_may_not() {
 
 #[test]
 fn i14_a_change_ends_with_its_entry_or_in_doubt_and_with_no_other_entry() {
-    let (node, ticket) = (NodeId(1), Ticket(7));
+    let node = NodeId(1);
+    let ticket = Ticket(7);
     let ordered = Fact::Ordered { node, ticket, changes: true };
     let entry = entry(2, 2, &without_the_third());
     let mut feed = Feed::of("I14");
@@ -99,7 +100,8 @@ fn leased() -> Feed {
 
 fn ask_under_lease(feed: &mut Feed, now: u64) {
     let lease = Some(Lease { now: Moment(now), length: Duration::from_millis(400) });
-    let (node, ticket) = (NodeId(1), Ticket(7));
+    let node = NodeId(1);
+    let ticket = Ticket(7);
     feed.tell(&Fact::Asked { node, ticket, command: None, lease }).unwrap();
 }
 

@@ -92,7 +92,9 @@ impl Feed {
     }
 
     fn release(&mut self, node: u64, ticket: u64, index: u64) -> Result<(), String> {
-        let (node, ticket, index) = (NodeId(node), Ticket(ticket), Index(index));
+        let node = NodeId(node);
+        let ticket = Ticket(ticket);
+        let index = Index(index);
         self.tell(&Fact::Released { node, ticket, index })
     }
 
@@ -104,7 +106,8 @@ impl Feed {
         result: Option<&OpResult>,
         hash: u64,
     ) -> Result<(), String> {
-        let (node, waiter) = (NodeId(node), waiter.map(Ticket));
+        let node = NodeId(node);
+        let waiter = waiter.map(Ticket);
         self.tell(&Fact::Applied { node, entry, waiter, result, hash })
     }
 }
@@ -133,7 +136,8 @@ fn write(index: u64, term: u64, command: &Bytes) -> Entry {
 
 /// A put of a session's request, encoded.
 fn put(session: u64, id: u64, value: &'static str) -> Bytes {
-    let (key, value) = (Bytes::from_static(b"k"), Bytes::from_static(value.as_bytes()));
+    let key = Bytes::from_static(b"k");
+    let value = Bytes::from_static(value.as_bytes());
     let op = WriteOp::Put { key, value, return_previous: false, lease: 0 };
     Command::Write { session, id, acked: 0, value_bytes: 1_000, op }.encode()
 }

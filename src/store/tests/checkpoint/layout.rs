@@ -50,7 +50,8 @@ fn what_a_save_that_was_cut_short_left_is_gone_and_harmless() {
 
 /// The bytes of all states that are there, and how many runs they are in.
 fn kept(path: &Path) -> (usize, usize) {
-    let (mut bytes, mut runs) = (0, std::collections::BTreeSet::new());
+    let mut bytes = 0;
+    let mut runs = std::collections::BTreeSet::new();
     in_sled(path, |db| {
         for tree in db.tree_names().into_iter().filter(|name| name.starts_with(b"state-")) {
             let pieces = db.open_tree(&tree).unwrap();

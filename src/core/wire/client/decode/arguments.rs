@@ -93,7 +93,8 @@ impl<'a> Arguments<'a, '_> {
     fn add_member(&mut self) -> Result<Op, Failure> {
         let [id, peer, client, standby] = self.pick(["id", "peer", "client", "standby"])?;
         let id = self.member(id)?;
-        let (peer, client) = (self.address("peer", peer)?, self.address("client", client)?);
+        let peer = self.address("peer", peer)?;
+        let client = self.address("client", client)?;
         let standby = self.flag("standby", standby)?;
         Ok(Op::Admin(Admin::AddMember { id, peer, client, standby }))
     }
@@ -102,7 +103,8 @@ impl<'a> Arguments<'a, '_> {
         let [id, peer, client] = self.pick(["id", "peer", "client"])?;
         let id = self.member(id)?;
         let address = |name, raw| given(raw).map(|_| self.address(name, raw)).transpose();
-        let (peer, client) = (address("peer", peer)?, address("client", client)?);
+        let peer = address("peer", peer)?;
+        let client = address("client", client)?;
         Ok(Op::Admin(Admin::MoveMember { id, peer, client }))
     }
 
@@ -142,13 +144,15 @@ impl<'a> Arguments<'a, '_> {
             None => None,
             Some(_) => Some(uint(self.op, "session", session)?),
         };
-        let (token, client) = (self.text("token", token)?, self.text("client", client)?);
+        let token = self.text("token", token)?;
+        let client = self.text("client", client)?;
         Ok(Op::Hello(Hello { session, token, client }))
     }
 
     fn put(&mut self) -> Result<Op, Failure> {
         let [key, value, lease, previous] = self.pick(names::PUT)?;
-        let (key, value) = (self.key(key)?, self.value("value", value)?);
+        let key = self.key(key)?;
+        let value = self.value("value", value)?;
         let lease = uint(self.op, "lease", lease)?;
         let return_previous = self.flag("return_previous", previous)?;
         Ok(Op::Put(Put { key, value, lease, return_previous }))

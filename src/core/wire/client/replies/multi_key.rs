@@ -19,7 +19,9 @@ pub(super) fn range(ok: Map<'_>) -> Result<Success, String> {
 pub(super) fn delete_range(ok: Map<'_>) -> Result<Success, String> {
     let [revision, index, deleted, previous] =
         ok.pick(["revision", "index", "deleted", "previous"])?;
-    let (revision, index, deleted) = (uint(revision)?, uint(index)?, uint(deleted)?);
+    let revision = uint(revision)?;
+    let index = uint(index)?;
+    let deleted = uint(deleted)?;
     let previous = if previous.raw.is_none() { None } else { Some(key_values(previous)?) };
     Ok(Success::DeleteRange { revision, index, deleted, previous })
 }
@@ -28,11 +30,14 @@ pub(super) fn delete_range(ok: Map<'_>) -> Result<Success, String> {
 pub(super) fn transaction(asked: &Transaction, ok: Map<'_>) -> Result<Success, String> {
     let [revision, index, succeeded, results] =
         ok.pick(["revision", "index", "succeeded", "results"])?;
-    let (revision, index, succeeded) = (uint(revision)?, uint(index)?, truth(succeeded)?);
+    let revision = uint(revision)?;
+    let index = uint(index)?;
+    let succeeded = truth(succeeded)?;
     let ops = if succeeded { &asked.success } else { &asked.failure };
     let found = elements(results)?;
     if found.len() != ops.len() {
-        let (found, asked) = (found.len(), ops.len());
+        let found = found.len();
+        let asked = ops.len();
         return Err(format!("`results` has {found} elements for {asked} operations"));
     }
     let results = ops.iter().zip(found).map(|(op, ok)| decode_success(op, ok));
@@ -70,7 +75,8 @@ pub(super) fn any_success(ok: Map<'_>) -> Result<Success, String> {
     if revision.raw.is_none() {
         return Ok(Success::Empty);
     }
-    let (revision, index) = (uint(revision)?, uint(index)?);
+    let revision = uint(revision)?;
+    let index = uint(index)?;
     if length.raw.is_some() {
         Ok(Success::Append { revision, index, length: uint(length)? })
     } else if number.raw.is_some() {
@@ -83,7 +89,8 @@ pub(super) fn any_success(ok: Map<'_>) -> Result<Success, String> {
         Ok(Success::CompareAndSwap { revision, index, swapped, entry: entry(value)? })
     } else if succeeded.raw.is_some() {
         let results = elements(results)?.into_iter().map(|raw| any_success(Map(raw)));
-        let (succeeded, results) = (truth(succeeded)?, results.collect::<Result<_, _>>()?);
+        let succeeded = truth(succeeded)?;
+        let results = results.collect::<Result<_, _>>()?;
         Ok(Success::Transaction { revision, index, succeeded, results })
     } else if entries.raw.is_some() {
         range(ok)
@@ -94,7 +101,8 @@ pub(super) fn any_success(ok: Map<'_>) -> Result<Success, String> {
     } else if matches!(previous.token(), Ok(Token::Array(_))) {
         delete_range(ok)
     } else {
-        let (deleted, previous) = (uint(deleted)?, previous_entry(previous)?);
+        let deleted = uint(deleted)?;
+        let previous = previous_entry(previous)?;
         Ok(Success::Delete { revision, index, deleted, previous })
     }
 }

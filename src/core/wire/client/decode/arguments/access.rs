@@ -11,7 +11,8 @@ impl<'a> Arguments<'a, '_> {
     pub(super) fn token_create(&mut self) -> Result<Op, Failure> {
         let names = ["name", "hash", "role", "prefixes", "ends_at"];
         let [name, hash, role, prefixes, ends_at] = self.pick(names)?;
-        let (name, hash) = (self.token_name(name)?, self.hash(hash)?);
+        let name = self.token_name(name)?;
+        let hash = self.hash(hash)?;
         let role = self.word("role", role, Role::ALL, Role::as_str)?;
         let grant = Grant { role, prefixes: self.prefixes(prefixes)? };
         let token = Token { name, grant, ends_at: uint(self.op, "ends_at", ends_at)? };

@@ -7,7 +7,8 @@ impl Arguments<'_, '_> {
     pub(super) fn lease_grant(&mut self) -> Result<Op, Failure> {
         let [ttl_ms, lease] = self.pick(["ttl_ms", "lease"])?;
         let ttl_ms = uint(self.op, "ttl_ms", Some(self.present("ttl_ms", ttl_ms)?))?;
-        let (shortest, longest) = (LeaseOp::SHORTEST_MS, LeaseOp::LONGEST_MS);
+        let shortest = LeaseOp::SHORTEST_MS;
+        let longest = LeaseOp::LONGEST_MS;
         if !(shortest..=longest).contains(&ttl_ms) {
             let text =
                 format!("lease_grant: `ttl_ms` is {ttl_ms}, and is from {shortest} to {longest}");

@@ -44,7 +44,8 @@ impl<'a> Arguments<'a, '_> {
             (true, false, false) => Ok(Watched::Key(self.key(key)?)),
             (false, false, true) => Ok(Watched::Prefix(self.edge("prefix", prefix)?)),
             (false, true, false) => {
-                let (start, end) = (self.edge("start", start)?, self.edge("end", end)?);
+                let start = self.edge("start", start)?;
+                let end = self.edge("end", end)?;
                 if !end.is_empty() && end <= start {
                     return Err(bad("watch: `end` is not behind `start`".to_owned()));
                 }
