@@ -1,10 +1,9 @@
 //! Conditions with a deadline, and addresses that are free.
 
-use std::hash::{BuildHasher, Hasher, RandomState};
-use std::net::TcpListener;
+use std::hash::{BuildHasher, RandomState};
+use std::net::{TcpListener, UdpSocket};
 use std::ops::Range;
-use std::sync::LazyLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Looks until there is an answer; panics after the deadline.
@@ -39,24 +38,45 @@ pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
 /// client's connection would else take one between its choice and the start of its node.
 const PORTS: Range<u16> = 10_000..32_000;
 
-/// Where this process goes on to look; another one most likely began elsewhere.
-static NEXT: LazyLock<AtomicU64> =
-    LazyLock::new(|| AtomicU64::new(RandomState::new().build_hasher().finish()));
+/// How many ports a process reserves at a time.
+const BLOCK: u16 = 32;
 
-/// Addresses that nobody listens on now.
-#[must_use]
-pub fn free_addresses(count: u64) -> Vec<String> {
-    (0..count).map(|_| free_address()).collect()
+/// The ports that this process has reserved. Other test processes leave them alone, also while the
+/// node that listened there is down.
+struct Reserved {
+    /// A UDP socket at the first port of each block marks it until the process ends.
+    markers: Vec<UdpSocket>,
+    unused: Range<u16>,
 }
 
-fn free_address() -> String {
-    for _ in PORTS {
-        let place = NEXT.fetch_add(1, Ordering::Relaxed) % PORTS.len() as u64;
-        let port = u64::from(PORTS.start) + place;
-        let address = format!("127.0.0.1:{port}");
-        if TcpListener::bind(&address).is_ok() {
-            return address;
+static RESERVED: Mutex<Reserved> = Mutex::new(Reserved { markers: Vec::new(), unused: 0..0 });
+
+/// Addresses that nobody listens on now, and that no other test gets.
+#[must_use]
+pub fn free_addresses(count: u64) -> Vec<String> {
+    let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
+    (0..count).map(|_| reserved.free_address()).collect()
+}
+
+impl Reserved {
+    fn free_address(&mut self) -> String {
+        loop {
+            let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
+            match self.unused.find(is_free) {
+                Some(port) => return format!("127.0.0.1:{port}"),
+                None => self.reserve_block(),
+            }
         }
     }
-    panic!("every port is taken");
+
+    /// Takes a random block: late connections may still arrive at the one that was freed last.
+    fn reserve_block(&mut self) {
+        let order = RandomState::new();
+        let mut blocks: Vec<u16> = PORTS.step_by(BLOCK.into()).collect();
+        blocks.sort_by_cached_key(|first| order.hash_one(first));
+        let mark = |first| Some((first, UdpSocket::bind(("127.0.0.1", first)).ok()?));
+        let (first, marker) = blocks.into_iter().find_map(mark).expect("a free block of ports");
+        self.markers.push(marker);
+        self.unused = first..first + BLOCK;
+    }
 }
