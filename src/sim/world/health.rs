@@ -77,6 +77,8 @@ impl World {
     }
 
     fn write_after(&mut self, health: &Health) {
+        // Frames were dropped on open connections during the silence, which no real stream does.
+        self.watchers.clear();
         self.silent = false;
         self.wake(PROBE);
         let key = Bytes::from_static(b"probe0");
