@@ -95,6 +95,7 @@ impl Common {
 mod bench;
 mod bulk;
 mod operator;
+mod playground;
 mod range;
 mod setup;
 mod time;
@@ -105,6 +106,7 @@ pub use bulk::{CellArgs, ExportArgs, ImportArgs, VerifyArgs};
 pub use operator::{
     AddArgs, BackupCommand, LeaderCommand, MemberCommand, RecoverArgs, ReplaceArgs, RestoreArgs,
 };
+pub use playground::{Chaos, MAX_NODES, PlaygroundArgs};
 #[cfg(test)]
 pub(crate) use range::TXN_FORMS;
 pub use range::{ListArgs, RangeArgs, TxnArgs};
@@ -120,7 +122,7 @@ pub enum Command {
     /// Run all nodes of the configuration on this machine
     Cluster,
     /// Break a cluster of real nodes, and see that nothing is lost
-    Playground(super::playground::PlaygroundArgs),
+    Playground(PlaygroundArgs),
     /// Set a key
     #[command(visible_alias = "set")]
     Put(PutArgs),

@@ -2,19 +2,10 @@
 
 use std::time::Duration;
 
-use clap::ValueEnum;
 use quorate_core::raft::Random;
 
 use super::words::{Deed, Harm, Trouble, Who};
-
-/// How hard it is on the nodes.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(super) enum Chaos {
-    /// Something every ten seconds
-    Calm,
-    /// Something every three
-    Spicy,
-}
+use crate::cli::args::Chaos;
 
 impl Chaos {
     /// For how long something stays broken, and then whole.

@@ -7,7 +7,7 @@ use quorate_core::types::NodeId;
 use quorate_core::wire::client::{Admin, Op};
 
 use super::play::Play;
-use super::stage::MOST;
+use crate::cli::args::MAX_NODES;
 use crate::cli::output::Failed;
 
 /// A change waits for two commits, and perhaps for an election.
@@ -31,7 +31,7 @@ impl Play {
     /// One more node, which learns and then votes.
     pub(super) async fn add(&mut self) -> Result<(), Failed> {
         let Some(id) = self.stage.next_id() else {
-            self.tell(format!("there were {MOST} nodes, and a number is never used twice"));
+            self.tell(format!("there were {MAX_NODES} nodes, and a number is never used twice"));
             return Ok(());
         };
         match self.admit(id).await? {

@@ -2,19 +2,19 @@
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use quorate_core::raft::Random;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::args::PlaygroundArgs;
 use super::output::{Failed, exit};
 use super::records::start::is_utf16;
-use chaos::Chaos;
 use ears::{Said, listen_to_keys, listen_to_pages};
 use play::Play;
-use stage::{MOST, Stage, somewhere};
+use stage::{Stage, somewhere};
 use words::{Deed, Who, parse};
 
 mod chaos;
@@ -24,23 +24,6 @@ mod play;
 mod proof;
 mod stage;
 mod words;
-
-/// What the playground is to be like.
-#[derive(Debug, clap::Args)]
-pub struct PlaygroundArgs {
-    /// How many nodes
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=MOST))]
-    nodes: u64,
-    /// Where the first node serves clients; the others follow, where ports are free
-    #[arg(long, default_value_t = 7_101, value_parser = clap::value_parser!(u16).range(1..=65_000))]
-    port: u16,
-    /// Take the words from a file, line by line, and end with it
-    #[arg(long, value_name = "FILE")]
-    script: Option<PathBuf>,
-    /// Break things by itself, and tell what each cost
-    #[arg(long, value_enum, conflicts_with = "script")]
-    chaos: Option<Chaos>,
-}
 
 /// `playground`
 ///

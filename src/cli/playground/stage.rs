@@ -14,13 +14,12 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
+use crate::cli::args::MAX_NODES;
 use crate::cli::node::staged::{dial_file, disk_file};
 use crate::cli::output::{Failed, exit};
 
 /// The nodes' ports lie so far behind those for clients, as in the configuration that is written by default.
 const PEERS: u16 = 100;
-/// There are never more nodes, and never a number above it.
-pub(super) const MOST: u64 = 9;
 
 /// Where a node is served.
 #[derive(Clone, Debug)]
@@ -54,7 +53,7 @@ impl Stage {
             .map(|(id, (client, peer))| (id, Addresses { client, peer }))
             .collect();
         let net = Net::start(1);
-        for id in 1..=MOST {
+        for id in 1..=MAX_NODES {
             let mut text = String::new();
             for (other, to) in addresses.iter().filter(|(other, _)| **other != id) {
                 let proxy = net.link(Place::Node(id), Place::Node(*other), &to.peer);
@@ -107,7 +106,7 @@ impl Stage {
     pub(super) fn next_id(&self) -> Option<u64> {
         let last = self.nodes.keys().last().copied().unwrap_or(0);
         let had = |id: &u64| self.dir.path().join(format!("n{id}.log")).exists();
-        (last + 1..=MOST).find(|id| !had(id))
+        (last + 1..=MAX_NODES).find(|id| !had(id))
     }
 
     /// Adds a node with an empty disk, which joins.
@@ -235,7 +234,7 @@ pub(super) fn somewhere() -> u16 {
 /// A free loopback address from a port on for each node that there may be.
 fn free(from: u16) -> Result<Vec<String>, Failed> {
     let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
-    let count = usize::try_from(MOST).unwrap_or(usize::MAX);
+    let count = usize::try_from(MAX_NODES).unwrap_or(usize::MAX);
     let found: Vec<String> = (from..from.saturating_add(PEERS))
         .filter(is_free)
         .map(|port| format!("127.0.0.1:{port}"))
