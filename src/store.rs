@@ -1,7 +1,7 @@
-//! The disk: the only place that touches files of a node.
+//! Storage: the only module that accesses a node's files.
 //!
-//! [`logs`] opens the log, which writes its segments itself ([`quorate_core::wal`]), over the files that
-//! [`disk`] gives it; or keeps it in sled ([`sled_log`]). [`checkpoint`] keeps the state.
+//! [`logs`] opens the log, which is kept either in segment files ([`quorate_core::wal`] on top of
+//! [`disk`]) or in sled ([`sled_log`]). [`checkpoint`] stores the state.
 
 pub mod aside;
 pub mod checkpoint;

@@ -1,12 +1,12 @@
-//! The first start: when a node without data may begin a cluster from its list of members.
+//! The first start: when a node without data may found a cluster from its list of members.
 //!
-//! Raft keeps one cluster safe. It cannot see that a majority of empty nodes is about to begin a
-//! second one next to a node that has the data. So an empty node first asks every node of its list,
-//! and takes no part in Raft until [`Founding::verdict`] allows it.
+//! Raft keeps one cluster safe, but cannot stop a majority of empty nodes from founding a second
+//! one beside a node that has the data. So an empty node first contacts every node on its list, and
+//! stays out of Raft until [`Founding::verdict`] lets it begin.
 //!
-//! **A node begins without a listed node only if that one has never refused it, and was silent for
-//! the whole wait or the cluster runs already.** A node that is silent for longer, or that is in no
-//! list of the new nodes, cannot be taken into account.
+//! **A node begins without a listed peer only if that peer has never refused it. In addition, the
+//! peer must have been silent for the whole wait, or the cluster must already be running.** This
+//! cannot protect a peer that is silent for longer, or that none of the new nodes lists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,11 +24,12 @@ pub const FIRST_TERM: Term = Term(1);
 /// The result of an attempt to connect to a listed node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// It takes this node for a member of its cluster.
+    /// The peer accepts this node as a member of its cluster.
     Accepted,
-    /// It is of another cluster, or knows this node's id with another disk or as removed.
+    /// The peer belongs to another cluster, or knows this node's id as removed or with another
+    /// disk.
     Refused,
-    /// A node runs there, but TLS, the secret or the version keeps the two from comparing clusters.
+    /// The peer is running, but a TLS, secret or version mismatch prevents comparing clusters.
     Unverified,
     /// No node answered.
     Silent,
@@ -37,23 +38,24 @@ pub enum Answer {
 /// What an empty node does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It takes part in Raft.
+    /// Take part in Raft.
     Begin {
-        /// The listed nodes that have not accepted it.
+        /// The listed peers that have not accepted this node.
         without: Vec<NodeId>,
     },
-    /// It neither votes nor serves yet.
+    /// Do not vote or serve yet.
     Wait(Obstacle),
-    /// It ends, because this node has refused it.
+    /// Exit, because the given peer has refused this node.
     End(NodeId),
 }
 
 /// Why an empty node waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// This node refused an earlier start and has not accepted this one. There is no time limit.
+    /// The given peer refused an earlier start and has not accepted this one. No time limit
+    /// applies.
     RefusedEarlier(NodeId),
-    /// This node answers and could not be asked. There is no time limit.
+    /// The given peer is running, but its cluster could not be checked. No time limit applies.
     Unverified(NodeId),
     /// These nodes do not answer.
     Silent(Vec<NodeId>),
@@ -62,7 +64,7 @@ pub enum Obstacle {
 /// What an empty node has heard from the other nodes of its list.
 #[derive(Clone, Debug)]
 pub struct Founding {
-    /// The newest answer of each; `None` until the first attempt has ended.
+    /// Each peer's latest answer; `None` until the first attempt has ended.
     answers: BTreeMap<NodeId, Option<Answer>>,
     refused_by: BTreeSet<NodeId>,
     wait: Duration,
@@ -73,7 +75,8 @@ pub struct Founding {
 }
 
 impl Founding {
-    /// A start. `refused_by` is what [`Founding::refused_by`] gave at the previous one.
+    /// Begins a start. `refused_by` is what [`Founding::refused_by`] returned in the previous
+    /// start.
     #[must_use]
     pub fn new(others: &BTreeSet<NodeId>, refused_by: &BTreeSet<NodeId>, wait: Duration) -> Self {
         Self {
@@ -110,8 +113,8 @@ impl Founding {
         self.cluster_runs |= message.term().0 > FIRST_TERM.0 + u64::from(is_ahead);
     }
 
-    /// The nodes whose refusal must outlast this process: a supervisor restarts a refused node
-    /// until, one day, the node with the data is down.
+    /// The peers that have refused this node. The caller must store them: a supervisor keeps
+    /// restarting a refused node, and one day the peer with the data will be down.
     #[must_use]
     pub fn refused_by(&self) -> &BTreeSet<NodeId> {
         &self.refused_by
@@ -152,8 +155,8 @@ impl Founding {
     }
 }
 
-/// The members of a first start, if the node has only the entry that it wrote itself from its list.
-/// A node that joins has no entry, and a restored one has a state.
+/// The founding members, if the log has only the entry that the node wrote from its own list. This
+/// excludes a joining node, which has no entry, and a restored node, which has a state.
 #[must_use]
 pub fn founders(boot: &Boot) -> Option<BTreeSet<NodeId>> {
     let [Entry { index: Index(1), payload: Payload::Membership(members), .. }] = &*boot.entries

@@ -1,5 +1,5 @@
-//! The disk, as the log sees it: a small trait with one real implementation (in the package
-//! `quorate`, `src/store`) and one in memory that injects faults ([`memory`]).
+//! The file system interface that the log uses. The real implementation is in `src/store` of the
+//! `quorate` package. [`memory`] is an in-memory one that injects faults.
 
 use std::io;
 
@@ -11,73 +11,73 @@ pub mod memory;
 /// [`File::sync`] of the file, and a created, renamed or removed name only after
 /// [`Fs::sync_dir`] of its directory.
 pub trait Fs: Send + Sync {
-    /// Opens a file for reading and writing; creates it, empty, where `create` says so.
+    /// Opens a file for reading and writing. A missing file is created if `create` is true.
     ///
     /// # Errors
-    /// The operating system's; `NotFound` where it is absent and `create` is false.
+    /// Any I/O error; `NotFound` if the file is missing and `create` is false.
     fn open(&self, path: &str, create: bool) -> io::Result<Box<dyn File>>;
 
     /// The names of the files in a directory, sorted. A directory that is absent has none.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn list(&self, dir: &str) -> io::Result<Vec<String>>;
 
-    /// Renames a file, over an existing one where there is one.
+    /// Renames a file, replacing `to` if it exists.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Removes a file.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn remove(&self, path: &str) -> io::Result<()>;
 
-    /// Creates a directory and its parents, where absent.
+    /// Creates a directory and its parents, unless they exist.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn create_dir(&self, dir: &str) -> io::Result<()>;
 
     /// Makes the names in a directory durable.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
 }
 
-/// An open file. Reads and writes name their offset, so there is no cursor to lose.
+/// An open file. It has no cursor: every read and write takes an offset.
 pub trait File: Send {
     /// Reads up to `buffer.len()` bytes; fewer only at the end of the file.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
 
-    /// Writes all of `bytes`, extending the file where needed.
+    /// Writes all of `bytes`, extending the file if needed.
     ///
     /// # Errors
-    /// The operating system's; how much was written is then unknown.
+    /// Any I/O error. It is then unknown how much was written.
     fn write_at(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Makes the written bytes durable (`fdatasync`: the size too, where it grew).
+    /// Makes the written bytes and the file's size durable, like `fdatasync`.
     ///
     /// # Errors
-    /// The operating system's. The caller must not try again.
+    /// Any I/O error. The caller must not retry.
     fn sync(&mut self) -> io::Result<()>;
 
     /// The file's length in bytes.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn len(&self) -> io::Result<u64>;
 
     /// Whether the file is empty.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
@@ -85,6 +85,6 @@ pub trait File: Send {
     /// Cuts or extends (with zeros) the file to `len` bytes.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn set_len(&mut self, len: u64) -> io::Result<()>;
 }

@@ -1,12 +1,12 @@
-//! What may go into the log of a cluster whose members run different versions.
+//! Decides which commands may enter the log while members run different versions.
 //!
 //! A node stops at a committed entry that it cannot read. So each version has a *level*, each
 //! command needs one, and a leader proposes a command only when all members have that level. The
 //! actors and the simulator ask [`Levels`] in two places:
 //!
-//! * where a request comes in, [`Levels::too_new`] gives the final refusal;
-//! * right before the log, [`Levels::postponed`] holds back whatever else is not known to be
-//!   readable, whichever way it came.
+//! * when a request arrives, [`Levels::too_new`] refuses it if a member is too old;
+//! * just before proposing, [`Levels::postponed`] holds back any command, from any source, that
+//!   some member might be unable to read.
 //!
 //! Members report their level when they connect. A member that has not connected since this node
 //! started counts as the oldest version that can read the store. The exception is a founding member
@@ -52,7 +52,7 @@ pub struct Levels {
 }
 
 impl Levels {
-    /// For a node that starts. `has_met` says whether its disk remembers a founding member.
+    /// The levels known at startup. `has_met` says whether the disk remembers a founding member.
     pub fn at_start(own: NodeId, members: &Membership, has_met: impl Fn(NodeId) -> bool) -> Self {
         let is_founder = |id| members.member(id).is_some_and(|member| member.added == Index(0));
         let is_new = |id: &NodeId| is_founder(own) && is_founder(*id) && !has_met(*id);
@@ -63,7 +63,7 @@ impl Levels {
         }
     }
 
-    /// Notes the level that a node reports. Returns whether that is news.
+    /// Records the level that a node reports. Returns whether it has changed.
     pub fn learn(&mut self, node: NodeId, level: u64) -> bool {
         self.reported.insert(node, level) != Some(level)
     }
@@ -79,19 +79,19 @@ impl Levels {
         }
     }
 
-    /// Whether nothing is held back, whichever nodes are members.
+    /// Whether every command is allowed, regardless of the membership.
     #[must_use]
     pub fn allows_everything(&self) -> bool {
         self.store >= LEVEL && self.reported.values().all(|level| *level >= LEVEL)
     }
 
-    /// Whether all members read that level.
+    /// Whether all members have at least this level.
     #[must_use]
     pub fn reach(&self, level: u64, members: &Membership) -> bool {
         members.ids().all(|id| self.level_of(id) >= level)
     }
 
-    /// Why a request is refused until the upgrade is complete, if it is.
+    /// The error for a request that must be refused until the upgrade is complete, if any.
     #[must_use]
     pub fn too_new(&self, op: &Op, members: &Membership) -> Option<Failure> {
         let node = self.first_below(of_op(op), members)?;
@@ -123,7 +123,8 @@ impl Levels {
         self.postponed_at(level, members)
     }
 
-    /// The same for renewals of leases, which go into the log with the next advance of the clock.
+    /// Like [`Levels::postponed`], for lease renewals. They enter the log with the next clock
+    /// advance.
     #[must_use]
     pub fn renewals_postponed(&self, members: &Membership) -> Option<Failure> {
         self.postponed_at(V0_2, members)

@@ -1,27 +1,30 @@
-//! The pure core of Quorate: everything that decides, nothing that waits.
+//! The deterministic core of Quorate. It makes all decisions and performs no I/O.
 //!
-//! * [`raft`]: consensus, as `step` and `drain`.
-//! * [`founding`]: when a node without data may begin a cluster.
-//! * [`kv`]: the state machine: the data, its revisions, the sessions.
-//! * [`health`]: which members are well, and how many may fail.
-//! * [`watch`]: the watches of one node, and what they are told.
-//! * [`wire`]: MessagePack, between clients and nodes and between nodes.
+//! **Call [`step`](raft::Node::step) with any number of inputs, then call
+//! [`drain`](raft::Node::drain) and perform all the effects that it returns, in order.**
+//!
+//! * [`raft`]: consensus, driven by `step` and `drain`.
+//! * [`founding`]: when a node without data may found a cluster.
+//! * [`kv`]: the state machine, with its keys, revisions and sessions.
+//! * [`health`]: which members are healthy, and how many may fail.
+//! * [`watch`]: the watches of one node, and the events sent to them.
+//! * [`wire`]: the MessagePack protocols for clients and between nodes.
 //! * [`wal`]: the write-ahead log's format and recovery, over the [`fs::Fs`] trait.
 //! * [`client`]: a client's session without I/O: ids, retries, failover.
-//! * [`levels`]: what may go into the log while members run different versions.
-//! * [`order`]: what keeps a connection's writes in order where some are refused.
+//! * [`levels`]: which commands may enter the log while members run different versions.
+//! * [`order`]: keeps a connection's writes in order when some are refused.
 //!
-//! No clock, disk, socket, thread or randomness lives here: time is an argument, the disk is a
-//! trait, chance comes from a seed.
+//! The crate uses no clock, disk, socket or thread. Time is an argument, the disk is a trait, and
+//! random numbers come from a seed.
 //!
 //! # Glossary
 //!
-//! The words are those of Ongaro's dissertation; no synonyms are used.
+//! Raft's terms come from Ongaro's dissertation, and those for the data from etcd.
 //!
 //! | word | meaning |
 //! |---|---|
-//! | term | a period of at most one leader |
-//! | index | a place in the log, counted from 1 |
+//! | term | a period with at most one leader |
+//! | index | a position in the log, counted from 1 |
 //! | entry | one record of the log: term, index, payload |
 //! | commit index | the highest index known to be on a quorum |
 //! | applied index | the highest index the state machine has executed |
@@ -31,6 +34,19 @@
 //! | ReadIndex | a read's commit index, confirmed by a round of heartbeats |
 //! | session | a client's identity, within which each write id is executed at most once |
 //! | revision | the store's version: every write that changes something raises it by one |
+//! | ticket | the id of a request that is pending inside a node |
+//! | checkpoint | a node's own durable copy of the state, which lets it trim its log |
+//! | snapshot | a copy of the state that is sent to another node |
+//! | lease | a time to live that a client renews; its keys are deleted when it expires |
+//! | read lease | the time in which a leader may answer reads without a round of heartbeats |
+//! | learner | a member that receives the log, but does not vote until it is promoted |
+//! | standby | a learner that is not promoted automatically |
+//! | incarnation | the random id of a data directory, which reveals a replaced disk |
+//! | store | all data of one cluster; its sessions and revisions are not valid in another |
+//! | level | a number for the set of commands that a version of Quorate can read |
+//!
+//! Some names use these words differently. `quorate snapshot` and the settings `raft.snapshot_*`
+//! are about checkpoints. The [`store`] module and [`store::LogStore`] are about the log on disk.
 
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing))]
 

@@ -1,4 +1,4 @@
-//! Who is in the group, and how that changes: joint consensus (Raft §6).
+//! The members of the cluster, and how they change: joint consensus (Raft §6).
 //!
 //! ```text
 //!               changed(..)            committed             completed()          committed
@@ -6,11 +6,10 @@
 //!   one quorum              a quorum of each                              one quorum
 //! ```
 //!
-//! A membership is an entry of the log and takes effect where it is appended, not where it is
-//! committed. While it is joint, every decision (commit, vote, read, check-quorum) needs a
-//! quorum of the voters before *and* of the voters after the change; all of them ask
-//! `Membership::reached` and nothing else. A change that leaves the voters as they are (a
-//! learner comes or goes) needs no joint step.
+//! A membership is a log entry. It takes effect when it is appended, not when it is committed.
+//! While it is joint, every decision (commit, vote, read, check-quorum) needs a quorum of the old
+//! voters *and* a quorum of the new ones. All these decisions use `Membership::reached`. A change
+//! that does not affect the voters, such as adding a learner, needs no joint step.
 
 use std::fmt;
 
@@ -24,16 +23,15 @@ use crate::types::{Index, NodeId};
 pub struct Membership {
     /// Every member: voters, learners, and, while a change is under way, those that leave.
     pub members: Vec<Member>,
-    /// While a change is under way: the ids of the voters before it, ascending. Else empty.
+    /// The ids of the old voters during a change, ascending; otherwise empty.
     #[serde(default)]
     pub outgoing: Vec<NodeId>,
-    /// The ids that were members once and are not any more, ascending: what they still send
-    /// is refused by name.
+    /// The ids of former members, ascending. They are kept so that such nodes can be refused.
     #[serde(default)]
     pub removed: Vec<NodeId>,
 }
 
-/// One member: who it is and where others reach it.
+/// A member's id, addresses and role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "search", derive(Hash))]
 pub struct Member {
@@ -43,16 +41,16 @@ pub struct Member {
     pub peer: String,
     /// The `host:port` at which clients reach it.
     pub client: String,
-    /// What it does.
+    /// Its role.
     #[serde(default)]
     pub role: MemberRole,
-    /// The index of the entry that added it; 0 for the members of the first start. A member
-    /// that was removed and added again has another one, and may come with another disk.
+    /// The index of the entry that added the member; 0 for a founding member. A member that is
+    /// removed and added again gets a new index, and may have a new disk.
     #[serde(default)]
     pub added: Index,
 }
 
-/// What a member does.
+/// A member's role in the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "search", derive(Hash))]
 pub enum MemberRole {
@@ -60,19 +58,19 @@ pub enum MemberRole {
     #[default]
     #[serde(rename = "v")]
     Voter,
-    /// Receives the log, and counts in none. To be promoted once it has caught up.
+    /// Receives the log but does not vote. It is promoted once it has caught up.
     #[serde(rename = "l")]
     Learner,
-    /// As a learner, and stays one until an operator says otherwise.
+    /// Like a learner, but promoted only by an operator.
     #[serde(rename = "s")]
     Standby,
-    /// Was a voter before the change that is under way, and is no member after it.
+    /// An old voter that the current change removes.
     #[serde(rename = "x")]
     Leaving,
 }
 
 impl MemberRole {
-    /// The name in `members` and `status`.
+    /// The name shown by `members` and `status`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -92,17 +90,17 @@ pub enum Change {
     Add(Member),
     /// Makes a learner a voter.
     Promote(NodeId),
-    /// Makes a voter a learner that stays one.
+    /// Makes a voter a standby.
     Demote(NodeId),
     /// Removes a member.
     Remove(NodeId),
-    /// Gives a member other addresses.
+    /// Changes a member's addresses.
     Move {
         /// The member.
         id: NodeId,
-        /// Where the other nodes reach it from now on; `None` leaves it.
+        /// The new address for other nodes; `None` keeps the current one.
         peer: Option<String>,
-        /// Where clients reach it from now on; `None` leaves it.
+        /// The new address for clients; `None` keeps the current one.
         client: Option<String>,
     },
 }
@@ -110,24 +108,24 @@ pub enum Change {
 /// Why a change is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeRefusal {
-    /// The leader has committed nothing in its term yet, so it cannot know that no earlier
-    /// change is under way (the rule of 2015 on Raft §6).
+    /// The leader has not committed an entry of its term yet, so an earlier change may still be in
+    /// progress (see the 2015 erratum on Raft's membership changes).
     NotSettled,
     /// Another change is under way.
     UnderWay,
-    /// Such a member is there already.
+    /// The node is already a member.
     Exists(NodeId),
     /// No such member.
     Unknown(NodeId),
-    /// It votes already, or does not vote anyway.
+    /// The node to promote is already a voter, or the node to demote is not one.
     NothingToChange(NodeId),
     /// No voter would be left.
     NoVoterLeft,
-    /// It lags too far behind to be a voter.
+    /// The node is too far behind to become a voter.
     NotCaughtUp(NodeId),
-    /// Fewer than a quorum of the voters after the change are reachable now.
+    /// Fewer than a quorum of the new voters are reachable.
     WouldLoseQuorum,
-    /// An id of 0.
+    /// The id is not between 1 and 65,535.
     BadId,
 }
 
@@ -160,7 +158,7 @@ impl fmt::Display for ChangeRefusal {
 }
 
 impl Member {
-    /// A voter of the first start.
+    /// A founding member, which is always a voter.
     #[must_use]
     pub fn voter(id: NodeId, peer: impl Into<String>, client: impl Into<String>) -> Self {
         let peer = peer.into();
@@ -170,14 +168,13 @@ impl Member {
 }
 
 impl Membership {
-    /// The members of the first start: voters all.
+    /// The initial membership of a cluster.
     #[must_use]
     pub fn of(members: Vec<Member>) -> Self {
         Self { members, outgoing: vec![], removed: vec![] }
     }
 
-    /// The ids of the voters after the change that is under way, or of all voters where there
-    /// is none; ascending.
+    /// The ids of the voters, ascending. During a change these are the new voters.
     pub fn voters(&self) -> impl Iterator<Item = NodeId> + '_ {
         let voters = self.members.iter().filter(|member| member.role == MemberRole::Voter);
         voters.map(|member| member.id)
@@ -188,13 +185,13 @@ impl Membership {
         self.members.iter().map(|member| member.id)
     }
 
-    /// The member of that id.
+    /// The member with this id.
     #[must_use]
     pub fn member(&self, id: NodeId) -> Option<&Member> {
         self.members.iter().find(|member| member.id == id)
     }
 
-    /// Whether a node counts in a quorum, before or after the change that is under way.
+    /// Whether a node is a voter. During a change this includes both old and new voters.
     #[must_use]
     pub fn votes(&self, id: NodeId) -> bool {
         self.outgoing.contains(&id) || self.voters().any(|voter| voter == id)
@@ -206,8 +203,8 @@ impl Membership {
         !self.outgoing.is_empty()
     }
 
-    /// What a quorum has reached, of a value that each voter has: of the voters before and of
-    /// the voters after a change, the less. The one quorum of all decisions.
+    /// The largest `value` that a quorum of the voters has reached. During a change it is the lower
+    /// of the results for the old and the new voters. Every quorum decision uses this function.
     pub(crate) fn reached<T: Ord + Copy + Default>(&self, value: impl Fn(NodeId) -> T) -> T {
         let mut incoming: Vec<T> = self.voters().map(&value).collect();
         let reached = crate::raft::reached(&mut incoming);
@@ -218,12 +215,11 @@ impl Membership {
         reached.min(crate::raft::reached(&mut outgoing))
     }
 
-    /// This membership with changes made, as the entry at `index` will say: joint where the
-    /// voters are not the same afterwards.
+    /// The membership after `changes`, to be stored in the entry at `index`. It is joint if the
+    /// voters change.
     ///
     /// # Errors
-    /// Why these changes cannot be made. Nothing is said of reachability: only the leader
-    /// knows that.
+    /// If the changes are invalid. Reachability is not checked here; the leader does that.
     pub fn changed(&self, changes: &[Change], index: Index) -> Result<Self, ChangeRefusal> {
         if self.is_joint() {
             return Err(ChangeRefusal::UnderWay);
@@ -231,7 +227,7 @@ impl Membership {
         let before: Vec<NodeId> = self.voters().collect();
         let mut new = self.clone();
         for change in changes {
-            // One that goes is gone, with all that is known of its disk, before it comes again.
+            // A removal must complete, so that the old disk is forgotten, before the id is reused.
             if let Change::Add(member) = change
                 && self.member(member.id).is_some()
             {
@@ -256,7 +252,7 @@ impl Membership {
         Ok(new)
     }
 
-    /// The membership that ends a joint one.
+    /// The final membership that follows this joint one.
     #[must_use]
     pub fn completed(&self) -> Self {
         let mut new = self.clone();
@@ -395,8 +391,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever is decided in a joint membership is decided by a majority of each side, by
-        /// the definition.
+        /// Compares the joint quorum with its definition: a majority of each set of voters.
         #[test]
         fn a_joint_quorum_is_a_quorum_of_both(
             old in prop::collection::btree_set(1u64..9, 1..6),

@@ -1,22 +1,23 @@
-//! The order of a connection's writes, kept where some of them are refused.
+//! Keeps a connection's writes in order when some of them are refused.
 //!
-//! A node refuses a write that it cannot take now, and its client sends it again. Whatever came
-//! behind it must not be executed first: a program that writes a key twice would find the first
-//! value. So from a refusal on all writes with higher ids are refused as well, until the lowest one
-//! has come again and is taken.
+//! If a node cannot accept a write now, it refuses it and the client resends it. Later writes must
+//! not be executed first, or a program that writes a key twice would end up with the first value.
+//! So after a refusal all writes with higher ids are refused too, until the lowest refused write
+//! has been resent and accepted.
 //!
 //! ```text
-//!   from the client    5   6   7   8   │   7   5   6   7   8
-//!   to the log         5   -   -   -   │   -   6 is awaited: 5 was taken     6   7   8
+//!   from the client    5   6   7   8   │   7   6   7   8
+//!   to the log         5   -   -   -   │   -   6   7   8
+//!                          ▲ refused       ▲ refused again, because 6 is awaited
 //! ```
 //!
-//! Who proposes to Raft asks [`Order::admits`] before, and tells [`Order::refused`] of what was not
-//! taken before anything else is proposed: RaftActor, and the simulator's nodes. It costs nothing
-//! where nothing was refused, as there is no `Order` then.
+//! RaftActor and the simulator's nodes call [`Order::admits`] before they propose a write. They
+//! report each refusal to [`Order::refused`] before they propose anything else. A connection has an
+//! `Order` only after a refusal, so the normal case costs nothing.
 //!
-//! A client may have given up what is awaited. It says so by `acked`; where it does not, the write is
-//! awaited for [`PATIENCE`] once others are held up. It leaves out connections: two of them are not
-//! put in order, and need not be, as a client sends all that is unanswered again on its new one.
+//! A client may give up on an awaited write, and reports that through `acked`. If it does not, the
+//! write blocks later ones for [`PATIENCE`]. Writes on different connections are not ordered. They
+//! need not be, because a client that reconnects resends all its unanswered writes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,52 +25,51 @@ use std::time::Duration;
 use crate::raft::Refusal;
 use crate::types::Moment;
 
-/// For so long others are held up by a write that does not come again: longer than a client pauses,
-/// and longer than it stays with a node from which it hears nothing.
+/// How long a write that is not resent blocks later ones. This exceeds both a client's pause
+/// between retries and the time that it waits for a silent node.
 pub const PATIENCE: Duration = Duration::from_secs(3);
 
-/// A write, among those of its connection.
+/// A write's position among the writes of its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     /// Its id.
     pub id: u64,
-    /// Up to here its client awaits no answers.
+    /// The client expects no more answers for ids up to this one.
     pub acked: u64,
-    /// It has a session, and so comes again also where its outcome is unknown.
+    /// The write belongs to a session, so it is resent even if its outcome is unknown.
     pub in_session: bool,
 }
 
-/// What of one connection was refused and is to come again.
+/// The refused writes of one connection that the client is expected to resend.
 #[derive(Debug)]
 pub struct Order {
-    /// Ids, each with the number of its newest refusal.
+    /// The awaited ids, each with the sequence number of its latest refusal.
     awaited: BTreeMap<u64, u64>,
     refusals: u64,
-    /// Since when the lowest of them has held up others.
+    /// Since when the lowest awaited id has blocked other writes.
     holds_up: Option<Moment>,
-    /// Something did come again.
+    /// Whether the client has resent any write.
     repeats: bool,
-    /// So many may be awaited: more than that a client leaves unanswered only where it has given up
-    /// the lowest.
+    /// The most ids that are awaited. A client with more unanswered writes has given up the lowest.
     window: usize,
 }
 
 impl Order {
-    /// Awaits nothing. A client has at most `window` writes that are not answered for good.
+    /// An empty order, for a client that has at most `window` writes without a final answer.
     #[must_use]
     pub fn new(window: u64) -> Self {
         let window = usize::try_from(window).unwrap_or(usize::MAX).max(1);
         Self { awaited: BTreeMap::new(), refusals: 0, holds_up: None, repeats: false, window }
     }
 
-    /// Whether it can be forgotten.
+    /// Whether no write is awaited, so that this value can be dropped.
     #[must_use]
     pub fn awaits_nothing(&self) -> bool {
         self.awaited.is_empty()
     }
 
-    /// Whether a write may be taken: not while one with a lower id is awaited. Where it may not, or
-    /// is not taken after all, say so to [`Order::refused`].
+    /// Whether a write may be proposed: it may not while a lower id is awaited. Call
+    /// [`Order::refused`] if this returns false or if Raft then refuses the write.
     pub fn admits(&mut self, place: Place, now: Moment) -> bool {
         let Place { id, acked, .. } = place;
         if self.lowest().is_some_and(|(lowest, _)| lowest <= acked) {
@@ -91,7 +91,7 @@ impl Order {
         true
     }
 
-    /// A write was refused. It is awaited if that invites its client to send it again.
+    /// Records a refusal. The write is awaited if clients resend after this kind of refusal.
     pub fn refused(&mut self, place: Place, why: Refusal) {
         let comes_again = match why {
             Refusal::NotLeader(_)
@@ -115,10 +115,12 @@ impl Order {
         self.awaited.first_key_value().map(|(id, refusal)| (*id, *refusal))
     }
 
-    /// Whether the client will not send a write again, as another one comes that had the refusal
-    /// `own`. Time alone is no proof: what comes may have been sent before the client knew of the
-    /// refusal. But clients hear refusals in their order and send again in the order of the ids; so
-    /// who repeats something that was refused later has left the earlier one out.
+    /// Whether the client has given up the write with refusal number `refusal`. `own` is the
+    /// refusal number of the write that has just arrived, if it was refused before.
+    ///
+    /// Time alone is not proof: that write may have been sent before the client saw the refusal.
+    /// But clients see refusals in order and resend in id order. So a client that resends a write
+    /// with a later refusal has skipped the earlier one.
     fn is_given_up(&mut self, refusal: u64, own: Option<u64>, now: Moment) -> bool {
         let since = *self.holds_up.get_or_insert(now);
         let left_out = own.map_or(!self.repeats, |own| own > refusal);

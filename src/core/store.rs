@@ -1,19 +1,19 @@
-//! The seam between whoever persists the log and what it is persisted on.
+//! The interface between the code that persists the log and the storage engines.
 
 use std::fmt;
 
 use crate::types::{Entry, HardState, Index, Position};
 
-/// Where a node's log and hard state live. Owned by one LogStoreActor (or one simulated node).
+/// Storage for a node's log and hard state, owned by one LogStoreActor or one simulated node.
 ///
-/// Calls between two `sync`s only stage; `sync` makes all of them durable, in order, at once.
-/// After any error the store is unusable and the process must end (never a second sync:
-/// the kernel may have dropped the pages that it failed to write).
+/// Changes are staged in memory until `sync` makes them durable together, in order. After an error
+/// the log is unusable and the process must exit. Never retry a sync: the kernel may have dropped
+/// the pages that it failed to write.
 pub trait LogStore: Send {
-    /// Stages entries behind the last one.
+    /// Stages entries after the last one.
     ///
     /// # Errors
-    /// The disk's error; fatal.
+    /// Any I/O error. It is fatal.
     ///
     /// # Panics
     /// When `entries` do not follow the last entry without a gap.
@@ -22,46 +22,46 @@ pub trait LogStore: Send {
     /// Stages the removal of the entry at `from` and of all after it.
     ///
     /// # Errors
-    /// The disk's error; fatal.
+    /// Any I/O error. It is fatal.
     fn truncate_from(&mut self, from: Index) -> Result<(), StoreError>;
 
     /// Stages a new term and vote.
     ///
     /// # Errors
-    /// The disk's error; fatal.
+    /// Any I/O error. It is fatal.
     fn save_hard_state(&mut self, hard_state: HardState) -> Result<(), StoreError>;
 
-    /// Stages: all entries are gone, and the log begins anew behind `base`: a snapshot was
-    /// installed. Term and vote stay; entries appended after it follow `base`.
+    /// Stages the removal of all entries, after a snapshot was installed. The next entry follows
+    /// `base`. The term and vote do not change.
     ///
     /// # Errors
-    /// The disk's error; fatal.
+    /// Any I/O error. It is fatal.
     fn reset(&mut self, base: Position) -> Result<(), StoreError>;
 
-    /// Lets go of entries up to and including `through`: they are in a durable checkpoint. It
-    /// may keep more of them than it must. Happens at once, and is safe to crash in. Their space
-    /// may be left to [`LogStore::reclaim`].
+    /// Drops entries up to and including `through`, which a durable checkpoint covers. Some of them
+    /// may be kept. The change is not staged, and is crash-safe. The disk space may only be freed
+    /// by [`LogStore::reclaim`].
     ///
     /// # Errors
-    /// The disk's error; fatal.
+    /// Any I/O error. It is fatal.
     fn trim(&mut self, through: Index) -> Result<(), StoreError>;
 
-    /// Frees up to `most` bytes of the disk that trimming left over, and says whether there is
-    /// more to free. A file system takes long to remove what is large, so whoever also syncs does
-    /// it in small steps. Where `all` is, the disk is short of space: nothing is kept for later.
+    /// Frees up to `most` bytes of trimmed files, and returns whether more remain. Removing a large
+    /// file is slow and would delay syncs, so the caller works in small steps. Set `all` if the
+    /// disk is short of space, to free the files that are kept for reuse too.
     ///
     /// # Errors
-    /// The disk's error; fatal.
+    /// Any I/O error. It is fatal.
     fn reclaim(&mut self, _most: u64, _all: bool) -> Result<bool, StoreError> {
         Ok(false)
     }
 
-    /// Reads entries back that are durable and not to be removed any more: those in `(after, to]`,
-    /// no more than `entries` of them and about `bytes`, but at least one. `None` where the log does
-    /// not reach back so far, or `to` is not behind `after`.
+    /// Reads the entries in `(after, to]`, which must be durable and safe from truncation. Returns
+    /// at least one entry, and at most `entries` entries and about `bytes` bytes. Returns `None` if
+    /// the range is empty or starts before the log does.
     ///
     /// # Errors
-    /// The disk's error, or what is damaged. The store is as usable as before.
+    /// If the read fails or finds damage. The log remains usable.
     fn fetch(
         &mut self,
         after: Index,
@@ -70,26 +70,26 @@ pub trait LogStore: Send {
         bytes: usize,
     ) -> Result<Option<Fetched>, StoreError>;
 
-    /// Makes everything staged durable: one write and one `fdatasync`, or none where nothing
-    /// is staged.
+    /// Makes all staged changes durable with one write and one `fdatasync`. Does nothing if no
+    /// change is staged.
     ///
     /// # Errors
-    /// The disk's error; fatal.
+    /// Any I/O error. It is fatal.
     fn make_durable(&mut self) -> Result<(), StoreError>;
 
-    /// Notes on the disk that what was made durable last is so. Nobody has to wait for that: it
-    /// helps to tell damage from what was never whole.
+    /// Records on disk that the last batch is durable. Replies need not wait for this. It lets
+    /// recovery distinguish damage from an incomplete write.
     ///
     /// # Errors
-    /// The disk's error; fatal.
+    /// Any I/O error. It is fatal.
     fn vouch(&mut self) -> Result<(), StoreError> {
         Ok(())
     }
 
-    /// Makes everything staged durable, and vouches for it.
+    /// Calls [`LogStore::make_durable`] and then [`LogStore::vouch`].
     ///
     /// # Errors
-    /// The disk's error; fatal.
+    /// Any I/O error. It is fatal.
     fn sync(&mut self) -> Result<(), StoreError> {
         self.make_durable()?;
         self.vouch()
@@ -101,7 +101,7 @@ pub trait LogStore: Send {
     /// The bytes that the log occupies on disk.
     fn bytes(&self) -> u64;
 
-    /// How many `fdatasync`s of the log there were since it was opened.
+    /// The number of `fdatasync` calls since the log was opened.
     fn syncs(&self) -> u64;
 }
 
@@ -117,31 +117,31 @@ pub struct Fetched {
 /// Why the log could not be read or written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StoreError {
-    /// The operating system refused: what was tried, on which file, and its answer.
+    /// An I/O operation failed.
     Io {
-        /// What was tried: `open`, `write`, `sync`, ...
+        /// The operation: `open`, `write`, `sync`, ...
         action: &'static str,
         /// The file.
         path: String,
-        /// The operating system's answer.
+        /// The operating system's error message.
         error: String,
         /// The disk is full (`ENOSPC`).
         full: bool,
     },
-    /// What is on disk is not what was written: damage before the log's tail.
+    /// Data before the log's tail differs from what was written.
     Damaged {
         /// The file.
         path: String,
-        /// The byte offset of the damage; 0 also where none can be told.
+        /// The byte offset of the damage; 0 if unknown.
         offset: u64,
-        /// What was found.
+        /// A description of the damage.
         what: String,
     },
-    /// The files belong to another node, cluster or incarnation, or are of another format.
+    /// The files belong to another node, cluster or incarnation, or have an unsupported format.
     Foreign {
         /// The file.
         path: String,
-        /// Whose it is, and whose was expected.
+        /// The owner or format that was found, and the one that was expected.
         what: String,
     },
 }

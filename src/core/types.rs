@@ -1,4 +1,4 @@
-//! The nouns of the dissertation, as types. Two bare `u64` never meet in one signature.
+//! Raft's basic types. Each kind of number has its own type, so that they cannot be mixed up.
 
 mod unloaded;
 
@@ -30,11 +30,11 @@ macro_rules! number {
 }
 
 number! {
-    /// A period of at most one leader; 0 before the first election (Raft §5.1).
+    /// A period with at most one leader; 0 before the first election (Raft §5.1).
     Term(u64)
 }
 number! {
-    /// A place in the log. Counted from 1; 0 means "none", the place before the first entry.
+    /// A position in the log, counted from 1. Index 0 means "none", or "before the first entry".
     Index(u64)
 }
 number! {
@@ -42,12 +42,12 @@ number! {
     NodeId(u64)
 }
 number! {
-    /// Names one request that waits inside a node. Never reused within a process.
+    /// Identifies a request that is pending inside a node. Never reused within a process.
     Ticket(u64)
 }
 number! {
-    /// A point on a node's monotonic clock, in microseconds since an origin of its own.
-    /// Moments of two nodes are never compared.
+    /// A point on a node's monotonic clock, in microseconds since an arbitrary origin. Moments from
+    /// different nodes are never compared.
     Moment(u64)
 }
 
@@ -60,13 +60,13 @@ impl Term {
 }
 
 impl Index {
-    /// The place after this one.
+    /// The next index.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0 + 1)
     }
 
-    /// The place before this one; 0 stays 0.
+    /// The previous index; 0 stays 0.
     #[must_use]
     pub fn previous(self) -> Self {
         Self(self.0.saturating_sub(1))
@@ -113,13 +113,13 @@ impl fmt::Display for Position {
     }
 }
 
-/// What a node must remember for ever, as one record (Raft figure 2, "persistent state").
+/// The term and vote, which are stored durably as one record (Raft figure 2, "persistent state").
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "search", derive(Hash))]
 pub struct HardState {
     /// The latest term this node has seen.
     pub term: Term,
-    /// Whom it voted for in that term. Changes only from `None` to someone within a term.
+    /// The node's vote in that term. Once set, it does not change within the term.
     pub vote: Option<NodeId>,
 }
 
@@ -131,21 +131,21 @@ pub struct Entry {
     pub term: Term,
     /// Its place in the log.
     pub index: Index,
-    /// What it says.
+    /// Its content.
     pub payload: Payload,
 }
 
-/// Entries that only the disk still holds, because a durable checkpoint holds them, too.
+/// The entries that are still on disk but were not loaded, because a checkpoint covers them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Settled {
-    /// How many.
+    /// The number of entries.
     pub entries: u64,
-    /// Their bytes, or more.
+    /// An upper bound on their size.
     pub bytes: u64,
 }
 
 impl Entry {
-    /// What an entry is counted with beside its command.
+    /// The bytes added to each entry's payload size in [`Entry::weight`].
     pub const OVERHEAD: usize = 32;
 
     /// Its term and index.
@@ -154,7 +154,7 @@ impl Entry {
         Position { term: self.term, index: self.index }
     }
 
-    /// The bytes it is counted with against every bound: the command's and 32 of overhead.
+    /// The size that counts against all byte limits: the payload plus 32 bytes of overhead.
     #[must_use]
     pub fn weight(&self) -> usize {
         Self::OVERHEAD
@@ -166,14 +166,14 @@ impl Entry {
     }
 }
 
-/// What an entry says.
+/// The content of an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "search", derive(Hash))]
 pub enum Payload {
     /// Nothing: a new leader's first entry (Raft §8).
     #[serde(rename = "n")]
     Noop,
-    /// An opaque command of the state machine, encoded once by whoever proposed it.
+    /// A command for the state machine. It is encoded once, by the proposer, and opaque to Raft.
     #[serde(rename = "c")]
     Command(Bytes),
     /// The members from here on; the newest such entry in the log is in effect.

@@ -1,6 +1,5 @@
-//! Checkpoints that were moved aside because they did not open, or did not check. Nothing removes
-//! them but people: where nobody else has the state, one of them may be all that is left of it, and
-//! what refused it may be gone at the next start.
+//! Checkpoints that were moved aside because they failed to open or to verify. Only an operator
+//! removes them: one may be the last copy of the state, and the failure may have been temporary.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -16,7 +15,7 @@ use super::sled_db::io_error;
 /// An opened checkpoint, and its state.
 pub type Opened = (SledCheckpoints, StateMachine);
 
-/// What was moved aside beside a checkpoint's directory, the newest first.
+/// The checkpoints that were moved aside from `path`, newest first.
 #[must_use]
 pub fn found(path: &Path) -> Vec<PathBuf> {
     let names = path.parent().and_then(|dir| std::fs::read_dir(dir).ok());
@@ -32,11 +31,11 @@ pub fn found(path: &Path) -> Vec<PathBuf> {
     found.into_iter().map(|(_, path)| path).collect()
 }
 
-/// Moves a checkpoint's directory aside; where it is now. A mount point stays where it is (rename(2):
-/// EBUSY), and what it holds goes to a directory within it, where nobody but people looks for it.
+/// Moves a checkpoint's directory aside and returns its new path. A mount point cannot be renamed
+/// (rename(2): EBUSY), so its contents go into a subdirectory, which the node never searches.
 ///
 /// # Errors
-/// The disk's.
+/// Any I/O error.
 pub fn put(path: &Path) -> Result<PathBuf, StoreError> {
     let aside = next(path);
     let moved = match std::fs::rename(path, &aside) {
@@ -46,14 +45,14 @@ pub fn put(path: &Path) -> Result<PathBuf, StoreError> {
     moved.map_err(|error| io_error("move aside", path, &error))
 }
 
-/// The next name for what is moved aside.
+/// The next unused name for a checkpoint that is moved aside.
 fn next(path: &Path) -> PathBuf {
     let newest = found(path).into_iter().next();
     let number = newest.and_then(|path| path.to_str()?.rsplit('-').next()?.parse::<u32>().ok());
     path.with_file_name(format!("state.damaged-{}", number.unwrap_or(0) + 1))
 }
 
-/// Moves what is in a directory to a new one within it, which sled passes over.
+/// Moves a directory's contents into a new subdirectory, which sled ignores.
 fn put_within(path: &Path) -> io::Result<PathBuf> {
     let aside = Builder::new().prefix("damaged-").tempdir_in(path)?.keep();
     for entry in std::fs::read_dir(path)? {
@@ -70,11 +69,11 @@ fn rename(from: &Path, to: &Path) -> Result<(), StoreError> {
     std::fs::rename(from, to).map_err(|error| io_error("move aside", from, &error))
 }
 
-/// What a directory that no node uses holds of the state: up to `least` at least, where its
-/// checkpoint or one that was moved aside does. A log that begins with its first entry needs none.
+/// Loads the state of a stopped node. If its checkpoint does not reach index `least`, tries those
+/// that were moved aside. If `least` is 0, the log is complete and an empty state is enough.
 ///
 /// # Errors
-/// Why its checkpoint cannot be used, where no other can.
+/// The error of the current checkpoint, if no other is usable.
 pub fn best(path: &Path, cache_bytes: u64, least: Index) -> Result<StateMachine, CheckpointError> {
     let own = SledCheckpoints::open(path, cache_bytes).map(|(_, state)| state.unwrap_or_default());
     let reaches = |state: &StateMachine| state.applied() >= least;
@@ -89,12 +88,11 @@ pub fn best(path: &Path, cache_bytes: u64, least: Index) -> Result<StateMachine,
     others.find(reaches).map_or(own, Ok)
 }
 
-/// Looks for a checkpoint that holds the state up to `least` at least among those that were moved
-/// aside, and takes it into use instead of `poor`, which does not. A crash in the middle leaves both
-/// aside, for the next start.
+/// Replaces `poor`, which does not reach index `least`, with a moved-aside checkpoint that does, if
+/// there is one. A crash in between leaves both aside, where the next start finds them.
 ///
 /// # Errors
-/// The disk's, where a directory cannot be renamed.
+/// If a directory cannot be renamed or removed.
 pub fn take_back(
     path: &Path,
     cache_bytes: u64,
@@ -108,7 +106,7 @@ pub fn take_back(
     let place = next(path);
     rename(path, &place)?;
     for aside in candidates {
-        // sled wants to be opened where it stays.
+        // sled must be opened at its final path.
         rename(&aside, path)?;
         match SledCheckpoints::open(path, cache_bytes) {
             Ok((store, Some(state))) if state.applied() >= least => {

@@ -1,32 +1,31 @@
-//! The state's durable home: checkpoints in sled.
+//! Checkpoints: the durable copy of the state, stored in sled.
 //!
-//! The records of one state ([`quorate_core::kv::Record`]) are a run, in pieces in trees of their own
-//! (`pieces.rs`), and behind it is a run of what changed for each checkpoint since. The default tree says
-//! which generation and how many runs count. It is written last, so a crash in the middle of anything
-//! leaves the checkpoint before.
+//! A *run* is a sequence of records ([`quorate_core::kv::Record`]), stored in pieces in its own
+//! sled trees (`pieces.rs`). A *generation* is one run with the whole state, followed by one run of
+//! changes for each later checkpoint. The default tree names the current generation and its number
+//! of runs. It is written last, so a crash at any point leaves the previous checkpoint intact.
 //!
 //! ```text
-//!   default tree   "current" → generation 7, and 2 runs of changes count
+//!   default tree   "current" → generation 7, with 2 runs of changes
 //!   state-7.0.*    the whole state, when the generation began
 //!   state-7.1.*    what changed until the next checkpoint
 //!   state-7.2.*    ...
 //! ```
 //!
-//! Where the changes would become three quarters as long as the state was, or there are very many
-//! runs, a checkpoint writes the whole state as a new generation, and the old one goes. How long they
-//! will be is estimated by the mean length of a record. So what is on disk, and in sled's memory, is
-//! about twice the state at most; three times where the records that change are much longer than the
-//! others, and once more while a whole one is written.
+//! A checkpoint starts a new generation and removes the old one if there are too many runs, or if
+//! the changes would reach three quarters of the state's size. Their size is estimated from the
+//! mean record size. The data on disk and in sled's memory is therefore at most about twice the
+//! size of the state, or three times if the changing records are unusually large. One more copy
+//! exists while a new generation is written.
 //!
-//! Why not a key in sled for each record, and a batch for each checkpoint: where small values are
-//! overwritten again and again, sled's memory and its file would grow with each checkpoint, without
-//! an end. A few large values it keeps well.
+//! Records are not stored as individual sled keys. If small values are overwritten repeatedly,
+//! sled's memory and file grow without limit; it handles a few large values well.
 //!
-//! What of sled is not relied on is said in `sled_db.rs`. It does not tell when it has lost
-//! something, so every piece has a checksum, and the state's hash must come out right.
+//! `sled_db.rs` lists the behaviour of sled that this code works around. sled does not report lost
+//! data, so every piece has a checksum, and the hash of the loaded state is verified.
 //!
-//! A checkpoint that is damaged is no loss: the caller moves it aside, and the node asks its
-//! leader for a snapshot.
+//! A damaged checkpoint loses no data: the caller moves it aside, and the node asks its leader for
+//! a snapshot.
 
 mod pieces;
 
@@ -42,20 +41,19 @@ use xxhash_rust::xxh3::xxh3_64;
 use self::pieces::{Part, Reader, Run, Unreadable, Writer};
 use super::sled_db::{Db, NotOpened, SEGMENT_BYTES, quietly};
 
-/// The bytes of changes that are kept in any case, also where the state is smaller.
+/// Smaller states count as this size when the limit on changes is calculated.
 const LEAST_CHANGES: u64 = 1 << 20;
-/// The most runs of changes: each is at least one tree, and sled's list of them must not
-/// grow without a bound.
+/// The most runs of changes. Each adds at least one tree, and sled's list of trees must stay small.
 const MOST_RUNS: u64 = 256;
 
 const CURRENT: &[u8] = b"current";
 
-/// Checkpoints in a directory of sled's.
+/// The checkpoints in one sled directory.
 pub struct SledCheckpoints {
     db: Db,
-    /// Which checkpoint counts.
+    /// The current checkpoint.
     current: Current,
-    /// It is in one tree, as an earlier version wrote it.
+    /// Whether the checkpoint has the single-tree layout of an earlier version.
     in_one_tree: bool,
     /// The bytes of the whole state, and of the changes since.
     whole: u64,
@@ -64,10 +62,10 @@ pub struct SledCheckpoints {
     rests: bool,
 }
 
-/// The checkpoint that counts.
+/// Identifies the current checkpoint.
 #[derive(Clone, Copy, Default)]
 struct Current {
-    /// The number in its trees' names; 0 where there is no checkpoint yet.
+    /// The generation, which is part of each tree's name; 0 if there is no checkpoint yet.
     generation: u64,
     /// How many runs of changes follow the whole state.
     runs: u64,
@@ -76,7 +74,7 @@ struct Current {
 /// Why a directory holds no usable checkpoint.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
-    /// It is damaged: sled says so or panics, or the records do not make a state.
+    /// sled reports damage or panics, or the records do not form a valid state.
     #[error("the checkpoint in {path} cannot be used: {what}")]
     Damaged {
         /// The directory.
@@ -84,16 +82,16 @@ pub enum CheckpointError {
         /// What is wrong.
         what: String,
     },
-    /// The operating system refuses.
+    /// An I/O operation failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
 impl SledCheckpoints {
-    /// Opens a directory, or makes it, and loads the state of its checkpoint, if there is one.
+    /// Opens or creates a directory, and loads the state from its checkpoint, if there is one.
     ///
     /// # Errors
-    /// `Damaged` where the directory is to be moved aside, `Store` where the disk refuses.
+    /// `Damaged` if the directory should be moved aside; `Store` if the disk fails.
     pub fn open(
         path: &Path,
         cache_bytes: u64,
@@ -108,8 +106,8 @@ impl SledCheckpoints {
         quietly(opening).unwrap_or_else(|panic| Err(refused(panic)))
     }
 
-    /// Checkpoints that are written beside other work, on a node that serves: they rest for as
-    /// long as they work, so that the log's syncs find the disk free.
+    /// Throttles checkpoints for a node that is serving. The writer pauses for as long as it has
+    /// worked, to leave the disk free for the log's syncs.
     #[must_use]
     pub fn beside_other_work(self) -> Self {
         Self { rests: true, ..self }
@@ -125,7 +123,7 @@ impl SledCheckpoints {
         Ok(Self { db, current, in_one_tree, whole: 0, changed: 0, bytes: 0, rests: false })
     }
 
-    /// Reads the state back; `None` where there never was one.
+    /// Loads the state; `None` if no checkpoint was ever written.
     fn load(&mut self) -> Result<Option<StateMachine>, CheckpointError> {
         if self.current.generation == 0 {
             return Ok(None);
@@ -155,7 +153,7 @@ impl SledCheckpoints {
                 let (name, value) = first.remove_entry();
                 value.map_or(Ok(()), |value| add(&name, &value))?;
             }
-            // What is newer counts.
+            // A later change overrides the record.
             let value = changes.remove(&name).unwrap_or(value);
             value.map_or(Ok(()), |value| add(&name, &value))?;
         }
@@ -169,7 +167,7 @@ impl SledCheckpoints {
         Ok(Some(state))
     }
 
-    /// A reader of each run that counts, the whole state's first.
+    /// A reader for each current run, starting with the whole state.
     fn readers(&self) -> Result<Vec<Reader>, CheckpointError> {
         let open = |name: &[u8]| {
             let opened = self.db.db.open_tree(name);
@@ -198,7 +196,7 @@ impl SledCheckpoints {
         }
     }
 
-    /// Removes what does not count: of a checkpoint that was cut short, or replaced.
+    /// Removes the trees of interrupted and replaced checkpoints.
     fn drop_others(&self) -> Result<(), sled::Error> {
         for name in self.db.db.tree_names() {
             let counts = match Part::of_tree(&name) {
@@ -212,8 +210,8 @@ impl SledCheckpoints {
         Ok(())
     }
 
-    /// Whether the next checkpoint may be a run of these changes. One of most of the state is no
-    /// cheaper than a whole one, which lets all before it go.
+    /// Whether the next checkpoint should store only these changes. If most of the state has
+    /// changed, a full checkpoint costs no more and frees all earlier runs.
     fn takes(&self, state: &StateMachine, changes: &Changes) -> bool {
         let usual = self.whole / state.record_count().max(1);
         let new =
@@ -254,7 +252,7 @@ impl SledCheckpoints {
         self.drop_others().map_err(|error| self.failed(error))
     }
 
-    /// Lets what was written count, once all of it is durable.
+    /// Syncs the new run, and then makes `next` the current checkpoint.
     fn count(&mut self, next: Current) -> Result<(), StoreError> {
         self.db.sync()?;
         self.db.db.insert(CURRENT, next.encode()).map_err(|error| self.failed(error))?;
@@ -277,7 +275,7 @@ impl CheckpointStore for SledCheckpoints {
         Ok(())
     }
 
-    /// The whole state, or as many records of the usual size as changed; and what sled rounds up.
+    /// Estimates the size of the whole state or of the changed records, plus one sled segment.
     fn room(&self, state: &StateMachine, changes: Option<&Changes>) -> u64 {
         let all = state.summary();
         let written = match changes {
@@ -305,7 +303,7 @@ impl Current {
         run.generation == self.generation && run.number <= self.runs
     }
 
-    /// The tree that an earlier version had it in.
+    /// The tree's name in the single-tree layout of an earlier version.
     fn one_tree(self) -> String {
         format!("state-{}", self.generation)
     }
@@ -339,7 +337,7 @@ fn not_opened(path: &Path, error: NotOpened) -> CheckpointError {
     }
 }
 
-/// A line every second while a large state is loaded.
+/// Logs progress once a second while a large state is loaded.
 struct Progress {
     done: u64,
     said: Instant,

@@ -1,4 +1,4 @@
-//! A copy of a directory, to look into: sled changes its files whenever it opens them.
+//! A temporary copy of a directory for inspection. sled modifies its files whenever it opens them.
 
 use std::fs::Permissions;
 use std::io;
@@ -17,11 +17,12 @@ pub struct Copied {
 }
 
 impl Copied {
-    /// Copies a directory in the data directory `data_dir` to a temporary one beside that; to one in
-    /// it where there is no space beside it, or nothing can be written, as around a mount point.
+    /// Copies the subdirectory `name` of `data_dir` to a temporary directory next to `data_dir`. If
+    /// that location is full or read-only, as is common for a mount point, the copy goes inside
+    /// `data_dir`.
     ///
     /// # Errors
-    /// `StorageFull` where less is free than it takes; and the disk's.
+    /// `StorageFull` if the copy does not fit, or any other I/O error.
     pub fn of(data_dir: &Path, name: &str) -> io::Result<Self> {
         let data_dir = data_dir.canonicalize()?;
         let beside = data_dir.parent().ok_or_else(|| io::ErrorKind::NotFound.into());
@@ -50,7 +51,7 @@ impl Copied {
         Ok(copied)
     }
 
-    /// Where the copy is: a directory that holds the one that was copied.
+    /// The temporary directory that contains the copied subdirectory.
     #[must_use]
     pub fn path(&self) -> &Path {
         self.dir.path()

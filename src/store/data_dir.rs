@@ -1,5 +1,5 @@
-//! A node's data directory: whose it is, that one process uses it, and which disks the other
-//! members had when they were first met.
+//! A node's data directory. It records which node owns it, is locked by one process at a time, and
+//! remembers the disk that each other member had at first contact.
 //!
 //! ```text
 //! data/n1/LOCK            held by the process that uses the directory; its pid is inside
@@ -22,19 +22,19 @@ use super::restoring;
 
 /// The format of the directory that this version writes and reads.
 const FORMAT: u64 = 1;
-/// Numbers that a node gives out stay below 2^53, so that every client reads them exactly.
+/// Ids stay below 2^53, so that every client can represent them exactly.
 const MOST: u64 = (1 << 53) - 1;
 
-/// Who opens a directory.
+/// The node that wants to open a directory.
 #[derive(Clone, Debug)]
 pub struct Wanted {
     /// The cluster's name.
     pub cluster_name: String,
-    /// The cluster's id, should the directory be new.
+    /// The cluster's id; used only if the directory is new.
     pub cluster_id: u64,
     /// The node.
     pub node: NodeId,
-    /// Whether it joins a cluster that is there, should the directory be new.
+    /// Whether the node joins an existing cluster; used only if the directory is new.
     pub joins: bool,
 }
 
@@ -54,18 +54,18 @@ struct Identity {
     cluster_id: u64,
     node: u64,
     incarnation: u64,
-    /// Whether the log's first entry was made durable once.
+    /// Whether the log's first entry has ever been durable.
     #[serde(default)]
     initialized: bool,
-    /// Whether it joined a cluster that was there.
+    /// Whether the node joined an existing cluster.
     #[serde(default)]
     joined: bool,
 }
 
-/// Why a directory is not opened.
+/// Why a data directory cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// Another process uses it.
+    /// Another process is using the directory.
     #[error(
         "data directory {path} is in use by process {holder}: one node runs on it already. \
          Stop that process, or give this node a `data_dir` of its own"
@@ -73,10 +73,10 @@ pub enum DataDirError {
     InUse {
         /// The directory.
         path: String,
-        /// The other process's id, where it is known.
+        /// The other process's id, if known.
         holder: String,
     },
-    /// It is another node's or cluster's.
+    /// The directory belongs to another node or cluster.
     #[error(
         "data directory {path} belongs to node {node} of cluster \"{cluster}\", not to {wanted}: \
          check `data_dir` in the configuration, or --id"
@@ -84,14 +84,14 @@ pub enum DataDirError {
     Foreign {
         /// The directory.
         path: String,
-        /// Whose it is.
+        /// The node that owns it.
         node: u64,
-        /// And of which cluster.
+        /// The owner's cluster.
         cluster: String,
-        /// Who wanted it.
+        /// The node and cluster that tried to open it.
         wanted: String,
     },
-    /// A backup was to be restored into it.
+    /// A restore into the directory was interrupted.
     #[error(
         "data directory {path} is not whole: a restore was interrupted. Run the same restore again, or \
          remove {leftover} to begin without its state"
@@ -99,10 +99,10 @@ pub enum DataDirError {
     Restoring {
         /// The directory.
         path: String,
-        /// What the restore left.
+        /// The files that the restore left.
         leftover: String,
     },
-    /// A backup is to be restored into it.
+    /// The target directory of a restore is not empty.
     #[error(
         "data directory {path} is not empty: a backup is restored into new directories only. Nothing \
          was changed"
@@ -111,7 +111,7 @@ pub enum DataDirError {
         /// The directory.
         path: String,
     },
-    /// It was written by a newer version.
+    /// The directory was written by a newer version.
     #[error(
         "data directory {path} is of format {format}, this version reads {FORMAT}: run the newer version"
     )]
@@ -121,7 +121,7 @@ pub enum DataDirError {
         /// Its format.
         format: u64,
     },
-    /// What is in it cannot be right.
+    /// The directory's contents are inconsistent.
     #[error(
         "data directory {path} is damaged: {what}. The other nodes have what this one had: keep the \
          directory for inspection and replace the node"
@@ -132,20 +132,20 @@ pub enum DataDirError {
         /// What is wrong.
         what: String,
     },
-    /// The operating system refuses.
+    /// An I/O operation failed.
     #[error("disk error: cannot {action} {path}: {error}")]
     Io {
-        /// What was tried.
+        /// The operation.
         action: &'static str,
         /// The file or directory.
         path: String,
-        /// The answer.
+        /// The operating system's error.
         error: io::Error,
     },
 }
 
 impl DataDirError {
-    /// The exit code of a node that meets it.
+    /// The exit code for this error.
     #[must_use]
     pub fn exit_code(&self) -> i32 {
         match self {
@@ -161,10 +161,10 @@ impl DataDirError {
 }
 
 impl DataDir {
-    /// Opens a node's directory, and makes it where it is not there.
+    /// Opens a node's directory, creating it if needed.
     ///
     /// # Errors
-    /// When it is in use, somebody else's, damaged, or cannot be read or written.
+    /// If the directory is in use, belongs to another node, is damaged, or cannot be accessed.
     pub fn open(path: &Path, wanted: &Wanted) -> Result<Self, DataDirError> {
         refuse_unfinished(path)?;
         let lock = take(path)?;
@@ -173,7 +173,7 @@ impl DataDir {
         Self::of(path, wanted, lock)
     }
 
-    /// A directory that is locked already.
+    /// Opens a directory that the caller has already locked.
     pub(super) fn of(path: &Path, wanted: &Wanted, lock: File) -> Result<Self, DataDirError> {
         let identity = match read(&path.join("identity.toml"))? {
             Some(text) => parse(path, "identity.toml", &text)?,
@@ -187,7 +187,7 @@ impl DataDir {
         Ok(Self { path: path.to_owned(), identity, peers, _lock: lock })
     }
 
-    /// The cluster's id: as it was when the directory was made.
+    /// The cluster's id, as recorded when the directory was created.
     #[must_use]
     pub fn cluster_id(&self) -> u64 {
         self.identity.cluster_id
@@ -199,7 +199,7 @@ impl DataDir {
         self.identity.incarnation
     }
 
-    /// Whether the log has held its first entry: from then on an empty log is a lost one.
+    /// Whether the log has ever had an entry. If so, an empty log means that data was lost.
     #[must_use]
     pub fn initialized(&self) -> bool {
         self.identity.initialized
@@ -208,7 +208,7 @@ impl DataDir {
     /// Notes that the log's first entry is durable.
     ///
     /// # Errors
-    /// The disk's.
+    /// Any I/O error.
     pub fn set_initialized(&mut self) -> Result<(), DataDirError> {
         self.identity.initialized = true;
         write(&self.path, "identity.toml", &toml_of(&self.identity))
@@ -219,7 +219,7 @@ impl DataDir {
     /// any point leaves a directory that a node can start on.
     ///
     /// # Errors
-    /// The disk's.
+    /// Any I/O error.
     pub fn discard(mut self) -> io::Result<()> {
         self.identity.initialized = false;
         write(&self.path, "identity.toml", &toml_of(&self.identity))?;
@@ -233,20 +233,20 @@ impl DataDir {
         std::fs::remove_file(self.path.join("identity.toml"))
     }
 
-    /// Whether the node joined a cluster that was there, instead of beginning one.
+    /// Whether the node joined an existing cluster instead of founding one.
     #[must_use]
     pub fn joined(&self) -> bool {
         self.identity.joined
     }
 
-    /// The incarnation that a member had when it was first met. `added` is the index of the
-    /// entry that added it, 0 for the members of the first start.
+    /// The incarnation that a member had at first contact. `added` is the index of the entry that
+    /// added the member, or 0 for a founding member.
     #[must_use]
     pub fn known_incarnation(&self, node: NodeId, added: Index) -> Option<u64> {
         self.peers.get(&peer_key(node, added)).copied()
     }
 
-    /// Whether a node was ever met with that incarnation.
+    /// Whether this node has ever seen `node` with this incarnation.
     #[must_use]
     pub fn met(&self, node: NodeId, incarnation: u64) -> bool {
         let plain = node.to_string();
@@ -258,16 +258,16 @@ impl DataDir {
     /// Remembers a member's incarnation, durably.
     ///
     /// # Errors
-    /// The disk's.
+    /// Any I/O error.
     pub fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()> {
         self.peers.insert(peer_key(node, added), incarnation);
         write(&self.path, "peers.toml", &toml_of(&self.peers))
     }
 
-    /// Whose a directory is, without taking it into use.
+    /// Locks an existing directory and reads its identity, whichever node it belongs to.
     ///
     /// # Errors
-    /// When it is nobody's, damaged, in use, or cannot be read.
+    /// If it is not a data directory, or is damaged, in use or unreadable.
     pub fn look(path: &Path) -> Result<Self, DataDirError> {
         refuse_unfinished(path)?;
         let identity: Identity = match read(&path.join("identity.toml"))? {
@@ -295,7 +295,7 @@ impl DataDir {
         NodeId(self.identity.node)
     }
 
-    /// Whether a directory belongs to that node of that cluster, also while it is in use.
+    /// Whether a directory belongs to the given node and cluster. Works while it is in use.
     #[must_use]
     pub fn is_of(path: &Path, wanted: &Wanted) -> bool {
         let Ok(Some(text)) = read(&path.join("identity.toml")) else { return false };
@@ -304,17 +304,17 @@ impl DataDir {
         })
     }
 
-    /// Whether a directory belongs to a node already.
+    /// Whether a directory does not belong to any node yet.
     #[must_use]
     pub fn is_new(path: &Path) -> bool {
         !path.join("identity.toml").exists()
     }
 }
 
-/// A restore that was interrupted left a part of a state, which must not start.
+/// Keeps a node from starting on the partial state of an interrupted restore.
 ///
 /// # Errors
-/// If so, and where that cannot be read.
+/// If a restore was interrupted, or the directory cannot be read.
 pub fn refuse_unfinished(path: &Path) -> Result<(), DataDirError> {
     match restoring::is_unfinished(path) {
         Ok(false) => Ok(()),
@@ -326,7 +326,7 @@ pub fn refuse_unfinished(path: &Path) -> Result<(), DataDirError> {
     }
 }
 
-/// Makes a directory where it is not there, and takes it into use.
+/// Creates a directory if needed, and locks it.
 pub(super) fn take(path: &Path) -> Result<File, DataDirError> {
     if DataDir::is_new(path) {
         make(path).map_err(|error| failed("create", path, error))?;
@@ -334,7 +334,7 @@ pub(super) fn take(path: &Path) -> Result<File, DataDirError> {
     lock(path)
 }
 
-/// A member that was removed and added again is another one.
+/// The key in `peers.toml`. A member that was removed and added again gets a new key.
 fn peer_key(node: NodeId, added: Index) -> String {
     if added == Index(0) { node.to_string() } else { format!("{node}@{added}") }
 }
@@ -343,16 +343,15 @@ pub(super) fn failed(action: &'static str, path: &Path, error: io::Error) -> Dat
     DataDirError::Io { action, path: path.display().to_string(), error }
 }
 
-/// Makes a directory and those above it, and their names durable: each is in the one above, which is
-/// to be synced for it (fsync(2)). So are those that were there: a start that was cut short may have
-/// made them.
+/// Creates a directory and its ancestors, and makes each name durable by syncing its parent
+/// (fsync(2)). Existing ancestors are synced too: an interrupted start may have created them.
 fn make(path: &Path) -> io::Result<()> {
     let missing = path.ancestors().take_while(|dir| !dir.exists()).count();
     DirBuilder::new().recursive(true).mode(0o700).create(path)?;
     for (place, above) in path.ancestors().skip(1).enumerate() {
         let above = if above.as_os_str().is_empty() { Path::new(".") } else { above };
         let synced = File::open(above).and_then(|directory| directory.sync_all());
-        // Of the others some may not be read, or not be synced, such as a network's.
+        // Existing ancestors may be unreadable or not support syncing, as on a network mount.
         if place < missing {
             synced?;
         }
@@ -452,7 +451,7 @@ fn toml_of<T: Serialize>(value: &T) -> String {
     toml::to_string(value).unwrap_or_default()
 }
 
-/// Replaces a small file so that a crash leaves the old one or the new one, whole.
+/// Replaces a small file atomically: a crash leaves either the old or the new content.
 pub(super) fn write(dir: &Path, name: &str, text: &str) -> io::Result<()> {
     let new = dir.join(format!("{name}.new"));
     let path = dir.join(name);

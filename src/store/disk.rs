@@ -1,4 +1,4 @@
-//! The real [`Fs`]: one directory of the operating system's, Unix only.
+//! The real [`Fs`], backed by a directory on disk. Unix only.
 
 use std::fs::{DirBuilder, File as StdFile, OpenOptions};
 use std::io;
@@ -14,7 +14,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// The tree below a directory that exists.
+    /// Uses an existing directory as the root.
     #[must_use]
     pub fn new(root: &Path) -> Self {
         Self { root: root.to_owned() }
@@ -59,8 +59,7 @@ impl Fs for Disk {
     }
 }
 
-/// Makes a directory in one that is there. Its name is durable on return: that is in the parent,
-/// which is to be synced for it (fsync(2)).
+/// Creates a directory in an existing parent. Syncs the parent to make the name durable (fsync(2)).
 pub(super) fn make_dir(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)?;
     path.parent().map_or(Ok(()), |parent| StdFile::open(parent)?.sync_all())

@@ -31,7 +31,7 @@ impl FirstStartFile {
     /// The nodes that have refused this one. Creates the file if it is missing.
     ///
     /// # Errors
-    /// The disk's, or a line that is not an id.
+    /// If the file cannot be accessed, or has a line that is not a node id.
     pub fn load(&self) -> io::Result<BTreeSet<NodeId>> {
         if !self.exists() {
             self.save(&BTreeSet::new())?;
@@ -46,7 +46,7 @@ impl FirstStartFile {
     /// Replaces the list, durably.
     ///
     /// # Errors
-    /// The disk's.
+    /// Any I/O error.
     pub fn save(&self, refused_by: &BTreeSet<NodeId>) -> io::Result<()> {
         let lines: String = refused_by.iter().map(|id| format!("{id}\n")).collect();
         write(&self.0, NAME, &lines)
@@ -55,7 +55,7 @@ impl FirstStartFile {
     /// Removes the file. That need not be durable: only the log proves that a node has no data.
     ///
     /// # Errors
-    /// The disk's.
+    /// Any I/O error.
     pub fn remove(&self) -> io::Result<()> {
         if self.exists() { std::fs::remove_file(self.0.join(NAME)) } else { Ok(()) }
     }

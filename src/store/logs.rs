@@ -1,4 +1,4 @@
-//! The two homes of a log, and which of them a data directory has.
+//! Chooses between the log's two storage engines: segment files and sled.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,8 +9,7 @@ use quorate_core::wal::{self, Keep, Options, Recovered, Wal};
 use super::disk::Disk;
 use super::sled_log::SledLog;
 
-/// Which home the log of a data directory has, in the words of `storage.log`; `None` where there
-/// is no log.
+/// The engine of an existing log, as a value of `storage.log`; `None` if there is no log.
 #[must_use]
 pub fn kept_in(data_dir: &Path) -> Option<&'static str> {
     let path = data_dir.join("log");
@@ -21,10 +20,10 @@ pub fn kept_in(data_dir: &Path) -> Option<&'static str> {
     names.any(|entry| entry.path().extension() == Some("wal".as_ref())).then_some("segments")
 }
 
-/// Opens the log of a data directory, or begins one, in the home that `storage.log` names.
+/// Opens or creates a data directory's log, with the engine that `storage.log` names.
 ///
 /// # Errors
-/// As [`Wal::open`] and [`SledLog::open`].
+/// The same as for [`Wal::open`] and [`SledLog::open`].
 pub fn open(
     data_dir: &Path,
     home: &str,
@@ -39,11 +38,11 @@ pub fn open(
     Ok((Box::new(log), found))
 }
 
-/// Reads the log of a data directory, wherever it is. Nothing in it is changed, but for what
-/// sled does whenever it is opened.
+/// Reads a data directory's log from either engine. Nothing is modified, except that sled rewrites
+/// some of its files whenever it is opened.
 ///
 /// # Errors
-/// As [`open`].
+/// The same as for [`open`].
 pub fn inspect(data_dir: &Path, options: Options) -> Result<Recovered, StoreError> {
     if kept_in(data_dir) == Some("sled") {
         return open(data_dir, "sled", options, Keep::ALL).map(|(_, found)| found);

@@ -1,16 +1,16 @@
-//! Data directories that a backup is restored into, until they are whole: all of a restore's, or none.
+//! Makes a restore atomic: either all of its data directories become usable, or none does.
 //!
 //! ```text
-//! DIR/restoring     in each of them before anything else: the name of the file that ends the restore
-//! FIRST/restored    that file, in the first of them: once it is there, all are whole
+//! DIR/restoring     a marker, written first in each directory; contains the path of `restored`
+//! FIRST/restored    written last, in the first directory; once it exists, all are complete
 //! ```
 //!
-//! They are filled where they are. To build a directory elsewhere and rename it fails where it is a
-//! mount point, as a container's volume is (rename(2): EBUSY, EXDEV), and needs a parent that can be
-//! written to. Version 0.1.0 did so, and may have left a `DIR.restoring` beside `DIR`.
+//! The directories are filled in place. Building one elsewhere and renaming it would need a
+//! writable parent, and fails for a mount point such as a container volume (rename(2): EBUSY,
+//! EXDEV). Version 0.1.0 worked that way, and may have left a `DIR.restoring` next to `DIR`.
 //!
-//! A node does not start on what is not whole ([`is_unfinished`]), and the same restore, run again,
-//! begins anew there.
+//! A node refuses to start on an incomplete directory ([`is_unfinished`]). Running the same restore
+//! again starts over.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -20,15 +20,15 @@ use std::path::{Path, PathBuf};
 
 use super::data_dir::{DataDir, DataDirError, Wanted, failed, take};
 
-/// Says that a directory is being restored into.
+/// The marker file of a directory that is being restored.
 const NOTE: &str = "restoring";
-/// Says that all of them are whole.
+/// The file whose existence means that all directories are complete.
 const DONE: &str = "restored";
-/// What may be in an empty directory: its lock, and what `mkfs` makes in a new file system.
+/// The names allowed in an empty directory: its lock, and the directory that `mkfs` creates.
 const NOTHING: [&str; 2] = ["LOCK", "lost+found"];
 
-/// Directories that are being restored into, locked. Dropped before [`Restoring::finish`], it leaves
-/// them empty but for their notes.
+/// The locked directories of a restore in progress. If this is dropped before
+/// [`Restoring::finish`], they are emptied except for their markers.
 #[derive(Debug)]
 pub struct Restoring {
     places: Vec<(PathBuf, File)>,
@@ -37,16 +37,16 @@ pub struct Restoring {
 }
 
 impl Restoring {
-    /// Takes directories that hold nothing, or what an interrupted restore left; makes those that are
-    /// not there.
+    /// Locks and marks the directories, creating them if needed. Each must be empty or contain only
+    /// an interrupted restore.
     ///
     /// # Errors
-    /// When one is in use or not empty, or the disk refuses.
+    /// If a directory is in use or not empty, or the disk fails.
     pub fn begin(dirs: &[&Path]) -> Result<Self, DataDirError> {
         let mut places = Vec::new();
         for dir in dirs {
             let lock = take(dir)?;
-            // A node may have begun and ended there since it was looked at.
+            // A node may have run in this directory since the caller checked it.
             if !is_free(dir).map_err(|error| failed("read", dir, error))? {
                 return Err(DataDirError::NotEmpty { path: dir.display().to_string() });
             }
@@ -55,7 +55,7 @@ impl Restoring {
         let first = dirs.first().copied().unwrap_or(Path::new("."));
         let first = first.canonicalize().map_err(|error| failed("find", first, error))?;
         let restoring = Self { places, done: first.join(DONE), is_done: false };
-        // All are marked before any is changed.
+        // Mark all directories before changing any.
         for (dir, _) in &restoring.places {
             let marked = write(&dir.join(NOTE), restoring.done.as_os_str().as_bytes());
             marked.map_err(|error| failed("write", &dir.join(NOTE), error))?;
@@ -66,27 +66,27 @@ impl Restoring {
         Ok(restoring)
     }
 
-    /// Opens one of them, as a new one.
+    /// Opens one of the directories as a new data directory.
     ///
     /// # Errors
-    /// The disk's.
+    /// Any I/O error.
     pub fn open(&self, dir: &Path, wanted: &Wanted) -> Result<DataDir, DataDirError> {
         let lock = self.places.iter().find(|(path, _)| path == dir).map(|(_, lock)| lock);
         let lock = lock.ok_or_else(|| ErrorKind::NotFound.into()).and_then(File::try_clone);
         DataDir::of(dir, wanted, lock.map_err(|error| failed("lock", dir, error))?)
     }
 
-    /// Makes everything in them durable, and then lets nodes start on them, all at the same moment.
+    /// Syncs all the directories, and then marks them as complete in one atomic step.
     ///
     /// # Errors
-    /// The disk's.
+    /// Any I/O error.
     pub fn finish(mut self) -> io::Result<()> {
         for (dir, _) in &self.places {
             sync_all(dir)?;
         }
         write(&self.done, b"")?;
         self.is_done = true;
-        // Where this ends early, a node removes its own note.
+        // If this loop is interrupted, each node removes its own marker at startup.
         for (dir, _) in &self.places {
             remove(&dir.join(NOTE))?;
         }
@@ -96,7 +96,7 @@ impl Restoring {
 
 impl Drop for Restoring {
     fn drop(&mut self) {
-        // What takes space goes; the notes stay, or nodes would begin an empty cluster here.
+        // Free the space but keep the markers, or nodes would found an empty cluster here.
         if !self.is_done && remove(&self.done).is_ok() {
             for (dir, _) in &self.places {
                 let _ = clear(dir);
@@ -105,35 +105,35 @@ impl Drop for Restoring {
     }
 }
 
-/// Whether a restore was begun in a directory, or beside it, and did not come to its end.
+/// Whether an unfinished restore exists in a directory or next to it.
 ///
 /// # Errors
-/// The disk's.
+/// Any I/O error.
 pub fn is_unfinished(dir: &Path) -> io::Result<bool> {
     Ok(holds_a_part(dir)? || DataDir::is_new(dir) && beside(dir).exists())
 }
 
-/// Whether a directory bears the note of a restore that is not finished.
+/// Whether a directory has the marker of an unfinished restore.
 fn holds_a_part(dir: &Path) -> io::Result<bool> {
     match std::fs::read(dir.join(NOTE)) {
-        // A note that was cut short names no file.
+        // A truncated marker names no file, so it counts as unfinished.
         Ok(done) => Ok(!Path::new(OsStr::from_bytes(&done)).is_file()),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
         Err(error) => Err(error),
     }
 }
 
-/// Whether any restore left something of its own in a directory, or beside it.
+/// Whether a restore has left a marker in a directory, or a `DIR.restoring` next to it.
 #[must_use]
 pub fn is_marked(dir: &Path) -> bool {
     dir.join(NOTE).exists() || beside(dir).exists()
 }
 
-/// Whether a backup may be restored into a directory: it is not there, holds nothing, or what an
-/// interrupted restore left.
+/// Whether a backup may be restored into a directory: it must be missing, empty, or contain only an
+/// interrupted restore.
 ///
 /// # Errors
-/// The disk's.
+/// Any I/O error.
 pub fn is_free(dir: &Path) -> io::Result<bool> {
     let entries = match std::fs::read_dir(dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(true),
@@ -147,12 +147,12 @@ pub fn is_free(dir: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Removes the note of a restore that is finished.
+/// Removes the marker of a finished restore.
 pub(super) fn settle(dir: &Path) -> io::Result<()> {
     remove(&dir.join(NOTE))
 }
 
-/// What is to be removed to begin without the state of an interrupted restore.
+/// Describes the files that an operator must remove to discard an interrupted restore.
 pub(super) fn leftover(dir: &Path) -> String {
     let beside = beside(dir);
     if beside.exists() && !dir.join(NOTE).exists() {
@@ -161,9 +161,9 @@ pub(super) fn leftover(dir: &Path) -> String {
     format!("all that is in {}", dir.display())
 }
 
-/// Where version 0.1.0 built a directory.
+/// The temporary directory that version 0.1.0 restored into.
 fn beside(dir: &Path) -> PathBuf {
-    // Without a slash at its end.
+    // Drop any trailing slash.
     let dir: PathBuf = dir.components().collect();
     let mut name = dir.into_os_string();
     name.push(".restoring");
@@ -174,7 +174,7 @@ fn is_one_of(name: &OsStr, names: &[&str]) -> bool {
     names.iter().any(|one| name == *one)
 }
 
-/// Removes what an interrupted restore left, but for the note.
+/// Removes the files of an interrupted restore, except the marker.
 fn clear(dir: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
@@ -188,7 +188,7 @@ fn clear(dir: &Path) -> io::Result<()> {
             std::fs::remove_file(entry.path())?;
         }
     }
-    // It means nothing beside a directory that is filled, should it stay.
+    // A failure is harmless: this leftover is ignored once the directory is filled.
     let _ = std::fs::remove_dir_all(beside(dir));
     Ok(())
 }
@@ -232,7 +232,7 @@ fn sync_all(dir: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    /// Two directories, and what each says: whether it is unfinished.
+    /// Two directories, and a function that returns whether each is unfinished.
     fn two(dir: &Path) -> ([PathBuf; 2], impl Fn() -> [bool; 2]) {
         let dirs = [dir.join("n1"), dir.join("n2")];
         let asked = dirs.clone();
@@ -245,7 +245,7 @@ mod tests {
         let (dirs, unfinished) = two(dir.path());
         let restoring = Restoring::begin(&[&dirs[0], &dirs[1]]).unwrap();
         assert_eq!(unfinished(), [true, true]);
-        // The moment before the notes go.
+        // The state just before the markers are removed.
         write(&restoring.done, b"").unwrap();
         assert_eq!(unfinished(), [false, false]);
         settle(&dirs[0]).unwrap();

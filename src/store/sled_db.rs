@@ -1,17 +1,18 @@
-//! What is the same wherever sled is used: opening without a panic, a sync that is one, errors.
+//! Code shared by all users of sled: opening without a panic, durable syncs, and error conversion.
+//! It works around this behaviour of sled:
 //!
-//! * Damage it answers with a panic or with silence. Opening is done where a panic is caught;
-//!   silence is the business of whoever stores something in it.
-//! * What an earlier start left unfinished it answers as damage, too: `sled_files.rs` clears that away.
-//! * Its `flush` ends in `sync_file_range` on Linux, which empties no disk's cache and writes no
-//!   file's size. [`Db::sync`] therefore ends with an `fdatasync` of sled's file of our own.
-//! * It trusts that `sync_file_range` itself: a segment of [`SEGMENT_BYTES`] whose last pages were copied
-//!   elsewhere is written over once two later segments are full (sled-0.34.7, `src/pagecache/segment.rs`,
-//!   `stabilize`). So whoever writes much calls [`Db::sync`] at least once for each segment.
-//! * What is longer than a quarter of a segment goes into files that it never syncs. That is not a
-//!   value but all of a node of a tree, which it writes as one when it moves or splits it, and the
-//!   list of all trees. Segments are [`SEGMENT_BYTES`]; what is stored sees to it that no node and no
-//!   list becomes as long.
+//! * Damage shows as a panic or as missing data. Panics are caught while opening. Callers must
+//!   detect missing data themselves.
+//! * Files left by an interrupted start are reported as damage. `sled_files.rs` removes them.
+//! * On Linux `flush` uses `sync_file_range`, which neither flushes the disk's cache nor writes the
+//!   file's size. [`Db::sync`] therefore also calls `fdatasync` on sled's file.
+//! * sled itself relies on `sync_file_range`. Once the last pages of a segment have been copied
+//!   elsewhere and two later segments are full, it overwrites the segment (sled-0.34.7,
+//!   `src/pagecache/segment.rs`, `stabilize`). Callers must therefore call [`Db::sync`] at least
+//!   once per [`SEGMENT_BYTES`] written.
+//! * Anything larger than a quarter of a segment goes into a separate file that is never synced.
+//!   The limit applies to the list of all trees and to whole tree nodes, which sled writes in one
+//!   piece when it moves or splits them. Callers must keep both below that size.
 
 use std::fs::File;
 use std::io;
@@ -25,34 +26,34 @@ use super::sled_files;
 #[cfg(test)]
 use super::tests::power;
 
-/// The length of a value that sled is given. With a checksum and sled's count of references before it,
-/// it fills the 32 KiB that allocators have a size for; the next one is 40 KiB.
+/// The size of the values stored in sled. Together with a checksum and sled's reference count, a
+/// value fits the allocator's 32 KiB size class; the next class is 40 KiB.
 pub(super) const PIECE: usize = (32 << 10) - ROUNDED;
 
-/// Room for a checksum and sled's count of references.
+/// Room for a checksum and sled's reference count.
 pub(super) const ROUNDED: usize = 64;
 
-/// sled's file grows by so much at a time, and it has a buffer as long as that in memory.
+/// sled's file grows in steps of this size, and sled keeps a buffer of this size in memory.
 pub(super) const SEGMENT_BYTES: usize = 8 << 20;
 
 /// An opened database.
 pub(super) struct Db {
     pub(super) path: PathBuf,
     pub(super) db: sled::Db,
-    /// sled's file, to sync it.
+    /// sled's data file, opened separately for `fdatasync`.
     file: File,
 }
 
-/// Why a database does not open.
+/// Why a database cannot be opened.
 pub(super) enum NotOpened {
-    /// What it holds cannot be used.
+    /// The database is damaged.
     Damaged(String),
-    /// The operating system refuses.
+    /// An I/O operation failed.
     Store(StoreError),
 }
 
 impl Db {
-    /// Opens a directory, or makes it. May panic: see [`quietly`].
+    /// Opens or creates a database. May panic; see [`quietly`].
     pub(super) fn open(path: &Path, cache_bytes: u64) -> Result<Self, NotOpened> {
         let ready = sled_files::put_in_order(path);
         ready.map_err(|error| NotOpened::Store(io_error("read", path, &error)))?;
@@ -60,10 +61,10 @@ impl Db {
             .path(path)
             .cache_capacity(cache_bytes)
             .segment_size(SEGMENT_BYTES)
-            // Only the thread that flushes collects segments that are free.
+            // Only sled's flusher thread reclaims free segments, so it must run.
             .flush_every_ms(Some(1_000));
         let db = config.open().map_err(|error| {
-            // It syncs, too. Its own words are no answer of the system's.
+            // Opening also syncs. Errors of kind `Other` come from sled, not from the system.
             if matches!(&error, sled::Error::Io(error) if error.kind() != io::ErrorKind::Other) {
                 sled_files::note_failed_sync(path);
             }
@@ -71,7 +72,7 @@ impl Db {
         })?;
         let opened = File::open(path.join("db"));
         let file = opened.map_err(|error| NotOpened::Store(io_error("open", path, &error)))?;
-        // The names that sled made, and its own directory's.
+        // Make the names of sled's files and of its directory durable.
         for directory in [Some(path), path.parent()].into_iter().flatten() {
             let synced = File::open(directory).and_then(|directory| directory.sync_all());
             synced.map_err(|error| NotOpened::Store(io_error("sync", directory, &error)))?;
@@ -79,12 +80,12 @@ impl Db {
         Ok(Self { path: path.to_owned(), db, file })
     }
 
-    /// Flushes sled's buffers, and then the file: only that survives a loss of power.
+    /// Flushes sled's buffers and then syncs its file. Both are needed to survive a power loss.
     pub(super) fn sync(&self) -> Result<(), StoreError> {
         self.make_durable().map_err(|error| self.failed("sync", error))
     }
 
-    /// As [`Db::sync`], amid other calls of sled.
+    /// Like [`Db::sync`], but returns sled's error type.
     pub(super) fn make_durable(&self) -> Result<(), sled::Error> {
         let synced = self.flush_and_sync();
         if synced.is_err() {
@@ -103,13 +104,13 @@ impl Db {
         Ok(())
     }
 
-    /// The bytes of sled's file.
+    /// The size of sled's file.
     pub(super) fn bytes(&self) -> Result<u64, StoreError> {
         let found = self.file.metadata();
         found.map(|found| found.len()).map_err(|error| io_error("measure", &self.path, &error))
     }
 
-    /// What sled says while it is used; fatal, whatever it is.
+    /// Converts an error from an open database. All such errors are fatal.
     pub(super) fn failed(&self, action: &'static str, error: sled::Error) -> StoreError {
         match error {
             sled::Error::Io(error) => io_error(action, &self.path, &error),
@@ -124,8 +125,7 @@ impl Db {
 }
 
 impl NotOpened {
-    /// The system's refusals are the system's; all else that sled says at the start is about what
-    /// it found.
+    /// Classifies an error at startup. Anything other than an operating system failure is damage.
     pub(super) fn of(path: &Path, error: sled::Error) -> Self {
         match error {
             sled::Error::Io(error) if is_refusal(&error) => {
@@ -135,9 +135,9 @@ impl NotOpened {
         }
     }
 
-    /// What a panic while it was opened or read means.
+    /// Classifies a panic that occurred while opening or reading the database.
     pub(super) fn of_panic(path: &Path, said: &str) -> Self {
-        // As `io::Error` prints what the system answered, of which sled unwraps some.
+        // sled unwraps some I/O errors, and this is how they appear in the panic message.
         if said.contains("Os { code: ") {
             return NotOpened::Store(io_error("open", path, &io::Error::other(said)));
         }
@@ -145,8 +145,8 @@ impl NotOpened {
     }
 }
 
-/// Whether the system refuses. A file that ends too early, or is missing, is damage. `Other` are sled's
-/// own words; one of its sentences says that somebody else has it open.
+/// Whether an error is an operating system failure. A truncated or missing file is damage instead.
+/// So are sled's own errors (kind `Other`), except the one for a database that is already open.
 fn is_refusal(error: &io::Error) -> bool {
     match error.kind() {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound | io::ErrorKind::InvalidData => {
@@ -157,7 +157,7 @@ fn is_refusal(error: &io::Error) -> bool {
     }
 }
 
-/// An operating system's error.
+/// Converts an I/O error, adding the operation and the file.
 pub(super) fn io_error(action: &'static str, path: &Path, error: &io::Error) -> StoreError {
     StoreError::Io {
         action,
@@ -167,9 +167,9 @@ pub(super) fn io_error(action: &'static str, path: &Path, error: &io::Error) -> 
     }
 }
 
-/// Runs what may panic, without the panic's lines on stderr; what it said then.
+/// Runs `act`. If it panics, returns the panic message without printing it to stderr.
 pub(super) fn quietly<T>(act: impl FnOnce() -> T) -> Result<T, String> {
-    // The hook is the process's, so one at a time, or one of them would put back another's.
+    // The panic hook is global, so concurrent calls could restore the wrong one.
     static ONE: Mutex<()> = Mutex::new(());
     let _one = ONE.lock().unwrap_or_else(PoisonError::into_inner);
     let hook = std::panic::take_hook();

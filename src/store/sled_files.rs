@@ -1,26 +1,26 @@
-//! sled's directory, put in order before sled opens it. It refuses, or destroys, what need not be
-//! lost (all of it in sled-0.34.7, `src/pagecache`):
+//! Repairs sled's directory before sled opens it. Otherwise sled would reject or destroy
+//! recoverable data in these cases (sled-0.34.7, `src/pagecache`):
 //!
-//! * Each start writes `snap.X.generating`, renames it to `snap.X` and removes the one before
-//!   (`snapshot.rs`, `write_snapshot`). The next one takes the last name that begins with `snap.`,
-//!   so what a start left that was cut short, by a full disk or a kill, is refused for ever. It is
-//!   never needed: the one before goes only after the renaming.
-//! * `snap.X` says again what is in `db`, and `conf` what [`Db`](super::sled_db::Db) asks for. One
-//!   that fails its checksum is refused, too, and made anew where it is missing.
-//! * What cannot be read is taken for the end of the log, and is overwritten with zeros
-//!   (`iterator.rs`, `snapshot.rs`). So all of `db` is read first: a disk that refuses is heard.
-//! * The snapshot is synced, and what it says of `db` may be in the kernel's memory only. So `db` is
-//!   synced first, or the next loss of power would leave a snapshot of what is gone.
-//! * After a sync that failed Linux takes what was not written for written: only its memory has it, and
-//!   a later sync does nothing for it. A file named `unsynced` tells the next start, which writes all of
-//!   `db` again. That file need not be durable: a loss of power takes the kernel's memory, too.
+//! * At each start sled writes `snap.X.generating`, renames it to `snap.X` and removes the previous
+//!   file (`snapshot.rs`, `write_snapshot`). The next start reads the last name that begins with
+//!   `snap.`, so a partial file, left by a full disk or a kill, makes every later start fail. It is
+//!   safe to remove, because the previous file is deleted only after the rename.
+//! * `snap.X` can be rebuilt from `db`, and `conf` from the settings in [`Db`](super::sled_db::Db).
+//!   sled rejects either file if its checksum is wrong, but recreates it if it is missing.
+//! * sled treats a read error as the end of its log, and overwrites the rest with zeros
+//!   (`iterator.rs`, `snapshot.rs`). So all of `db` is read first, to report such errors.
+//! * sled syncs `snap.X`, which may describe data in `db` that is only in the page cache. So `db`
+//!   is synced first, or a power loss could leave a `snap.X` that refers to lost data.
+//! * After a failed sync Linux treats the unwritten pages as written, so a later sync skips them. A
+//!   marker file named `unsynced` makes the next start rewrite all of `db`. The marker need not be
+//!   durable, because a power loss also clears the page cache.
 
 use std::fs::File;
 use std::io::{self, BufReader};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// What is there after a sync that failed.
+/// The marker file that records a failed sync.
 const UNSYNCED: &str = "unsynced";
 
 /// Notes that a sync has failed.
@@ -30,7 +30,7 @@ pub(super) fn note_failed_sync(path: &Path) {
     }
 }
 
-/// Puts sled's directory in order, if there is one. Nobody else may have it open.
+/// Repairs sled's directory, if it exists. The database must not be open.
 pub(super) fn put_in_order(path: &Path) -> io::Result<()> {
     let entries = match std::fs::read_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -62,9 +62,9 @@ pub(super) fn put_in_order(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether a file has its checksum, which is its last four bytes.
+/// Whether the checksum in a file's last four bytes is correct.
 fn is_whole(name: &str, bytes: &[u8]) -> bool {
-    // The length of a snapshot stands between the two.
+    // A `snap.X` file has an eight-byte length between its body and its checksum.
     let between = if name == "conf" { 0 } else { 8 };
     let Some((body, checksum)) = bytes.split_last_chunk::<4>() else { return false };
     let body = body.len().checked_sub(between).and_then(|end| body.get(..end));

@@ -1,26 +1,24 @@
-//! A second home of the log: sled, for those who want one storage engine, and as a mirror of
-//! the first in tests. The default is the log in segments ([`quorate_core::wal`]).
+//! The log stored in sled. It suits users who want a single storage engine, and tests compare it
+//! with the default engine, which uses segment files ([`quorate_core::wal`]).
 //!
-//! Everything between two syncs is one record, and one batch for sled, which applies it
-//! atomically:
+//! All changes between two syncs form one record, which sled writes as one atomic batch:
 //!
 //! ```text
-//!   i                        whose log it is
-//!   m                        where it begins, term and vote, the number and checksum of the last record
-//!   r NUMBER PIECE           checksum 8 │ chain 8 │ length 4 │ entries and truncations
-//!   watermark                (a file of its own) the last record that was durable, term and vote
+//!   i                the log's owner
+//!   m                the log's start, term and vote, the last record's number and checksum
+//!   r NUMBER PIECE   checksum 8 │ chain 8 │ length 4 │ entries and truncations
+//!   watermark        (a separate file) the last durable record, term and vote
 //! ```
 //!
-//! * `chain` is the checksum of the record before: records cannot be missing, old or swapped
-//!   without being found out.
-//! * That the *end* is missing no chain tells, and sled does not, either: the
-//!   module `watermark` does.
-//! * Trimming removes whole records from the front; one that began the log anew behind a
-//!   snapshot lets go of all before it.
+//! * `chain` is the checksum of the previous record, which reveals missing, stale or swapped
+//!   records.
+//! * Neither the chain nor sled detects records missing at the *end*. The `watermark` module does.
+//! * Trimming removes whole records from the front. A record that restarts the log after a snapshot
+//!   removes all earlier records.
 //!
-//! What it costs: each entry is written twice or more (sled's own collection of segments), and
-//! sled's batches and flushes exclude each other in the whole process, so a log in sled waits
-//! for a checkpoint's batch. See `sled_db.rs` for what is not relied on.
+//! This engine has two costs. Each entry is written at least twice, because sled compacts its
+//! segments. And sled's batches and flushes share one process-wide lock, so the log can be delayed
+//! by a checkpoint. `sled_db.rs` lists the behaviour of sled that this code works around.
 
 mod fetch;
 mod format;
@@ -37,21 +35,21 @@ use self::format::{Extent, META, Meta, Staged};
 use super::sled_db::{Db, NotOpened, quietly};
 use super::watermark::{Mark, Watermark};
 
-/// sled's memory for a log that is read at the start only.
+/// The size of sled's cache. It is small, because the log is rarely read after startup.
 const CACHE_BYTES: u64 = 16 << 20;
-/// The removals in one batch.
+/// The most removals in one batch.
 const REMOVALS: usize = 1_000;
 
 /// A log in sled.
 pub struct SledLog {
     db: Db,
     watermark: Watermark,
-    /// What is durable.
+    /// The durable metadata.
     meta: Meta,
     /// The durable records, oldest first.
     extents: VecDeque<Extent>,
     staged: Staged,
-    /// The log's state with everything staged.
+    /// The log's positions, including staged changes.
     terms: Terms,
     syncs: u64,
     bytes: u64,
@@ -59,11 +57,11 @@ pub struct SledLog {
 }
 
 impl SledLog {
-    /// Opens the log in a directory, or begins one, and reads it back.
+    /// Opens and recovers the log in a directory, or creates it.
     ///
     /// # Errors
-    /// `Foreign` where it is somebody else's, `Damaged` where it cannot be read, or something
-    /// that was durable once is not there any more, `Io` where the disk fails.
+    /// `Foreign` if the log belongs to another node, `Damaged` if it is unreadable or durable data
+    /// was lost, and `Io` if the disk fails.
     pub fn open(
         path: &Path,
         identity: Identity,
@@ -74,7 +72,7 @@ impl SledLog {
         quietly(opening).unwrap_or_else(|panic| Err(refused(panic)))
     }
 
-    /// Whether a directory holds such a log.
+    /// Whether a directory contains a sled log.
     #[must_use]
     pub fn is_in(path: &Path) -> bool {
         path.join(read::DATABASE).exists() || path.join(read::WATERMARK).exists()
@@ -115,7 +113,7 @@ impl SledLog {
         Ok(())
     }
 
-    /// Removes pieces of records that count no more.
+    /// Removes the pieces of obsolete records.
     fn remove(&self, keys: impl IntoIterator<Item = Vec<u8>>) -> Result<(), StoreError> {
         let keys: Vec<Vec<u8>> = keys.into_iter().collect();
         for some in keys.chunks(REMOVALS) {
@@ -126,8 +124,8 @@ impl SledLog {
         Ok(())
     }
 
-    /// How many of the oldest records the log can be read without: the one behind them begins
-    /// at or below `through`, and nothing from it on reaches back before that.
+    /// How many of the oldest records can be removed. The first remaining record must have its base
+    /// at or below `through`, and no remaining truncation may reach into a removed record.
     fn needless(&self, through: Index) -> usize {
         let mut cuts_from = self.staged.cuts_from;
         for (place, extent) in self.extents.iter().enumerate().rev() {
@@ -145,7 +143,7 @@ impl SledLog {
         let Some(first) = self.extents.get(count).copied().filter(|_| count > 0) else {
             return Ok(());
         };
-        // Durably said before anything goes.
+        // Make the log's new start durable before removing anything.
         self.meta.first = first.number;
         self.meta.base = first.base;
         let said = self.db.db.insert(META, self.meta.encode());
@@ -197,7 +195,7 @@ impl LogStore for SledLog {
     fn trim(&mut self, through: Index) -> Result<(), StoreError> {
         self.usable()?;
         if self.staged.begins_anew {
-            // All of it goes with the next sync.
+            // The next sync removes all old records anyway.
             return Ok(());
         }
         let trimmed = self.trim_until(through);

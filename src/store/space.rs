@@ -1,8 +1,8 @@
-//! How much space the file system of a data directory has left, and what is set aside of it.
+//! The free space on a data directory's file system, and a reserve for restarts.
 //!
-//! A disk that others have filled to the last byte would keep a node that is restarted from
-//! opening sled, which completes a segment whenever it is opened. So a file of that size lies in
-//! the data directory as long as there is space for it, and is given up at a start without space.
+//! sled completes a segment whenever it is opened, so a node could not restart on a completely full
+//! disk. The node therefore keeps a reserve file in its data directory while there is room, and
+//! deletes it if it starts on a full disk.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -22,13 +22,13 @@ const RESERVE_BYTES: u64 = 2 * SEGMENT_BYTES as u64;
 #[derive(Debug)]
 pub struct FileSystem {
     path: PathBuf,
-    /// Something is set aside, or cannot be.
+    /// Whether this process has already tried to create the reserve.
     settled: AtomicBool,
 }
 
 impl FileSystem {
-    /// That of a directory that exists and that this process has locked. Where it is full, what
-    /// was set aside is given up.
+    /// The file system of an existing directory that this process has locked. Deletes the reserve
+    /// if the disk is full.
     #[must_use]
     pub fn of(path: &Path) -> Self {
         let disk = Self { path: path.to_owned(), settled: AtomicBool::new(false) };
@@ -55,7 +55,7 @@ impl FileSystem {
 }
 
 impl FreeSpace for FileSystem {
-    /// What a process without privileges may still use.
+    /// The space available to an unprivileged process.
     fn free_bytes(&self) -> io::Result<u64> {
         let found = rustix::fs::statvfs(&self.path)?;
         Ok(found.f_bavail.saturating_mul(found.f_frsize))

@@ -1,4 +1,4 @@
-//! How long a disk takes to make 4 KiB durable: what every write waits for.
+//! Measures how long a disk takes to make 4 KiB durable. Every write waits for such a sync.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -6,26 +6,25 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// What is written at a time: a page.
+/// The size of each measured write: one page.
 const BYTES: usize = 4_096;
-/// The pages in each piece of zeros that is written.
+/// The number of pages per write when filling the file with zeros.
 const PIECE: u64 = 256;
 
-/// Where the pages go.
+/// Where the measured pages are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Space {
-    /// To the end of a file: its size and its blocks become durable, too.
+    /// At the end of the file, so the sync also writes the file's size and block allocation.
     Fresh,
-    /// Over zeros that are there already, as the log's are.
+    /// Over preallocated zeros, as the log does.
     ZeroFilled,
 }
 
-/// The times of up to `count` writes in a directory, each followed by `fdatasync`; fewer where they
-/// take longer than `within` together. The file has no name once it is open, so nothing is left
-/// behind however this ends.
+/// Times up to `count` writes in a directory, each followed by `fdatasync`. Stops early once
+/// `within` has passed. The file is unlinked as soon as it is open, so even a crash leaves no file.
 ///
 /// # Errors
-/// The operating system's.
+/// Any I/O error.
 pub fn sync_times(
     directory: &Path,
     space: Space,
@@ -63,7 +62,7 @@ fn fill(file: &File, pages: u64) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Whether a directory is in memory and not on a disk, where the system tells.
+/// Whether a directory is on an in-memory file system. Always false on systems other than Linux.
 #[must_use]
 pub fn is_in_memory(directory: &Path) -> bool {
     #[cfg(target_os = "linux")]

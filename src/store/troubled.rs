@@ -1,4 +1,4 @@
-//! A disk that is as bad as a file says: for the nodes of `quorate playground`, and no others.
+//! Disk faults that are controlled through a file. Only nodes of `quorate playground` use them.
 
 use std::io;
 use std::path::PathBuf;
@@ -8,10 +8,10 @@ use quorate_actors::shared::space::FreeSpace;
 use quorate_core::store::{Fetched, LogStore, StoreError};
 use quorate_core::types::{Entry, HardState, Index, Position};
 
-/// By how much each sync of a slow disk is longer.
+/// The delay added to each sync of a slow disk.
 const SLOW: Duration = Duration::from_millis(200);
 
-/// Where it is written what is wrong: `slow`, `full` or `fails`; nothing where there is no such file.
+/// The file that names the fault: `slow`, `full` or `fails`. Without the file the disk is healthy.
 #[derive(Clone, Debug)]
 pub struct Trouble(pub PathBuf);
 
@@ -21,11 +21,11 @@ impl Trouble {
     }
 }
 
-/// A log on such a disk.
+/// A log whose syncs can be made slow or made to fail.
 pub struct TroubledLog {
-    /// The log itself.
+    /// The real log.
     pub log: Box<dyn LogStore>,
-    /// What is wrong.
+    /// The file that controls the fault.
     pub trouble: Trouble,
 }
 
@@ -94,12 +94,12 @@ impl LogStore for TroubledLog {
     }
 }
 
-/// The space on such a disk.
+/// A disk that can be made to report no free space.
 #[derive(Debug)]
 pub struct TroubledSpace {
-    /// The space itself.
+    /// The real free space.
     pub space: Box<dyn FreeSpace>,
-    /// What is wrong.
+    /// The file that controls the fault.
     pub trouble: Trouble,
 }
 

@@ -1,12 +1,12 @@
-//! How far a log was durable, in a small file beside it.
+//! A small file next to a sled log that records how much of the log is durable.
 //!
-//! sled may open a damaged file and give less than it held, without a word. So after each sync
-//! the log says here what it has made durable; at the start it must hold at least that.
+//! sled may open a damaged file and silently return less than it stored. So the log updates the
+//! watermark after each sync, and must contain at least that much at startup.
 //!
-//! Two slots are written in turns, so that one that is torn leaves the other. A slot is written
-//! after the sync that it tells of, hence it never says too much, whenever it reaches the disk.
-//! It is synced where term or vote change, and now and then: what it may miss after a loss of
-//! power is a few batches of entries, never a vote.
+//! Two slots are written alternately, so a torn write leaves one intact. A slot is written after
+//! the sync that it describes, so it never claims too much. The file is synced periodically and
+//! whenever the term or vote changes. After a power loss it may miss a few batches of entries, but
+//! never a vote.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -19,13 +19,13 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::sled_db::io_error;
 
-/// A slot has a block of its own.
+/// The size of a slot: one disk block.
 const SLOT: u64 = 4_096;
 const WORDS: usize = 6;
-/// The slots that are written for one sync of them.
+/// The number of batches between periodic syncs of the watermark.
 const SYNC_EVERY: u64 = 64;
 
-/// What was durable.
+/// The durable end of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Mark {
     /// The number of the last batch; 0 before the first.
@@ -38,7 +38,7 @@ pub(super) struct Mark {
     pub(super) hard_state: HardState,
 }
 
-/// The file.
+/// An open watermark file.
 pub(super) struct Watermark {
     path: PathBuf,
     file: File,
@@ -46,8 +46,7 @@ pub(super) struct Watermark {
 }
 
 impl Watermark {
-    /// Makes the file, which says that nothing was durable yet. It gets its name when it is whole;
-    /// durable on return.
+    /// Creates the watermark of an empty log, atomically and durably.
     pub(super) fn create(path: &Path) -> Result<Self, StoreError> {
         let failed = |error: io::Error| io_error("create", path, &error);
         let mut options = OpenOptions::new();
@@ -66,7 +65,7 @@ impl Watermark {
         Ok(Self { path: path.to_owned(), file, newest })
     }
 
-    /// Opens the file; `None` where there is none, or one whose making was cut short.
+    /// Opens the file; `None` if it is missing or its creation was interrupted.
     pub(super) fn open(path: &Path) -> Result<Option<Self>, StoreError> {
         let failed = |error: io::Error| io_error("open", path, &error);
         let file = match OpenOptions::new().read(true).write(true).open(path) {
@@ -101,7 +100,7 @@ impl Watermark {
         self.newest
     }
 
-    /// Notes what has just become durable.
+    /// Records the log's new durable end.
     pub(super) fn save(&mut self, mark: Mark) -> Result<(), StoreError> {
         let written = self.file.write_all_at(&encode(mark), mark.batch % 2 * SLOT);
         written.map_err(|error| io_error("write", &self.path, &error))?;

@@ -1,8 +1,7 @@
-//! A disk in memory that forgets what was not synced, and fails when told to.
+//! An in-memory disk that loses unsynced data in a crash, and fails on demand.
 //!
-//! It keeps what every program sees (the current image) and what a loss of power leaves (the
-//! durable image, and the list of operations since). [`MemoryFs::crash`] chooses which of those
-//! operations reached the platter.
+//! It keeps the current image, which programs see, and the durable image with the list of
+//! operations that are not synced yet. [`MemoryFs::crash`] chooses which of those survive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -10,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{File, Fs};
 
-/// A disk. Clones share it.
+/// An in-memory disk. Clones refer to the same disk.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryFs(Arc<Mutex<Disk>>);
 
@@ -18,11 +17,11 @@ pub struct MemoryFs(Arc<Mutex<Disk>>);
 struct Disk {
     current: BTreeMap<String, Vec<u8>>,
     durable: BTreeMap<String, Vec<u8>>,
-    /// Since the last sync, in order.
+    /// The operations that are not durable yet, in order.
     pending: Vec<Pending>,
     counts: Counts,
     faults: Faults,
-    /// It ended in a sync.
+    /// The machine died during a sync.
     dead: bool,
     untraced: bool,
     trace: Vec<Traced>,
@@ -37,7 +36,7 @@ enum Pending {
     Remove { path: String },
 }
 
-/// How often the disk was asked.
+/// The number of calls of each kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Writes to files.
@@ -48,23 +47,23 @@ pub struct Counts {
     pub dir_syncs: u64,
 }
 
-/// What goes wrong, and when. Counted in calls from when it was set; 0 means never.
+/// The faults to inject. Calls are counted from when the faults are set; 0 means never.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Faults {
     /// The n-th write fails (1 is the next).
     pub write_error_in: u64,
-    /// The n-th sync fails, and drops what it was to make durable.
+    /// The n-th sync fails, and its data never becomes durable.
     pub sync_error_in: u64,
     /// No more than this many further bytes can be written (`None`: no limit).
     pub space_left: Option<u64>,
-    /// The n-th sync never ends: it makes nothing durable, and nothing works until
-    /// [`MemoryFs::crash`].
+    /// The machine dies during the n-th sync. That sync makes nothing durable, and the disk fails
+    /// until [`MemoryFs::crash`] is called.
     pub ends_in_sync: u64,
     /// Syncs report success and make nothing durable, as some disks do.
     pub lies: bool,
 }
 
-/// What happened on the disk, in order.
+/// An operation in the disk's trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Traced {
     /// Bytes were written to a file.
@@ -76,15 +75,15 @@ pub enum Traced {
 /// Which operations since the last sync survive a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crash {
-    /// All: only the process ended. What was written stays, synced or not.
+    /// Nothing is lost, synced or not: only the process died.
     Nothing,
-    /// None.
+    /// No unsynced operation survives.
     SyncedOnly,
-    /// The first ones, this many.
+    /// The first n operations survive.
     Prefix(usize),
-    /// Those whose bit is set, the 65th and later as the first.
+    /// Operation i survives if bit `i % 64` is set.
     Subset(u64),
-    /// The first ones, this many, and of the next one, a write, this many bytes.
+    /// `Torn(n, m)`: the first n operations survive, and m bytes of the next if it is a write.
     Torn(usize, usize),
 }
 
@@ -93,7 +92,7 @@ impl MemoryFs {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Loss of power, or the end of the process: from here on only what survives is there. Open files are void.
+    /// Simulates a power loss or a killed process. Files that were open must not be used again.
     pub fn crash(&self, crash: Crash) {
         let mut disk = self.disk();
         disk.faults = Faults::default();
@@ -128,7 +127,7 @@ impl MemoryFs {
         disk.durable = durable;
     }
 
-    /// Keeps no trace from here on: for long runs.
+    /// Stops recording the trace, to save memory in long runs.
     pub fn stop_tracing(&self) {
         self.disk().untraced = true;
     }
@@ -139,7 +138,7 @@ impl MemoryFs {
         self.disk().pending.len()
     }
 
-    /// What was asked so far.
+    /// The number of calls so far.
     #[must_use]
     pub fn counts(&self) -> Counts {
         self.disk().counts
@@ -151,12 +150,12 @@ impl MemoryFs {
         self.disk().trace.clone()
     }
 
-    /// Sets what goes wrong from here on.
+    /// Sets the faults to inject from now on.
     pub fn set_faults(&self, faults: Faults) {
         self.disk().faults = faults;
     }
 
-    /// Changes one byte of a file, in both images. Says whether there was one.
+    /// XORs one byte of a file with `mask`, in both images. Returns whether the byte exists.
     pub fn flip(&self, path: &str, offset: usize, mask: u8) -> bool {
         let mut guard = self.disk();
         let Disk { current, durable, .. } = &mut *guard;
@@ -170,7 +169,7 @@ impl MemoryFs {
         found
     }
 
-    /// Cuts a file, in both images.
+    /// Truncates a file, in both images.
     pub fn cut(&self, path: &str, len: usize) {
         let mut guard = self.disk();
         let Disk { current, durable, .. } = &mut *guard;
@@ -181,13 +180,13 @@ impl MemoryFs {
         }
     }
 
-    /// A file as programs see it.
+    /// A file's current contents.
     #[must_use]
     pub fn contents(&self, path: &str) -> Option<Vec<u8>> {
         self.disk().current.get(path).cloned()
     }
 
-    /// A disk of its own with the contents that programs see, all of it durable.
+    /// An independent copy of the current image, all of it durable.
     #[must_use]
     pub fn copy(&self) -> Self {
         let disk = self.disk();
@@ -242,7 +241,7 @@ impl Pending {
         }
     }
 
-    /// Whether it is a change of content that only waits for its file's name.
+    /// Whether this is a synced change that is pending only because its file's name is not durable.
     fn synced(&self) -> bool {
         match self {
             Pending::Write { synced, .. } | Pending::SetLen { synced, .. } => *synced,
@@ -410,13 +409,13 @@ impl File for MemoryFile {
             return Ok(());
         }
         if count_down(&mut disk.faults.sync_error_in) {
-            // The content is dropped; the file's name is its directory's business.
+            // The content is lost. The file's name is unaffected: it belongs to the directory.
             disk.pending.retain(|operation| operation.names() || operation.path() != self.path);
             return Err(broken());
         }
         disk.trace(|| Traced::Sync(self.path.clone()));
-        // A new file's name: `fdatasync` of a file makes the file reachable on the file
-        // systems this runs on only once its directory is synced, so the name stays pending.
+        // A new file's name stays pending. On the supported file systems it becomes durable only
+        // when its directory is synced.
         let path = self.path.clone();
         for operation in &mut disk.pending {
             if let Pending::Write { path: of, synced, .. }

@@ -1,30 +1,31 @@
-//! Whether a node has caught up: its state holds all that it knew to be committed a heartbeat ago.
+//! Decides whether a node has caught up: it has applied every entry that it knew to be committed
+//! one heartbeat ago.
 //!
-//! Not all that is committed now: where others write, there is always something that has just come
-//! and is applied in a moment, and a node that is level would say every now and then that it is not.
+//! The current commit index would be too strict a test. Under load there are always entries that
+//! have just arrived, so a healthy node would often report that it is behind.
 
 use std::time::Duration;
 
 use crate::types::{Index, Moment};
 
-/// What was known to be committed, and when.
+/// Recent samples of the known commit index.
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub(super) struct CaughtUp {
-    /// The highest commit index heard of. A follower's own may be lower: it commits only what it has.
+    /// The highest commit index seen. A follower's own is lower if it lacks entries.
     heard: Index,
-    /// What it was at the last look, and at the one before.
+    /// The last two samples of `heard`, newest first.
     then: [Option<Index>; 2],
     next_look: Moment,
 }
 
 impl CaughtUp {
-    /// A leader said that everything up to there is committed.
+    /// Records a leader's commit index.
     pub(super) fn hear(&mut self, commit: Index) {
         self.heard = self.heard.max(commit);
     }
 
-    /// Looks once in each `interval`; `commit` is the node's own commit index.
+    /// Takes at most one sample per `interval`. `commit` is the node's own commit index.
     pub(super) fn look(&mut self, now: Moment, interval: Duration, commit: Index) {
         self.hear(commit);
         if now >= self.next_look {
@@ -38,8 +39,7 @@ impl CaughtUp {
         self.heard
     }
 
-    /// Whether a state that is applied up to there has caught up; not before the node has been there
-    /// for an interval.
+    /// Whether a node with this applied index has caught up. False during the first interval.
     pub(super) fn is_by(&self, applied: Index) -> bool {
         self.then[1].is_some_and(|known| known <= applied)
     }

@@ -2,7 +2,7 @@
 //! behind (Raft §7, dissertation §5.1).
 //!
 //! ```text
-//!   enough applied ─► capture ─► Captured (durable) ─► trim: the log keeps a tail behind it
+//!   enough applied ─► capture ─► Captured (durable) ─► trim: the log keeps its newest entries
 //!         └── after a rest, if the last one took long
 //!
 //!   a follower's next entry is compacted ─► snapshots: [it] ─► ... ─► SnapshotSent ─► probe on
@@ -11,11 +11,11 @@
 //!   does not hold the snapshot's last entry ─► acknowledged once that is durable
 //! ```
 //!
-//! The order is what makes each step safe to crash in: the snapshot is this node's durable
-//! checkpoint before its log changes, and a checkpoint that the log does not hold makes the
-//! log obsolete at the next start ([`Boot::reconciled`](super::Boot::reconciled)).
+//! This order makes a crash safe at every step. A snapshot becomes the node's durable checkpoint
+//! before the log changes. If the log lacks the checkpoint's last entry, the next start discards
+//! the log ([`Boot::reconciled`](super::Boot::reconciled)).
 //!
-//! A snapshot is of committed entries, so it does not matter who sent it, or in which term.
+//! A snapshot contains only committed entries, so its sender and the sender's term do not matter.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ use super::progress::ProgressState;
 use super::random::Random;
 use crate::types::{Index, Membership, Moment, NodeId, Position};
 
-/// Where this node is with its checkpoints, and with a snapshot that it gets.
+/// The progress of this node's checkpoints and of an incoming snapshot.
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub(super) struct Compaction {
@@ -36,61 +36,60 @@ pub(super) struct Compaction {
     pub(super) checkpoint: Index,
     /// A checkpoint is being made.
     pub(super) capturing: bool,
-    /// An operator wants one, however little there is for it.
+    /// An operator asked for a checkpoint, so the thresholds do not apply.
     pub(super) asked: bool,
-    /// Before that a checkpoint is due only where there is much for it.
+    /// The end of the rest between two checkpoints. Until then `rest_ends_at` is the threshold.
     pub(super) rests_until: Moment,
-    /// The rest ends early once so many percent of what asks for a checkpoint are there.
+    /// The rest ends early at this percentage of the checkpoint thresholds.
     pub(super) rest_ends_at: u64,
-    /// The bytes of the state at the newest checkpoint since the start.
+    /// The state's size at the newest checkpoint that this process made.
     pub(super) state_bytes: Option<u64>,
     /// Bytes of entries handed out since the last capture.
     pub(super) bytes: usize,
-    /// When a part of a snapshot came in last.
+    /// When the latest chunk of a snapshot arrived.
     pub(super) comes: Option<Moment>,
     /// The snapshot that is being installed.
     pub(super) installing: Option<(Position, Membership)>,
-    /// The log behind this entry is kept for who lags, as the leader said last.
+    /// Entries after this index are kept for lagging members. Set by the leader's heartbeats.
     pub(super) kept_behind: Index,
-    /// More of the log is kept for them than would be otherwise.
+    /// Whether the last trim kept extra entries for lagging members.
     pub(super) keeps_more: bool,
-    /// The disk is: then nothing is kept for who lags.
+    /// Whether the disk is short of space. If so, no entries are kept for lagging members.
     pub(super) short_of_space: bool,
-    /// Who was last said to need a snapshot; nothing once that must be said again.
+    /// The followers last reported as needing a snapshot. `None` forces a new report.
     pub(super) told: Option<Vec<NodeId>>,
 }
 
-/// The rest after a checkpoint ends early once so many percent of the entries or bytes are there
-/// that ask for one; how many is drawn after each. All nodes apply the same entries, so otherwise
-/// they would make their checkpoints at the same moment, for ever, and each of these would slow
-/// down a whole quorum.
+/// The rest after a checkpoint ends early when the new entries or bytes reach a percentage of their
+/// threshold, drawn from this range each time. All nodes apply the same entries, so with a fixed
+/// value they would always make checkpoints together and slow down a whole quorum.
 const REST_ENDS_AT: std::ops::RangeInclusive<u64> = 300..=500;
 
 impl Node {
-    /// Whether there is a log and no state under it: the checkpoint was lost. Nothing can be
-    /// applied before a snapshot comes; votes and acknowledgements are as good as ever.
+    /// Whether the checkpoint that the log builds on was lost. The node can still vote and
+    /// acknowledge entries, but cannot apply them until it gets a snapshot.
     pub(super) fn lacks_state(&self) -> bool {
         self.applying.handed < self.log.base().index
     }
 
-    /// Nothing is applied meanwhile: the state below is about to be replaced, or missing.
+    /// Whether the state is missing or being replaced. No entries are applied meanwhile.
     pub(super) fn awaits_state(&self) -> bool {
         self.compaction.installing.is_some() || self.lacks_state()
     }
 
-    /// Nothing is applied either while parts of a snapshot come in: it holds all of that. Where no
-    /// more come, or this node is to lead, it is applied after all.
+    /// Whether a snapshot is arriving. It covers the pending entries, so applying pauses. Applying
+    /// resumes if the chunks stop or this node campaigns.
     pub(super) fn expects_state(&self, now: Moment) -> bool {
         let comes = |last: Moment| now.since(last) < self.config.election_timeout;
         matches!(self.role, Role::Follower) && self.compaction.comes.is_some_and(comes)
     }
 
-    /// It is made with the next drain, or behind the one that is being made.
+    /// Schedules a checkpoint for the next drain, or for when the current checkpoint is done.
     pub(super) fn checkpoint_asked(&mut self) {
         self.compaction.asked = true;
     }
 
-    /// Whether to make a checkpoint behind what is handed out with this drain.
+    /// Whether to make a checkpoint after the entries of this drain are applied.
     pub(super) fn capture(&mut self, now: Moment) -> bool {
         let Compaction { capturing, asked, rests_until, rest_ends_at, .. } = self.compaction;
         let due = self.has_for_checkpoint(if now < rests_until { rest_ends_at } else { 100 });
@@ -101,7 +100,7 @@ impl Node {
         let is_new = self.applying.handed > self.compaction.checkpoint;
         self.compaction.asked = false;
         self.compaction.bytes = 0;
-        // Where nothing came since the last one, that one is as good.
+        // Without new entries, the previous checkpoint is still current.
         self.compaction.capturing = is_new;
         is_new
     }
@@ -111,7 +110,7 @@ impl Node {
         self.compaction.asked || self.has_for_checkpoint(100)
     }
 
-    /// Whether so many percent of what asks for a checkpoint are there.
+    /// Whether the new entries or bytes have reached `percent` of their checkpoint threshold.
     fn has_for_checkpoint(&self, percent: u64) -> bool {
         let of = |limit: u64| limit.saturating_mul(percent) / 100;
         let Config { snapshot_entries, snapshot_bytes, .. } = self.config;
@@ -119,7 +118,7 @@ impl Node {
         entries >= of(snapshot_entries) || self.compaction.bytes as u64 >= of(snapshot_bytes as u64)
     }
 
-    /// A checkpoint is durable, so the log may let go of what it holds.
+    /// Handles a durable checkpoint: the log may now drop the entries that it covers.
     pub(super) fn captured(&mut self, now: Moment, position: Position, rest: Duration) {
         assert!(position.index <= self.applying.handed, "a checkpoint of what was not handed out");
         let compaction = &mut self.compaction;
@@ -129,7 +128,7 @@ impl Node {
         self.trim(now);
     }
 
-    /// The next one waits, and ends its rest early where much has come; see [`REST_ENDS_AT`].
+    /// Starts the rest before the next checkpoint; see [`REST_ENDS_AT`].
     fn rest_from_checkpoints(&mut self, now: Moment, position: Position, rest: Duration) {
         let mut chance = Random::new(self.config.seed ^ position.index.0);
         let (least, most) = REST_ENDS_AT.into_inner();
@@ -137,13 +136,14 @@ impl Node {
         self.compaction.rest_ends_at = least + chance.below(most - least + 1);
     }
 
-    /// Lets go of what a durable checkpoint holds, but for a tail and for what a member lacks.
+    /// Drops the entries that a durable checkpoint covers, except the newest ones and those that a
+    /// member still needs.
     pub(super) fn trim(&mut self, now: Moment) {
         if self.awaits_state() {
             return;
         }
         let applied = self.applying.applied;
-        // A snapshot may hold what the log has in memory and the disk has not got yet.
+        // A snapshot may cover entries that have not been handed to the disk yet.
         let limit = self.compaction.checkpoint.min(applied).min(self.disk.handed_last);
         let entries = self.config.trailing_entries;
         let bytes = self.config.snapshot_bytes as u64;
@@ -159,8 +159,8 @@ impl Node {
 
     // ---- the leader's side ----
 
-    /// A snapshot is on its way. The log behind its last entry is kept until the follower has it, or it would
-    /// need the next one.
+    /// Records that a snapshot is being sent. The entries after it are kept; otherwise the follower
+    /// would need another snapshot right away.
     pub(super) fn snapshot_started(&mut self, peer: NodeId, index: Index) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(progress) = leader.progress.get_mut(&peer)
@@ -170,7 +170,7 @@ impl Node {
         }
     }
 
-    /// The follower has it, and gets what follows from the log.
+    /// Resumes replication from the log once the follower has the snapshot.
     pub(super) fn snapshot_sent(&mut self, peer: NodeId, index: Index) {
         let last = self.log.last().index;
         if let Role::Leader(leader) = &mut self.role
@@ -179,13 +179,14 @@ impl Node {
             && index <= last
         {
             progress.snapshot_installed(index);
-            // Whether it needs another one at once or none any more is said again.
+            // Report the list again: the follower may need another snapshot at once.
             self.compaction.told = None;
             self.note(Note::SnapshotSent { peer, index });
         }
     }
 
-    /// Where the log holds what it lacks, it gets that after all: it may have no room for the state.
+    /// Falls back to sending the log, if it has all the entries that the follower lacks. The
+    /// follower may have no room for a snapshot.
     pub(super) fn snapshot_failed(&mut self, peer: NodeId) {
         let begin = self.log.begin();
         if let Role::Leader(leader) = &mut self.role
@@ -198,7 +199,7 @@ impl Node {
         }
     }
 
-    /// A follower has a log, and no state under it: it cannot apply what it gets.
+    /// Handles a request for a snapshot from a follower that has lost its state.
     pub(super) fn snapshot_wanted(&mut self, from: NodeId) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(progress) = leader.progress.get_mut(&from)
@@ -209,7 +210,7 @@ impl Node {
         }
     }
 
-    /// Who is to be sent a snapshot, if that has changed.
+    /// The followers that need a snapshot, if that list has changed.
     pub(super) fn snapshots_due(&mut self) -> Option<Vec<NodeId>> {
         // A snapshot from before a member was added is of no use to it.
         let applied = self.applying.applied;
@@ -228,18 +229,18 @@ impl Node {
 
     // ---- the follower's side ----
 
-    /// The first index that a snapshot must hold to be of any use here. An older one would
-    /// move the state back, or leave a gap below the log.
+    /// The lowest last index of a snapshot that this node can use. An older snapshot would move the
+    /// state backwards or leave a gap before the log.
     pub(super) fn snapshot_floor(&self) -> Index {
         if self.lacks_state() { self.log.base().index } else { self.commit.next() }
     }
 
-    /// A snapshot has come in whole. Says whether it is to become the checkpoint and the state.
+    /// Decides whether to install a snapshot that has arrived completely.
     pub(super) fn snapshot_received(&mut self, position: Position, membership: Membership) {
-        // Who campaigns may win: a leader's log is never replaced.
+        // A candidate may win, and a leader's log must never be replaced.
         let follows = matches!(self.role, Role::Follower);
         let useful = position.index >= self.snapshot_floor();
-        // Whom a snapshot names as a voter had a log when it was made (see `is_blank`).
+        // A blank node that the snapshot lists as a voter has lost its disk (see `is_blank`).
         let own = !self.is_blank() || !membership.votes(self.config.id);
         let accept = useful && follows && own && self.compaction.installing.is_none();
         if accept {
@@ -248,19 +249,20 @@ impl Node {
         self.out.install = Some(Install { position, accept });
     }
 
-    /// The snapshot is this node's checkpoint and state. The log goes on where it holds the
-    /// snapshot's last entry, and is replaced where it does not (Raft §7).
+    /// Handles an installed snapshot, which is now this node's checkpoint and state. The log is
+    /// kept if it contains the snapshot's last entry, and discarded otherwise (Raft §7).
     pub(super) fn installed(&mut self, now: Moment, position: Position, rest: Duration) {
         let Some((expected, membership)) = self.compaction.installing.take() else {
             panic!("a snapshot up to {position} was installed, and none was accepted");
         };
         assert!(expected == position, "installed {position} instead of {expected}");
         assert!(!matches!(self.role, Role::Leader(_)), "a leader installs a snapshot");
-        // It may come before any message of its term: a log is never newer than the term.
+        // The snapshot may arrive before any message of its term, and the log must never be newer
+        // than the node's term.
         if position.term > self.term() {
             self.follow(now, position.term, None);
         }
-        // Entries behind it are good where the log has its last one (Raft §7).
+        // Later entries stay valid if the log contains the snapshot's last entry (Raft §7).
         let keeps = self.log.term_at(position.index) == Some(position.term);
         if !keeps {
             let commit = self.commit;
@@ -277,7 +279,7 @@ impl Node {
         self.compaction.checkpoint = self.compaction.checkpoint.max(position.index);
         self.compaction.bytes = 0;
         self.compaction.comes = None;
-        // It may be of another size than what this node had.
+        // The new state may differ in size from the old one.
         self.compaction.state_bytes = None;
         self.rest_from_checkpoints(now, position, rest);
         self.adopt_membership();

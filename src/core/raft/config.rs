@@ -1,4 +1,4 @@
-//! What a [`Node`](super::Node) is told at its start.
+//! The settings and the recovered data that a [`Node`](super::Node) starts with.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use crate::types::{
     Entry, HardState, Index, Membership, NodeId, Payload, Position, Settled, Term, Unloaded,
 };
 
-/// A node's settings. Every bound has a default that holds on a laptop and on a server.
+/// A node's settings. The default limits suit both a laptop and a server.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// This node.
@@ -17,44 +17,44 @@ pub struct Config {
     pub election_timeout: Duration,
     /// The seed of this node's randomness.
     pub seed: u64,
-    /// The most entries of one AppendEntries.
+    /// The most entries in one AppendEntries.
     pub batch_entries: usize,
-    /// The most bytes of one AppendEntries; a single larger entry still goes, alone.
+    /// The most bytes in one AppendEntries. A larger entry is sent on its own.
     pub batch_bytes: usize,
     /// The most AppendEntries in flight to one follower.
     pub inflight_batches: usize,
     /// The most bytes in flight to one follower.
     pub inflight_bytes: usize,
-    /// From so many bytes of entries appended and not yet committed on, no further one is taken.
+    /// Proposals are refused while at least this many bytes of entries are uncommitted.
     pub uncommitted_bytes: usize,
-    /// The most bytes of entries handed out to be applied and not yet applied.
+    /// The most bytes of entries that may be queued at the state machine.
     pub apply_bytes: usize,
-    /// A checkpoint of the state is made after so many entries since the last one, ...
+    /// The number of new entries that triggers a checkpoint.
     pub snapshot_entries: u64,
-    /// ... or so many bytes of entries, whichever is first.
+    /// The size of new entries that triggers a checkpoint, if it is reached first.
     pub snapshot_bytes: usize,
-    /// So many entries, of at most `snapshot_bytes` in all, are kept behind a checkpoint for
-    /// followers that are a little behind.
+    /// How many of the newest entries the log keeps when it is trimmed, for followers that are
+    /// slightly behind. Their size is limited to `snapshot_bytes`.
     pub trailing_entries: u64,
     /// The most bytes of entries that are kept in memory once they are applied and on disk.
     pub memory_bytes: usize,
-    /// The most bytes of entries that are kept on disk, though they are in a checkpoint, for members
-    /// that get a snapshot or lag.
+    /// The most bytes of log that are kept on disk for members that lag or are receiving a
+    /// snapshot, even if a checkpoint covers those entries.
     pub catch_up_bytes: u64,
     /// Whether a learner becomes a voter by itself once it has caught up.
     pub promote_learners: bool,
-    /// For how long a learner must have been caught up: no more than [`Config::CAUGHT_UP`] entries
-    /// behind, or no more than what was appended within two heartbeats.
+    /// How long a learner must stay caught up before it is promoted. It may lack up to
+    /// [`Config::CAUGHT_UP`] entries, or the entries of the last two heartbeat intervals.
     pub promote_after: Duration,
-    /// An append to who has no vote waits so long after the one before, unless a whole batch is
-    /// there: in fewer and larger ones it costs the voters less.
+    /// The pause between appends to a non-voting member, unless a full batch is ready. Fewer,
+    /// larger appends put less load on the voters.
     pub learner_pause: Duration,
-    /// Whether reads that ask for it are answered under a lease (dissertation §6.4.1): without
-    /// a round, as long as a quorum has lately promised to elect nobody. Must be equal on all
-    /// nodes, and so must the election timeout.
+    /// Whether the leader may use a read lease (dissertation §6.4.1) for reads that allow it. Such
+    /// reads skip the heartbeat round while a quorum has promised not to elect another leader. This
+    /// setting and the election timeout must be the same on all nodes.
     pub lease_reads: bool,
-    /// The part of the election timeout, in percent, that a lease is shorter than it, for
-    /// clocks that run at different speeds.
+    /// How much shorter the read lease is than the election timeout, in percent. The margin allows
+    /// for clocks that run at different speeds.
     pub lease_margin_percent: u32,
 }
 
@@ -86,7 +86,7 @@ impl Config {
         }
     }
 
-    /// A learner that lacks no more entries than these is caught up.
+    /// The most entries that a learner may lack and still count as caught up.
     pub const CAUGHT_UP: u64 = 1_000;
 
     /// The most bytes of its own log that a node reads into memory at a time, at a start.
@@ -95,7 +95,7 @@ impl Config {
         (self.memory_bytes / 4).min(4 << 20)
     }
 
-    /// How long a lease lasts from the moment at which its round was sent.
+    /// How long a read lease lasts, counted from when its heartbeat round was sent.
     #[must_use]
     pub fn lease(&self) -> Duration {
         let margin = self.lease_margin_percent;
@@ -104,7 +104,7 @@ impl Config {
     }
 }
 
-/// What a node finds on its disk, recovered before anything starts.
+/// The data that a node recovers from its disk at startup.
 #[derive(Clone, Debug, Default)]
 pub struct Boot {
     /// Its term and vote.
@@ -115,17 +115,17 @@ pub struct Boot {
     pub unloaded: Unloaded,
     /// The entries after those.
     pub entries: Vec<Entry>,
-    /// What the disk holds up to `base`.
+    /// The number and size of the entries on disk up to `base`.
     pub settled: Settled,
-    /// What the state machine's last durable checkpoint holds: everything up to this entry.
+    /// The last entry that the newest durable checkpoint covers.
     pub state: Position,
     /// The membership in effect at `state`; `None` when there is no checkpoint.
     pub state_membership: Option<Membership>,
 }
 
 impl Boot {
-    /// What an empty disk is to be given at the first boot: the same first entry on every
-    /// node, which holds the membership. From then on the log rules, not the configuration.
+    /// The contents of a new disk: one entry that lists the members, identical on every node. From
+    /// then on the membership comes from the log, not from the configuration.
     #[must_use]
     pub fn first(membership: Membership) -> Self {
         let entry =
@@ -143,12 +143,12 @@ impl Boot {
         self.entries.last().map(Entry::position).or(self.unloaded.last()).unwrap_or(self.base)
     }
 
-    /// Judges a log and a checkpoint together. A checkpoint is of committed entries, so where
-    /// the log does not hold its last one, the log is of a time before a snapshot was
-    /// installed, and all of it is obsolete: it then begins anew behind the checkpoint, which
-    /// the caller makes durable by [`LogStore::reset`](crate::store::LogStore::reset) to the
-    /// position that is given back, and by saving the hard state, which is raised to the log's
-    /// term where it is older.
+    /// Makes the log consistent with the checkpoint.
+    ///
+    /// A checkpoint covers only committed entries. If the log lacks the last of them, the log
+    /// predates an installed snapshot, so it is discarded and restarts after the checkpoint. The
+    /// caller must then call [`LogStore::reset`](crate::store::LogStore::reset) with the returned
+    /// position. It must also save the hard state, whose term is raised to the log's if needed.
     #[must_use]
     pub fn reconciled(mut self) -> (Self, Option<Position>) {
         let Position { term, index } = self.state;
@@ -158,7 +158,7 @@ impl Boot {
             let loaded = || self.entries.iter().find(|entry| entry.index == index);
             self.unloaded.term_at(index).or_else(|| loaded().map(|entry| entry.term))
         };
-        // A state from before the log's beginning says nothing of the log.
+        // A checkpoint that ends before the log begins cannot conflict with it.
         let reset = index >= self.base.index && held != Some(term);
         if reset {
             self.base = self.state;
@@ -166,8 +166,8 @@ impl Boot {
             self.entries.clear();
             self.settled = Settled::default();
         }
-        // An install makes the log's beginning durable before the term that goes with it. This
-        // node has not voted in that term: its vote would be durable with the term.
+        // Installing a snapshot resets the log before the new term is durable. This node cannot
+        // have voted in that term, because the vote and the term are saved together.
         let term = self.last().term;
         if term > self.hard_state.term {
             self.hard_state = HardState { term, vote: None };

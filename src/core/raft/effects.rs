@@ -1,4 +1,4 @@
-//! What goes into a [`Node`](super::Node) and what comes out of it.
+//! The inputs and outputs of a [`Node`](super::Node).
 
 use std::time::Duration;
 
@@ -11,26 +11,25 @@ use crate::types::{
     Change, ChangeRefusal, Entry, HardState, Index, Membership, NodeId, Position, Ticket,
 };
 
-/// A fact or a request.
+/// An event or a request for the node to handle.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// Time has passed. Deadlines are judged in `drain`, after all that is queued.
+    /// Time has passed. `drain` checks the deadlines, after all queued inputs.
     Tick,
     /// A message came in from a peer.
     Received {
-        /// Who sent it.
+        /// The sender.
         from: NodeId,
-        /// What it says.
+        /// The message.
         message: Message,
     },
-    /// Commands to append, each with the ticket of who waits for it. Behind one that is refused
-    /// none of them is appended.
+    /// Commands to append, each with its request's ticket. If one is refused, so are all after it.
     Propose(Vec<(Ticket, Bytes)>),
-    /// Linearizable reads, each with the ticket of who waits for it.
+    /// Linearizable reads, identified by their tickets.
     Read(Vec<Ticket>),
-    /// The `Persist` of that number, and all before it, are durable.
+    /// The `Persist` with this sequence number and all earlier ones are durable.
     Persisted {
-        /// The number.
+        /// The sequence number.
         seq: u64,
     },
     /// The state machine has applied everything up to this index.
@@ -38,93 +37,92 @@ pub enum Input {
         /// The applied index.
         index: Index,
     },
-    /// The connection to a peer stands.
+    /// The connection to a peer is up.
     Connected {
         /// The peer.
         peer: NodeId,
     },
-    /// The connection to a peer is gone; what was on its way may be lost.
+    /// The connection to a peer is down. Messages in flight may be lost.
     Disconnected {
         /// The peer.
         peer: NodeId,
     },
-    /// The connection on which a peer's messages came in is gone: it may have died.
+    /// The incoming connection from a peer has closed, so the peer may have died.
     Silenced {
         /// The peer.
         peer: NodeId,
     },
-    /// The process is about to stop: lead no longer, answer everyone who waits.
+    /// The process is about to stop: give up leadership and answer all pending requests.
     StepDown,
-    /// Reads that may be answered under a lease; where there is none, as `Read`.
+    /// Reads that may use the read lease. Without a valid read lease they are handled like `Read`.
     LeaseRead(Vec<Ticket>),
-    /// An operator changes the members. The ticket waits until the change is complete.
+    /// An operator changes the membership. The ticket is answered when the change is complete.
     ChangeMembers {
-        /// Who waits.
+        /// The request's ticket.
         ticket: Ticket,
-        /// What to change, as one.
+        /// The changes, which are made together.
         changes: Vec<Change>,
-        /// Also where a promoted learner lags or too few voters are reachable.
+        /// Proceed even if a learner to be promoted lags or too few voters are reachable.
         force: bool,
     },
-    /// Hand leadership over, to a node or to whoever is best placed.
+    /// Transfer leadership to another voter.
     TransferLeadership {
-        /// Who waits until it is done or has failed.
+        /// Answered when the transfer has succeeded or failed.
         ticket: Ticket,
-        /// To whom.
+        /// The target; `None` picks the most up-to-date connected voter.
         to: Option<NodeId>,
     },
     /// An operator wants a checkpoint now.
     Checkpoint,
-    /// A checkpoint that holds everything up to there is durable.
+    /// A checkpoint has become durable.
     Captured {
         /// Its last entry.
         position: Position,
-        /// How long the next one may wait, if it is not urgent.
+        /// How long to delay the next checkpoint, unless it becomes urgent.
         rest: Duration,
-        /// The bytes of the whole state there.
+        /// The size of the whole state at this checkpoint.
         state_bytes: u64,
     },
-    /// What became of a `Fetch`.
+    /// The result of a `Fetch`.
     Fetched {
         /// The follower.
         peer: NodeId,
-        /// The entry behind which it was to be read.
+        /// The `after` of the `Fetch`.
         after: Index,
-        /// What was read; `None` where the disk does not hold it, or cannot read it.
+        /// The entries; `None` if the disk does not have them or cannot read them.
         found: Option<Fetched>,
     },
-    /// Whether the disk is short of space: then the log is kept for nobody who lags.
+    /// Whether the disk is short of space. If so, no entries are kept for lagging members.
     ShortOfSpace(bool),
-    /// The sending of a snapshot to a follower has begun.
+    /// This node has started to send a snapshot to a follower.
     SnapshotStarted {
         /// The follower.
         peer: NodeId,
         /// The snapshot's last index.
         index: Index,
     },
-    /// A follower has installed a snapshot, or holds all of it anyway.
+    /// A follower has installed a snapshot, or already had everything in it.
     SnapshotSent {
         /// The follower.
         peer: NodeId,
         /// The snapshot's last index.
         index: Index,
     },
-    /// A part of a snapshot from another member has come in; what it holds need not be applied here.
+    /// A chunk of a snapshot has arrived, so the entries that it covers need not be applied.
     SnapshotComes,
-    /// A follower does not take the snapshot that was to be sent there.
+    /// A follower did not accept its snapshot.
     SnapshotFailed {
         /// The follower.
         peer: NodeId,
     },
-    /// A snapshot from another member has come in whole, and its checksums hold.
+    /// A complete snapshot has arrived, and its checksums are correct.
     SnapshotReceived {
         /// Its last entry.
         position: Position,
-        /// The membership in effect there.
+        /// The membership in effect at that entry.
         membership: Membership,
     },
-    /// The snapshot that was accepted is durable as this node's checkpoint, and is the state
-    /// machine's state.
+    /// The accepted snapshot is durable as this node's checkpoint, and the state machine uses it.
     Installed {
         /// Its last entry.
         position: Position,
@@ -133,37 +131,36 @@ pub enum Input {
     },
 }
 
-/// What a node wants done, in this order.
+/// The actions that the caller must perform, in this order.
 #[derive(Debug, Default)]
 pub struct Effects {
-    /// Messages that may leave at once.
+    /// Messages that may be sent at once.
     pub messages: Vec<(NodeId, Message)>,
-    /// What to make durable, and what may leave only then.
+    /// The data to make durable, and the messages to send afterwards.
     pub persist: Option<Persist>,
-    /// What to apply, and who waits for it.
+    /// The entries to apply, and the requests that wait for them.
     pub apply: Option<Apply>,
-    /// Reads that may be answered once the applied index has reached theirs.
+    /// Reads, each with the index that must be applied before it is answered.
     pub reads: Vec<(Ticket, Index)>,
-    /// Requests that end here. Each ticket is answered exactly once, here, in `apply`, in
-    /// `done` or in `reads`.
+    /// Refused requests. Each ticket appears exactly once: here or in `apply`, `done` or `reads`.
     pub refused: Vec<(Ticket, Refusal)>,
-    /// Requests of an operator that are done, and no entries of the log.
+    /// Completed operator requests that have no log entry.
     pub done: Vec<Ticket>,
-    /// Make a checkpoint of the state behind this `apply`; `Input::Captured` tells when it is
-    /// durable. At most one is on its way.
+    /// Make a checkpoint after this `apply`, and send `Input::Captured` when it is durable. At most
+    /// one checkpoint is in progress.
     pub capture: bool,
-    /// The entries up to this one are in a durable checkpoint: the log may let them go.
+    /// The log may drop the entries up to this index, because a durable checkpoint covers them.
     pub trim: Option<Index>,
-    /// Entries to read from the disk; `Input::Fetched` answers each. Only what a `Persist` from
-    /// before this drain holds.
+    /// Entries to read from disk, all from a `Persist` of an earlier drain. Answer each fetch with
+    /// `Input::Fetched`.
     pub fetches: Vec<Fetch>,
-    /// Who is to be sent a snapshot, whenever that changes: all of them.
+    /// All followers that need a snapshot. Set only when the list changes.
     pub snapshots: Option<Vec<NodeId>>,
-    /// What becomes of a snapshot that came in.
+    /// Whether to install a received snapshot.
     pub install: Option<Install>,
     /// The membership in effect, whenever it changes.
     pub membership: Option<Membership>,
-    /// What a person may want to read in the log.
+    /// Events to log for the operator.
     pub notes: Vec<Note>,
 }
 
@@ -187,57 +184,56 @@ impl Effects {
     }
 }
 
-/// Entries in `(after, to]` that memory does not hold. The disk answers before it reports any later
-/// `Persist`.
+/// A request to read the entries in `(after, to]` from disk. It must be answered before any later
+/// `Persist` is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fetch {
     /// The follower that lacks them, or this node itself, which stops if they cannot be read.
     pub peer: NodeId,
     /// The entry before the first one wanted.
     pub after: Index,
-    /// The last one that may be read.
+    /// The last entry that may be read.
     pub to: Index,
-    /// The most entries.
+    /// The most entries to read.
     pub entries: usize,
-    /// The most bytes of them; a single larger one may come alone.
+    /// The most bytes to read. A larger entry may be returned on its own.
     pub bytes: usize,
 }
 
-/// The verdict on a snapshot that came in.
+/// The decision on a received snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Install {
     /// Its last entry.
     pub position: Position,
-    /// Whether to make it durable as the checkpoint, then the state machine's state, and to
-    /// answer with `Input::Installed`. Else it is to be dropped: this node has what it holds,
-    /// or is busy with another.
+    /// If true, save the snapshot as the checkpoint, give it to the state machine, and then send
+    /// `Input::Installed`. If false, drop it: this node cannot use it or is installing another.
     pub accept: bool,
 }
 
-/// To be made durable as one: first the truncation, then the entries and the hard state.
+/// Changes to make durable together: first the truncation, then the hard state and the entries.
 #[derive(Clone, Debug, Default)]
 pub struct Persist {
-    /// Its number; `Input::Persisted` bears it back. Rises by one each time.
+    /// The sequence number, which `Input::Persisted` returns. It increases by one each time.
     pub seq: u64,
-    /// The term and vote, where they changed.
+    /// The term and vote, if they changed.
     pub hard_state: Option<HardState>,
-    /// Where the log begins anew: behind a snapshot that is this node's durable checkpoint.
+    /// Discard the log and restart it after this entry, the last one of an installed snapshot.
     pub reset: Option<Position>,
-    /// The first entry to remove, with all behind it.
+    /// Remove this entry and all after it.
     pub truncate_from: Option<Index>,
     /// The entries to append.
     pub entries: Vec<Entry>,
-    /// The messages that may leave only when all of this, and every `Persist` before it, is
-    /// durable: votes, acknowledgements, requests of a new term. They are made nowhere else.
+    /// Messages to send only after this and every earlier `Persist` is durable. Votes,
+    /// acknowledgements and the requests of a new term are only ever sent this way.
     pub then: Vec<(NodeId, Message)>,
 }
 
 impl Persist {
-    /// Stages all of it, in the one order in which a crash in the middle does no harm: the log
-    /// is never newer than the term that is saved before it.
+    /// Stages all changes in a crash-safe order. The term is saved before the entries, so no entry
+    /// is newer than the saved term.
     ///
     /// # Errors
-    /// The store's; fatal.
+    /// Any error from `store`. It is fatal.
     pub fn stage(&self, store: &mut dyn LogStore) -> Result<(), StoreError> {
         if let Some(base) = self.reset {
             store.reset(base)?;
@@ -260,27 +256,27 @@ impl Persist {
 pub struct Apply {
     /// The entries.
     pub entries: Vec<Entry>,
-    /// Who waits for which of them, in order of the index.
+    /// The requests that wait for these entries, ordered by index.
     pub waiting: Vec<(Index, Ticket)>,
 }
 
-/// Why a request ends without its effect being known or done.
+/// Why a request was not executed, or why its outcome is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// Never appended; that node leads.
+    /// Never appended; the given node is the leader.
     NotLeader(NodeId),
     /// Never appended; no leader is known.
     NoLeader,
     /// Never appended; too many bytes wait to be committed.
     Overloaded,
-    /// Appended here, and leadership was lost before it was committed: it may yet be.
+    /// Appended, but this node lost leadership before the commit. The entry may still be committed.
     Unknown,
     /// Never appended; leadership is being handed over to that node.
     Transferring(NodeId),
-    /// The members cannot be changed so.
+    /// The membership change was refused.
     Change(ChangeRefusal),
-    /// Leadership is not handed over: that node is no voter, or there is nobody to hand it to.
+    /// The target of a leadership transfer is not a voter, or no suitable target exists.
     NoTarget,
-    /// Leadership was not handed over in time; this node leads on.
+    /// The leadership transfer did not complete in time.
     TransferFailed,
 }

@@ -1,5 +1,5 @@
-//! Elections: pre-votes, votes, and who may ask for them (Raft §5.2, §5.4.1; dissertation
-//! §9.6 for pre-vote, §6.2 and §4.2.3 for why a live leader is not voted away).
+//! Elections: requesting and granting pre-votes and votes (Raft §5.2, §5.4.1). See dissertation
+//! §9.6 for pre-vote, and §6.2 and §4.2.3 for why a live leader is not voted out.
 
 use std::time::Duration;
 
@@ -9,12 +9,11 @@ use super::notes::{NoVote, Note, StepDownReason};
 use crate::types::{HardState, Index, Membership, Moment, NodeId, Position, Term};
 
 impl Node {
-    /// The election timeout has passed: would a campaign succeed? Term and vote stay as they
-    /// are.
+    /// Asks for pre-votes after an election timeout. The term and the vote do not change.
     pub(super) fn ask_pre_votes(&mut self, now: Moment) {
         self.reset_election_deadline(now);
         if !self.may_campaign(now) {
-            // It cannot lead, and yet must not go on sending clients to a leader that is gone.
+            // This node cannot lead, but must stop redirecting clients to a leader that is gone.
             if self.leader.is_some() && !self.hears_a_leader(now) {
                 self.follow(now, self.term(), None);
             }
@@ -32,36 +31,37 @@ impl Node {
         self.count_votes(now);
     }
 
-    /// Whether this node could lead: it is not removed, its disk saves its vote, and it has the
-    /// state that it would have to apply to.
+    /// Whether this node could lead: it has not been removed, its disk responds, and it has a state
+    /// to apply entries to.
     pub(super) fn may_campaign(&self, now: Moment) -> bool {
         (self.membership.votes(self.config.id) || self.removal_is_pending() || self.is_needed())
             && self.disk_waits(now) < self.config.election_timeout
             && !self.awaits_state()
     }
 
-    /// Its removal is in its log and not committed as far as it knows: until it is, the group may
-    /// need this node to lead, as the only one that has the entry (dissertation §4.2.2). Its own
-    /// vote does not count.
+    /// Whether this node's removal is in its log but not known to be committed. It may be the only
+    /// node with that entry, so the cluster may need it to lead (dissertation §4.2.2). Its own vote
+    /// does not count.
     fn removal_is_pending(&self) -> bool {
         self.uncommitted_change().is_some_and(|old| old.votes(self.config.id))
     }
 
-    /// It has no vote of its own, and yet somebody cannot be elected without it: one whose log ends
-    /// with a change that would have given it a vote, and that was lost elsewhere. The voters may not
-    /// be able to elect each other then, and this node, whose log is the newest, can bring them that.
-    /// It leads until they have it.
+    /// Whether the cluster needs this node to lead although it is not a voter.
+    ///
+    /// Another node's log may end with a promotion of this node that was lost elsewhere. That node
+    /// needs this node's vote, so the voters may be unable to elect one of their own. This node has
+    /// the newest log, and leads until the voters have it too.
     fn is_needed(&self) -> bool {
         self.holds_more && self.membership.member(self.config.id).is_some()
     }
 
-    /// The membership that is replaced by one that is not known to be committed.
+    /// The previous membership, if the newest one is not known to be committed.
     fn uncommitted_change(&self) -> Option<&Membership> {
         let pending = self.log.membership_index() > self.commit;
         self.log.replaced_membership().filter(|_| pending)
     }
 
-    /// What this node knows of the entry that added it; see [`Status::added`](super::Status).
+    /// The index of the entry that added this node; see [`Status::added`](super::Status).
     pub(super) fn added(&self) -> Option<Index> {
         if self.membership.members.is_empty() {
             return None;
@@ -72,23 +72,23 @@ impl Node {
         Some(own.map_or(Index(0), |own| own.added))
     }
 
-    /// A quorum would vote for this node: raise the term, vote for itself, and ask, all of it
-    /// only when that is durable.
+    /// Starts an election: raises the term and votes for this node. The vote requests are sent once
+    /// both are durable.
     pub(super) fn campaign(&mut self, now: Moment) {
         self.hard_state = HardState { term: self.term().next(), vote: Some(self.config.id) };
         self.leader = None;
         self.stop_asking();
         self.reset_election_deadline(now);
         self.note(Note::Campaigns { term: self.term() });
-        // Without its own vote, which counts once it is durable.
+        // The node's own vote is added once it is durable.
         self.role = Role::Candidate(Votes::new());
         for peer in self.other_voters() {
             self.ask_for_vote(peer);
         }
     }
 
-    /// (Re)sends this node's question to a peer: on campaigning, and when a connection comes
-    /// up in the middle of it.
+    /// Sends a PreVote or RequestVote to a peer that has not answered yet. Called when an election
+    /// starts, and when a peer connects during one.
     pub(super) fn ask_for_vote(&mut self, peer: NodeId) {
         let last = self.log.last();
         match &self.role {
@@ -104,8 +104,8 @@ impl Node {
         }
     }
 
-    /// A candidate counts its own vote only after its own sync: a crash before that forgets the vote, and the
-    /// node could give another one in the same term.
+    /// Counts the candidate's own vote once it is durable. After an earlier crash the node would
+    /// forget the vote and could vote again in the same term.
     pub(super) fn own_vote_durable(&mut self, now: Moment) {
         if self.disk.durable != self.hard_state {
             return;
@@ -117,8 +117,8 @@ impl Node {
         }
     }
 
-    /// A majority takes the next step: with pre-votes this node campaigns, with votes it leads. While the
-    /// members change it needs one of the old and one of the new voters (Raft §6).
+    /// Campaigns after a majority of pre-votes, or becomes leader after a majority of votes. A
+    /// joint membership needs majorities of both the old and the new voters (Raft §6).
     fn count_votes(&mut self, now: Moment) {
         let (Role::PreCandidate(votes) | Role::Candidate(votes)) = &self.role else { return };
         if self.membership.reached(|id| u8::from(votes.get(&id) == Some(&true))) == 0 {
@@ -131,8 +131,8 @@ impl Node {
         }
     }
 
-    /// Whether this node hears a live leader, so that no election is due (check-quorum's other
-    /// half). A leader counts as live: it steps down by itself when it should.
+    /// Whether this node has heard from a leader within the election timeout. Always true on a
+    /// leader, because check-quorum makes an isolated leader step down.
     pub(super) fn hears_a_leader(&self, now: Moment) -> bool {
         if matches!(self.role, Role::Leader(_)) {
             return true;
@@ -143,11 +143,11 @@ impl Node {
                 .is_some_and(|contact| now.since(contact) < self.config.election_timeout)
     }
 
-    /// The leader's connection broke, as when its process ends. A leader that lives is back
-    /// within a heartbeat or two; else the election is called then, not a whole timeout later.
-    /// Pre-votes keep this harmless: whoever still hears the leader refuses.
+    /// Brings the election forward if the leader's connection broke, as it does when its process
+    /// exits. A live leader reconnects within a heartbeat or two, so the node waits only that long.
+    /// A false alarm is harmless: nodes that still hear the leader refuse the pre-vote.
     pub(super) fn peer_silenced(&mut self, now: Moment, peer: NodeId) {
-        // With leases, the promise not to elect anybody stands until its time is over.
+        // With read leases, the promise not to elect another leader must be kept to its end.
         if self.leader != Some(peer) || self.config.lease_reads {
             return;
         }
@@ -157,14 +157,14 @@ impl Node {
         self.election_deadline = self.election_deadline.min(now + wait);
     }
 
-    /// Whether this node would vote for the sender in that term (dissertation §9.6). That promises nothing:
-    /// term and vote stay, and it may say yes to many.
+    /// Answers whether this node would vote for the sender in `term` (dissertation §9.6). The
+    /// answer is not binding: term and vote do not change, and several nodes may get a yes.
     pub(super) fn pre_vote_asked(&mut self, now: Moment, from: NodeId, term: Term, last: Position) {
-        // Whom this node believes to be leader may ask: it has stepped down.
+        // If the leader itself asks, it has stepped down.
         let live = self.hears_a_leader(now) && self.leader != Some(from);
         let would = !live && term > self.term();
         let granted = would && self.is_up_to_date(last);
-        // Where the others cannot elect each other, this node has to lead: see `is_needed`.
+        // This node has to lead if the others cannot elect each other; see `is_needed`.
         self.holds_more |= would && last < self.log.last();
         self.note(match (granted, live, would) {
             (true, _, _) => Note::WouldVote { term, candidate: from },
@@ -182,7 +182,7 @@ impl Node {
         self.send(from, Message::PreVoteReply { term, granted });
     }
 
-    /// A yes counts only for the term that is asked for now: an earlier one may come late.
+    /// Counts a pre-vote. A grant for another term is a late reply and is ignored.
     pub(super) fn pre_vote_answered(
         &mut self,
         now: Moment,
@@ -199,9 +199,10 @@ impl Node {
         }
     }
 
-    /// A candidate asks for a vote. It gets it if this node has given none in the term, lacks nothing that would
-    /// be lost with that candidate (Raft §5.2, §5.4.1), and hears no leader: who was cut off must not depose one
-    /// that works (dissertation §4.2.3). The answer leaves when the vote is on disk.
+    /// Handles a vote request. The vote is granted if this node has not voted for another node in
+    /// the term, the candidate's log is up to date (Raft §5.2, §5.4.1), and no leader is heard. The
+    /// last rule keeps a node that was cut off from deposing a working leader (dissertation
+    /// §4.2.3). The reply is sent once the vote is durable.
     pub(super) fn vote_asked(
         &mut self,
         now: Moment,
@@ -210,7 +211,7 @@ impl Node {
         last: Position,
         transfer: bool,
     ) {
-        // With leases: a leader may yet answer reads because this node elects nobody.
+        // A leader may still hold a read lease that relies on this node not voting.
         let promised = now < self.no_vote_before;
         if term > self.term() {
             let heard = self.hears_a_leader(now) && self.leader != Some(from);
@@ -221,14 +222,14 @@ impl Node {
             }
             self.follow(now, term, None);
         }
-        // One vote in a term, and none where it has a leader already.
+        // At most one vote per term, and none if the term already has a leader.
         let free = match self.hard_state.vote {
             None => self.leader.is_none(),
             Some(voted) => voted == from,
         };
         let free = free && (!promised || transfer);
         let granted = term == self.term() && free && self.is_up_to_date(last);
-        // Whoever gives its vote gives the candidate time to win, too (Raft §5.2).
+        // Restart the election timer, to give the candidate time to win (Raft §5.2).
         if granted && self.hard_state.vote.is_none() {
             self.hard_state.vote = Some(from);
             self.reset_election_deadline(now);
@@ -248,18 +249,18 @@ impl Node {
         self.send_when_durable(from, reply);
     }
 
-    /// Whether a candidate's log lacks nothing that this one has (Raft §5.4.1). An empty one cannot
-    /// tell.
+    /// Whether the candidate's log is at least as up to date as this node's (Raft §5.4.1). A node
+    /// with an empty log cannot know, and says no.
     fn is_up_to_date(&self, last: Position) -> bool {
         !self.is_blank() && last >= self.log.last()
     }
 
-    /// What a candidate lacks that this node has.
+    /// The reason for refusing a candidate whose log is out of date.
     fn lacks(&self, theirs: Position) -> NoVote {
         NoVote::Lacks { own: self.log.last(), theirs }
     }
 
-    /// An answer of this term: `received` has dropped all others.
+    /// Counts a vote. `received` has already dropped replies from other terms.
     pub(super) fn vote_answered(&mut self, now: Moment, from: NodeId, granted: bool) {
         if let Role::Candidate(votes) = &mut self.role {
             votes.entry(from).or_insert(granted);
@@ -267,8 +268,8 @@ impl Node {
         }
     }
 
-    /// With leases: the leader that this node heard last may answer reads for an election timeout
-    /// from then, in whatever term this node is by now (dissertation §6.4.1).
+    /// Withholds votes for an election timeout after the last contact with the leader, even in a
+    /// new term. That leader's read lease may last that long (dissertation §6.4.1).
     fn keep_promise(&mut self) {
         if let Some(contact) = self.leader_contact
             && self.config.lease_reads
@@ -278,8 +279,8 @@ impl Node {
         }
     }
 
-    /// Becomes a follower in `term`, which is this node's or a later one. Everyone who waits
-    /// on it as a leader is answered.
+    /// Becomes a follower in `term`, which must not be lower than the current term. A leader first
+    /// answers its pending requests.
     pub(super) fn follow(&mut self, now: Moment, term: Term, leader: Option<NodeId>) {
         assert!(term >= self.term(), "terms never fall");
         let changed = term > self.term() || self.leader != leader;

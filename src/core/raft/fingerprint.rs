@@ -1,10 +1,11 @@
-//! What tells two nodes apart, for a search that must not walk the same way twice.
+//! A hash of a node's state, so that the simulator's search does not visit a state twice.
 //!
-//! Called by `quorate-sim`'s search, under the feature `search`; no product has it. Two nodes
-//! with one fingerprint decide alike, as long as no time passes: what only counts time (moments,
-//! deadlines, the generator that spreads them, the numbers of writes) is left out, and so is the
-//! outbox, which is empty between a `drain` and the next `step`. What a moment decides while messages
-//! come in, whether the leader is heard and whether reads wait for a round, is hashed as the answer.
+//! It is compiled only with the feature `search`, for `quorate-sim`. Two nodes with the same
+//! fingerprint make the same decisions as long as no time passes. The hash omits moments,
+//! deadlines, the random generator and the sequence numbers of writes. It also omits the outbox,
+//! which is empty between a `drain` and the next `step`. Two conditions that depend on time affect
+//! how messages are handled, and are hashed as booleans: whether the leader is heard, and whether
+//! reads wait for a round.
 
 use std::hash::{Hash, Hasher};
 
@@ -14,7 +15,7 @@ use super::progress::Progress;
 use crate::types::Moment;
 
 impl Node {
-    /// Hashes all that decides what this node does at `now`, times apart.
+    /// Hashes everything that determines this node's behaviour at `now`, except timestamps.
     pub fn fingerprint(&self, now: Moment, into: &mut impl Hasher) {
         self.config.id.hash(into);
         self.hard_state.hash(into);
@@ -25,7 +26,7 @@ impl Node {
         self.connected.hash(into);
         self.log.base().hash(into);
         self.log.durable().hash(into);
-        // The memberships are part of the entries; a compacted one is not, but the base is.
+        // The entries include the memberships. The base represents those that were compacted.
         self.log
             .slice(self.log.base().index, self.log.last().index, usize::MAX, usize::MAX)
             .hash(into);

@@ -1,5 +1,5 @@
-//! What comes in: the check of terms that every message passes, and a follower's answers to
-//! its leader (Raft §5.3).
+//! Incoming messages: the term check that all of them pass, and a follower's replies to its leader
+//! (Raft §5.3).
 
 use super::message::{AppendOutcome, Message};
 use super::node::{Node, Role};
@@ -7,9 +7,9 @@ use super::notes::Note;
 use crate::types::{Entry, Index, Moment, NodeId, Position, Term};
 
 impl Node {
-    /// A message has come from another node. What cannot be true is dropped with a note, never answered: a
-    /// node that is wrong must not harm this one. Then the terms are compared (Raft §5.1), and what is left is of
-    /// this node's own term.
+    /// Handles a message from another node. An impossible message is logged and dropped without a
+    /// reply, so that a faulty node cannot harm this one. The terms are compared next (Raft §5.1),
+    /// and only then is the message dispatched.
     pub(super) fn received(&mut self, now: Moment, from: NodeId, message: Message) {
         if self.disturbs(from, &message) {
             self.note(Note::Dropped { from, what: "the sender was removed" });
@@ -35,7 +35,7 @@ impl Node {
                 self.vote_asked(now, from, term, last, transfer);
             }
             Message::RequestVoteReply { granted, .. } => self.vote_answered(now, from, granted),
-            // The leader of this term sends entries: a sign of life, even where they do not fit.
+            // An append shows that the leader is alive, even if its entries do not match.
             Message::AppendEntries { term, prev, commit, entries } => {
                 self.hear_leader(now, from, term);
                 self.caught_up.hear(commit);
@@ -44,8 +44,8 @@ impl Node {
             Message::AppendEntriesReply { prev, outcome, .. } => {
                 self.append_answered(now, from, prev, outcome);
             }
-            // No entries, so no claim about this log's end: only what it holds is committed. The answer bears
-            // the round, by which the leader confirms reads.
+            // A heartbeat does not check the log, so commit only entries that this node has. The
+            // reply carries the round, which the leader uses to confirm reads.
             Message::Heartbeat { term, commit, round, kept_behind } => {
                 self.hear_leader(now, from, term);
                 self.set_commit(commit.min(self.log.last().index));
@@ -67,10 +67,11 @@ impl Node {
         }
     }
 
-    /// Whether who was removed campaigns, which could only disturb. Not only members are
-    /// heard: this node's membership may be an old one, and who is no member counts in no
-    /// quorum. So a sender that was removed may be a member again, and even lead; a log longer
-    /// than this node's may say so.
+    /// Whether this is a vote request from a removed node, which could only disrupt the cluster.
+    ///
+    /// Other messages from non-members are accepted: this node's membership may be out of date, and
+    /// non-members count in no quorum. A removed node may have been added again and may even lead,
+    /// so its request is also accepted if its log is newer than this node's.
     fn disturbs(&self, from: NodeId, message: &Message) -> bool {
         let (Message::PreVote { last, .. } | Message::RequestVote { last, .. }) = message else {
             return false;
@@ -79,13 +80,14 @@ impl Node {
         settled && self.membership.removed.contains(&from) && *last <= self.log.last()
     }
 
-    /// Raft §5.1: a higher term makes a follower; a lower one is answered with ours, so that
-    /// its sender learns it, or ignored where it is an answer. Says whether to go on.
+    /// Compares terms (Raft §5.1) and returns whether to handle the message. A higher term makes
+    /// this node a follower. A request with a lower term is answered with our term, so that the
+    /// sender learns it. A reply with a lower term is ignored.
     fn passes_terms(&mut self, now: Moment, from: NodeId, message: &Message) -> bool {
         let theirs = message.term();
         let ours = self.term();
         match message {
-            // These look at the terms themselves: they may have to change nothing.
+            // These handlers check the term themselves, because they do not always adopt it.
             Message::PreVote { .. } | Message::RequestVote { .. } => true,
             Message::PreVoteReply { granted: true, .. } => true,
             Message::PreVoteReply { granted: false, .. }
@@ -103,15 +105,15 @@ impl Node {
                 theirs == ours || matches!(message, Message::PreVoteReply { .. })
             }
             Message::AppendEntries { .. } if theirs < ours => {
-                // Of no place: what it says is the term, and nothing of this log.
+                // Carries only our term; says nothing about this log.
                 let outcome = AppendOutcome::Rejected(Position::default());
                 let reply = Message::AppendEntriesReply { term: ours, prev: Index(0), outcome };
                 self.send_when_durable(from, reply);
                 false
             }
             Message::Heartbeat { round, .. } if theirs < ours => {
-                // No round: it was one of another term. If its sender leads this one, too, the
-                // number may be of a round that has not begun, and would confirm reads.
+                // Do not echo a round from another term. If the sender also leads this term, it
+                // could mistake the number for a current round and wrongly confirm reads.
                 let last = self.log.last().index;
                 self.send(from, Message::HeartbeatReply { term: ours, round: 0, last });
                 false
@@ -120,8 +122,8 @@ impl Node {
         }
     }
 
-    /// A message of the term's leader. A second one in the same term means that a vote was given twice: then
-    /// nothing that follows can be trusted, and this node stops.
+    /// Records contact with the term's leader. Panics on a second leader in the same term: some
+    /// node has voted twice, so nothing that follows could be trusted.
     fn hear_leader(&mut self, now: Moment, from: NodeId, term: Term) {
         let second = matches!(self.role, Role::Leader(_)) && term == self.term();
         assert!(!second, "two leaders in term {term}: this node and node {from}");
@@ -131,7 +133,7 @@ impl Node {
             self.leader
         );
         let follows = matches!(self.role, Role::Follower) && self.leader == Some(from);
-        // Also a candidate of this very term: another node has won it (Raft §5.2).
+        // A candidate in this same term also steps back: another node has won (Raft §5.2).
         if term > self.term() || !follows {
             self.follow(now, term, Some(from));
         }
@@ -139,9 +141,9 @@ impl Node {
         self.reset_election_deadline(now);
     }
 
-    /// Takes entries that follow `prev`, if this log has `prev`, and else says where to look for the last
-    /// common entry (Raft §5.3). The answer leaves when the entries are on this node's disk: the leader counts it
-    /// as a copy that survives.
+    /// Appends the entries if the log contains `prev`. Otherwise replies with a hint for finding
+    /// the last common entry (Raft §5.3). The reply is sent once the entries are on disk, because
+    /// the leader counts it as a durable copy.
     fn append_entries(&mut self, from: NodeId, prev: Position, commit: Index, entries: Vec<Entry>) {
         if !well_formed(prev, self.term(), &entries) {
             self.note(Note::Dropped { from, what: "entries with a gap or a falling term" });
@@ -150,7 +152,7 @@ impl Node {
         let matched = Index(prev.index.0 + entries.len() as u64);
         let outcome = if self.matches(prev) {
             self.store(entries);
-            // Not its last index: what lies behind may conflict.
+            // Commit only up to `matched`: later entries may conflict with the leader's.
             self.set_commit(commit.min(matched));
             AppendOutcome::Accepted(matched)
         } else {
@@ -163,8 +165,9 @@ impl Node {
         self.send_when_durable(from, reply);
     }
 
-    /// Whether the log holds `prev`; the compacted prefix is committed and so matches. An
-    /// empty log begins with a snapshot: nobody is sent what is from before it was added.
+    /// Whether the log contains `prev`. The compacted prefix is committed, so it always matches. An
+    /// empty log never matches: a new member must start from a snapshot, and never gets the entries
+    /// from before it was added.
     fn matches(&self, prev: Position) -> bool {
         if self.is_blank() {
             return false;
@@ -172,8 +175,7 @@ impl Node {
         prev.index <= self.log.base().index || self.log.term_at(prev.index) == Some(prev.term)
     }
 
-    /// Adds what is new. Entries that are there already stay, and so does what lies behind
-    /// them, unless one truly conflicts.
+    /// Appends the new entries. Existing entries are removed only from the first real conflict on.
     fn store(&mut self, entries: Vec<Entry>) {
         for entry in entries {
             if entry.index <= self.log.base().index {
@@ -181,11 +183,11 @@ impl Node {
             }
             match self.log.term_at(entry.index) {
                 Some(term) if term == entry.term => continue,
-                // Of another term: the leader's log rules (Raft §5.3).
+                // The terms differ, so the leader's entry wins (Raft §5.3).
                 Some(_) => self.truncate(entry.index),
                 None => {}
             }
-            // It counts from here on, committed or not (Raft §6).
+            // A membership takes effect when it is appended, committed or not (Raft §6).
             let reconfigures = matches!(entry.payload, crate::types::Payload::Membership(_));
             self.log.append(entry);
             if reconfigures {
@@ -195,7 +197,7 @@ impl Node {
     }
 }
 
-/// Entries follow `prev` without a gap, and their terms do not fall or exceed the leader's.
+/// Whether the entries follow `prev` without a gap, with terms that never fall or exceed `term`.
 fn well_formed(prev: Position, term: Term, entries: &[Entry]) -> bool {
     let mut last = prev;
     entries.iter().all(|entry| {

@@ -7,15 +7,15 @@ use super::node::{Node, Role};
 use crate::health::longest_lag;
 use crate::types::{Index, Moment};
 
-/// One follower's pace. It is given one index after the other to reach, so that neither an idle log
-/// nor one that grows all the time makes it look slow.
+/// Tracks one follower's pace. The follower must reach one target index after another, so neither
+/// an idle log nor a constantly growing one makes it look slow.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeepingUp {
-    /// `None` while it has the whole log.
+    /// `None` while the follower has the whole log.
     goal: Option<Goal>,
-    /// It has reached a goal under this leader.
+    /// The follower has reached a goal under this leader.
     proven: bool,
-    /// It has lacked an entry for too long.
+    /// The follower has lacked an entry for too long.
     overdue: bool,
 }
 
@@ -27,7 +27,7 @@ struct Goal {
     level_at: Moment,
 }
 
-/// The ends of the leader's log.
+/// The leader's commit index and last index.
 #[derive(Clone, Copy)]
 struct Ends {
     commit: Index,
@@ -40,7 +40,8 @@ impl KeepingUp {
         self.proven && !self.overdue
     }
 
-    /// Whether it is known not to. A new leader knows neither.
+    /// Whether the follower is known to be too slow. On a new leader this and `is_confirmed` are
+    /// both false.
     pub(super) fn is_overdue(&self) -> bool {
         self.overdue
     }
@@ -48,7 +49,7 @@ impl KeepingUp {
     fn look(&mut self, now: Moment, stored: Index, ends: Ends, longest: Duration) {
         let reached = self.goal.is_some_and(|goal| stored >= goal.index);
         self.proven |= reached || stored >= ends.last;
-        // At least one more entry: where all followers stand still, so does the commit index.
+        // Require at least one more entry: if all followers stall, so does the commit index.
         let index = if self.proven { ends.commit.max(stored.next()) } else { ends.last };
         let next = Goal { index, set_at: now, level_at: now };
         self.goal = match self.goal {
@@ -77,7 +78,8 @@ impl Node {
 mod tests {
     use super::*;
 
-    /// The moments of 1,000 at which it keeps up, with 100 allowed. `at`: stored, commit, last.
+    /// The moments in `0..1_000` at which the follower keeps up, with an allowed lag of 100. `at`
+    /// returns the stored, commit and last index for a moment.
     fn confirmed(at: impl Fn(u64) -> [u64; 3]) -> Vec<u64> {
         let mut pace = KeepingUp::default();
         let keeps_up = |now: &u64| {

@@ -1,17 +1,19 @@
-//! Who lags: for how long the log is kept for them, and how they get what memory does not hold.
+//! Lagging members: how long the log is kept for them, and how they get entries that are no longer
+//! in memory.
 //!
 //! ```text
-//!   memory: the newest, and what a member lacks ─► appended at once
+//!   the missing entries are in memory ─► sent at once
 //!
-//!   disk: what a member lacks, within reason ─► fetches: [behind 17] ─► Fetched ─► appended
+//!   they are on disk only ─► fetches: [after 17] ─► Fetched ─► sent
 //!
-//!   neither, or the state is shorter than that ─► a snapshot, and the log behind it is kept meanwhile
+//!   they are gone, or larger than the state ─► a snapshot; the log after it is kept meanwhile
 //! ```
 //!
-//! While a member gets a snapshot, others write on. What they write must be there when it has the
-//! snapshot, or it needs the next one, and so on for as long as they write. That may be far more than
-//! memory holds: so it is kept on disk, by all, because whoever leads next must have it. How much is a
-//! setting, less for a member that is not heard, and nothing where the disk is short of space.
+//! Clients keep writing while a member receives a snapshot. Those entries must still exist when the
+//! transfer ends, or the member would need one snapshot after another. They may not fit into
+//! memory, so they are kept on disk. Every node keeps them, because any voter may lead next. The
+//! amount is configurable. Less is kept for a member that does not answer, and nothing if the disk
+//! is short of space.
 
 use std::time::Duration;
 
@@ -23,15 +25,15 @@ use super::progress::{Progress, ProgressState};
 use crate::store::Fetched;
 use crate::types::{Entry, Index, Moment, NodeId, Position};
 
-/// So many entries stay in memory at most, though nobody lacks them: a new leader begins with them.
+/// The most entries that stay in memory when no member lacks them. A new leader may need them.
 const NEWEST: u64 = 1_000;
 
-/// A member counts as away that was not heard for so many election timeouts.
+/// A member counts as away after this many election timeouts without contact.
 const AWAY: u32 = 20;
 
 impl Node {
-    /// Drops from memory what is applied and handed to the disk, but for a tail, and for what a member
-    /// lacks, as long as there is room.
+    /// Drops entries from memory once they are applied and handed to the disk. The newest entries
+    /// and those that a member lacks stay as long as there is room.
     pub(super) fn forget(&mut self) {
         if self.awaits_state() {
             return;
@@ -47,13 +49,13 @@ impl Node {
         let entries = self.config.trailing_entries;
         let bytes = self.config.memory_bytes;
         let entries = entries.min(NEWEST);
-        // What nobody lacks goes first, but for a tail. Only where that leaves too many bytes does more go:
-        // whoever lacks it gets it from the disk.
+        // First drop entries that no member lacks. Drop more only if the rest exceeds the memory
+        // limit; those entries are then sent from disk.
         self.log.forget(limit.min(lacked_by_none), entries, bytes);
         self.log.forget(limit, u64::MAX, bytes);
     }
 
-    /// The log is kept on disk behind this entry, for members that lack what follows it.
+    /// The index after which entries are kept on disk for members that lack them.
     pub(super) fn kept_behind(&self, now: Moment) -> Index {
         let nobody = Index(u64::MAX);
         if self.compaction.short_of_space {
@@ -61,7 +63,7 @@ impl Node {
         }
         let within = |index: Index, most: u64| {
             let index = index.max(self.log.begin());
-            // Most often memory has no more than that in all, and nothing need be added up.
+            // Usually all entries in memory are within the limit, so there is no need to sum sizes.
             let few = index >= self.log.before_memory().index && self.log.bytes() as u64 <= most;
             if few || self.log.bytes_behind(index) <= most { index } else { nobody }
         };
@@ -69,34 +71,35 @@ impl Node {
         let Role::Leader(leader) = &self.role else {
             return within(self.compaction.kept_behind, most);
         };
-        // One that is away for long is better off with a snapshot than with all of that.
+        // A member that has been away for long is better served by a snapshot than by a long log.
         let less = most.min(2 * self.config.snapshot_bytes as u64);
         let patience = self.config.election_timeout * AWAY;
         let kept = leader.progress.iter().map(|(id, progress)| {
             let heard = now.since(progress.last_contact) < patience;
-            // What is from before it was added it does not get.
+            // A member never gets the entries from before it was added.
             let added = self.membership.member(*id).map_or(Index(0), |member| member.added);
             within(progress.holds().max(added), if heard { most } else { less })
         });
         kept.min().unwrap_or(nobody)
     }
 
-    /// The log is trimmed as soon as nobody needs any more what was kept for somebody.
+    /// Trims the entries that were kept for lagging members, once they are no longer needed.
     pub(super) fn trim_what_was_kept(&mut self, now: Moment) {
         if self.compaction.keeps_more {
             self.trim(now);
         }
     }
 
-    /// The disk fills up, or has room again.
+    /// Records that the disk is short of space, or has room again.
     pub(super) fn short_of_space(&mut self, now: Moment, short: bool) {
         self.compaction.short_of_space = short;
         self.trim_what_was_kept(now);
     }
 
-    /// A follower's next entry is not in memory: it is read from the disk, if it is there, or the
-    /// follower needs a snapshot. One that was away gets that also where the state is shorter than what
-    /// it lacks of the log: it is less to send and to store, and far less to do, as each key comes once.
+    /// Handles a follower whose next entry is not in memory: reads it from disk if it is there, and
+    /// sends a snapshot otherwise. A follower that was away also gets a snapshot if the state is
+    /// smaller than the entries that it lacks. That is less to send, store and apply, because each
+    /// key appears only once.
     pub(super) fn fetch_for(&mut self, now: Moment, peer: NodeId, after: Index, added: Index) {
         let begin = self.log.begin();
         let to = self.log.before_memory().index;
@@ -120,8 +123,8 @@ impl Node {
         }
     }
 
-    /// How long the disk has been asked for what a follower lacks: one that does not read does not
-    /// write either, though there may be nothing to write.
+    /// How long the oldest fetch has been waiting. This detects a stalled disk even when there is
+    /// nothing to write.
     pub(super) fn fetches_wait(&self, now: Moment) -> Duration {
         let Role::Leader(leader) = &self.role else { return Duration::ZERO };
         let since = leader.progress.values().filter_map(|progress| progress.fetching);
@@ -129,8 +132,8 @@ impl Node {
         since.map(|since| now.since(since)).max().unwrap_or_default()
     }
 
-    /// The disk has answered. Committed entries are as right in a later term as in the one that
-    /// asked. Unloaded ones may not be committed, and are sent only if the log still has them.
+    /// Handles the result of a fetch. Committed entries are valid even if the term has changed
+    /// since. Unloaded entries may be uncommitted, so they are sent only if the log still has them.
     pub(super) fn fetched(
         &mut self,
         now: Moment,
@@ -171,7 +174,7 @@ impl Node {
     }
 }
 
-/// The last of some entries that follow `prev`.
+/// The position of the last of `entries`, which must follow `prev` without a gap.
 fn last_of(prev: Position, entries: &[Entry]) -> Position {
     entries.iter().fold(prev, |last, entry| {
         assert!(entry.index == last.index.next(), "{} after {last}: a gap", entry.position());

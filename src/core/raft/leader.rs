@@ -15,15 +15,15 @@ use super::status::Follower;
 use super::transfer::Transfer;
 use crate::types::{Entry, Index, Moment, NodeId, Payload, Ticket};
 
-/// A leader's own state, made anew in each term.
+/// The state of a leader, created afresh for each term.
 #[derive(Debug)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub(super) struct Leader {
-    /// One for each other member, learners too.
+    /// The progress of every other member, including learners.
     pub(super) progress: BTreeMap<NodeId, Progress>,
     /// The index of this term's no-op; until it is committed, no read is served.
     pub(super) term_start: Index,
-    /// Who waits for which entry of this term, in order.
+    /// The requests that wait for entries of this term, ordered by index.
     pub(super) waiting: VecDeque<(Index, Ticket)>,
     /// Bytes of entries of this term that are not committed.
     pub(super) uncommitted_bytes: usize,
@@ -33,20 +33,21 @@ pub(super) struct Leader {
     pub(super) heartbeat_due: Moment,
     /// Where the log ended at the last two heartbeats, the older one first.
     pub(super) ends: [Index; 2],
-    /// Not judged before this moment: the node itself was absent.
+    /// Check-quorum is suspended until this moment, because this process was paused.
     grace: Moment,
-    /// Leadership is being handed over.
+    /// The leadership transfer in progress.
     pub(super) transfer: Option<Transfer>,
-    /// Who waits for the change of members that is under way, while it is joint.
+    /// The request that waits for the current joint membership to complete.
     pub(super) change: Option<Ticket>,
     /// When the newest rounds were sent, oldest first.
     sent: VecDeque<(u64, Moment)>,
-    /// Rounds before this moment give no lease: the node was absent, or handed leadership over.
+    /// Rounds sent before this moment give no read lease. Raised by a pause of this process and by
+    /// a leadership transfer.
     pub(super) lease_from: Moment,
 }
 
-/// Of so many rounds at most a leader knows when it sent them, and of none that is older than a
-/// lease lasts; an answer to an older one gives no lease.
+/// The most rounds whose sending times a leader keeps. Times older than an election timeout are
+/// dropped too. A reply to a forgotten round gives no read lease.
 const ROUNDS_KNOWN: usize = 1 << 14;
 
 impl Leader {
@@ -67,13 +68,14 @@ impl Leader {
 }
 
 impl Node {
-    /// A majority has voted for this node (Raft §5.2). It takes every follower's log for as long as its own until
-    /// told otherwise, and appends an entry of its own, with which all from earlier terms are committed.
+    /// Takes the lead after winning an election (Raft §5.2). The leader assumes that each
+    /// follower's log matches its own until an append is rejected. It appends a no-op, whose commit
+    /// also commits the entries of earlier terms.
     pub(super) fn become_leader(&mut self, now: Moment) {
         let last = self.log.last().index;
         let others = self.others();
         let progress = others.iter().map(|id| {
-            // Where nothing was told of the way there, it is taken to stand.
+            // Assume that a peer is connected unless the caller has reported otherwise.
             let connected = self.connected.get(id).copied().unwrap_or(true);
             (*id, Progress::new(last, now, connected))
         });
@@ -99,7 +101,7 @@ impl Node {
         self.append_own(Payload::Noop);
     }
 
-    /// Appends an entry of this term. The drain makes it durable and sends it, both at once.
+    /// Appends an entry of this term. The next drain persists and sends it in parallel.
     pub(super) fn append_own(&mut self, payload: Payload) -> Entry {
         let index = self.log.last().index.next();
         let entry = Entry { term: self.term(), index, payload };
@@ -107,8 +109,8 @@ impl Node {
         entry
     }
 
-    /// Appends commands, up to the first one that is refused: whoever proposes several together
-    /// relies on their order.
+    /// Appends commands until one is refused, and then refuses the rest: the caller relies on their
+    /// order.
     pub(super) fn propose(&mut self, proposals: Vec<(Ticket, Bytes)>) {
         let mut refusal = None;
         for (ticket, command) in proposals {
@@ -129,14 +131,14 @@ impl Node {
         }
     }
 
-    /// Why a leader takes no command now. Its length does not matter: where much is under way, what
-    /// becomes free would always go to short ones, and a long one would never get in.
+    /// Why the leader cannot accept a command now. The command's size is ignored; otherwise, under
+    /// load, small commands would take all the free space and starve large ones.
     fn not_now(&self, leader: &Leader) -> Option<Refusal> {
         if let Some(transfer) = &leader.transfer {
             return Some(Refusal::Transferring(transfer.to));
         }
         if !self.membership.votes(self.config.id) {
-            // Its removal is appended: it leads no longer than that needs.
+            // The leader's removal is appended, and it leads only to complete that change.
             return Some(self.best_successor().map_or(Refusal::NoLeader, Refusal::Transferring));
         }
         let full = leader.uncommitted_bytes >= self.config.uncommitted_bytes.max(1);
@@ -162,8 +164,8 @@ impl Node {
         self.look_at_followers(now);
     }
 
-    /// Heartbeats keep the followers from campaigning. Their answers say where each log ends, and so whether
-    /// an append was lost.
+    /// Sends heartbeats if they are due. They keep followers from campaigning, and the replies show
+    /// where each log ends, which reveals lost appends.
     fn beat_when_due(&mut self, now: Moment) {
         let interval = self.config.heartbeat;
         let last = self.log.last().index;
@@ -177,7 +179,7 @@ impl Node {
         }
     }
 
-    /// One round of heartbeats to everyone.
+    /// Sends one round of heartbeats to all other members.
     pub(super) fn beat(&mut self, now: Moment) {
         let term = self.term();
         let commit = self.commit;
@@ -185,7 +187,7 @@ impl Node {
         let Role::Leader(leader) = &mut self.role else { return };
         leader.round += 1;
         let round = leader.round;
-        // A lease counts from now: no follower has heard this round earlier.
+        // A read lease counts from now: no follower can have received this round earlier.
         leader.sent.push_back((round, now));
         let known = now - self.config.election_timeout;
         while leader.sent.len() > ROUNDS_KNOWN
@@ -194,8 +196,8 @@ impl Node {
             leader.sent.pop_front();
         }
         for (peer, progress) in &leader.progress {
-            // A heartbeat bears no `prev` to check, so it speaks only of entries that are known to match:
-            // behind them the follower may have others.
+            // A heartbeat has no `prev` to check, so it may commit only entries that are known to
+            // match. The follower's later entries may differ from the leader's.
             let commit = commit.min(progress.match_index);
             self.out
                 .messages
@@ -203,7 +205,7 @@ impl Node {
         }
     }
 
-    /// Sends what the follower's window allows.
+    /// Sends as many appends as the follower's in-flight limits allow.
     fn replicate_to(&mut self, now: Moment, peer: NodeId) {
         let term = self.term();
         let last = self.log.last().index;
@@ -211,7 +213,7 @@ impl Node {
         let round = leader.round;
         let Some(progress) = leader.progress.get_mut(&peer) else { return };
         let config = &self.config;
-        // Nobody's commit waits for it: fewer and larger appends cost the voters less.
+        // No commit waits for a non-voter, and fewer, larger appends put less load on the voters.
         let hurries = self.membership.votes(peer);
         let pause = config.learner_pause;
         if !hurries && progress.may_wait(now, pause, last, config.batch_entries) {
@@ -219,15 +221,15 @@ impl Node {
         }
         while progress.may_send(config.inflight_batches, config.inflight_bytes) {
             let behind = progress.next_index <= last;
-            // A follower that matches is left alone until there is something to say.
+            // Send nothing to an up-to-date follower.
             if !behind
                 && (progress.state == ProgressState::Replicate || progress.match_index == last)
             {
                 break;
             }
             let prev_index = progress.next_index.previous();
-            // A node that bore this id before may be a voter of an old membership: the log from
-            // before its last coming is not replayed to it, or it would take itself for that one.
+            // Never send a member the entries from before it was added. An earlier node with the
+            // same id may be a voter there, and the member would mistake itself for that node.
             let added = self.membership.member(peer).map_or(Index(0), |member| member.added);
             let known = self.log.term_at(prev_index).filter(|_| prev_index >= added);
             let in_memory = prev_index >= self.log.before_memory().index;
@@ -247,9 +249,9 @@ impl Node {
         }
     }
 
-    /// Whether a voter says that its log ends at `last`, which is nowhere: its disk was lost, and what
-    /// it says now counts for nothing (see [`Node::is_blank`]). Not even as a sign of life: this
-    /// node may be the one whose membership is of the past.
+    /// Whether a voter reports an empty log, which means that it has lost its disk (see
+    /// [`Node::is_blank`]). Its replies are ignored, even for check-quorum: this leader's
+    /// membership may be out of date.
     fn lost_its_log(&mut self, from: NodeId, last: Index) -> bool {
         let lost = last == Index(0) && self.membership.votes(from);
         if lost {
@@ -258,7 +260,7 @@ impl Node {
         lost
     }
 
-    /// A follower has answered in this term: a sign of life, which check-quorum counts.
+    /// Records, for check-quorum, that a follower has replied in this term.
     fn contacted(&mut self, now: Moment, from: NodeId) -> Option<&mut Progress> {
         let Role::Leader(leader) = &mut self.role else { return None };
         let progress = leader.progress.get_mut(&from)?;
@@ -266,9 +268,10 @@ impl Node {
         Some(progress)
     }
 
-    /// A follower has answered entries. Accepted: what it holds durably may now be committed (Raft §5.3, §5.4.2).
-    /// Rejected: its log differs before them, and is probed further back, by the hint that it gave; where that lies
-    /// before this log's beginning, it needs a snapshot (Raft §7). A late rejection says nothing new.
+    /// Handles the reply to an append. Accepted entries are durable on the follower and may now be
+    /// committed (Raft §5.3, §5.4.2). After a rejection the leader probes further back, guided by
+    /// the follower's hint. If the hint is before the start of the log, the follower needs a
+    /// snapshot (Raft §7). Stale rejections are ignored.
     pub(super) fn append_answered(
         &mut self,
         now: Moment,
@@ -292,7 +295,7 @@ impl Node {
                     "node {from} acknowledges {index}, beyond this log's {last}"
                 );
                 progress.accepted(index);
-                // What follows is in the log: it needs no snapshot any more.
+                // The log has all remaining entries, so the follower no longer needs a snapshot.
                 if progress.state == ProgressState::Snapshot && progress.match_index >= begin {
                     progress.snapshot_installed(index);
                 }
@@ -303,8 +306,9 @@ impl Node {
                     return;
                 }
                 let base = self.log.base().index;
-                // Terms of entries that are only on disk are unknown here. The hint itself is probed first; if
-                // that fails, halfway to the log's beginning, as each probe is read from the disk.
+                // The terms of entries that are only on disk are unknown here. Probe the hint
+                // first. If that fails, go halfway to the log's start: each probe costs a disk
+                // read.
                 let known = match hint.index {
                     index if index >= base => self.log.last_at_or_below(hint).index,
                     index if prev >= base => index,
@@ -321,9 +325,9 @@ impl Node {
         }
     }
 
-    /// A follower has answered a round of heartbeats: it is there, and nobody else led when the round began. Reads
-    /// that came before the round wait for a majority of these (dissertation §6.4), and a lease counts from when
-    /// the round was sent, not from now.
+    /// Handles the reply to a heartbeat: the follower knew no newer leader when the round began. A
+    /// majority of such replies confirms the reads that arrived before the round (dissertation
+    /// §6.4). The read lease counts from when the round was sent, not from now.
     pub(super) fn heartbeat_answered(
         &mut self,
         now: Moment,
@@ -337,7 +341,7 @@ impl Node {
         }
         let Role::Leader(leader) = &self.role else { return };
         let newest = leader.round;
-        // Not found: it is older than all that are known, and gives no lease.
+        // A round that is too old to be found gives no read lease.
         let place = leader.sent.binary_search_by_key(&round, |(number, _)| *number);
         let sent = place.ok().and_then(|place| leader.sent.get(place)).map(|(_, sent)| *sent);
         if let Some(progress) = self.contacted(now, from) {
@@ -351,9 +355,9 @@ impl Node {
         }
     }
 
-    /// Commits what a quorum holds durably, counting only entries of this term. One of an earlier term may
-    /// be on a quorum and yet be overwritten by a later leader; it is safe once one of this term is
-    /// committed behind it (Raft §5.4.2, figure 8).
+    /// Commits the entries that are durable on a quorum, counting only entries of this term. An
+    /// entry of an earlier term may be on a quorum and still be overwritten by a later leader. It
+    /// is safe once an entry of this term is committed after it (Raft §5.4.2, figure 8).
     pub(super) fn advance_commit(&mut self) {
         let durable = self.log.durable();
         let own = self.config.id;
@@ -367,8 +371,7 @@ impl Node {
         if reached <= self.commit || !own_term {
             return;
         }
-        // Only what this leader was asked to append counts: neither the tail of earlier terms
-        // nor its no-op.
+        // `uncommitted_bytes` includes neither the entries of earlier terms nor the no-op.
         let counted = self.commit.max(leader.term_start).min(reached);
         let bytes = self.log.weight(counted, reached);
         leader.uncommitted_bytes -= bytes;
@@ -379,15 +382,16 @@ impl Node {
         }
     }
 
-    /// The tickets of everything up to `index`, which is about to be applied.
+    /// Takes the tickets of the entries up to `index`, which are about to be applied.
     pub(super) fn take_waiting(&mut self, index: Index) -> Vec<(Index, Ticket)> {
         let Role::Leader(leader) = &mut self.role else { return vec![] };
         let count = leader.waiting.partition_point(|(waits_for, _)| *waits_for <= index);
         leader.waiting.drain(..count).collect()
     }
 
-    /// Check-quorum, and the disk's part of it. Who hears this leader elects nobody else: so it must go by
-    /// itself when it can commit nothing (dissertation §6.2).
+    /// Steps down if no quorum answers (check-quorum) or the local disk has stalled. Nodes that
+    /// hear this leader elect no other, so it must resign when it cannot commit (dissertation
+    /// §6.2).
     pub(super) fn judge_leadership(&mut self, now: Moment, absent: bool) {
         let timeout = self.config.election_timeout;
         if self.disk_waits(now) >= timeout {
@@ -397,7 +401,7 @@ impl Node {
         let heard = self.contact().unwrap_or(now);
         let grace = now + self.config.heartbeat;
         let Role::Leader(leader) = &mut self.role else { return };
-        // What was sent to this node meanwhile is to be heard before it is judged.
+        // After a pause, first read the replies that arrived in the meantime.
         if absent {
             leader.grace = grace;
             leader.lease_from = leader.lease_from.max(now);
@@ -407,8 +411,7 @@ impl Node {
         }
     }
 
-    /// A leader: when a quorum, itself included, was last heard of. Others: when the leader
-    /// was.
+    /// When a leader last heard from a quorum (counting itself), or any other node from its leader.
     pub(super) fn contact(&self) -> Option<Moment> {
         let Role::Leader(leader) = &self.role else { return self.leader_contact };
         Some(self.membership.reached(|id| match leader.progress.get(&id) {
@@ -418,7 +421,7 @@ impl Node {
         }))
     }
 
-    /// The process is about to stop: nobody is left waiting.
+    /// Steps down and answers pending requests, because the process is about to stop.
     pub(super) fn step_down_as_asked(&mut self, now: Moment) {
         if matches!(self.role, Role::Leader(_)) {
             self.step_down(now, StepDownReason::Asked);
@@ -426,7 +429,7 @@ impl Node {
         self.forget_successor();
     }
 
-    /// Ends this leadership within its term, in which this node follows nobody.
+    /// Becomes a follower without a leader, in the same term.
     pub(super) fn step_down(&mut self, now: Moment, why: StepDownReason) {
         self.resign(why);
         self.reset_election_deadline(now);
@@ -434,8 +437,8 @@ impl Node {
         self.follow(now, self.term(), None);
     }
 
-    /// Answers everyone who waits on this leadership: writes may yet be committed by the next
-    /// leader, reads were not executed.
+    /// Ends leadership and answers all pending requests. Writes end as unknown, because the next
+    /// leader may still commit them. Reads are refused.
     pub(super) fn resign(&mut self, why: StepDownReason) {
         let Role::Leader(leader) = std::mem::replace(&mut self.role, Role::Follower) else {
             return;
@@ -453,8 +456,8 @@ impl Node {
         }
     }
 
-    /// A way to a peer stands. What was sent over the one before may be lost: a follower is probed, and who
-    /// has not answered a campaign is asked again.
+    /// Handles a new connection to a peer. Messages on the old one may be lost, so a leader probes
+    /// the peer and a candidate repeats its unanswered vote request.
     pub(super) fn peer_connected(&mut self, peer: NodeId) {
         self.connected.insert(peer, true);
         if let Role::Leader(leader) = &mut self.role
@@ -469,7 +472,7 @@ impl Node {
         self.ask_for_vote(peer);
     }
 
-    /// The way to a peer broke. Nothing is sent there until there is another.
+    /// Handles a broken connection. The peer gets no appends until it reconnects.
     pub(super) fn peer_disconnected(&mut self, peer: NodeId) {
         self.connected.insert(peer, false);
         let base = self.log.base().index;
@@ -480,12 +483,12 @@ impl Node {
             let next = progress.match_index.next();
             let unknown = progress.match_index == Index(0);
             match progress.state {
-                // Nothing may be known to match yet: that is no reason for a snapshot, nor for the log
-                // from its beginning, which who was added later does not get.
+                // The match index may still be unknown. Probing from there would send a needless
+                // snapshot, or entries from before the member was added.
                 ProgressState::Probe if unknown || next <= base => {
                     progress.probe_from(progress.next_index);
                 }
-                // What was in flight may be lost.
+                // The appends in flight may be lost.
                 ProgressState::Probe | ProgressState::Replicate => progress.probe_from(next),
                 ProgressState::Snapshot => {}
             }

@@ -16,13 +16,13 @@ use super::node::Node;
 use crate::store::Fetched;
 use crate::types::{Entry, Index, Moment};
 
-/// How far the node is with reading its own log.
+/// The node's progress in reading its own log from disk.
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub(super) struct Loading {
     /// The last entry that the start left on disk.
     until: Index,
-    /// When the disk was asked for a piece, until it answers.
+    /// When the pending read was requested, if there is one.
     pub(super) asked: Option<Moment>,
     /// Entries that were read and are applied next.
     pub(super) piece: VecDeque<Entry>,
@@ -69,7 +69,7 @@ impl Node {
         self.loading.take(room)
     }
 
-    /// The disk has answered. The piece is of no use if a snapshot was installed meanwhile.
+    /// Stores a piece that was read from disk, unless a snapshot was installed meanwhile.
     pub(super) fn loaded(&mut self, after: Index, found: Option<Fetched>) {
         self.loading.asked = None;
         if after != self.applying.handed {
@@ -84,8 +84,9 @@ impl Node {
         self.loading.piece = found.entries.into();
     }
 
-    /// Whether committed entries from before the start wait to be read. No checkpoint begins by
-    /// itself meanwhile: it would keep each value in memory that these entries replace.
+    /// Whether committed entries from before the start are still to be read. No automatic
+    /// checkpoint starts meanwhile, because it would pin in memory every value that these entries
+    /// replace.
     pub(super) fn is_loading(&self) -> bool {
         self.applying.handed < self.loading.until.min(self.commit)
     }

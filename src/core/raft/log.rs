@@ -12,33 +12,33 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::types::{Entry, Index, Membership, Payload, Position, Settled, Term, Unloaded};
 
-/// The entries behind `base`, contiguous.
+/// The contiguous entries after `base`.
 #[derive(Debug)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub(crate) struct Log {
     /// The last entry that was applied and dropped from memory; zero if there is none.
     base: Position,
-    /// The last entry that the disk may let go of, at or below `base`.
+    /// The last entry that may be removed from disk; at or below `base`.
     begin: Index,
-    /// The one in effect at `base`, where it is known.
+    /// The membership in effect at `base`, if known.
     base_membership: Option<Membership>,
     unloaded: Unloaded,
     entries: VecDeque<Entry>,
     /// The bytes of `entries`.
     bytes: usize,
-    /// The bytes of all that left memory since the start.
+    /// The total size of the entries that have left memory.
     passed: u64,
-    /// How many they were when the base was at some earlier entries, the oldest first. The first is at
-    /// or before `begin`.
+    /// Samples of `passed` at earlier indexes, oldest first, for estimating sizes on disk. The
+    /// first sample is at or before `begin`.
     milestones: VecDeque<(Index, u64)>,
-    /// Where the memberships after `base` are.
+    /// The membership entries after `base`, by index.
     memberships: BTreeMap<Index, Membership>,
     /// Everything up to here is on this node's disk.
     durable: Index,
 }
 
 impl Log {
-    /// A log as recovered: all of it is durable.
+    /// Builds the log from recovered entries, all of which are durable.
     ///
     /// # Panics
     /// When the entries do not follow `base` without a gap or their terms fall.
@@ -70,12 +70,12 @@ impl Log {
         log
     }
 
-    /// The last entry that the disk may let go of.
+    /// The last entry that may be removed from disk.
     pub(crate) fn begin(&self) -> Index {
         self.begin
     }
 
-    /// The first entry that is not only in a checkpoint, be it in memory or not.
+    /// The first entry that the log still has, in memory or on disk.
     pub(crate) fn first_index(&self) -> Index {
         self.begin.next()
     }
@@ -114,22 +114,22 @@ impl Log {
         self.get(index).map(|entry| entry.term).or_else(|| self.unloaded.term_at(index))
     }
 
-    /// The terms of the newest entries, as far as memory has them.
+    /// The terms of the newest `count` entries, or of all in memory if there are fewer.
     pub(crate) fn newest_terms(&self, count: usize) -> Vec<Term> {
         let from = self.entries.len().saturating_sub(count);
         self.entries.range(from..).map(|entry| entry.term).collect()
     }
 
-    /// The entry of that index, where memory has it.
+    /// The entry at `index`, if it is in memory.
     pub(crate) fn get(&self, index: Index) -> Option<&Entry> {
         let offset = index.0.checked_sub(self.before_memory().index.0 + 1)?;
         self.entries.get(usize::try_from(offset).ok()?)
     }
 
-    /// Adds entries behind the last.
+    /// Appends an entry.
     ///
     /// # Panics
-    /// When they leave a gap or a term falls.
+    /// If the entry leaves a gap or its term is lower than the previous entry's.
     pub(crate) fn append(&mut self, entry: Entry) {
         let last = self.last();
         assert!(entry.index == last.index.next(), "{} after {last} leaves a gap", entry.position());
@@ -141,7 +141,7 @@ impl Log {
         self.entries.push_back(entry);
     }
 
-    /// Removes the entry at `from` and all behind it; says how many.
+    /// Removes the entry at `from` and all after it. Returns how many were removed.
     pub(crate) fn truncate_from(&mut self, from: Index) -> u64 {
         assert!(from > self.base.index, "truncation of the compacted prefix at {from}");
         let removed = self.last().index.next().0.saturating_sub(from.0);
@@ -156,8 +156,7 @@ impl Log {
         removed
     }
 
-    /// The entries in `(after, to]`, as many as fit into the bounds, at least one where there
-    /// is any.
+    /// As many of the entries in `(after, to]` as fit the limits. The first may exceed `max_bytes`.
     pub(crate) fn slice(
         &self,
         after: Index,
@@ -174,7 +173,7 @@ impl Log {
             bytes += entry.weight();
             entry.index <= to && *place < max && (bytes <= max_bytes || *place == 0)
         });
-        // Counted first, so that the copies get their room at once.
+        // Count first, so that the vector is allocated only once.
         let count = fits.count();
         there.take(count).cloned().collect()
     }
@@ -188,8 +187,7 @@ impl Log {
         self.entries.range(place(after)..place(to)).map(Entry::weight).sum()
     }
 
-    /// About how many bytes the entries behind `index` have, be they in memory or on disk only: at
-    /// least as many as there are.
+    /// An upper estimate of the size of the entries after `index`, in memory or on disk.
     pub(crate) fn bytes_behind(&self, index: Index) -> u64 {
         if index >= self.before_memory().index {
             return self.weight(index, self.last().index) as u64;
@@ -199,8 +197,8 @@ impl Log {
         self.passed - before.map_or(0, |(_, passed)| *passed) + self.bytes as u64
     }
 
-    /// The last entry before the newest ones, of which there are at most so many, and at most about so
-    /// many bytes.
+    /// The index just before the log's tail. The tail has at most `entries` entries and roughly at
+    /// most `bytes` bytes.
     pub(crate) fn before_the_tail(&self, entries: u64, bytes: u64) -> Index {
         let counted = Index(self.last().index.0.saturating_sub(entries));
         let mut weight = 0;
@@ -216,8 +214,8 @@ impl Log {
         earliest.map_or(self.before_memory().index, |(at, _)| *at).max(counted)
     }
 
-    /// The last entry at or below `limit` in index and in term: where a log that holds `limit`
-    /// could still match this one.
+    /// The last entry whose index and term are both at or below `limit`. This is the latest point
+    /// at which a log that contains `limit` could match this one.
     pub(crate) fn last_at_or_below(&self, limit: Position) -> Position {
         let mut index = limit.index.min(self.last().index);
         while let Some(term) = self.term_at(index) {
@@ -229,10 +227,11 @@ impl Log {
         self.base
     }
 
-    /// Removes everything up to and including `to`, which is in a checkpoint, from the disk, too.
+    /// Drops the entries up to and including `to`, which a checkpoint covers. They may then be
+    /// removed from disk too.
     ///
     /// # Panics
-    /// When that is behind the log's end.
+    /// If `to` is past the end of the log.
     pub(crate) fn compact(&mut self, to: Index) {
         assert!(to <= self.last().index, "compaction at {to}, beyond the log's end");
         self.begin = self.begin.max(to);
@@ -242,8 +241,8 @@ impl Log {
         }
     }
 
-    /// Drops entries from memory, the oldest first, but none beyond `limit`, as long as there are
-    /// more than so many, or more than so many bytes of them. The disk keeps them.
+    /// Drops the oldest entries from memory until at most `entries` entries and `bytes` bytes
+    /// remain, but none after `limit`. They stay on disk.
     pub(crate) fn forget(&mut self, limit: Index, entries: u64, bytes: usize) {
         let before = self.base.index;
         if limit > before {
@@ -279,7 +278,7 @@ impl Log {
         self.pass_milestone();
     }
 
-    /// One for each of some 256 parts of what only the disk has.
+    /// Adds a milestone whenever the on-disk part of the log has grown by about a 256th.
     fn pass_milestone(&mut self) {
         let last = self.milestones.back().map_or(0, |(_, passed)| *passed);
         let first = self.milestones.front().map_or(0, |(_, passed)| *passed);
@@ -288,7 +287,7 @@ impl Log {
         }
     }
 
-    /// The memberships at and below the base are summed up by the newest of them.
+    /// Makes the newest membership at or below `base` the base membership, and drops older ones.
     fn membership_moves_below(&mut self) {
         let later = self.memberships.split_off(&self.base.index.next());
         if let Some((_, newest)) = std::mem::replace(&mut self.memberships, later).pop_last() {
@@ -296,7 +295,7 @@ impl Log {
         }
     }
 
-    /// Begins anew behind a snapshot that replaces everything.
+    /// Discards all entries and restarts the log after a snapshot's last entry.
     pub(crate) fn reset(&mut self, base: Position) {
         self.base = base;
         self.begin = base.index;
@@ -308,29 +307,28 @@ impl Log {
         self.durable = base.index;
     }
 
-    /// The membership in effect at the last entry of a state whose beginning the log lacks, or
-    /// from before its first membership.
+    /// Sets the membership that applies before the log's first membership entry, from a snapshot.
     pub(crate) fn set_base_membership(&mut self, membership: Membership) {
         self.base_membership = Some(membership);
     }
 
-    /// Where the newest membership is; 0 when it is in the compacted prefix.
+    /// The index of the newest membership; 0 if it is in the compacted prefix.
     pub(crate) fn membership_index(&self) -> Index {
         self.memberships.last_key_value().map_or(Index(0), |(index, _)| *index)
     }
 
-    /// The membership that the newest one in the log takes the place of, where that is known.
+    /// The membership before the newest one in the log, if known.
     pub(crate) fn replaced_membership(&self) -> Option<&Membership> {
         self.memberships.last_key_value()?;
         self.memberships.values().rev().nth(1).or(self.base_membership.as_ref())
     }
 
-    /// The bytes of the entries.
+    /// The size of the entries in memory.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The newest membership in the log, else the base's.
+    /// The newest membership in the log, or else the base membership.
     pub(crate) fn membership(&self) -> Membership {
         let newest = self.memberships.last_key_value().map(|(_, membership)| membership);
         newest.or(self.base_membership.as_ref()).cloned().unwrap_or_default()

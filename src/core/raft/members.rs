@@ -1,5 +1,5 @@
-//! Changing the members while the group serves: joint consensus (Raft §6), learners, and the
-//! rules that keep one change apart from the next.
+//! Membership changes in a running cluster: joint consensus (Raft §6), learners, and the rules that
+//! allow only one change at a time.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::types::{
 };
 
 impl Node {
-    /// An operator's change. Its ticket ends when the change is complete, or here.
+    /// Starts or refuses an operator's change. If it starts, the ticket is answered on completion.
     pub(super) fn change_members(
         &mut self,
         now: Moment,
@@ -27,8 +27,9 @@ impl Node {
         }
     }
 
-    /// The membership that these changes lead to, or why they must wait or never be made: one change at a time, none
-    /// before an entry of this term is committed (dissertation §4.1 and its erratum), and no voter that lacks the log.
+    /// Returns the resulting membership, or why the changes are refused. Only one change runs at a
+    /// time, and none starts before an entry of this term is committed (dissertation §4.1 and its
+    /// erratum). A member that lacks the log cannot become a voter.
     fn judge_change(
         &self,
         now: Moment,
@@ -44,7 +45,7 @@ impl Node {
         if self.commit < leader.term_start {
             return Err(Refusal::Change(ChangeRefusal::NotSettled));
         }
-        // A leader that is being removed completes that, and begins nothing else.
+        // A leader that is being removed starts no other change.
         let leaves = !self.membership.votes(self.config.id);
         if leaves || self.change_under_way() {
             return Err(Refusal::Change(ChangeRefusal::UnderWay));
@@ -52,7 +53,7 @@ impl Node {
         let index = self.log.last().index.next();
         let new = self.membership.changed(changes, index).map_err(Refusal::Change)?;
         for change in changes {
-            // It holds nothing that it was added with yet, and as a voter would have to; nor by force.
+            // A voter must have the entry that added it. `force` does not override this.
             if let Change::Promote(id) = change
                 && let Some(member) = self.membership.member(*id)
                 && self.progress_of(*id).is_some_and(|progress| progress.match_index < member.added)
@@ -60,20 +61,20 @@ impl Node {
                 return Err(Refusal::Change(ChangeRefusal::NotCaughtUp(*id)));
             }
         }
-        // By force also where too few are reachable: those may be the ones to be removed.
+        // `force` skips this check: the unreachable members may be the ones to remove.
         if !force && new.is_joint() {
             self.judge_reach(now, &new, changes).map_err(Refusal::Change)?;
         }
         Ok(new)
     }
 
-    /// Whether the newest membership is not committed, or joint: then no other may follow.
+    /// Whether the newest membership is uncommitted or joint. No other change may start meanwhile.
     pub(super) fn change_under_way(&self) -> bool {
         self.membership.is_joint() || self.log.membership_index() > self.commit
     }
 
-    /// A change must not stop the group: who becomes a voter has caught up, and a quorum of the
-    /// new voters is there.
+    /// Checks that the change will not stall the cluster: each new voter has caught up, and a
+    /// quorum of the resulting voters is reachable.
     fn judge_reach(
         &self,
         now: Moment,
@@ -99,8 +100,8 @@ impl Node {
         Ok(())
     }
 
-    /// Who holds everything up to here is caught up: the end of the log but for some entries, or,
-    /// where many come in, for those of the last moment (dissertation §4.2.1).
+    /// The index that a member must have to count as caught up. It may lack a fixed number of
+    /// entries or, under load, those of the last two heartbeats (dissertation §4.2.1).
     fn caught_up_from(&self) -> Index {
         let last = self.log.last().index;
         let few = Index(last.0.saturating_sub(Config::CAUGHT_UP));
@@ -126,18 +127,18 @@ impl Node {
         self.reconcile_progress(now);
         let Role::Leader(leader) = &mut self.role else { return };
         leader.uncommitted_bytes += entry.weight();
-        // A joint one is half of the change: who asked waits for the other half.
+        // A joint membership is only the first step, so the request waits for the second.
         match ticket {
             Some(ticket) if joint => leader.change = Some(ticket),
             Some(ticket) => leader.waiting.push_back((entry.index, ticket)),
             None => {}
         }
-        // With fewer voters, what waits may be on a quorum already.
+        // With fewer voters, pending entries may already be on a quorum.
         self.advance_commit();
     }
 
-    /// Takes the newest membership of the log into effect, committed or not (Raft §6). Where a truncation
-    /// removes it, the one before is in effect again.
+    /// Puts the log's newest membership into effect, committed or not (Raft §6). If a truncation
+    /// removes it, the previous membership applies again.
     pub(super) fn adopt_membership(&mut self) {
         let newest = self.log.membership();
         if newest == self.membership {
@@ -148,12 +149,12 @@ impl Node {
         let index = self.log.membership_index();
         let joint = newest.is_joint();
         self.note(Note::Members { index, voters, others, joint });
-        // The caller makes ways to those who came, and ends those to whoever left.
+        // The caller connects to new members and disconnects from former ones.
         self.out.membership = Some(newest.clone());
         self.membership = newest;
     }
 
-    /// A leader keeps a progress for each other member, and for nobody else.
+    /// Starts tracking the progress of new members, and stops tracking former ones.
     fn reconcile_progress(&mut self, now: Moment) {
         let last = self.log.last().index;
         let own = self.config.id;
@@ -166,23 +167,23 @@ impl Node {
         }
     }
 
-    /// A leader's part of the drain: completes what is joint and committed, promotes who has
-    /// caught up, and goes when it is no voter any more.
+    /// Runs in each drain of a leader. Completes a committed joint membership, promotes learners
+    /// that have caught up, and steps down if this node is no longer a voter.
     pub(super) fn lead_members(&mut self, now: Moment) {
         let uncommitted = self.log.membership_index() > self.commit;
         if uncommitted {
             return;
         }
         if self.membership.is_joint() {
-            // Both majorities have the joint one, so none can decide by the old voters alone any more.
+            // Both majorities have the joint entry, so the old voters can no longer decide alone.
             let done = self.membership.completed();
             let Role::Leader(leader) = &mut self.role else { return };
             let ticket = leader.change.take();
             self.append_membership(now, done, ticket);
         } else if !self.membership.votes(self.config.id) {
-            // Who waits on this leadership is answered first. Nothing was taken since the removal
-            // was appended, so that comes. Of the voters enough hold the log once its own entry is
-            // committed: one that never had a vote leads for that.
+            // Answer the pending requests first. That wait ends, because none were accepted after
+            // the removal was appended. Also wait for this term's first commit: a non-voter leads
+            // only to get its log to a quorum of the voters.
             let is_settled =
                 matches!(&self.role, Role::Leader(own) if own.term_start <= self.commit);
             let answered = self.applying.handed >= self.commit;
@@ -194,8 +195,8 @@ impl Node {
         }
     }
 
-    /// It was removed, and that is committed: the best of the others is asked to take over, so
-    /// that nobody waits for a timeout (Raft §6, third problem; dissertation §4.2.2).
+    /// Steps down after this node's removal is committed. The best successor is asked to campaign
+    /// at once, which saves an election timeout (Raft §6, third problem; dissertation §4.2.2).
     fn leave(&mut self, now: Moment) {
         if let Some(to) = self.best_successor() {
             self.send(to, super::message::Message::TimeoutNow { term: self.term() });
@@ -204,7 +205,7 @@ impl Node {
         self.step_down(now, StepDownReason::Removed);
     }
 
-    /// Makes voters of the learners that have been level for long enough (dissertation §4.2.1).
+    /// Promotes the learners that have stayed caught up for long enough (dissertation §4.2.1).
     fn promote(&mut self, now: Moment) {
         let learners = self.membership.members.iter().filter(|m| m.role == MemberRole::Learner);
         let learners: Vec<NodeId> = learners.map(|member| member.id).collect();
@@ -219,14 +220,14 @@ impl Node {
         for id in learners {
             let Some(progress) = leader.progress.get_mut(&id) else { continue };
             let there = takes_part(progress, now, timeout);
-            // One moment in which it lags, and its time begins anew.
+            // Any lag restarts the learner's waiting time.
             if !there || !caught_up(progress, enough) {
                 progress.caught_up = None;
             } else if now.since(*progress.caught_up.get_or_insert(now)) >= patience {
                 ready.push(Change::Promote(id));
             }
         }
-        // What is refused now is tried again with the next drain.
+        // A refused promotion is tried again in the next drain.
         if !ready.is_empty()
             && let Ok(new) = self.judge_change(now, &ready, false)
         {
@@ -234,7 +235,7 @@ impl Node {
         }
     }
 
-    /// The voter that lacks least, of those that are there.
+    /// The connected voter with the highest match index.
     pub(super) fn best_successor(&self) -> Option<NodeId> {
         let Role::Leader(leader) = &self.role else { return None };
         let candidates = leader.progress.iter().filter(|(id, progress)| {
@@ -248,13 +249,14 @@ impl Node {
     }
 }
 
-/// It is heard, and stores entries: a member that only answers heartbeats helps no commit.
+/// Whether a member answers and stores entries. Heartbeat replies alone do not help to commit.
 fn takes_part(progress: &Progress, now: Moment, timeout: Duration) -> bool {
     let is_heard = progress.connected && now.since(progress.last_contact) < timeout;
     is_heard && !progress.keeping_up.is_overdue()
 }
 
-/// It holds everything up to `enough`; and it has said so: a short log is no proof.
+/// Whether a member has acknowledged all entries up to `enough`. It must have acknowledged
+/// something, even if the log is so short that `enough` is 0.
 fn caught_up(progress: &Progress, enough: Index) -> bool {
     !progress.needs_snapshot() && progress.match_index > Index(0) && progress.match_index >= enough
 }

@@ -4,14 +4,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{Entry, Index, Position, Term};
 
-/// A message from one node to another. The names are the paper's; the wire's are short.
+/// A message from one node to another. Variants are named as in the paper, with short wire names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "search", derive(Hash))]
 pub enum Message {
     /// Would you vote for me in `term`? Changes nothing on either side (dissertation §9.6).
     #[serde(rename = "pv")]
     PreVote {
-        /// The term that the sender would campaign in: its own and one.
+        /// The term that the sender would campaign in: its current term plus one.
         term: Term,
         /// The sender's last entry.
         last: Position,
@@ -19,7 +19,7 @@ pub enum Message {
     /// The answer to [`Message::PreVote`].
     #[serde(rename = "pr")]
     PreVoteReply {
-        /// Granted: the term asked for. Refused: the sender's own term.
+        /// The requested term if granted; otherwise the sender's own term.
         term: Term,
         /// Whether the vote would be given.
         granted: bool,
@@ -31,8 +31,8 @@ pub enum Message {
         term: Term,
         /// The candidate's last entry.
         last: Position,
-        /// The leader asked it to: the vote may be given although that leader is heard
-        /// (dissertation §3.10).
+        /// The leader asked for this election, so a node may vote even if it still hears that
+        /// leader (dissertation §3.10).
         #[serde(default)]
         transfer: bool,
     },
@@ -61,23 +61,23 @@ pub enum Message {
     AppendEntriesReply {
         /// The follower's term.
         term: Term,
-        /// The index of the `prev` that is answered, so that stale answers are told apart; 0 where
-        /// the append was of an older term.
+        /// The `prev` index of the append, which identifies stale replies; 0 if the append was from
+        /// an older term.
         prev: Index,
-        /// What became of it.
+        /// Whether the entries were accepted.
         outcome: AppendOutcome,
     },
-    /// The leader lives. Also confirms leadership for reads (dissertation §6.4).
+    /// Shows that the leader is alive, and confirms its leadership for reads (dissertation §6.4).
     #[serde(rename = "hb")]
     Heartbeat {
         /// The leader's term.
         term: Term,
-        /// The leader's commit index, but no more than what is known to match there.
+        /// The leader's commit index, capped at the follower's match index.
         commit: Index,
         /// The number of this round of heartbeats, rising within a term.
         round: u64,
-        /// Every member holds the log up to here: whoever leads next needs none of it in memory. 0
-        /// where that is not known.
+        /// Followers keep the entries after this index for lagging members. The next leader needs
+        /// no earlier entry in memory. 0 if unknown.
         kept_behind: Index,
     },
     /// The answer to [`Message::Heartbeat`]. Promises nothing about the disk.
@@ -85,7 +85,7 @@ pub enum Message {
     HeartbeatReply {
         /// The follower's term.
         term: Term,
-        /// The round that is answered; 0 where the heartbeat was of an older term.
+        /// The heartbeat's round; 0 if the heartbeat was from an older term.
         round: u64,
         /// The index of the follower's last entry, durable or not.
         last: Index,
@@ -96,26 +96,26 @@ pub enum Message {
         /// The leader's term.
         term: Term,
     },
-    /// A follower's question: at which index may I read? (dissertation §6.4)
+    /// A follower asks which index it must apply before it answers a read (dissertation §6.4).
     #[serde(rename = "ri")]
     ReadIndex {
         /// The follower's term.
         term: Term,
-        /// Names the question. Never used twice.
+        /// Identifies the request. Never reused.
         id: u64,
     },
-    /// The answer to [`Message::ReadIndex`], once a round that started after it came is
-    /// confirmed.
+    /// The answer to [`Message::ReadIndex`]. It is sent once a quorum has confirmed a round that
+    /// started after the request arrived.
     #[serde(rename = "rx")]
     ReadIndexReply {
         /// The leader's term.
         term: Term,
-        /// The question.
+        /// The request's id.
         id: u64,
         /// The index that must be applied before the read is answered.
         index: Index,
     },
-    /// A follower has a log and no state under it: it cannot apply before it gets a snapshot.
+    /// A follower has lost its state, and cannot apply its log until it gets a snapshot.
     #[serde(rename = "ws")]
     WantSnapshot {
         /// The follower's term.
@@ -123,26 +123,26 @@ pub enum Message {
     },
 }
 
-/// What became of an AppendEntries.
+/// The result of an AppendEntries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "search", derive(Hash))]
 pub enum AppendOutcome {
     /// Everything up to and including this index matches the leader and is durable.
     #[serde(rename = "a")]
     Accepted(Index),
-    /// `prev` does not match. The hint is the follower's last entry that could: at or below
-    /// `prev` in both index and term. The leader goes on from its own such entry, so that a
+    /// `prev` does not match. The hint is the follower's last entry at or below `prev` in both
+    /// index and term. The leader continues from its own last entry at or below the hint, so each
     /// round trip skips a whole term (Raft §5.3, end).
     #[serde(rename = "r")]
     Rejected(Position),
 }
 
-/// Terms, indexes and rounds stay below this: a million a second would take 146,000 years. So
-/// none of them is ever near its type's end, whatever a peer sends.
+/// The upper limit for terms, indexes and rounds, so that no peer can make them overflow. At a
+/// million per second it would take 146,000 years to reach.
 const LARGEST: u64 = 1 << 62;
 
 impl Message {
-    /// The term it bears.
+    /// The term in the message.
     #[must_use]
     pub fn term(&self) -> Term {
         match self {
@@ -161,7 +161,7 @@ impl Message {
         }
     }
 
-    /// Whether its numbers are ones that a cluster can reach.
+    /// Whether all numbers in the message are small enough to be real.
     pub(super) fn is_plausible(&self) -> bool {
         let (first, second) = match self {
             Message::PreVote { last, .. } | Message::RequestVote { last, .. } => {

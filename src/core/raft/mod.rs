@@ -1,56 +1,55 @@
-//! Raft: one group's consensus as a plain value.
+//! Raft consensus as a deterministic state machine.
 //!
-//! A [`Node`] is driven by two calls. `step` absorbs a fact (a message came in, time passed,
-//! something is durable, a client proposes) as often as the caller likes. `drain` then judges
-//! the deadlines and returns [`Effects`]: what to send, what to make durable and what may be
-//! sent only after that, what to apply, whom to answer. The caller does all of it, in order,
-//! and reports back with further facts. Nothing here reads a clock, touches a disk or a
-//! socket, or waits; the same inputs give the same effects, on every machine.
+//! Two calls drive a [`Node`]. `step` takes one input, such as a message, a tick, a completed sync
+//! or a proposal, and may be called any number of times. `drain` then checks the deadlines and
+//! returns [`Effects`]: messages to send, data to make durable, entries to apply and requests to
+//! answer. The caller performs all of them in order, and reports the results as further inputs.
+//! This module never reads a clock, uses a disk or a socket, or blocks. The same inputs produce the
+//! same effects on every machine.
 //!
 //! ```text
 //!   mailbox ── step(now, Input) ──►  Node  ── drain(now) ──►  Effects
-//!                                                              ├ messages   leave at once
+//!                                                              ├ messages   sent at once
 //!                                                              ├ persist    one, with `then`
 //!                                                              ├ apply      one, with tickets
 //!                                                              ├ reads      may be answered
-//!                                                              ├ fetches    for who lags
-//!                                                              ├ refused    end here
+//!                                                              ├ fetches    read from disk
+//!                                                              ├ refused    answered with an error
 //!                                                              └ notes      for the log
 //! ```
 //!
-//! Because `Effects` holds at most one `Persist` and one `Apply`, everything that was absorbed
-//! since the last drain shares one sync and one pass through the state machine: batching is
-//! the shape, not an optimisation.
+//! `Effects` has at most one `Persist` and one `Apply`. All inputs since the last drain therefore
+//! share one sync and one pass through the state machine, so batching needs no extra code.
 //!
-//! # Who calls it
+//! # The caller's contract
 //!
-//! RaftActor, on a node's thread, and the simulator. Both hold to the same contract:
+//! The callers are RaftActor and the simulator. Both follow these rules:
 //!
 //! * every `Persist` is made durable in the order of its `seq`, then its `then` messages are
 //!   sent, then `Input::Persisted` comes back;
 //! * `messages` may be lost, duplicated, delayed and reordered;
 //! * `Apply`s are applied in order, and `Input::Applied` comes back;
-//! * a `Tick` comes every few milliseconds, or as late as [`Node::rests_until`] says.
+//! * a `Tick` arrives every few milliseconds, or by the time that [`Node::rests_until`] returns.
 //!
-//! # Where what is
+//! # Files
 //!
-//! `node.rs` has the node, `step` and `drain`. What they call are methods of the node, too, in chapters:
+//! `node.rs` defines the node, `step` and `drain`. The other files add its methods, by topic:
 //!
-//! | file | what |
+//! | file | contents |
 //! |---|---|
-//! | `effects` | what goes in, and what comes out |
-//! | `message` | what nodes say to each other |
-//! | `follower` | every message as it comes in, whatever the role: its term first; then entries of the leader |
-//! | `election` | pre-votes and votes, asked for and given; becoming a follower |
-//! | `leader` | one leadership: proposals, appends, commits, heartbeats, its end |
-//! | `progress` | what a leader knows of one follower, and what may be sent there |
-//! | `reads` | ReadIndex, on both sides, and leases |
-//! | `rest` | when a node has nothing to do, and until when |
-//! | `members`, `transfer` | changes of members; leadership that is handed over |
-//! | `compaction`, `lagging` | checkpoints, trimming and snapshots; for whom the log is kept |
-//! | `notes` | what a node tells of itself, for logs and pictures |
-//! | `loading` | applying the entries that a start left on disk |
-//! | `log` | the entries in memory, and how far the disk has them |
+//! | `effects` | inputs and outputs |
+//! | `message` | messages between nodes |
+//! | `follower` | the term check for all incoming messages; storing the leader's entries |
+//! | `election` | requesting and granting pre-votes and votes; becoming a follower |
+//! | `leader` | proposals, appends, commits, heartbeats, stepping down |
+//! | `progress` | the leader's view of one follower, and flow control |
+//! | `reads` | ReadIndex on leaders and followers; the read lease |
+//! | `rest` | how long an idle node can go without a tick |
+//! | `members`, `transfer` | membership changes; leadership transfer |
+//! | `compaction`, `lagging` | checkpoints, trimming, snapshots; the log kept for lagging members |
+//! | `notes` | events for logs and the web UI |
+//! | `loading` | applying the entries that stayed on disk at startup |
+//! | `log` | the entries in memory, and which of them are durable |
 //!
 //! # Roles
 //!
@@ -62,52 +61,53 @@
 //!     └─── no quorum heard of, or own disk not synced, for an election timeout ───────┘
 //! ```
 //!
-//! # What it promises
+//! # Guarantees
 //!
-//! * **Election safety** (Raft §5.2): term and vote are one record; a grant, and a request of
-//!   a new term, leave only in `Persist::then`. A second leader in one term is an assertion.
-//! * **Log matching** (§5.3): entries are accepted only behind a matching `prev`; only a real
-//!   conflict truncates, and never at or below the commit index.
-//! * **Leader completeness** (§5.4): votes compare [`Position`](crate::types::Position)s by
-//!   derived order; only entries of the leader's own term are committed by counting, which its
-//!   no-op makes possible at once.
-//! * **Durability**: every member, the leader too, counts in a quorum only for what its own
-//!   disk holds. A late answer of the disk never speaks for entries that replaced the ones it
-//!   was about: a truncation lowers what outstanding writes can prove.
-//! * **Linearizable reads** (dissertation §6.4): a read waits for the term's first commit and
-//!   for a round of heartbeats that started after it arrived.
-//! * **Every ticket ends exactly once**: in `apply` (with its result), in `reads`, or in
-//!   `refused` with a reason that says whether the write can still happen.
+//! * **Election safety** (Raft §5.2): term and vote are stored as one record. Votes and the
+//!   requests of a new term are sent only through `Persist::then`. A second leader in one term
+//!   fails an assertion.
+//! * **Log matching** (§5.3): entries are accepted only after a matching `prev`. The log is
+//!   truncated only at a real conflict, and never at or below the commit index.
+//! * **Leader completeness** (§5.4): voters compare logs by the derived order of
+//!   [`Position`](crate::types::Position). A leader commits by counting replicas only for entries
+//!   of its own term, and appends a no-op so that it has such an entry at once.
+//! * **Durability**: every member, including the leader, counts toward a quorum only for entries
+//!   that are on its disk. A truncation also shortens the outstanding writes, so a late sync never
+//!   marks the replacement entries as durable.
+//! * **Linearizable reads** (dissertation §6.4): a read waits for the term's first commit, and for
+//!   a round of heartbeats that started after the read arrived.
+//! * **Every ticket is answered exactly once**: in `apply`, `reads` or `done`, or in `refused` with
+//!   a reason that says whether the write can still happen.
 //!
-//! # Elections, in words
+//! # Elections
 //!
-//! An election timeout is drawn anew from `[T, 2T)` for each election. When it passes, a node
-//! asks for pre-votes (dissertation §9.6); only when a quorum would vote for it does it raise
-//! its term. A node that hears a live leader refuses both and keeps its term, so a member that
-//! comes back from a partition or a pause disturbs nobody. That rule alone could keep a group
-//! without a leader that reaches too few members; therefore a leader that has not heard a
-//! quorum for `T` steps down (check-quorum), and both rules exist together or not at all. A
-//! stuck candidate with a higher term is freed by the leader learning that term from its
+//! Each election timeout is drawn at random from `[T, 2T)`. When it expires, a node asks for
+//! pre-votes (dissertation §9.6), and raises its term only if a quorum would vote for it. A node
+//! that hears a live leader refuses pre-votes and votes and keeps its term, so a member that
+//! returns from a partition or a pause causes no disruption. With that rule alone, a leader that
+//! reaches too few members could block every election. A leader therefore steps down if it has not
+//! heard from a quorum for `T` (check-quorum). The two rules must be used together. A candidate
+//! that is stuck with a higher term can rejoin because the leader learns that term from its
 //! replies.
 //!
-//! A leader whose process ends is noticed sooner than by its silence: its connections break, and
-//! a follower then waits one to two heartbeats for them to come back before it asks for
-//! pre-votes.
+//! If the leader's process exits, its connections break, and followers notice that before the
+//! timeout. They wait one to two heartbeats for it to reconnect, and then ask for pre-votes.
 //!
-//! A node that was itself absent (stopped, starved of CPU) for more than `T/2` gives everyone
-//! one more heartbeat before it judges: its own absence is no evidence against others. This
-//! only delays elections and step-downs; nothing that is safe depends on it.
+//! A node that was itself paused (stopped or starved of CPU) for more than `T/2` extends its
+//! deadlines by one heartbeat, because its own pause says nothing about other nodes. This only
+//! delays elections and step-downs; safety does not depend on it.
 //!
-//! # Replication, in words
+//! # Replication
 //!
-//! A follower is *probed* with one append until it matches, then appends are *pipelined*
-//! within two bounds (batches and bytes). A rejection carries the follower's last entry that
-//! could match, and the leader goes on from its own last such entry, so a round trip skips a
-//! whole term (§5.3, end). A lost append shows in the answer to a later heartbeat, which says
-//! where the follower's log ends; a lost connection resets to probing. Heartbeats are messages
-//! of their own: they carry the commit index (clamped to what is known to match) and the
-//! number of a round, and their answers promise nothing about the disk, so that reads and the
-//! leader's authority do not wait for a sync.
+//! The leader *probes* a follower with one append at a time until their logs match. It then
+//! *pipelines* appends, up to a limit in batches and in bytes. A rejection carries the follower's
+//! last entry that could match. The leader continues from its own last such entry, so each round
+//! trip skips a whole term (§5.3, end). Heartbeat replies say where the follower's log ends, which
+//! reveals lost appends. After a lost connection the leader probes again.
+//!
+//! Heartbeats are a separate message type. They carry a round number and the commit index, capped
+//! at the follower's match index. Their replies promise nothing about the disk, so neither reads
+//! nor check-quorum wait for a sync.
 //!
 //! # Deviations and omissions
 //!
@@ -117,16 +117,16 @@
 //! | rejection hint | conflicting term and its first index | last entry at or below `prev` in index and term | skips terms on both sides |
 //! | pre-vote, check-quorum | optional | always on, both | no disruption by returning members |
 //! | broken connection of the leader | not considered | the election timeout shrinks to one or two heartbeats | a killed leader is replaced in a fraction of the timeout; pre-vote guards against false alarms |
-//! | own append | written before replicating | replicated beside the own sync | one sync deep; the leader counts itself after its sync (dissertation §10.2.1) |
-//! | apply | when committed | when committed *and* durable here | a slow own disk delays answers; nothing applied can vanish from the own log |
-//! | membership | part of the configuration | the log's first entry, equal on all nodes; the newest in the log rules | changing it later is an entry, not a redesign |
-//! | membership changes | §6, joint consensus for every change | joint where the voters differ | a learner needs no second quorum |
-//! | who is heard | members | everyone whom the handshake let in, but the removed | this node's membership may be an old one |
-//! | a removed leader | steps down | asks the best of the others to campaign, then steps down | no election timeout |
-//! | snapshots | InstallSnapshot, a message of a term | states between members, outside of Raft's messages | a state of committed entries is right whoever sends it; a lane of its own |
-//! | a lost state | not considered | a log without a state votes and stores, does not campaign, and asks for a snapshot | the checkpoint is not part of what must survive |
-//! | transfer | dissertation §3.10 | also waits until nobody waits on the leader | no write ends as unknown |
-//! | leases | dissertation §6.4.1 | optional, off | trusts the speed of clocks |
+//! | the leader's append | written before replicating | written and replicated in parallel | a write waits for one sync, not two; the leader counts itself after its sync (dissertation §10.2.1) |
+//! | apply | when committed | when committed *and* locally durable | a slow local disk delays answers; an applied entry cannot vanish from the local log |
+//! | membership | part of the configuration | the log's first entry, identical on all nodes; the newest in the log applies | a later change is just another entry |
+//! | membership changes | §6, joint consensus for every change | joint only if the voters change | a learner needs no second quorum |
+//! | accepted senders | members | any node that passed the handshake, except removed ones | this node's membership may be out of date |
+//! | a removed leader | steps down | asks its best successor to campaign, then steps down | saves an election timeout |
+//! | snapshots | InstallSnapshot, tied to a term | sent outside of Raft's messages | committed state is valid from any sender; needs a separate channel |
+//! | a lost state | not considered | the node votes and stores entries, does not campaign, and asks for a snapshot | safety does not depend on the checkpoint |
+//! | transfer | dissertation §3.10 | also waits for the leader's pending writes | no write ends as unknown |
+//! | read lease | dissertation §6.4.1 | optional, off by default | relies on clocks running at similar speeds |
 //! | follower reads | dissertation §6.4 | the follower asks for the index | one more message each way |
 
 mod caught_up;

@@ -1,5 +1,5 @@
-//! One member of the group: `new`, `step`, `drain`. What else is public only looks: `status`, `refused`, and
-//! `has_applied_what_was_before`, which is with the reads.
+//! One member of the cluster, driven by `new`, `step` and `drain`. Its other public methods, such
+//! as `status` and `refused`, only read its state.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -21,28 +21,28 @@ use crate::types::{HardState, Index, Membership, Moment, NodeId, Position, Term,
 
 /// One member of a Raft group.
 ///
-/// **`step` absorbs facts, as many as you like; `drain` then says what to do about them, and
-/// all of it must be done, in order.** Neither reads a clock, a disk, a socket or a source of
-/// chance; neither can fail.
+/// **Call `step` with any number of inputs, then call `drain` and perform all the effects that it
+/// returns, in order.** Neither call can fail, and neither uses a clock, a disk, a socket or
+/// outside randomness.
 #[derive(Debug)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub struct Node {
     pub(super) config: Config,
     pub(super) random: Random,
-    /// Term and vote. No message of a term leaves before they are durable.
+    /// The term and vote. No message of a term is sent before they are durable.
     pub(super) hard_state: HardState,
     pub(super) log: Log,
     /// The newest membership in the log.
     pub(super) membership: Membership,
-    /// On a quorum, as far as is known here; this disk may not have all of it yet.
+    /// The commit index. The local disk may not have all of these entries yet.
     pub(super) commit: Index,
     pub(super) caught_up: CaughtUp,
     pub(super) role: Role,
     pub(super) leader: Option<NodeId>,
-    /// When the leader was last heard of.
+    /// When this node last heard from the leader.
     pub(super) leader_contact: Option<Moment>,
     pub(super) election_deadline: Moment,
-    /// Whether the way to a peer stands. Kept in every role: the next leadership begins with it.
+    /// Whether each peer is connected. Tracked in every role, because a new leader needs it.
     pub(super) connected: BTreeMap<NodeId, bool>,
     pub(super) out: Outbox,
     pub(super) disk: Disk,
@@ -51,33 +51,34 @@ pub struct Node {
     pub(super) compaction: Compaction,
     /// The reads for which a follower asks its leader.
     pub(super) asking: Asking,
-    /// This candidate campaigns because its leader told it to.
+    /// Whether this node campaigns because the leader asked it to.
     pub(super) campaign_asked: bool,
-    /// A node that lacks entries of this one's log has asked for its vote since a leader was heard.
+    /// Whether a node with an older log has asked for a pre-vote since a leader was last heard.
     pub(super) holds_more: bool,
-    /// The transfer that ended this node's leadership, until it is known who leads.
+    /// The transfer that ended this node's leadership, kept until the next leader is known.
     pub(super) handed_over: Option<Transfer>,
-    /// With leases: no vote before this moment. The votes that this node withheld before it
-    /// was started, or in an earlier term, must stay withheld.
+    /// With read leases, this node does not vote before this moment. That keeps the promises that
+    /// it made before a restart or in an earlier term.
     pub(super) no_vote_before: Moment,
     pub(super) last_drain: Moment,
 }
 
-/// What a node is in its term.
+/// A node's role in its current term.
 #[derive(Debug)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub(super) enum Role {
     Follower,
-    /// Asks whether it could win, in a term that has not begun.
+    /// Asks whether it could win an election in the next term.
     PreCandidate(Votes),
     Candidate(Votes),
     Leader(Box<Leader>),
 }
 
-/// Who has answered, and how.
+/// The nodes that have replied, and whether each granted its vote.
 pub(super) type Votes = BTreeMap<NodeId, bool>;
 
-/// What `step` leaves for `drain`, under the names of [`Effects`] and [`Persist`].
+/// The effects that `step` collects for `drain`. Fields are named as in [`Effects`] and
+/// [`Persist`].
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub(super) struct Outbox {
@@ -95,7 +96,7 @@ pub(super) struct Outbox {
     pub(super) notes: Vec<Note>,
 }
 
-/// What was handed out to be made durable.
+/// Tracks the writes that were handed to the disk.
 #[derive(Debug)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub(super) struct Disk {
@@ -106,23 +107,23 @@ pub(super) struct Disk {
     /// The last entry that was handed out.
     pub(super) handed_last: Index,
     pub(super) outstanding: VecDeque<Outstanding>,
-    /// When it last said that something is durable.
+    /// When the disk last completed a write.
     answered: Moment,
 }
 
-/// A `Persist` that the disk has not answered.
+/// A `Persist` that is not durable yet.
 #[derive(Debug)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub(super) struct Outstanding {
     seq: u64,
     since: Moment,
     pub(super) hard_state: HardState,
-    /// The log is durable up to here once this is; lowered by a truncation, so that a late
-    /// answer never speaks for entries that replaced the ones it was about.
+    /// The last entry that this write makes durable. A truncation lowers it, so that a late
+    /// completion never marks the replacement entries as durable.
     pub(super) last: Index,
 }
 
-/// What was handed to the state machine, and how far it is.
+/// Tracks the entries that were handed to the state machine.
 #[derive(Debug)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub(super) struct Applying {
@@ -133,7 +134,7 @@ pub(super) struct Applying {
 }
 
 impl Disk {
-    /// The log begins anew behind `base`, which is durable; no earlier write says more.
+    /// Restarts the log after `base`, which is durable. Outstanding writes count only up to `base`.
     pub(super) fn reset(&mut self, base: Index) {
         self.handed_last = base;
         for outstanding in &mut self.outstanding {
@@ -143,7 +144,7 @@ impl Disk {
 }
 
 impl Applying {
-    /// The state holds everything up to there now.
+    /// Records that a snapshot has moved the state to `to`.
     pub(super) fn jump(&mut self, to: Index) {
         self.handed = to;
         self.applied = to;
@@ -153,12 +154,12 @@ impl Applying {
 }
 
 impl Node {
-    /// A node as it comes from its disk: a follower that waits a full timeout before it
-    /// campaigns.
+    /// Creates a node from recovered data. It starts as a follower and waits a full election
+    /// timeout before it campaigns.
     ///
     /// # Panics
-    /// When what was recovered contradicts itself: a gap in the log, a term that falls, a log
-    /// newer than the term.
+    /// If the recovered data is inconsistent: the log has a gap or a falling term, or is newer than
+    /// the node's term.
     #[must_use]
     pub fn new(config: Config, boot: Boot, now: Moment) -> Self {
         let state = boot.state.index;
@@ -197,7 +198,7 @@ impl Node {
             compaction: Compaction {
                 checkpoint: state,
                 told: Some(vec![]),
-                // It may have been kept for somebody before this start.
+                // Extra entries may have been kept for a lagging member before the restart.
                 keeps_more: true,
                 ..Compaction::default()
             },
@@ -215,7 +216,7 @@ impl Node {
         node
     }
 
-    /// Absorbs one fact. What follows from it comes out of the next `drain`.
+    /// Handles one input. The next `drain` returns its effects.
     ///
     /// # Panics
     /// When a rule of safety is broken: a second leader in a term, a conflict at or below the
@@ -255,10 +256,10 @@ impl Node {
         }
     }
 
-    /// Judges the deadlines and says what to do about everything absorbed so far.
+    /// Checks the deadlines and returns the effects of all inputs since the last drain.
     ///
     /// # Panics
-    /// As `step`.
+    /// In the same cases as `step`.
     pub fn drain(&mut self, now: Moment) -> Effects {
         self.judge_deadlines(now);
         self.lead(now);
@@ -267,7 +268,7 @@ impl Node {
         self.ask_read_index(now);
         let messages_wait = self.disk.handed != self.disk.durable || self.hard_state_changed();
         if messages_wait {
-            // No message of a term leaves before the term is durable.
+            // No message of a term may be sent before the term is durable.
             let messages = std::mem::take(&mut self.out.messages);
             self.out.then.extend(messages);
         }
@@ -293,20 +294,20 @@ impl Node {
         }
     }
 
-    /// What was refused since the last `drain`, which hands it out: for whoever must not propose
-    /// what came behind it.
+    /// The refusals that the next `drain` will return. The caller checks them so that later writes
+    /// do not overtake a refused one.
     #[must_use]
     pub fn refused(&self) -> &[(Ticket, Refusal)] {
         &self.out.refused
     }
 
-    /// What the node is and knows.
+    /// The node's current status.
     #[must_use]
     pub fn status(&self) -> Status {
         Status::of(self)
     }
 
-    // ---- what the other files of this module share ----
+    // ---- helpers for the other files of this module ----
 
     pub(super) fn term(&self) -> Term {
         self.hard_state.term
@@ -316,15 +317,17 @@ impl Node {
         self.applying.applied
     }
 
-    /// Whether this node's disk is new: its log knows no members. The nodes of the first start begin
-    /// with an entry that names them, and who is added later votes only once it holds what added it.
-    /// So whoever takes this node for a voter does so by a membership from before its disk was lost:
-    /// it gets neither a vote nor an acknowledgement, or a second group could form beside the real one.
+    /// Whether this node's disk is new, so that its log is empty.
+    ///
+    /// A real voter always has a log: founding members start with one entry, and later members vote
+    /// only once they have the entry that added them. A peer that counts a blank node as a voter is
+    /// using a membership from before the disk was lost. That peer gets neither votes nor
+    /// acknowledgements, or a second cluster could form beside the real one.
     pub(super) fn is_blank(&self) -> bool {
         self.log.last().index == Index(0)
     }
 
-    /// Every member but this node that counts in a quorum, before or after a change.
+    /// All other voters, both old and new during a membership change.
     pub(super) fn other_voters(&self) -> Vec<NodeId> {
         let others = self.membership.ids().filter(|id| *id != self.config.id);
         others.filter(|id| self.membership.votes(*id)).collect()
@@ -339,7 +342,7 @@ impl Node {
         self.out.messages.push((to, message));
     }
 
-    /// Sends once everything up to here is durable.
+    /// Sends the message once all changes so far are durable.
     pub(super) fn send_when_durable(&mut self, to: NodeId, message: Message) {
         self.out.then.push((to, message));
     }
@@ -376,13 +379,13 @@ impl Node {
         self.commit = self.commit.max(commit);
     }
 
-    /// Since when the disk has had something to do and said nothing.
+    /// Since when the disk has had pending writes without completing one.
     pub(super) fn disk_silent_since(&self) -> Option<Moment> {
         let oldest = self.disk.outstanding.front()?;
         Some(oldest.since.max(self.disk.answered))
     }
 
-    /// How long the disk has owed an answer, to the oldest `Persist` or `Fetch`.
+    /// How long the oldest pending `Persist` or `Fetch` has been waiting.
     pub(super) fn disk_waits(&self, now: Moment) -> Duration {
         let writes = self.disk.outstanding.front().map(|oldest| now.since(oldest.since));
         writes.unwrap_or_default().max(self.fetches_wait(now))
@@ -392,8 +395,8 @@ impl Node {
         self.hard_state != self.disk.handed
     }
 
-    /// The disk has that `Persist` and all before it. Only now does this node count itself: a candidate its
-    /// vote, a leader its copy of the entries.
+    /// Records that this `Persist` and all earlier ones are durable. Only now does a candidate
+    /// count its own vote, or a leader its own copy of the entries.
     fn persisted(&mut self, now: Moment, seq: u64) {
         self.disk.answered = now;
         while self.disk.outstanding.front().is_some_and(|oldest| oldest.seq <= seq) {
@@ -408,7 +411,7 @@ impl Node {
         }
     }
 
-    /// The state machine is there: it has room for more, and memory may let go of what it has applied.
+    /// Records the applied index. This makes room for more entries and frees applied ones.
     fn applied(&mut self, index: Index) {
         assert!(index <= self.applying.handed, "applied {index} was never handed out");
         self.applying.applied = self.applying.applied.max(index);
@@ -419,8 +422,8 @@ impl Node {
         self.forget();
     }
 
-    /// Timers. A gap since the last drain is this node's own absence and no evidence against
-    /// anyone else: what the sockets hold is to be heard first.
+    /// Checks the timers. A long gap since the last drain means that this process was paused, so it
+    /// gets time to read its sockets before it suspects other nodes.
     fn judge_deadlines(&mut self, now: Moment) {
         let absent = now.since(self.last_drain) > self.config.election_timeout / 2;
         self.last_drain = now;
@@ -438,7 +441,8 @@ impl Node {
         }
     }
 
-    /// What the disk has to learn since the last drain, and the messages that may leave only afterwards.
+    /// Collects the changes since the last drain, and the messages that wait for them to be
+    /// durable.
     fn persist(&mut self, now: Moment) -> Option<Persist> {
         let last = self.log.last().index;
         let changed = self.hard_state_changed();
@@ -465,7 +469,7 @@ impl Node {
         })
     }
 
-    /// Hands out what is committed and durable here, within the bound on what is not applied.
+    /// Hands out the entries that are committed and locally durable, up to `apply_bytes`.
     fn apply(&mut self, now: Moment) -> Option<Apply> {
         let to = self.commit.min(self.log.durable());
         let room = self.config.apply_bytes.saturating_sub(self.applying.bytes);
@@ -483,7 +487,7 @@ impl Node {
         Some(Apply { entries, waiting: self.take_waiting(last) })
     }
 
-    /// The order of the indexes (invariant I7), in release builds too.
+    /// Asserts the order of the indexes (invariant I7), in release builds too.
     fn check_order(&self) {
         let Position { index: last, .. } = self.log.last();
         assert!(self.applying.applied <= self.applying.handed, "applied before handed out");

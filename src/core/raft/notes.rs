@@ -1,90 +1,90 @@
-//! What a [`Node`](super::Node) has to tell of itself: for its log, and for whoever draws the cluster.
+//! The events that a [`Node`](super::Node) reports, for its log output and the web UI.
 
 use std::fmt;
 
 use crate::types::{Index, NodeId, Position, Term};
 
-/// Something worth a line in the log.
+/// An event that is worth logging.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Note {
-    /// Follows in a term, with or without a known leader.
+    /// The node is a follower, with or without a known leader.
     Follows {
         /// The term.
         term: Term,
-        /// The leader, where known.
+        /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// Asks for pre-votes.
+    /// The node asks for pre-votes.
     AsksPreVotes {
         /// The term it would campaign in.
         term: Term,
     },
-    /// Campaigns.
+    /// The node became a candidate.
     Campaigns {
         /// The term.
         term: Term,
     },
-    /// Leads.
+    /// The node became the leader.
     Leads {
         /// The term.
         term: Term,
         /// The index of the term's no-op.
         from: Index,
     },
-    /// Stopped leading of its own accord.
+    /// The node stopped leading.
     SteppedDown {
         /// The term it led.
         term: Term,
-        /// Why.
+        /// The reason.
         why: StepDownReason,
         /// How many writes end as unknown.
         unknown: usize,
     },
-    /// Gave its vote.
+    /// The node granted its vote.
     Voted {
         /// The term.
         term: Term,
-        /// For whom.
+        /// The candidate.
         candidate: NodeId,
     },
-    /// Would give its vote, if it were asked for it.
+    /// The node granted a pre-vote.
     WouldVote {
         /// The term.
         term: Term,
-        /// To whom.
+        /// The candidate.
         candidate: NodeId,
     },
-    /// Gives no vote, or would give none.
+    /// The node refused a vote or a pre-vote.
     NoVote {
         /// The term.
         term: Term,
-        /// Whether it was only asked what it would do.
+        /// Whether the request was for a pre-vote.
         would: bool,
-        /// To whom.
+        /// The candidate.
         candidate: NodeId,
-        /// Why.
+        /// The reason.
         why: NoVote,
     },
-    /// Has committed the first entry of its term: from now on it serves.
+    /// The leader committed the first entry of its term, and can now serve requests.
     Serves {
         /// The term.
         term: Term,
     },
-    /// Removed entries that conflict with the leader's.
+    /// The node removed entries that conflict with the leader's.
     Truncated {
         /// The first one removed.
         from: Index,
-        /// How many.
+        /// How many entries were removed.
         count: u64,
     },
-    /// Dropped a message that no correct node sends.
+    /// The node dropped a message that no correct node would send.
     Dropped {
-        /// Who sent it.
+        /// The sender.
         from: NodeId,
         /// What was wrong.
         what: &'static str,
     },
-    /// A follower lacks what this leader's log does not hold any more, or more of it than the state has.
+    /// A follower needs a snapshot: the entries that it lacks are gone, or larger than the state.
     NeedsSnapshot {
         /// The follower.
         peer: NodeId,
@@ -96,9 +96,9 @@ pub enum Note {
         /// The snapshot's last index.
         index: Index,
     },
-    /// Another membership is in effect.
+    /// A new membership is in effect.
     Members {
-        /// The index of its entry; 0 when a snapshot brought it.
+        /// The index of its entry; 0 if it came from a snapshot.
         index: Index,
         /// The voters.
         voters: Vec<NodeId>,
@@ -107,14 +107,14 @@ pub enum Note {
         /// Whether a change is under way.
         joint: bool,
     },
-    /// Hands leadership over.
+    /// The leader started a leadership transfer.
     Transfers {
-        /// To whom.
+        /// The target.
         to: NodeId,
     },
     /// Leadership was not handed over.
     TransferFailed {
-        /// To whom it was to go.
+        /// The target.
         to: NodeId,
     },
     /// A snapshot is installed.
@@ -126,23 +126,23 @@ pub enum Note {
     },
 }
 
-/// Why a node gives no vote, or would give none.
+/// Why a node refuses a vote or a pre-vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoVote {
-    /// It hears a leader, or is one.
+    /// The node hears a leader, or is the leader.
     HearsLeader,
-    /// It is in that term, or in a later one.
+    /// The node is already in the requested term or a later one.
     LateTerm,
-    /// Its log has what the candidate's lacks.
+    /// The node's log is newer than the candidate's.
     Lacks {
         /// Its own last entry.
         own: Position,
-        /// The candidate's.
+        /// The candidate's last entry.
         theirs: Position,
     },
-    /// It has given its vote in that term, or follows somebody.
+    /// The node has already voted in that term, or knows its leader.
     Given,
-    /// It has promised a leader to elect nobody for now.
+    /// A leader's read lease may still depend on this node not voting.
     Promised,
 }
 
@@ -160,18 +160,18 @@ impl fmt::Display for NoVote {
     }
 }
 
-/// Why a leader stopped leading without having seen a higher term.
+/// Why a leader stepped down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StepDownReason {
     /// It has not heard from a quorum for an election timeout.
     NoQuorum,
     /// Its own disk has not synced for an election timeout.
     DiskStalled,
-    /// It was told to.
+    /// It was asked to step down.
     Asked,
     /// It saw a higher term.
     HigherTerm,
-    /// It is no voter any more.
+    /// It is no longer a voter.
     Removed,
 }
 

@@ -1,4 +1,4 @@
-//! What a leader knows of one follower, and what it may send there.
+//! The leader's view of one follower, and the flow control for appends to it.
 //!
 //! ```text
 //!              accepted                       rejected, lost, disconnected
@@ -16,19 +16,19 @@ use std::time::Duration;
 use super::keeping_up::KeepingUp;
 use crate::types::{Index, Moment};
 
-/// How appends go to a follower.
+/// How the leader replicates to a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProgressState {
-    /// Where its log matches is not known: one append at a time.
+    /// The point where the logs match is unknown, so one append is sent at a time.
     Probe,
-    /// It matches: appends are pipelined.
+    /// The logs match, so appends are pipelined.
     Replicate,
-    /// Its next entry is compacted: it needs a snapshot.
+    /// The follower's next entry is compacted, so it needs a snapshot.
     Snapshot,
 }
 
 impl ProgressState {
-    /// The state's name in status.
+    /// The name shown in status output.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -39,50 +39,50 @@ impl ProgressState {
     }
 }
 
-/// An append on its way.
+/// An append in flight.
 #[derive(Debug)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub(super) struct Flight {
     pub(super) last: Index,
     bytes: usize,
-    /// The newest round of heartbeats when it was sent: an answer to a later round that does
-    /// not show its entries means that it was lost.
+    /// The newest heartbeat round when the append was sent. If the reply to a later round shows
+    /// that the follower lacks these entries, the append was lost.
     pub(super) round: u64,
     sent: Moment,
 }
 
-/// One follower.
+/// The replication state of one follower.
 #[derive(Debug)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub(crate) struct Progress {
     pub(crate) state: ProgressState,
-    /// The highest index known to be durable there. Never falls.
+    /// The highest index known to be durable on the follower. Never decreases.
     pub(crate) match_index: Index,
     /// The next entry to send.
     pub(crate) next_index: Index,
     pub(crate) connected: bool,
     pub(crate) last_contact: Moment,
-    /// The newest round of heartbeats that it answered in this term.
+    /// The newest heartbeat round that the follower answered in this term.
     pub(crate) acked_round: u64,
     pub(super) flights: VecDeque<Flight>,
     flight_bytes: usize,
-    /// In `Probe`: the append that is out, if one is.
+    /// In `Probe`, the append in flight, if any.
     pub(super) probe: Option<Flight>,
-    /// It said that it has no state under its log.
+    /// The follower reported that it has lost its state.
     pub(super) wants_snapshot: bool,
-    /// The index of the snapshot that is on its way there: the log behind it is kept.
+    /// The last index of the snapshot being sent. The entries after it are kept.
     pub(super) snapshot: Option<Index>,
-    /// It was away, and has taken neither an append nor a snapshot since then. Only then may the state
-    /// come in place of the log: there would be no end to it where others write much, and who is only
-    /// slow has watches, which go on through a log.
+    /// The follower has reconnected and has not yet accepted an append or a snapshot. Only then may
+    /// a snapshot replace a long log. Otherwise heavy writes would cause one snapshot after
+    /// another, and each would end the watches on a follower that is only slow.
     pub(super) returns: bool,
-    /// The log has all that it lacks, and it gets the state as that is shorter.
+    /// The snapshot is optional: the log has the missing entries, but the state is smaller.
     pub(super) has_choice: bool,
-    /// What follows that entry is being read from the disk for it, since then.
+    /// The pending disk read for this follower: the index that it starts after, and when it began.
     pub(super) fetching: Option<(Index, Moment)>,
     /// Since when a learner has been caught up.
     pub(super) caught_up: Option<Moment>,
-    /// When the newest round that it answered was sent.
+    /// The sending time of the newest round that the follower answered.
     pub(super) acked_sent: Moment,
     /// When an append last went out.
     appended_at: Moment,
@@ -114,16 +114,16 @@ impl Progress {
         }
     }
 
-    /// Whether a snapshot is to be sent there.
+    /// Whether the follower needs a snapshot.
     pub(crate) fn needs_snapshot(&self) -> bool {
         self.wants_snapshot || self.state == ProgressState::Snapshot
     }
 
-    /// Up to where the log need hold nothing for it: what it has, but all of it while it is to get a
-    /// snapshot, so that it finds what follows that.
+    /// The index up to which this follower does not need the log. It is 0 while a snapshot is
+    /// needed but not started, because the snapshot's last index is not known yet.
     pub(crate) fn holds(&self) -> Index {
         match self.snapshot {
-            // It may not take the state.
+            // The follower may refuse the snapshot and need the log after all.
             Some(_) if self.has_choice => self.match_index,
             Some(snapshot) => snapshot,
             None if self.needs_snapshot() => Index(0),
@@ -131,7 +131,7 @@ impl Progress {
         }
     }
 
-    /// It holds a snapshot up to `index` now: what follows is in the log again.
+    /// Records that the follower has a snapshot up to `index`, and resumes sending the log.
     pub(crate) fn snapshot_installed(&mut self, index: Index) {
         self.wants_snapshot = false;
         self.snapshot = None;
@@ -154,8 +154,8 @@ impl Progress {
         self.connected && open
     }
 
-    /// Whether the next append may wait for more to come, until `pause` after the last one. `most`
-    /// entries are a batch, which waits no longer.
+    /// Whether to delay the next append to collect more entries. The delay ends `pause` after the
+    /// previous append, or when a full batch of `most` entries is ready.
     pub(crate) fn may_wait(&self, now: Moment, pause: Duration, last: Index, most: usize) -> bool {
         let waiting = last.0.saturating_sub(self.next_index.previous().0);
         self.state == ProgressState::Replicate
@@ -163,7 +163,7 @@ impl Progress {
             && now.since(self.appended_at) < pause
     }
 
-    /// An append up to `last` went out.
+    /// Records that an append up to `last` was sent.
     pub(crate) fn sent(&mut self, last: Index, bytes: usize, round: u64, now: Moment) {
         let flight = Flight { last, bytes, round, sent: now };
         self.appended_at = now;
@@ -178,7 +178,7 @@ impl Progress {
         }
     }
 
-    /// It holds everything up to `index`.
+    /// Records that the follower has all entries up to `index`.
     pub(crate) fn accepted(&mut self, index: Index) {
         self.returns = false;
         self.match_index = self.match_index.max(index);
@@ -194,7 +194,7 @@ impl Progress {
         }
     }
 
-    /// Back to probing from `next`, but never at or below what is known to match.
+    /// Returns to probing from `next`, but never at or below the match index.
     pub(crate) fn probe_from(&mut self, next: Index) {
         self.state = ProgressState::Probe;
         self.next_index = next.max(self.match_index.next());
@@ -203,9 +203,8 @@ impl Progress {
         self.probe = None;
     }
 
-    /// Whether a rejection of the append behind `prev` says something new (a late one
-    /// must not move anything). Index 0 matches everywhere: a rejection there is of an append of
-    /// an older term.
+    /// Whether a rejection of the append after `prev` is current. A stale one must change nothing.
+    /// Index 0 always matches, so a rejection at 0 refers to an append from an older term.
     pub(crate) fn is_current_rejection(&self, prev: Index) -> bool {
         match self.state {
             _ if prev == Index(0) => false,
@@ -215,9 +214,9 @@ impl Progress {
         }
     }
 
-    /// It answered `round`, and its log ends at `last`: what was sent before that round and
-    /// does not show was lost. So was an acknowledgement that is missing since `overdue`; a
-    /// younger one may still wait for the follower's sync.
+    /// Handles the reply to heartbeat `round` from a follower whose log ends at `last`. An append
+    /// sent before that round counts as lost if its entries are missing, or if it was sent before
+    /// `overdue` and is still unacknowledged. A more recent one may be waiting for a sync.
     pub(crate) fn answered_round(&mut self, round: u64, last: Index, overdue: Moment) {
         self.acked_round = self.acked_round.max(round);
         let lost =

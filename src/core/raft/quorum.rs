@@ -1,17 +1,17 @@
-//! The one quorum function. Commits, votes, reads and check-quorum all come here.
+//! The single quorum function, used for commits, votes, reads and check-quorum.
 
-/// The largest value that a majority of the voters has reached: `values` holds one value for
-/// each voter, this node's own included. No voters: the default, so that nothing is reached.
+/// The largest value that a majority of the voters has reached. `values` has one value per voter,
+/// including this node. Without voters the result is the default value.
 ///
 /// * commit: the voters' match indexes (Raft §5.4.2)
-/// * votes: 1 for a yes, 0 otherwise; a quorum is for it when the result is 1
-/// * reads: the rounds that were confirmed
-/// * check-quorum: the moments at which each was last heard of
+/// * votes: 1 for a yes, 0 otherwise; a result of 1 wins the election
+/// * reads: the rounds that the voters have answered
+/// * check-quorum: the time of the last contact with each voter
 pub(crate) fn reached<T: Ord + Copy + Default>(values: &mut [T]) -> T {
     if values.is_empty() {
         return T::default();
     }
-    // With n voters sorted downwards, place n/2 (from 0) is reached by n/2 + 1 of them.
+    // In descending order, n/2 + 1 of the n voters have reached the value at position n/2.
     let middle = values.len() / 2;
     *values.select_nth_unstable_by(middle, |a, b| b.cmp(a)).1
 }

@@ -1,6 +1,6 @@
-//! Chance from a seed: SplitMix64 (Steele, Lea, Flood 2014). Enough for spreading timeouts.
+//! Seeded random numbers: SplitMix64 (Steele, Lea, Flood 2014). Good enough to spread timeouts.
 
-/// A generator whose whole future follows from its seed.
+/// A generator whose output depends only on its seed.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
@@ -20,8 +20,8 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number in `[0, bound)`, uniform but for a bias below 2^-32 for bounds below 2^32;
-    /// 0 for a bound of 0.
+    /// A number in `[0, bound)`, or 0 if `bound` is 0. The bias is below 2^-32 for bounds below
+    /// 2^32.
     pub fn below(&mut self, bound: u64) -> u64 {
         if bound == 0 { 0 } else { self.draw() % bound }
     }

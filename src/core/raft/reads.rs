@@ -1,18 +1,18 @@
 //! Linearizable reads without the log: ReadIndex (dissertation §6.4).
 //!
-//! A read waits until the leader has committed an entry of its own term, takes the commit
-//! index, and is confirmed by a round of heartbeats that **started after it arrived**; all
-//! reads that wait share one round. It may be answered once that index is applied. Those that come
-//! while a round is on its way wait a moment for its end, and share the next one.
+//! A read waits until the leader has committed an entry of its own term, and takes the commit
+//! index. It is confirmed by a round of heartbeats that **started after the read arrived**, and may
+//! be answered once its index is applied. All waiting reads share one round. Reads that arrive
+//! during a round wait briefly for it to end, and share the next one.
 //!
-//! A follower asks its leader for the index, with a question that is never used twice, and
-//! answers the read itself once it has applied that far: the leader's round started after the
-//! question came, which came after the read.
+//! A follower asks its leader for the index, with a request id that is never reused. It answers the
+//! read itself once it has applied that index. This is safe because the leader's round starts after
+//! the request, which is sent after the read arrived.
 //!
-//! A **lease** (dissertation §6.4.1; off unless configured) saves the round: a quorum that
-//! answered a round refuses to elect anybody for an election timeout from when it heard it, which
-//! is not before the round was sent. The lease is shorter than that by a margin for clocks of
-//! different speed, and ends with a transfer of leadership, and with a pause of this node.
+//! A **read lease** (dissertation §6.4.1; off by default) saves the round. Nodes that answer a
+//! round refuse to vote for an election timeout after they receive it, so no other leader can be
+//! elected for that long after the round was sent. The read lease is shorter by a margin for clock
+//! drift. It also ends if leadership is transferred or this process is paused.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -22,36 +22,36 @@ use super::message::Message;
 use super::node::{Node, Role};
 use crate::types::{Index, Moment, NodeId, Ticket};
 
-/// Who asks a leader.
+/// The origin of a read that the leader must confirm.
 #[derive(Clone, Copy, Debug)]
 #[cfg_attr(feature = "search", derive(Hash))]
 pub(super) enum Reader {
-    /// Somebody who waits on this node.
+    /// A request on this node.
     Here(Ticket),
-    /// A follower, with its question's number.
+    /// A follower, with the id of its ReadIndex request.
     Follower(NodeId, u64),
 }
 
-/// So many questions of one follower wait for a leader's first commit; an older one has long
-/// been given up by who asked.
+/// The most ReadIndex requests per follower that can wait for the leader's first commit. Older ones
+/// are dropped, since the follower has long given up on them.
 const QUESTIONS: usize = 64;
 
-/// For so long reads wait for the end of a round. With one at a time a busy leader answers a quarter more
-/// gets over 32 connections.
+/// How long new reads wait for the current round to end. With one round at a time, a busy leader
+/// answers 25% more gets over 32 connections.
 const SHARE_FOR: Duration = Duration::from_millis(1);
-/// Where the round before took longer, the members are far from each other, and nobody waits: there are
-/// several on their way.
+/// If the previous round took longer than this, the members are far apart. Reads then do not wait,
+/// and several rounds run at once.
 const NEAR: Duration = Duration::from_millis(2);
 
-/// The reads of one leadership.
+/// A leader's pending reads.
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub(super) struct Reads {
-    /// Arrived, and in no round yet.
+    /// Reads that are not in a round yet.
     pub(super) queued: Vec<Reader>,
-    /// In a round, oldest first.
+    /// The rounds in progress, oldest first.
     pub(super) rounds: VecDeque<Round>,
-    /// Whether the last one that ended was quick.
+    /// Whether the last completed round took less than [`NEAR`].
     pub(super) are_near: bool,
 }
 
@@ -61,22 +61,22 @@ pub(super) struct Reads {
 pub(super) struct Round {
     pub(super) number: u64,
     began: Moment,
-    /// The commit index when it began: all of these reads see at least that.
+    /// The commit index when the round began. Its reads see at least this index.
     pub(super) index: Index,
     pub(super) readers: Vec<Reader>,
 }
 
-/// The reads of a follower, for which it asks its leader.
+/// A follower's pending reads, which need an index from the leader.
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub(super) struct Asking {
-    /// Arrived, and not asked for yet.
+    /// Reads for which no request has been sent yet.
     queued: Vec<Ticket>,
-    /// Asked for, by the question's number.
+    /// The requests in flight, by id.
     sent: BTreeMap<u64, Question>,
 }
 
-/// One question to the leader, for all reads that came since the one before.
+/// One ReadIndex request, shared by all reads that arrived since the previous one.
 #[derive(Debug)]
 #[cfg_attr(feature = "search", derive(Clone))]
 struct Question {
@@ -95,12 +95,12 @@ impl Reads {
         self.queued.is_empty() && self.rounds.is_empty()
     }
 
-    /// Whether a round is on its way that may end at any moment.
+    /// Whether a round in progress is expected to end very soon.
     pub(super) fn await_a_round(&self, now: Moment) -> bool {
         self.are_near && self.rounds.back().is_some_and(|round| now.since(round.began) < SHARE_FOR)
     }
 
-    /// Every read that waits on this node.
+    /// The tickets of all local reads that are pending.
     pub(super) fn into_tickets(self) -> Vec<Ticket> {
         let rounds = self.rounds.into_iter().flat_map(|round| round.readers);
         let here = |reader| match reader {
@@ -112,7 +112,7 @@ impl Reads {
 }
 
 impl Node {
-    /// A leader takes them into its next round, a follower into its next question.
+    /// Queues reads for a leader's next round, or for a follower's next ReadIndex request.
     pub(super) fn read(&mut self, tickets: Vec<Ticket>) {
         match (&mut self.role, self.leader) {
             (Role::Leader(leader), _) => {
@@ -134,7 +134,7 @@ impl Node {
         let commit = self.commit;
         let Role::Leader(leader) = &mut self.role else { return };
         let settled = commit >= leader.term_start;
-        // Before that this leader may not know all that earlier ones have committed (Raft §8).
+        // Until its first commit, a leader may not know the true commit index (Raft §8).
         if leader.reads.queued.is_empty() || !settled || leader.reads.await_a_round(now) {
             return;
         }
@@ -170,7 +170,7 @@ impl Node {
         }
     }
 
-    /// A follower asks. Who does not lead says nothing: the follower gives up by itself.
+    /// Queues a follower's ReadIndex request. A non-leader ignores it, and the follower times out.
     pub(super) fn read_index_asked(&mut self, from: NodeId, id: u64) {
         let Role::Leader(leader) = &mut self.role else { return };
         let queued = &mut leader.reads.queued;
@@ -183,7 +183,7 @@ impl Node {
         queued.push(Reader::Follower(from, id));
     }
 
-    /// Answers reads at once while the lease holds; else as any other read.
+    /// Answers reads at once if the read lease is valid, and otherwise queues them as usual.
     pub(super) fn lease_read(&mut self, now: Moment, tickets: Vec<Ticket>) {
         if !self.holds_lease(now) {
             return self.read(tickets);
@@ -192,16 +192,16 @@ impl Node {
         self.out.reads.extend(tickets.into_iter().map(|ticket| (ticket, commit)));
     }
 
-    /// Whether this node leads, and has applied all that was in its log before its term.
+    /// Whether this node is the leader and has applied all entries of earlier terms.
     #[must_use]
     pub fn has_applied_what_was_before(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.term_start <= self.applied_index())
     }
 
-    /// Whether a quorum elects nobody for a while yet, if clocks differ in speed by no more than the margin.
+    /// Whether the read lease is valid. This assumes that clock drift stays within the margin.
     fn holds_lease(&self, now: Moment) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
-        // While leadership is handed over, voters elect its target in spite of what they promised.
+        // During a leadership transfer, voters elect the target despite their promise.
         if !self.config.lease_reads
             || leader.transfer.is_some()
             || self.commit < leader.term_start
@@ -219,19 +219,19 @@ impl Node {
 
     // ---- a follower ----
 
-    /// Asks the leader for everyone who waits, and gives up what it does not answer.
+    /// Sends one ReadIndex request for all queued reads, and refuses reads whose request timed out.
     pub(super) fn ask_read_index(&mut self, now: Moment) {
         let Some(to) = self.leader.filter(|leader| *leader != self.config.id) else { return };
         if !self.asking.queued.is_empty() {
             let tickets = std::mem::take(&mut self.asking.queued);
-            // Not a counter: a process that starts again must not use a number again.
+            // A counter would repeat its ids after a restart, so the id is random.
             let id = self.random.draw() >> 3;
             let until = now + self.config.election_timeout;
             self.asking.sent.insert(id, Question { tickets, until });
             let term = self.term();
             self.send(to, Message::ReadIndex { term, id });
         }
-        // The question or its answer is lost, or who was asked leads no more.
+        // The request or its reply was lost, or the recipient is no longer the leader.
         let late = self.asking.sent.iter().filter(|(_, question)| now >= question.until);
         let late: Vec<u64> = late.map(|(id, _)| *id).collect();
         for id in late {
@@ -241,14 +241,14 @@ impl Node {
         }
     }
 
-    /// The leader has confirmed the index. What is left is to apply that far.
+    /// Releases the reads of a confirmed request. They are answered once `index` is applied.
     pub(super) fn read_index_answered(&mut self, id: u64, index: Index) {
         if let Some(question) = self.asking.sent.remove(&id) {
             self.out.reads.extend(question.tickets.into_iter().map(|ticket| (ticket, index)));
         }
     }
 
-    /// The leader that was asked is not this node's leader any more.
+    /// Refuses this follower's pending reads, because its leader has changed.
     pub(super) fn stop_asking(&mut self) {
         let Asking { queued, sent } = std::mem::take(&mut self.asking);
         let sent = sent.into_values().flat_map(|question| question.tickets);

@@ -1,4 +1,4 @@
-//! When whoever ticks a node may sleep: nothing is under way, and what comes next comes with the time.
+//! How long an idle node can go without a tick.
 
 use super::leader::Leader;
 use super::node::{Node, Role};
@@ -6,9 +6,11 @@ use super::progress::{Progress, ProgressState};
 use crate::types::{Index, MemberRole, Moment};
 
 impl Node {
-    /// Until when a drain finds nothing to do, if no fact comes in before; nothing while something is under way.
-    /// Hardly further away than a heartbeat: a much longer gap between drains would be taken for this node's own
-    /// absence. But behind the next one, where there is room for that, as that is a drain, too.
+    /// When the next drain is needed if no input arrives; `None` while work is in progress.
+    ///
+    /// The delay is at most one heartbeat or a quarter of the election timeout, whichever is
+    /// longer. A much longer gap would be mistaken for a pause of this process. A slightly longer
+    /// one saves a wake-up, because the next heartbeat causes a drain anyway.
     #[must_use]
     pub fn rests_until(&self, now: Moment) -> Option<Moment> {
         let due = match &self.role {
@@ -21,7 +23,7 @@ impl Node {
         due.map(|due| due.min(now + longest))
     }
 
-    /// Whether the log, the disk, the state and the checkpoints are where they should be, and nobody waits.
+    /// Whether all entries are durable and applied, and no checkpoint or request is pending.
     fn is_level(&self) -> bool {
         let last = self.log.last().index;
         self.log.durable() == last
@@ -49,7 +51,7 @@ impl Node {
     }
 }
 
-/// Whether a follower has all, or cannot be reached, and the disk owes nothing for it.
+/// Whether a follower is up to date or disconnected, and no disk read is pending for it.
 fn rests(progress: &Progress, last: Index) -> bool {
     let has_all = progress.state == ProgressState::Replicate && progress.match_index == last;
     progress.fetching.is_none() && (!progress.connected || (has_all && !progress.wants_snapshot))

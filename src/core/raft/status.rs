@@ -1,4 +1,4 @@
-//! What a node says of itself.
+//! The status that a node reports.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub struct Status {
     pub commit: Index,
     /// Its applied index.
     pub applied: Index,
-    /// The highest commit index that it knows of; beyond its own where it lacks entries.
+    /// The highest commit index that the node has seen. It exceeds `commit` if entries are missing.
     pub known_commit: Index,
     /// Whether it has applied what it knew to be committed a heartbeat ago.
     pub caught_up: bool,
@@ -29,36 +29,36 @@ pub struct Status {
     pub first_index: Index,
     /// The last index in its log.
     pub last_index: Index,
-    /// The terms of the newest entries in its log, the last one at the end.
+    /// The terms of the newest entries in the log, in log order.
     pub newest_terms: Vec<Term>,
     /// Everything up to here is on its disk.
     pub durable_index: Index,
-    /// Since when its disk has had something to do and said nothing; nothing where all is durable.
+    /// Since when the disk has had pending writes without completing one; `None` if it has none.
     pub disk_silent_since: Option<Moment>,
     /// The members.
     pub membership: Membership,
-    /// What this node knows of the entry that added it: its index, 0 where it is no member or one
-    /// of the first start; nothing where it knows no members. Where its removal is the newest in
-    /// the log and not known to be committed, it still counts as the member that it was: the others
-    /// may lack the removal, and need this node to complete it.
+    /// The index of the entry that added this node. It is 0 for a founding member or a non-member,
+    /// and `None` if the node knows no members. A node still counts as a member until it knows that
+    /// its removal is committed: the others may lack that entry and need this node to complete the
+    /// change.
     pub added: Option<Index>,
     /// Whether that membership is committed.
     pub membership_committed: bool,
-    /// When it last heard of the leader; as a leader: when a quorum last heard of it.
+    /// When the node last heard from the leader or, as the leader, from a quorum.
     pub leader_contact: Option<Moment>,
     /// Whether it leads and has committed an entry of its term.
     pub settled: bool,
-    /// Its followers, filled on a leader.
+    /// The followers; empty unless this node is the leader.
     pub followers: Vec<Follower>,
     /// The newest durable checkpoint holds everything up to here; 0 before the first.
     pub checkpoint_index: Index,
     /// The bytes of the log in memory.
     pub log_bytes: usize,
-    /// The first index that a snapshot from another member must hold to be of use here.
+    /// The lowest last index of a snapshot that this node can use.
     pub snapshot_floor: Index,
-    /// There is no state under the log: nothing is applied before a snapshot comes.
+    /// The node has lost its state, and applies nothing until it gets a snapshot.
     pub lacks_state: bool,
-    /// To whom leadership is being handed over.
+    /// The target of the leadership transfer in progress.
     pub transfers_to: Option<NodeId>,
     /// The other members to which it has no connection.
     pub disconnected: Vec<NodeId>,
@@ -66,21 +66,21 @@ pub struct Status {
     pub election_timeout: Duration,
 }
 
-/// The names of the roles.
+/// A node's role, without the role's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoleKind {
-    /// Follows.
+    /// Follows a leader, or waits for one.
     Follower,
     /// Asks for pre-votes.
     PreCandidate,
-    /// Campaigns.
+    /// Asks for votes.
     Candidate,
-    /// Leads.
+    /// Leads the cluster.
     Leader,
 }
 
 impl RoleKind {
-    /// The name in status.
+    /// The name shown in status output.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -97,42 +97,42 @@ impl RoleKind {
 pub struct Follower {
     /// The follower.
     pub id: NodeId,
-    /// The highest index known to be durable there.
+    /// The highest index known to be durable on the follower.
     pub match_index: Index,
     /// The next entry to send.
     pub next_index: Index,
-    /// How appends go there.
+    /// How the leader replicates to the follower.
     pub state: ProgressState,
-    /// Whether a connection to it stands.
+    /// Whether the follower is connected.
     pub connected: bool,
-    /// When it was last heard of.
+    /// When the leader last heard from the follower.
     pub last_contact: Moment,
     /// Whether it is known to store the leader's entries in time.
     pub keeps_up: bool,
 }
 
-/// Of so many entries the terms are told.
+/// The most terms in [`Status::newest_terms`].
 const NEWEST: usize = 14;
 
-/// A disk that says nothing for so long hangs.
+/// A disk counts as hung if it completes no write for this long.
 const HANGS: Duration = Duration::from_secs(1);
 
 impl Status {
-    /// Whether its disk hangs. Its leader sends it only so much that is not durable, so what is new does
-    /// not reach its state then, though it knows its leader.
+    /// Whether the node's disk is hung. The leader limits unacknowledged entries, so new writes
+    /// stop reaching such a node even though it hears the leader.
     #[must_use]
     pub fn disk_hangs(&self, now: Moment) -> bool {
         self.disk_silent_since.is_some_and(|since| now.since(since) >= HANGS)
     }
 
-    /// Whether what is new reaches its state, as far as it knows: it knows a leader, has a state, and
-    /// its disk answers.
+    /// Whether new writes can reach this node's state: it knows a leader, it has a state, and its
+    /// disk responds.
     #[must_use]
     pub fn is_kept_up(&self, now: Moment) -> bool {
         self.leader.is_some() && !self.lacks_state && !self.disk_hangs(now)
     }
 
-    /// A node's state as it is now, for those who show it: nothing decides by it.
+    /// Collects a node's current status. Raft itself never reads it.
     pub(super) fn of(node: &Node) -> Self {
         let (role, followers, settled) = match &node.role {
             Role::Follower => (RoleKind::Follower, vec![], false),

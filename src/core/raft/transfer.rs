@@ -1,6 +1,6 @@
-//! Handing leadership over (dissertation §3.10): the leader takes no more proposals, waits until
-//! the target holds its log and everyone who waited on it is answered, then tells the target to
-//! campaign at once. So a planned change of leader costs no write an unknown outcome.
+//! Leadership transfer (dissertation §3.10). The leader stops accepting proposals, and waits until
+//! the target has its whole log and all pending writes are committed. It then asks the target to
+//! campaign at once. A planned change of leader therefore leaves no write with an unknown outcome.
 
 use super::effects::Refusal;
 use super::message::Message;
@@ -13,15 +13,15 @@ use crate::types::{Moment, NodeId, Ticket};
 pub(super) struct Transfer {
     pub(super) to: NodeId,
     ticket: Ticket,
-    /// Given up then.
+    /// When the transfer is abandoned.
     deadline: Moment,
-    /// When the target was last told.
+    /// When TimeoutNow was last sent to the target.
     told: Option<Moment>,
 }
 
 impl Node {
-    /// An operator wants it, or a node that is about to stop. The ticket ends when the target leads, or when
-    /// that has failed.
+    /// Starts a transfer, for an operator or before a shutdown. The ticket is answered when the
+    /// target leads or the transfer has failed.
     pub(super) fn transfer_leadership(&mut self, now: Moment, ticket: Ticket, to: Option<NodeId>) {
         match self.judge_transfer(to) {
             Err(refusal) => self.out.refused.push((ticket, refusal)),
@@ -35,7 +35,7 @@ impl Node {
         }
     }
 
-    /// To whom it goes; `None` where there is nothing to do.
+    /// Chooses and checks the target. Returns `None` if there is nothing to do.
     fn judge_transfer(&self, to: Option<NodeId>) -> Result<Option<NodeId>, Refusal> {
         let Role::Leader(leader) = &self.role else {
             return Err(self.leader.map_or(Refusal::NoLeader, Refusal::NotLeader));
@@ -43,7 +43,7 @@ impl Node {
         if let Some(transfer) = &leader.transfer {
             return Err(Refusal::Transferring(transfer.to));
         }
-        // It leads already.
+        // The target is already the leader.
         if to == Some(self.config.id) {
             return Ok(None);
         }
@@ -52,8 +52,8 @@ impl Node {
         if votes { Ok(Some(to)) } else { Err(Refusal::NoTarget) }
     }
 
-    /// A leader's part of the drain: tells the target once it has the whole log, and with each heartbeat
-    /// again, as that may be lost.
+    /// Runs in each drain of a leader. Sends TimeoutNow once the target has the whole log, and
+    /// repeats it every heartbeat in case it is lost.
     pub(super) fn drive_transfer(&mut self, now: Moment) {
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(transfer) = &mut leader.transfer else { return };
@@ -64,20 +64,21 @@ impl Node {
         }
         let last = self.log.last().index;
         let level = leader.progress.get(&to).is_some_and(|progress| progress.match_index == last);
-        // Nobody must be left waiting on this leadership: all is committed and handed out.
+        // No write may be left pending: every entry must be committed and handed out.
         let answered = self.applying.handed == last;
         let again = transfer.told.is_none_or(|told| now.since(told) >= self.config.heartbeat);
         if again && answered && level {
             transfer.told = Some(now);
-            // Whoever is told may win at any time from now on, whatever becomes of the transfer:
-            // its voters do not keep their promise for it. No lease in this term any more.
+            // From now on the target may win at any time, even if the transfer is abandoned,
+            // because voters ignore their promise for it. So the read lease ends for this term.
             leader.lease_from = Moment(u64::MAX);
             let term = self.term();
             self.send(to, Message::TimeoutNow { term });
         }
     }
 
-    /// It took too long, or the target is no voter any more. This node takes proposals again.
+    /// Abandons a transfer that timed out or whose target is no longer a voter. The leader accepts
+    /// proposals again.
     fn give_up_transfer(&mut self) {
         let Role::Leader(leader) = &mut self.role else { return };
         if let Some(transfer) = leader.transfer.take() {
@@ -86,8 +87,8 @@ impl Node {
         }
     }
 
-    /// This leadership is over in the middle of a transfer. A higher term may be the target's, or
-    /// anybody's: who leads in it tells.
+    /// Handles the end of leadership during a transfer. A higher term may come from the target or
+    /// from any other node, so the result is open until the new leader is known.
     pub(super) fn await_successor(&mut self, transfer: Transfer, why: StepDownReason) {
         if why == StepDownReason::HigherTerm {
             let deadline = transfer.deadline + self.config.election_timeout;
@@ -97,7 +98,7 @@ impl Node {
         }
     }
 
-    /// Ends the transfer that waits for the next leader, in doubt.
+    /// Reports a transfer that is still waiting for the next leader as failed.
     pub(super) fn forget_successor(&mut self) {
         if let Some(Transfer { to, ticket, .. }) = self.handed_over.take() {
             self.note(Note::TransferFailed { to });
@@ -105,7 +106,7 @@ impl Node {
         }
     }
 
-    /// Ends the transfer that waits for the next leader: when there is one, or in time.
+    /// Completes or fails the waiting transfer once a leader is known or its deadline has passed.
     pub(super) fn judge_successor(&mut self, now: Moment) {
         let Some(Transfer { to, ticket, deadline, .. }) = self.handed_over else { return };
         match self.leader {
@@ -118,8 +119,8 @@ impl Node {
         }
     }
 
-    /// The leader asks this node to take over. It campaigns without pre-votes, which all who hear the leader
-    /// would refuse; its requests for votes say why they come.
+    /// Campaigns at the leader's request. Pre-votes are skipped, because nodes that hear the leader
+    /// would refuse them. The vote requests are marked as part of a transfer.
     pub(super) fn timeout_now(&mut self, now: Moment, from: NodeId) {
         let follows = matches!(self.role, Role::Follower) && self.leader == Some(from);
         if follows && self.may_campaign(now) {

@@ -1,10 +1,10 @@
-//! Reading entries back while the log is in use: for a follower that lacks what the leader's
-//! memory does not hold any more.
+//! Reads entries from the log while it is in use, for a follower that lacks entries that are no
+//! longer in the leader's memory.
 //!
-//! The segments may hold an index more than once, where a tail was replaced. What counts is the
-//! one whose term the log has there now. It is in the last segment that holds an entry of that index
-//! or a lower one, and lies behind every place at which the log was shorter than that: so the newest
-//! such place is where reading begins.
+//! After a truncation the segments may contain an index more than once. The valid copy is the one
+//! with the term that the log now has at that index. It is in the last segment that contains this
+//! index or a lower one, after every point at which the log was shorter. Reading starts at the
+//! latest such point.
 
 use std::collections::BTreeMap;
 
@@ -15,21 +15,21 @@ use super::write::Wal;
 use crate::store::{Fetched, StoreError};
 use crate::types::{Entry, Index};
 
-/// A segment has about so many places where reading may begin.
+/// The approximate number of offsets per segment at which reading can start.
 const PLACES: u64 = 256;
 
-/// Where entries are in the segments, one of some.
+/// A sparse map from entry indexes to offsets in the segments.
 #[derive(Debug)]
 pub(super) struct Places {
-    /// The bytes between two of a segment, at least.
+    /// The minimum distance in bytes between two recorded offsets of a segment.
     step: u64,
     segments: BTreeMap<u64, Inside>,
 }
 
-/// Where entries are in a segment.
+/// The recorded offsets of one segment.
 #[derive(Debug)]
 struct Inside {
-    /// The lowest index in it.
+    /// The lowest index in the segment.
     lowest: Index,
     /// The log's last index before a record, and the record's offset.
     places: Vec<(Index, u64)>,
@@ -40,7 +40,7 @@ impl Places {
         Self { step: segment_bytes / PLACES, segments: BTreeMap::new() }
     }
 
-    /// The record at that offset bears that entry.
+    /// Notes that the record at `offset` contains the entry `index`.
     pub(super) fn pass(&mut self, sequence: u64, offset: u64, index: Index) {
         let new = || Inside { lowest: index, places: Vec::new() };
         let inside = self.segments.entry(sequence).or_insert_with(new);
@@ -51,8 +51,8 @@ impl Places {
         }
     }
 
-    /// The segment that holds an entry, where to begin in it, and about where to end for all up to
-    /// `until`, if that is known.
+    /// Returns the segment that contains `wanted`, the offset to start reading at, and, if known,
+    /// an offset after the entry `until`.
     fn around(&self, wanted: Index, until: Index) -> Option<(u64, u64, Option<u64>)> {
         let mut segments = self.segments.iter().rev();
         let (sequence, Inside { places, .. }) =
@@ -65,14 +65,15 @@ impl Places {
         Some((*sequence, from, end))
     }
 
-    /// The segments before that one are gone.
+    /// Forgets the segments before `sequence`.
     pub(super) fn let_go_before(&mut self, sequence: u64) {
         self.segments = self.segments.split_off(&sequence);
     }
 }
 
 impl Wal {
-    /// The entries in `(after, to]` that are in one segment, as many as fit, at least one.
+    /// Reads entries in `(after, to]` from one segment: as many as fit the limits, but at least
+    /// one.
     pub(super) fn read_back(
         &self,
         after: Index,
@@ -90,7 +91,7 @@ impl Wal {
         let path = format::path(sequence);
         let file = self.fs.open(&path, false).map_err(|error| io("open", &path, &error))?;
         let length = file.len().map_err(|error| io("read", &path, &error))?;
-        // Most often enough for all that is wanted, and what lies before it.
+        // Usually enough for the wanted entries and the records before them.
         let most = bytes as u64 + 2 * self.places.step + 2 * RECORD as u64;
         let mut window = end.map_or(most, |end| most.min(end - from));
         loop {
@@ -112,7 +113,7 @@ impl Wal {
         }
     }
 
-    /// The wanted entries among the whole records of a part of a segment.
+    /// Extracts the wanted entries from the complete records in a part of a segment.
     fn entries_in(
         &self,
         part: &Bytes,

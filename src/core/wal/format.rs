@@ -1,4 +1,4 @@
-//! The bytes of segments and records. Integers are little-endian.
+//! The binary format of segments and records. Integers are little-endian.
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -9,10 +9,10 @@ use crate::types::{Entry, HardState, Index, NodeId, Payload, Position, Term};
 
 /// The directory of the segments.
 pub(super) const DIR: &str = "log";
-/// The bytes of a segment's header: a page of its own, never written again, so that no record's
-/// sector is shared with it.
+/// The size of a segment's header. It fills a page and is never rewritten, so it shares no sector
+/// with a record.
 pub(super) const HEADER: usize = 4_096;
-/// The bytes of a record's header.
+/// The size of a record's header.
 pub(super) const RECORD: usize = 32;
 /// The first eight bytes of a segment.
 const MAGIC: &[u8; 8] = b"QRTE-WAL";
@@ -26,12 +26,12 @@ pub(super) fn path(sequence: u64) -> String {
 
 /// The file that names the first segment, once the log has been trimmed.
 pub(super) const FIRST: &str = "log/first";
-/// What it is written as before it takes that name.
+/// The temporary name under which [`FIRST`] is written.
 pub(super) const NEW_FIRST: &str = "log/first.new";
-/// Its first eight bytes.
+/// The first eight bytes of [`FIRST`].
 const FIRST_MAGIC: &[u8; 8] = b"QRTE-1ST";
 
-/// The content of that file.
+/// Encodes the content of [`FIRST`].
 pub(super) fn encode_first(identity: &Identity, sequence: u64) -> Vec<u8> {
     let mut out = FIRST_MAGIC.to_vec();
     out.extend_from_slice(&sequence.to_le_bytes());
@@ -40,21 +40,21 @@ pub(super) fn encode_first(identity: &Identity, sequence: u64) -> Vec<u8> {
     out
 }
 
-/// The first segment's number, if that file is whole.
+/// Decodes the first segment's number from [`FIRST`]; `None` if the file is damaged.
 pub(super) fn decode_first(identity: &Identity, bytes: &[u8]) -> Option<u64> {
     let sequence = number(bytes, 8)?;
     (bytes == encode_first(identity, sequence)).then_some(sequence)
 }
 
-/// What the name of a segment ends with that was trimmed and waits to be used again.
+/// The file name suffix of a spare: a trimmed segment that is kept for reuse.
 const SPARE: &str = ".spare";
 
-/// The path of a segment that was trimmed and waits to be used again.
+/// The path of a spare.
 pub(super) fn spare_path(sequence: u64) -> String {
     format!("{DIR}/{sequence:020}{SPARE}")
 }
 
-/// Whether that is the file name of one.
+/// Whether `name` is the file name of a spare.
 pub(super) fn is_spare(name: &str) -> bool {
     name.ends_with(SPARE)
 }
@@ -64,24 +64,24 @@ pub(super) fn sequence_of(name: &str) -> Option<u64> {
     name.strip_suffix(".wal")?.parse().ok()
 }
 
-/// An error of the operating system, with the file that it concerns.
+/// Converts an I/O error, adding the operation and the file.
 pub(super) fn io(action: &'static str, path: &str, error: &std::io::Error) -> StoreError {
     let full = error.kind() == std::io::ErrorKind::StorageFull;
     StoreError::Io { action, path: path.to_owned(), error: error.to_string(), full }
 }
 
-/// What a record is.
+/// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Entry = 1,
-    /// Entries from an index on are no longer there.
+    /// Removes the entries from an index on.
     Truncate = 2,
     HardState = 3,
     /// The segment ends here; another follows.
     Seal = 4,
-    /// Nothing; vouches for what was synced before it.
+    /// An empty record, which shows that the records before it were synced.
     Mark = 5,
-    /// The log begins anew, behind a snapshot's last entry.
+    /// The log restarts after a snapshot's last entry.
     Reset = 6,
 }
 
@@ -99,8 +99,8 @@ impl Kind {
     }
 }
 
-/// What the checksums of a segment's records begin with. It depends on the disk's random
-/// incarnation, so nobody can put bytes into a value that pass for a record.
+/// The checksum seed for a segment's records. It depends on the disk's random incarnation, so a
+/// client cannot craft a value that looks like a valid record.
 pub(super) fn seed(identity: &Identity, sequence: u64) -> u64 {
     let numbers = [identity.cluster, identity.node.0, identity.incarnation, sequence];
     xxh3_64(&numbers.map(u64::to_le_bytes).concat())
@@ -114,16 +114,16 @@ pub(super) struct Header {
     /// The last entry before this segment.
     pub(super) base: Position,
     pub(super) hard_state: HardState,
-    /// Whether the file was another segment before, whose bytes lie where none of this one do yet.
+    /// Whether the file is a reused segment, with old data after the last record.
     pub(super) reused: bool,
 }
 
-/// Why a header is not one.
+/// Why a header cannot be decoded.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum BadHeader {
-    /// Cut short, never written, or rotten.
+    /// The header is truncated, corrupt, or was never written.
     Damaged,
-    /// Of another format.
+    /// The header has this unsupported format.
     Format(u64),
 }
 
@@ -177,7 +177,7 @@ impl Header {
     }
 }
 
-/// A record that is whole in itself; whether it belongs where it is, its chain tells.
+/// A record with a valid checksum. Its `chain` shows whether it belongs at its position.
 #[derive(Clone, Debug)]
 pub(super) struct Record {
     pub(super) kind: Kind,
@@ -185,7 +185,7 @@ pub(super) struct Record {
     pub(super) synced: u64,
     pub(super) checksum: u64,
     pub(super) payload: Bytes,
-    /// The bytes it takes, header and padding included.
+    /// The size on disk, including header and padding.
     pub(super) size: usize,
 }
 
@@ -193,12 +193,12 @@ fn padded(length: usize) -> usize {
     length.next_multiple_of(8)
 }
 
-/// The bytes that a record with such a payload takes.
+/// The size on disk of a record with `payload` bytes of payload.
 pub(super) fn record_size(payload: usize) -> usize {
     RECORD + padded(payload)
 }
 
-/// Adds a record; its checksum, which is the next one's chain.
+/// Appends a record to `out`. Returns its checksum, which is the next record's `chain`.
 pub(super) fn encode_record(
     out: &mut Vec<u8>,
     kind: Kind,
@@ -224,7 +224,7 @@ pub(super) fn encode_record(
     checksum
 }
 
-/// Over everything but the checksum itself. Never 0, so that zeros are never a record.
+/// Covers the whole record except the checksum field. Never 0, so zeros are never a valid record.
 fn checksum(record: &[u8], seed: u64) -> u64 {
     let head = xxh3_64_with_seed(record.get(..24).unwrap_or_default(), seed);
     let body = xxh3_64_with_seed(record.get(RECORD..).unwrap_or_default(), head);
@@ -244,7 +244,7 @@ fn decode_head(head: &[u8]) -> Option<(Kind, usize)> {
     Some((Kind::of(kind)?, u32::from_le_bytes([a, b, c, d]) as usize))
 }
 
-/// The record at an offset, if there is a whole one.
+/// Decodes the record at `offset`, if it is complete and its checksum is valid.
 pub(super) fn decode_record(file: &Bytes, offset: usize, seed: u64) -> Option<Record> {
     let (kind, length) = decode_head(file.get(offset..offset + RECORD)?)?;
     let size = record_size(length);
@@ -263,7 +263,7 @@ fn number(bytes: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_le_bytes(bytes.get(at..at + 8)?.try_into().ok()?))
 }
 
-/// Adds an entry's payload bytes: term, index, kind, content.
+/// Appends an entry to `out` as a record's payload: term, index, kind, content.
 ///
 /// # Panics
 /// Never: a write into memory does not fail.
@@ -297,7 +297,7 @@ pub fn decode_entry(bytes: &Bytes) -> Option<Entry> {
     Some(Entry { term, index, payload })
 }
 
-/// The index of the entry that a record bears, where it bears one.
+/// The index of the entry in a record; `None` for other kinds of record.
 pub(super) fn entry_index(kind: Kind, payload: &[u8]) -> Option<Index> {
     (kind == Kind::Entry).then(|| number(payload, 8).map(Index)).flatten()
 }

@@ -1,7 +1,7 @@
-//! The write-ahead log: where a node's entries, term and vote live on disk.
+//! The write-ahead log, which stores a node's entries, term and vote on disk.
 //!
-//! Segments of one directory, numbered without a gap. Each begins with a header that says whose
-//! it is and where the log stood, and goes on with records, written once, in order:
+//! The log is a directory of consecutively numbered segments. Each starts with a header that
+//! identifies the node and the log position. Records follow; each is written once, in order:
 //!
 //! ```text
 //!  log/00000000000000000001.wal
@@ -11,52 +11,51 @@
 //!  record:  length 4 │ kind 1 │ 0 3 │ chain 8 │ synced 8 │ checksum 8 │ payload, padded to 8
 //! ```
 //!
-//! * Integers are little-endian; checksums are xxh3, 64 bits. Those of records begin with a seed
-//!   made from the disk's random incarnation and the segment's number, so no value that a client
-//!   writes can pass for a record.
-//! * The *header* has: magic, format, cluster, node, incarnation, the segment's number, the last
-//!   entry before it, the term and vote at its beginning, whether the file was another segment
-//!   before, and a checksum. It is durable, and so is the file's name, before the segment is used,
-//!   and it is never written again.
+//! * Integers are little-endian, and checksums are 64-bit xxh3. Record checksums are seeded with
+//!   the disk's random incarnation and the segment's number, so a client's value cannot be mistaken
+//!   for a record.
+//! * The *header* contains: magic, format, cluster, node, incarnation, the segment's number, the
+//!   last entry before it, the term and vote at its start, whether the file is reused, and a
+//!   checksum. The header and the file's name are durable before the segment is used. The header is
+//!   never rewritten.
 //! * A *record* is an entry, a truncation, a term and vote, a seal, a mark or a reset.
-//! * `chain` is the checksum of the record before (of the header, for the first), so a record
-//!   is valid only behind the one it was written behind.
-//! * `synced` is the offset up to which this segment was known to be durable when the record
-//!   was written. It tells a torn tail from damage: a hole *below* some later record's
-//!   `synced` was durable once and has been lost; a hole above all of them never was.
-//! * Where no record follows a sync soon, a *mark* does (an empty record), written and not synced,
-//!   so that even the last batch is usually vouched for.
-//! * A segment that is full ends with a *seal*, synced before the next one is made.
-//! * A *reset* says that a snapshot was installed: what was before it does not count, and the
-//!   log goes on behind the snapshot's last entry.
-//! * Behind whatever was written last there is an empty record header, 32 zeros. Behind that are
-//!   more zeros, written in advance so that a sync changes no metadata; or, where the file was
-//!   another segment before and was trimmed, the bytes of that one. They cannot pass for records
-//!   of this one, whose seed is another. Up to three trimmed files wait for that as `NUMBER.spare`:
-//!   filling new ones with zeros first would write every byte twice.
-//! * Once the log has been *trimmed*, the file `log/first` names the first segment. It is
-//!   replaced durably before anything is removed, so a crash between two removals leaves
-//!   segments that do not count, and a missing first segment is noticed. The removal itself is
-//!   in small steps: a file system takes many milliseconds for a whole segment, and syncs wait.
+//! * `chain` is the checksum of the previous record, or of the header for the first record. A
+//!   record is therefore valid only after its original predecessor.
+//! * `synced` is the offset up to which the segment was durable when the record was written. It
+//!   distinguishes a torn tail from damage. A hole *below* a later record's `synced` is lost data;
+//!   a hole above all of them was never durable.
+//! * A *mark* is an empty record. It is written, but not synced, if no other record follows a sync
+//!   soon. So even the last batch usually has a later record that shows it was durable.
+//! * A *seal* ends a full segment, and is synced before the next segment is created.
+//! * A *reset* records that a snapshot was installed. Earlier entries are obsolete, and the log
+//!   continues after the snapshot's last entry.
+//! * The last record is followed by an empty record header of 32 zeros. In a new file more zeros
+//!   follow, written in advance so that a sync changes no metadata. In a reused file the old
+//!   segment's data follows, whose checksums are invalid under the new seed. Up to three trimmed
+//!   files are kept for reuse as `NUMBER.spare`, because zero-filling writes every byte twice.
+//! * Once the log has been *trimmed*, the file `log/first` names the first segment. It is replaced
+//!   durably before any segment is removed. Segments left by a crash during a trim are therefore
+//!   ignored, and a missing first segment is detected. Files are removed in small steps, because
+//!   removing a whole segment would delay syncs by many milliseconds.
 //!
-//! # What it promises
+//! # Guarantees
 //!
-//! * After `sync` returns, everything staged before survives a loss of power.
-//! * One write and one `fdatasync` for each `sync`, however much is staged; none for nothing, and
-//!   two more of each when a segment is full.
-//! * Recovery gives exactly what was synced, and perhaps some of what was staged after it, in
-//!   order; or it says what is damaged and where. It never shortens what was synced.
-//! * After an error the log is of no more use: every later call gives that error (the kernel
-//!   may have dropped the pages that it could not write).
+//! * After `sync` returns, everything staged before it survives a power loss.
+//! * Each `sync` costs one write and one `fdatasync`, however much is staged. It costs nothing if
+//!   nothing is staged, and two more of each when a segment is full.
+//! * Recovery returns everything that was synced, possibly followed by a prefix of the later
+//!   changes. Otherwise it reports the damage and its location. It never drops synced data.
+//! * After an error every later call returns the same error, because the kernel may have dropped
+//!   the pages that it could not write.
 //!
-//! # What it leaves out
+//! # Limitations
 //!
-//! * Trimming within a segment: whole segments go, and only where none behind them removes
-//!   entries from before its own beginning.
-//! * The last segment as a whole: if its file is removed, or cut inside its header, the log ends
-//!   with the seal before it, as if the segment had never been made. Nothing else names it.
-//! * One kind of damage is taken for a torn tail: if the last batch before a loss of power rots
-//!   *and* its mark had not reached the disk, nothing vouches for it.
+//! * Trimming removes only whole segments, and keeps a segment as long as a later one truncates
+//!   entries in it.
+//! * The loss of the entire last segment is not detected, because nothing refers to it. If its file
+//!   is removed or cut inside the header, the log ends at the previous seal.
+//! * One kind of damage is mistaken for a torn tail: the last batch before a power loss is
+//!   corrupted, *and* its mark had not reached the disk.
 
 mod fetch;
 mod format;
@@ -76,7 +75,7 @@ pub use replay::{Keep, Replay, Replayed};
 pub use terms::Terms;
 pub use write::Wal;
 
-/// Whose log it is.
+/// The owner of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster's id.
@@ -87,19 +86,19 @@ pub struct Identity {
     pub incarnation: u64,
 }
 
-/// How the log is kept.
+/// The log's settings.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// A segment is ended at about this size; one batch may go beyond it.
+    /// The approximate size at which a segment is sealed. A single batch may exceed it.
     pub segment_bytes: u64,
     /// Segments grow by this many bytes of zeros at a time, so that most syncs change no
     /// metadata.
     pub preallocate_bytes: u64,
-    /// Whose log it is.
+    /// The owner of the log.
     pub identity: Identity,
 }
 
-/// What was found on the disk.
+/// The data that recovery found on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
     /// The newest term and vote.
@@ -110,16 +109,16 @@ pub struct Recovered {
     pub unloaded: Unloaded,
     /// The entries after those.
     pub entries: Vec<Entry>,
-    /// What the disk holds up to `base`.
+    /// The number and size of the entries on disk up to `base`.
     pub settled: Settled,
-    /// The tail that was cut, if one was.
+    /// The incomplete tail that was cut off, if any.
     pub torn: Option<TornTail>,
 }
 
 /// Reads a log as [`Wal::open`] does, and changes nothing.
 ///
 /// # Errors
-/// As [`Wal::open`].
+/// The same as for [`Wal::open`].
 pub fn inspect(
     fs: &dyn crate::fs::Fs,
     options: &Options,
@@ -127,7 +126,7 @@ pub fn inspect(
     recover::recover(fs, options, Keep::ALL).map(|found| found.recovered)
 }
 
-/// A tail that was being written when the node ended. Nothing in it was ever acknowledged.
+/// An incomplete write from when the node stopped. Nothing in it was ever acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TornTail {
     /// The file.

@@ -20,7 +20,8 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// The window is a 256th of the file, so that the small files of tests have several, too.
+    /// Opens a file. The window is a 256th of its size, so even small test files need several
+    /// reads.
     pub(super) fn open(fs: &dyn Fs, path: &str) -> Result<Self, StoreError> {
         let file = fs.open(path, false).map_err(|error| io("open", path, &error))?;
         let length = file.len().map_err(|error| io("read", path, &error))?;
@@ -44,7 +45,7 @@ impl Reader {
         Ok(rest.get(..count).unwrap_or(rest))
     }
 
-    /// The record at an offset, if there is a whole one.
+    /// The record at an offset, if it is complete and its checksum is valid.
     pub(super) fn record(
         &mut self,
         offset: usize,

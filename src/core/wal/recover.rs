@@ -1,5 +1,5 @@
-//! Reading the log back. A function of the disk's contents alone; what it finds is checked, and
-//! nothing that was synced is ever given up silently.
+//! Recovers the log at startup. The result depends only on the disk's contents. Every record is
+//! checked, and synced data is never dropped silently.
 
 use super::fetch::Places;
 use super::format::{
@@ -12,54 +12,53 @@ use crate::fs::Fs;
 use crate::store::StoreError;
 use crate::types::{HardState, Index, Position};
 
-/// What the segments hold, and where writing goes on.
+/// The contents of the segments, and the position at which writing resumes.
 pub(super) struct Found {
     pub(super) recovered: Recovered,
-    /// The last segment; `None` where there is none.
+    /// The last segment, if there is one.
     pub(super) tail: Option<Tail>,
     /// The sequence number of the next new segment.
     pub(super) next_sequence: u64,
     /// All segments, the last one included, oldest first.
     pub(super) segments: Vec<Extent>,
-    /// Where entries are in them.
+    /// The offsets of entries in the segments.
     pub(super) places: Places,
     /// The terms of all entries.
     pub(super) terms: Terms,
-    /// Files that do not count: what a trim was about to remove, and what waited to be used again.
+    /// Obsolete files: spares, and segments that a trim had not removed yet.
     pub(super) leftovers: Vec<String>,
 }
 
-/// What is known of a segment without reading it again.
+/// The summary of a segment that is kept in memory.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Extent {
     pub(super) sequence: u64,
     /// The last entry before it, as its header says.
     pub(super) base: Position,
-    /// The bytes of its file.
+    /// The size of its file.
     pub(super) bytes: u64,
-    /// The lowest index from which something in it removes entries.
+    /// The lowest index from which a record in this segment truncates the log.
     pub(super) cuts_from: Option<Index>,
 }
 
 /// The last segment.
 pub(super) struct Tail {
     pub(super) sequence: u64,
-    /// It is full: the next record goes into a new one.
+    /// The segment is full, so the next record goes into a new one.
     pub(super) sealed: bool,
-    /// A record says that the segment was durable up to here. What lies behind was read, and may
-    /// be nowhere but in the kernel's memory.
+    /// The offset up to which a record shows the segment to be durable. Later data was readable,
+    /// but may exist only in the page cache.
     pub(super) vouched: u64,
-    /// Where the next record goes, and what it is chained to.
+    /// The offset of the next record.
     pub(super) end: u64,
     pub(super) chain: u64,
     /// The file's length.
     pub(super) length: u64,
-    /// What lies behind `end` is to be cleared before anything is written: a part of what was being
-    /// written there.
+    /// An incomplete write follows `end`, and must be cleared before writing resumes.
     pub(super) torn: bool,
 }
 
-/// Reads and checks everything, and keeps some of the entries.
+/// Reads and checks all segments, and keeps the entries that `keep` selects in memory.
 pub(super) fn recover(fs: &dyn Fs, options: &Options, keep: Keep) -> Result<Found, StoreError> {
     let first = first(fs, options)?;
     let (leftovers, sequences): (Vec<u64>, Vec<u64>) =
@@ -88,7 +87,7 @@ pub(super) fn recover(fs: &dyn Fs, options: &Options, keep: Keep) -> Result<Foun
             if sequence == first && first > 1 {
                 return Err(segment.damaged(0, "its header is damaged"));
             }
-            // Its making was cut short: nothing is in it. It is made again.
+            // The segment's creation was interrupted, so it is empty and will be created again.
             found.next_sequence = sequence;
             break;
         };
@@ -121,10 +120,10 @@ fn first(fs: &dyn Fs, options: &Options) -> Result<u64, StoreError> {
     })
 }
 
-/// The numbers have no gap, and begin where they must.
+/// Checks that the segment numbers start at `first` and have no gap.
 fn check_numbers(first: u64, leftovers: &[u64], sequences: &[u64]) -> Result<(), StoreError> {
     let begins = sequences.first().is_none_or(|found| *found == first);
-    // A trimmed log ends with a segment at least: nothing removes the last one.
+    // A trimmed log has at least one segment, because the last one is never removed.
     let there = first == 1 || !sequences.is_empty();
     let gap = sequences.windows(2).find(|pair| matches!(pair, [a, b] if a + 1 != *b));
     let behind = match (begins && there, gap) {
@@ -139,7 +138,7 @@ fn check_numbers(first: u64, leftovers: &[u64], sequences: &[u64]) -> Result<(),
     })
 }
 
-/// The paths of what waited to be used again.
+/// The paths of the trimmed segments that were kept for reuse.
 fn spares(fs: &dyn Fs) -> Result<Vec<String>, StoreError> {
     let names = fs.list(format::DIR).map_err(|error| io("list", format::DIR, &error))?;
     let spares = names.iter().filter(|name| format::is_spare(name));
@@ -155,18 +154,18 @@ fn sequences(fs: &dyn Fs) -> Result<Vec<u64>, StoreError> {
     Ok(sequences)
 }
 
-/// What has been read so far.
+/// The log's state after the records read so far.
 #[derive(Default)]
 struct State {
     hard_state: HardState,
     log: Replay,
     sealed: bool,
-    /// The lowest truncation in the segment that is read.
+    /// The lowest truncation in the current segment.
     cuts_from: Option<Index>,
 }
 
 impl State {
-    /// Takes in a record; what is wrong with it, where something is.
+    /// Applies a record, or returns what is wrong with it.
     fn take(&mut self, record: &Record) -> Result<(), &'static str> {
         match record.kind {
             Kind::Entry => self
@@ -205,7 +204,7 @@ impl State {
     }
 }
 
-/// One file.
+/// A segment that is being read.
 struct Segment {
     path: String,
     sequence: u64,
@@ -219,7 +218,7 @@ impl Segment {
         StoreError::Damaged { path: self.path.clone(), offset: offset as u64, what: what.into() }
     }
 
-    /// The header; `None` for a last segment whose making was cut short.
+    /// Reads the header. Returns `None` for a last segment whose creation was interrupted.
     fn header(&mut self, options: &Options) -> Result<Option<Header>, StoreError> {
         let header = match Header::decode(self.file.bytes(0, HEADER)?) {
             Ok(header) => header,
@@ -254,7 +253,7 @@ impl Segment {
         Ok(Some(header))
     }
 
-    /// A segment goes on exactly where the one before was sealed.
+    /// Checks that this segment continues exactly where the previous one was sealed.
     fn check_sequel(
         &self,
         first: bool,
@@ -277,7 +276,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Takes in the records; gives where writing goes on.
+    /// Applies the segment's records, and returns the position at which writing resumes.
     fn read(
         &mut self,
         reused: bool,
@@ -327,7 +326,7 @@ impl Segment {
                 ),
             ));
         }
-        // In a file that was another segment before, a whole end is followed by one empty header.
+        // In a reused file, a clean end is followed by just one empty record header.
         let whole = reused && self.file.is_zero(offset, offset + RECORD)? && vouched.is_none();
         let torn = !whole && !self.file.is_zero(offset, self.file.length)?;
         if torn {
@@ -338,7 +337,7 @@ impl Segment {
     }
 }
 
-/// What the first record is chained to.
+/// The `chain` of a segment's first record.
 pub(super) fn checksum_of_header(file: &[u8]) -> u64 {
     let bytes = file.get(HEADER - 8..HEADER).unwrap_or_default();
     bytes.try_into().map_or(0, u64::from_le_bytes)

@@ -1,4 +1,4 @@
-//! A log that is read back at a start, entry by entry, wherever it was written.
+//! Rebuilds a log at startup, entry by entry. Both storage engines use it.
 
 use std::collections::VecDeque;
 
@@ -8,9 +8,9 @@ use crate::types::{Entry, Index, Position, Settled, Unloaded};
 /// Which entries a start keeps in memory. The others are checked, too, and stay on disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Keep {
-    /// None up to here: a durable checkpoint holds them.
+    /// No entries up to this index are kept, because a durable checkpoint covers them.
     pub after: Index,
-    /// Of the rest, the newest that fit into this many bytes, but at least one.
+    /// The newest entries that fit into this many bytes are kept, but at least one.
     pub bytes: usize,
 }
 
@@ -25,7 +25,7 @@ impl Keep {
     }
 }
 
-/// What has been read so far.
+/// A log that is being rebuilt.
 #[derive(Clone, Debug, Default)]
 pub struct Replay {
     keep: Keep,
@@ -40,10 +40,10 @@ pub struct Replay {
     bytes: usize,
 }
 
-/// What was read.
+/// The rebuilt log.
 #[derive(Clone, Debug, Default)]
 pub struct Replayed {
-    /// The terms of all of it.
+    /// The terms of all entries.
     pub terms: Terms,
     /// The entry before the first one that the checkpoint lacks.
     pub base: Position,
@@ -51,7 +51,7 @@ pub struct Replayed {
     pub unloaded: Unloaded,
     /// The entries after those.
     pub entries: Vec<Entry>,
-    /// What the disk holds up to `base`.
+    /// The number and size of the entries on disk up to `base`.
     pub settled: Settled,
 }
 
@@ -62,16 +62,16 @@ impl Replay {
         Self { terms: Terms::behind(base), base, keep, ..Self::default() }
     }
 
-    /// The last entry, or the one before the first.
+    /// The last entry, or the log's base if it is empty.
     #[must_use]
     pub fn last(&self) -> Position {
         self.terms.last()
     }
 
-    /// The next entry.
+    /// Adds the next entry.
     ///
     /// # Errors
-    /// What is wrong, where it does not follow the last one.
+    /// If the entry leaves a gap or its term falls.
     pub fn append(&mut self, entry: Entry) -> Result<(), &'static str> {
         let last = self.terms.last();
         let position = entry.position();
@@ -98,10 +98,10 @@ impl Replay {
         Ok(())
     }
 
-    /// The entry at `from` was removed, and all behind it.
+    /// Removes the entry at `from` and all after it.
     ///
     /// # Errors
-    /// Where there is none, nor a place for one.
+    /// If `from` is neither in the log nor directly after its end.
     pub fn truncate_from(&mut self, from: Index) -> Result<(), &'static str> {
         if from <= self.terms.begin().index || from > self.terms.last().index.next() {
             return Err("a truncation outside the log");
@@ -114,12 +114,12 @@ impl Replay {
         Ok(())
     }
 
-    /// The log goes on behind there, and what was before does not count.
+    /// Discards all entries and restarts the log after `base`.
     pub fn begin_anew(&mut self, base: Position) {
         *self = Self::new(base, self.keep);
     }
 
-    /// The end.
+    /// Returns the rebuilt log.
     #[must_use]
     pub fn finish(self) -> Replayed {
         let Self { terms, base, unloaded, entries, settled_bytes, .. } = self;

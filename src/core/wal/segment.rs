@@ -1,4 +1,4 @@
-//! The segment that is written: one file of the log.
+//! The active segment: the file that new records are appended to.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use crate::fs::{File, Fs};
 use crate::store::StoreError;
 use crate::types::{Index, Position};
 
-/// The segment that is written.
+/// The active segment.
 pub(super) struct Segment {
     pub(super) sequence: u64,
     /// The last entry before it.
@@ -18,25 +18,24 @@ pub(super) struct Segment {
     pub(super) cuts_from: Option<Index>,
     pub(super) path: String,
     pub(super) file: Box<dyn File>,
-    /// Where the next record goes, and what it is chained to.
+    /// The offset of the next record.
     pub(super) end: u64,
     pub(super) chain: u64,
-    /// Durable up to here.
+    /// The offset up to which the file is durable.
     pub(super) synced: u64,
-    /// The file's length: zeros from `end` on.
+    /// The file's length, including the preallocated space after `end`.
     pub(super) length: u64,
     pub(super) seed: u64,
 }
 
-/// A file that was a segment.
+/// The file of a trimmed segment.
 pub(super) struct Spare {
     pub(super) path: String,
     pub(super) bytes: u64,
 }
 
 impl Segment {
-    /// Makes a segment: its header and its first zeros are durable before it is used, and so is
-    /// its name.
+    /// Creates a segment. Its header, its preallocated zeros and its name are durable on return.
     pub(super) fn create(
         fs: &dyn Fs,
         options: &Options,
@@ -70,7 +69,7 @@ impl Segment {
         })
     }
 
-    /// A new file of zeros behind a header.
+    /// Creates a file with a header followed by zeros.
     fn begin(
         fs: &dyn Fs,
         options: &Options,
@@ -78,7 +77,7 @@ impl Segment {
         path: &str,
     ) -> io::Result<(Box<dyn File>, u64)> {
         let mut file = fs.open(path, true)?;
-        // A file whose making was cut short may hold anything.
+        // A file left by an interrupted attempt may contain anything.
         file.set_len(0)?;
         file.write_at(0, &header.encode())?;
         let length = options.preallocate_bytes.max(HEADER as u64);
@@ -87,10 +86,9 @@ impl Segment {
         Ok((file, length))
     }
 
-    /// An old segment's file behind a new header. It gets its name once the header is durable:
-    /// under that name there is never another segment's header. The records of the old one stay
-    /// where they are; their checksums begin with another seed, so that none passes for a record
-    /// of the new one.
+    /// Writes a new header into a spare file. The file is renamed only once the header is durable,
+    /// so the new name never refers to the old header. The old records stay in place, but their
+    /// checksums are invalid under the new seed.
     fn reuse(
         fs: &dyn Fs,
         header: &Header,
@@ -114,11 +112,11 @@ impl Segment {
         self.cuts_from = Some(self.cuts_from.map_or(from, |lowest| lowest.min(from)));
     }
 
-    /// Makes the last segment durable as it was read, and goes on with it unless it is sealed.
+    /// Makes the recovered last segment durable, and returns it unless it is sealed.
     ///
-    /// A torn tail is cleared, so that no later crash can bring a part of it back. What no
-    /// record vouches for is written again: it may be in the kernel's memory only, and after a
-    /// sync that failed the kernel takes it for written, so that syncing again does nothing.
+    /// A torn tail is cleared, so that a later crash cannot bring part of it back. Data that no
+    /// record shows to be durable is rewritten, because it may exist only in the page cache. A sync
+    /// alone is not enough: after a failed sync the kernel treats those pages as written.
     pub(super) fn reopen(
         fs: &dyn Fs,
         options: &Options,
@@ -149,9 +147,9 @@ impl Segment {
         Ok((!tail.sealed).then_some(segment))
     }
 
-    /// Makes room for `bytes` more, in steps of zeros.
+    /// Makes room for `bytes` more bytes, extending the file with zeros in multiples of `step`.
     pub(super) fn grow(&mut self, bytes: u64, step: u64) -> Result<(), StoreError> {
-        // The mark follows, and an empty header.
+        // Leave room for a mark and an empty record header.
         let wanted = self.end + bytes + 2 * record_size(0) as u64;
         if wanted <= self.length {
             return Ok(());
@@ -163,7 +161,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Writes whole records, and behind them the empty header that an end is told by.
+    /// Writes complete records, followed by the empty record header that marks the end.
     pub(super) fn write(&mut self, bytes: &mut Vec<u8>, chain: u64) -> Result<(), StoreError> {
         let end = bytes.len();
         bytes.extend_from_slice(&[0; RECORD]);
@@ -181,12 +179,12 @@ impl Segment {
         Ok(())
     }
 
-    /// Whether nothing has been written since a sync.
+    /// Whether the segment has records and nothing has been written since the last sync.
     pub(super) fn is_unvouched(&self) -> bool {
         self.end == self.synced && self.end > HEADER as u64
     }
 
-    /// Vouches for what was just synced.
+    /// Writes a mark, which shows that the records before it are durable.
     pub(super) fn mark(&mut self) -> Result<(), StoreError> {
         let mut mark = Vec::new();
         let chain = self.chain;
@@ -196,7 +194,7 @@ impl Segment {
     }
 }
 
-/// Writes zeros from an offset to another, from one buffer.
+/// Fills `[from, to)` with zeros, without allocating.
 fn write_zeros(file: &mut dyn File, from: u64, to: u64) -> io::Result<()> {
     static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
     let mut at = from;

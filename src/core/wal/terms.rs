@@ -1,11 +1,11 @@
-//! Where a log begins and ends, and the terms of what is in between, without the entries.
+//! The bounds of a log and the terms of its entries, without the entries themselves.
 
 use crate::types::{Index, Position};
 
-/// The positions of a log's entries. Terms change rarely, so a few numbers tell all of them.
+/// The positions of a log's entries. Terms rarely change, so only the changes are stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Terms {
-    /// The last entry that is gone.
+    /// The last entry that was trimmed.
     begin: Position,
     last: Position,
     /// The first entry of each term, in order.
@@ -13,25 +13,25 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// Those of an empty log that goes on behind an entry.
+    /// An empty log whose first entry will follow `begin`.
     #[must_use]
     pub fn behind(begin: Position) -> Self {
         Self { begin, last: begin, runs: Vec::new() }
     }
 
-    /// The last entry that is gone, or zero.
+    /// The last entry that was trimmed, or zero.
     #[must_use]
     pub fn begin(&self) -> Position {
         self.begin
     }
 
-    /// The last entry, or `begin` where there is none.
+    /// The last entry, or `begin` if the log is empty.
     #[must_use]
     pub fn last(&self) -> Position {
         self.last
     }
 
-    /// An entry is added behind the last.
+    /// Appends an entry's position.
     ///
     /// # Panics
     /// When it leaves a gap or its term falls.
@@ -45,10 +45,10 @@ impl Terms {
         self.last = position;
     }
 
-    /// The entry at `from` and all behind it are removed.
+    /// Removes the entry at `from` and all after it.
     ///
     /// # Panics
-    /// When that is before the log's beginning.
+    /// If `from` is before the log's first entry.
     pub fn truncate_from(&mut self, from: Index) {
         assert!(from > self.begin.index, "truncation of the removed prefix at {from}");
         if from <= self.last.index {
@@ -57,15 +57,15 @@ impl Terms {
         }
     }
 
-    /// The entries up to that one are gone.
+    /// Removes the entries up to and including `begin`.
     pub fn begin_behind(&mut self, begin: Position) {
         self.begin = begin;
         let older = self.runs.iter().filter(|run| run.index <= begin.index).count();
-        // The last of those may go on behind it.
+        // The last of these terms may continue after `begin`.
         self.runs.drain(..older.saturating_sub(1));
     }
 
-    /// The position at an index from `begin` to `last`.
+    /// The position at `index`, which must be between `begin` and `last`.
     #[must_use]
     pub fn at(&self, index: Index) -> Position {
         let run = self.runs.iter().rev().find(|run| run.index <= index);

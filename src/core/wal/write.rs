@@ -15,61 +15,61 @@ use crate::fs::Fs;
 use crate::store::{Fetched, LogStore, StoreError};
 use crate::types::{Entry, HardState, Index, Position};
 
-/// So many trimmed segments are kept to be used again: about as many as one trim lets go of where
-/// checkpoints are dear.
+/// The most trimmed segments that are kept for reuse. One trim frees about this many when
+/// checkpoints are expensive, and therefore rare.
 const SPARES: usize = 3;
 
-/// An opened log.
+/// An open write-ahead log.
 pub struct Wal {
     pub(super) fs: Arc<dyn Fs>,
     pub(super) options: Options,
     segment: Segment,
     next_sequence: u64,
-    /// The segments before this one, oldest first.
+    /// The sealed segments, oldest first.
     sealed: VecDeque<Extent>,
-    /// Where to find entries again.
+    /// The offsets of entries, for fetches.
     pub(super) places: Places,
     syncs: u64,
-    /// The log's state with everything staged.
+    /// The log's positions, including staged changes.
     pub(super) terms: Terms,
     hard_state: HardState,
     staged: Staged,
-    /// Kept for its room.
+    /// The write buffer, kept to reuse its allocation.
     out: Vec<u8>,
-    /// Segments that were trimmed, to be used again.
+    /// Trimmed segments that are kept for reuse.
     spares: Vec<Spare>,
     /// Segments that were trimmed, oldest first, whose space is still to be freed.
     gone: VecDeque<Spare>,
     failed: Option<StoreError>,
 }
 
-/// Records that wait for the next sync, unchained.
+/// The records that wait for the next sync. They are chained when they are written.
 #[derive(Default)]
 struct Staged {
     payloads: Vec<u8>,
     records: Vec<(Kind, usize)>,
-    /// The bytes that they will take.
+    /// Their size on disk.
     size: usize,
-    /// The log's state before them, for a header that comes before them.
+    /// The log's state before these records, for the header if they start a new segment.
     before: Option<(Position, HardState)>,
     /// The lowest truncation among them.
     cuts_from: Option<Index>,
 }
 
 impl Wal {
-    /// Opens the log of a directory, or begins one, and reads it back.
+    /// Opens and recovers the log in a directory, or creates it.
     ///
     /// # Errors
-    /// `Foreign` where it is somebody else's, `Damaged` where something that was durable once
-    /// is not there any more, `Io` where the disk fails. Nothing is changed then.
+    /// `Foreign` if the log belongs to another node, `Damaged` if durable data was lost, and `Io`
+    /// if the disk fails. The log's contents are then unchanged.
     pub fn open(fs: Arc<dyn Fs>, options: Options) -> Result<(Self, Recovered), StoreError> {
         Self::open_keeping(fs, options, Keep::ALL)
     }
 
-    /// As `open`, but returns only some of the entries: all of them may not fit into memory.
+    /// Like `open`, but loads only the entries that `keep` selects, to limit memory use.
     ///
     /// # Errors
-    /// As `open`.
+    /// The same as for `open`.
     pub fn open_keeping(
         fs: Arc<dyn Fs>,
         options: Options,
@@ -204,14 +204,14 @@ impl Wal {
         self.places.let_go_before(first.sequence);
         self.let_go(&gone)?;
         if first.base.index > self.terms.begin().index {
-            // Not as the header has it: a snapshot may have replaced that entry since.
+            // Do not use the header's term: a snapshot may have replaced that entry since.
             self.terms.begin_behind(self.terms.at(first.base.index));
         }
         Ok(())
     }
 
-    /// Says durably where the log begins, before anything of it goes: from then on what is
-    /// before it does not count, in whatever order it disappears.
+    /// Durably records the log's first segment. Earlier segments are ignored from then on, so they
+    /// can be removed in any order.
     fn name_first(&self, sequence: u64) -> Result<(), StoreError> {
         let failed = |error: std::io::Error| io("write", format::FIRST, &error);
         let mut file = self.fs.open(format::NEW_FIRST, true).map_err(failed)?;
@@ -219,14 +219,14 @@ impl Wal {
         let content = format::encode_first(&self.options.identity, sequence);
         file.write_at(0, &content).map_err(failed)?;
         file.sync().map_err(failed)?;
-        // Its content is found by its name only, so that is durable before it is given another.
+        // The content is reachable only through its name, so sync the name before renaming.
         self.fs.sync_dir(format::DIR).map_err(failed)?;
         self.fs.rename(format::NEW_FIRST, format::FIRST).map_err(failed)?;
         self.fs.sync_dir(format::DIR).map_err(failed)
     }
 
-    /// Segments that do not count any more. Some files are kept to become the next segments: they
-    /// need not be filled with zeros, and their blocks are there, in the kernel's memory as a rule.
+    /// Retires trimmed segments. Some are kept for reuse: they need no zero-filling, and their
+    /// blocks are already allocated and usually cached.
     fn let_go(&mut self, gone: &[Extent]) -> Result<(), StoreError> {
         let before = self.spares.len();
         for extent in gone {
@@ -241,14 +241,14 @@ impl Wal {
             self.spares.push(Spare { path: spare, bytes });
         }
         if self.spares.len() > before {
-            // What is written into them is found by their names, so those are durable first.
+            // The new names must be durable before anything is written to these files.
             let renamed = self.fs.sync_dir(format::DIR);
             renamed.map_err(|error| io("rename", format::DIR, &error))?;
         }
         Ok(())
     }
 
-    /// Frees up to `most` bytes of what is gone, file by file, each from its end.
+    /// Frees up to `most` bytes of trimmed segments, shrinking one file at a time from its end.
     fn free(&mut self, mut most: u64) -> Result<(), StoreError> {
         while most > 0
             && let Some(Spare { path, bytes }) = self.gone.front_mut()
@@ -308,8 +308,8 @@ impl LogStore for Wal {
         Ok(())
     }
 
-    /// Removes the oldest segments, as many as the log can be read without: the next one begins
-    /// at or below `through`, and nothing in it or behind it reaches back before that.
+    /// Removes as many old segments as possible. The first remaining segment must have its base at
+    /// or below `through`, and no remaining truncation may reach into a removed segment.
     fn trim(&mut self, through: Index) -> Result<(), StoreError> {
         self.usable()?;
         let removed = self.remove_until(through);
@@ -317,7 +317,7 @@ impl LogStore for Wal {
         removed
     }
 
-    /// A crash in between leaves files that do not count; the next start removes them.
+    /// A crash may leave obsolete files, which the next start removes.
     fn reclaim(&mut self, most: u64, all: bool) -> Result<bool, StoreError> {
         self.usable()?;
         if all {
@@ -348,7 +348,7 @@ impl LogStore for Wal {
         flushed
     }
 
-    /// Each record vouches for what was durable before it, so this is for the last batch.
+    /// Only the last batch needs a mark, because every record shows what was durable before it.
     fn vouch(&mut self) -> Result<(), StoreError> {
         self.usable()?;
         if !self.segment.is_unvouched() {

@@ -1,21 +1,21 @@
-//! A run of records in pieces: what one checkpoint writes, and nothing is ever changed in.
+//! A run: the records that one checkpoint writes, split into pieces and never modified.
 //!
 //! ```text
 //!   tree state-GENERATION.NUMBER.PART
 //!     NUMBER PIECE   → checksum 8 │ the next piece of the run
 //!   a run:  1 │ lengths 4, 4 │ name │ value      a record
-//!           0 │ length 4 │ name                  one that is gone
+//!           0 │ length 4 │ name                  a deleted record
 //!           2 │ count 8                          the end
 //! ```
 //!
-//! A part is a tree of eight pieces. sled writes all of a node again when it has been changed ten
-//! times, and twice when it is split because it has more than sixteen entries: in one tree for all
-//! of it a piece was written three times, and kept in memory as often for a while. The pieces grow
-//! from part to part, so that there are few trees: the list of all of them is written for each
-//! that comes or goes.
+//! A part is a tree of eight pieces. sled rewrites a whole tree node after ten changes, and twice
+//! more when it splits a node of more than sixteen entries. In a single large tree each piece would
+//! be written three times, and held in memory three times for a while. Pieces grow from part to
+//! part to keep the number of trees low, because sled rewrites its list of trees whenever one is
+//! added or removed.
 //!
-//! Before, a generation was one tree, `state-GENERATION`, with the pieces of all its runs. It is
-//! read, and the next checkpoint is a whole one.
+//! An earlier version stored all runs of a generation in one tree, `state-GENERATION`. That layout
+//! can still be read, and the next checkpoint then starts a new generation.
 
 use std::time::{Duration, Instant};
 
@@ -25,13 +25,14 @@ use xxhash_rust::xxh3::Xxh3;
 
 use crate::store::sled_db::{Db, PIECE, ROUNDED, SEGMENT_BYTES};
 
-/// The pieces of a part.
+/// The number of pieces in a part.
 const PART: u32 = 8;
 
-/// The pieces of a part are twice as long as those before, so many times.
+/// How many times the piece size doubles from one part to the next.
 const DOUBLED: u32 = 2;
 
-/// A part is a node of sled's, and half as long as what would be in a file that is never synced.
+/// A part is one sled node. It must stay within half the size at which sled would move it to a
+/// separate file, which sled never syncs.
 const _: () = assert!(piece_bytes(DOUBLED) * PART as usize <= SEGMENT_BYTES / 4 / 2);
 
 /// The length of a part's pieces. Each is just short of a power of two, as [`PIECE`] is.
@@ -40,9 +41,9 @@ const fn piece_bytes(part: u32) -> usize {
     ((PIECE + ROUNDED) << doubled) - ROUNDED
 }
 
-/// The bytes after which what was written is made durable. sled would let its buffers grow without a
-/// bound, as long as it is given more than the disk takes; and it writes over segments of which it
-/// believes that their pages are safe elsewhere, those of the checkpoint that counts among them.
+/// The number of bytes between syncs. Without them sled's buffers grow without limit if the disk is
+/// slower than the writer. sled also overwrites segments whose pages it assumes are safe elsewhere,
+/// including pages of the current checkpoint.
 const SYNC_EVERY: usize = 2 << 20;
 
 /// The longest rest after a sync.
@@ -52,14 +53,14 @@ const GONE: u8 = 0;
 const RECORD: u8 = 1;
 const END: u8 = 2;
 
-/// Which run it is.
+/// Identifies a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Run {
     pub(super) generation: u64,
     pub(super) number: u64,
 }
 
-/// A part of a run, which is a tree.
+/// One part of a run, stored as one sled tree.
 pub(super) struct Part {
     pub(super) run: Run,
     pub(super) number: u32,
@@ -70,7 +71,7 @@ impl Part {
         format!("state-{}.{}.{}", self.run.generation, self.run.number, self.number)
     }
 
-    /// The part that a tree is; `None` for a tree of something else.
+    /// Parses a tree's name; `None` if the tree is not a part.
     pub(super) fn of_tree(name: &[u8]) -> Option<Self> {
         let mut numbers = std::str::from_utf8(name).ok()?.strip_prefix("state-")?.split('.');
         let generation = numbers.next()?.parse().ok()?;
@@ -87,18 +88,18 @@ pub(super) struct Writer<'a> {
     tree: Option<sled::Tree>,
     piece: u32,
     buffer: Vec<u8>,
-    /// A piece with its checksum; here so that its memory is used again.
+    /// A buffer for a piece and its checksum, kept to reuse its allocation.
     stored: Vec<u8>,
     records: u64,
     bytes: u64,
-    /// Since the last sync.
+    /// The bytes written since the last sync.
     unsynced: usize,
-    /// The end of the last rest, where it rests: for as long as it worked.
+    /// When the last pause ended; `None` if this writer does not pause.
     rested: Option<Instant>,
 }
 
 impl<'a> Writer<'a> {
-    /// A writer of a run. One that rests leaves the disk and the processor to others half of the time.
+    /// Creates a writer. With `rests` it pauses half of the time, to free the disk and the CPU.
     pub(super) fn new(db: &'a Db, run: Run, rests: bool) -> Self {
         Self {
             db,
@@ -130,7 +131,7 @@ impl<'a> Writer<'a> {
         self.added()
     }
 
-    /// Ends the run; the bytes that were written.
+    /// Ends the run and returns the number of bytes written.
     pub(super) fn finish(mut self) -> Result<u64, sled::Error> {
         self.buffer.push(END);
         self.buffer.extend_from_slice(&self.records.to_le_bytes());
@@ -160,8 +161,8 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// A piece is an insertion of its own. sled keeps what a batch replaces in memory until the
-    /// batch ends and longer: batches of many records grew a process by hundreds of megabytes.
+    /// Inserts one piece, without a batch. sled keeps the data that a batch replaces in memory
+    /// beyond the batch's end, which can cost hundreds of megabytes.
     fn write(&mut self, piece: &[u8]) -> Result<(), sled::Error> {
         let key = key(self.run.number, self.piece);
         let mut stored = std::mem::take(&mut self.stored);
@@ -231,10 +232,10 @@ impl From<&str> for Unreadable {
     }
 }
 
-/// Reads a run back: names, with values or without.
+/// Reads a run. Yields each record's name and its value, or `None` for a deleted record.
 pub(super) struct Reader {
     run: Run,
-    /// The parts to come, and the rest of the one that is read.
+    /// The parts that have not been started yet.
     parts: std::vec::IntoIter<sled::Tree>,
     part: Option<sled::Iter>,
     piece: u32,
@@ -247,7 +248,7 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// Of a run that is in these parts, in order.
+    /// A reader for a run that is stored in these parts, in order.
     pub(super) fn new(run: Run, parts: Vec<sled::Tree>) -> Self {
         let parts = parts.into_iter();
         let part = None;
@@ -255,7 +256,7 @@ impl Reader {
         Self { run, parts, part, piece: 0, buffer, at: 0, records: 0, bytes: 0, done: false }
     }
 
-    /// Of a run that is in one tree with the others of its generation.
+    /// A reader for a run in the single-tree layout.
     pub(super) fn of_one_tree(run: Run, tree: &sled::Tree) -> Self {
         let part = Some(tree.scan_prefix(run.number.to_be_bytes()));
         Self { part, ..Self::new(run, vec![]) }
@@ -285,7 +286,7 @@ impl Reader {
         self.buffer.get(start..self.at).ok_or("a checkpoint is cut short".into())
     }
 
-    /// What follows in its part, or else in the next one.
+    /// The next piece, from the current part or the one after it.
     fn next_piece(&mut self) -> Result<Option<(sled::IVec, sled::IVec)>, Unreadable> {
         loop {
             if let Some(next) = self.part.as_mut().and_then(Iterator::next) {

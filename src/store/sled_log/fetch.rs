@@ -1,5 +1,5 @@
-//! Reading entries back from sled while the log is in use: for a follower that lacks what the
-//! leader's memory does not hold any more.
+//! Reads entries from sled while the log is in use, for a follower that lacks entries that are no
+//! longer in the leader's memory.
 
 use bytes::Bytes;
 use quorate_core::store::{Fetched, StoreError};
@@ -11,7 +11,7 @@ use super::read::damaged;
 use crate::store::sled_db::Db;
 
 impl SledLog {
-    /// The entries in `(after, to]`, as many as fit, at least one.
+    /// Reads entries in `(after, to]`: as many as fit the limits, but at least one.
     pub(super) fn read_back(
         &self,
         after: Index,
@@ -22,7 +22,7 @@ impl SledLog {
         if after < self.terms.begin().index || after >= to.min(self.terms.last().index) {
             return Ok(None);
         }
-        // Were the next entry in an earlier record, the log would have been shorter since.
+        // Any copy of the next entry in an earlier record has since been truncated.
         let first = self.extents.iter().rposition(|extent| extent.base.index <= after);
         let Some(first) = first else { return Ok(None) };
         let prev = self.terms.at(after);
@@ -33,7 +33,7 @@ impl SledLog {
             let mut payload = payload(&self.db, *extent)?;
             while let Some(item) = next_item(&mut payload) {
                 let Item::Entry(entry) = item else { continue };
-                // One that was replaced has another term.
+                // Skip replaced entries, which have a different term.
                 if entry.index != wanted || entry.term != self.terms.at(wanted).term {
                     continue;
                 }
@@ -50,7 +50,7 @@ impl SledLog {
     }
 }
 
-/// What a record says.
+/// Reads and verifies a record's payload.
 fn payload(db: &Db, extent: Extent) -> Result<Bytes, StoreError> {
     let mut whole = Vec::new();
     for key in extent.keys() {

@@ -7,24 +7,24 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::store::sled_db::PIECE;
 
-/// The format's number, in the identity's value.
+/// The format version, stored with the identity.
 const FORMAT: u64 = 1;
-/// Whose log it is.
+/// The key of the log's owner.
 pub(super) const IDENTITY: &[u8] = b"i";
-/// The newest [`Meta`].
+/// The key of the current [`Meta`].
 pub(super) const META: &[u8] = b"m";
-/// What the keys of records begin with.
+/// The key prefix of records.
 pub(super) const RECORD: u8 = b'r';
-/// What comes before a record's payload.
+/// The size of a record's header.
 const HEAD: usize = 20;
 
 const ENTRY: u8 = 1;
 const TRUNCATION: u8 = 2;
 
-/// What stands beside the records, written with each of them.
+/// The log's metadata, rewritten together with each record.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Meta {
-    /// The first record that counts.
+    /// The first record that has not been trimmed.
     pub(super) first: u64,
     /// The last entry before it.
     pub(super) base: Position,
@@ -54,12 +54,12 @@ impl Meta {
     }
 }
 
-/// An identity's value.
+/// Encodes the value of [`IDENTITY`].
 pub(super) fn encode_identity(identity: &Identity) -> Vec<u8> {
     checked(&[FORMAT, identity.cluster, identity.node.0, identity.incarnation])
 }
 
-/// The identity in a value: the format is another's where it is `Err`.
+/// Decodes the value of [`IDENTITY`]. `Err` carries an unsupported format version.
 pub(super) fn decode_identity(bytes: &[u8]) -> Option<Result<Identity, u64>> {
     let [format, cluster, node, incarnation] = unchecked(bytes)?;
     if format != FORMAT {
@@ -85,7 +85,7 @@ fn unchecked<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
     Some(words)
 }
 
-/// A record in sled.
+/// The summary of a record that is kept in memory.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Extent {
     pub(super) number: u64,
@@ -109,13 +109,13 @@ fn key(number: u64, piece: u32) -> Vec<u8> {
     key
 }
 
-/// The record's number and the piece's, in a key.
+/// Parses a key into a record number and a piece number.
 pub(super) fn parse_key(key: &[u8]) -> Option<(u64, u32)> {
     let (number, piece) = key.strip_prefix(&[RECORD])?.split_first_chunk::<8>()?;
     Some((u64::from_be_bytes(*number), u32::from_be_bytes(piece.try_into().ok()?)))
 }
 
-/// Puts a record into a batch; its checksum, and how many pieces it has.
+/// Adds a record to a batch. Returns its checksum and its number of pieces.
 pub(super) fn record(
     batch: &mut sled::Batch,
     number: u64,
@@ -146,7 +146,7 @@ fn checksum(number: u64, chain: u64, payload: &[u8]) -> u64 {
     hash.digest()
 }
 
-/// A record that was read back: checksum, chain, payload. `None` where it is not whole.
+/// Parses a record into checksum, chain and payload; `None` if it is damaged.
 pub(super) fn parse_record(number: u64, whole: &Bytes) -> Option<(u64, u64, Bytes)> {
     let mut head = whole.get(..HEAD)?;
     let written = head.get_u64_le();
@@ -157,19 +157,19 @@ pub(super) fn parse_record(number: u64, whole: &Bytes) -> Option<(u64, u64, Byte
     right.then_some((written, chain, payload))
 }
 
-/// One thing that a record says.
+/// One change within a record.
 pub(super) enum Item {
     Entry(Entry),
     Truncation(Index),
 }
 
-/// The next item; `None` at the end and, with something left, where it cannot be read.
+/// Takes the next item. `None` means the end if `payload` is empty, and damage otherwise.
 pub(super) fn next_item(payload: &mut Bytes) -> Option<Item> {
     match *payload.first()? {
         ENTRY => {
             let length = u32::from_le_bytes(payload.get(1..5)?.try_into().ok()?) as usize;
             let end = length.checked_add(5).filter(|end| *end <= payload.len())?;
-            // Of its own, or all of the record stays in memory for one entry.
+            // Copy the bytes, or one entry would keep the whole record in memory.
             let entry = decode_entry(&Bytes::copy_from_slice(payload.get(5..end)?))?;
             payload.advance(end);
             Some(Item::Entry(entry))
@@ -183,16 +183,16 @@ pub(super) fn next_item(payload: &mut Bytes) -> Option<Item> {
     }
 }
 
-/// What waits for the next sync.
+/// The changes that wait for the next sync.
 #[derive(Debug, Default)]
 pub(super) struct Staged {
     pub(super) payload: Vec<u8>,
     pub(super) hard_state: Option<HardState>,
-    /// The last entry before all this; `None` where nothing is staged.
+    /// The last entry before these changes; `None` if nothing is staged.
     pub(super) before: Option<Position>,
     /// The lowest truncation in it.
     pub(super) cuts_from: Option<Index>,
-    /// A snapshot was installed: nothing older counts.
+    /// A snapshot was installed, so all earlier records are obsolete.
     pub(super) begins_anew: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Opening a log in sled, and reading it back: everything is checked.
+//! Opens and recovers a log in sled, checking every record.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -16,16 +16,16 @@ use crate::store::disk::make_dir;
 use crate::store::sled_db::{Db, NotOpened, io_error};
 use crate::store::watermark::{Mark, Watermark};
 
-/// sled's directory, below the log's.
+/// The name of sled's directory inside the log's directory.
 pub(super) const DATABASE: &str = "sled";
-/// The watermark's file, beside it.
+/// The name of the watermark file inside the log's directory.
 pub(super) const WATERMARK: &str = "watermark";
 
 pub(super) fn damaged(path: &Path, what: impl Into<String>) -> StoreError {
     StoreError::Damaged { path: path.display().to_string(), offset: 0, what: what.into() }
 }
 
-/// Opens or begins a log. May panic, as sled may.
+/// Opens or creates a log. sled may panic on damaged data.
 pub(super) fn open(
     path: &Path,
     cache_bytes: u64,
@@ -53,7 +53,7 @@ pub(super) fn open(
     read(path, db, watermark, meta, keep)
 }
 
-/// Why sled does not open the log, or does not read it.
+/// Converts sled's failure to open or read the log.
 pub(super) fn refused(path: &Path, error: NotOpened) -> StoreError {
     match error {
         NotOpened::Damaged(what) => damaged(path, what),
@@ -62,7 +62,7 @@ pub(super) fn refused(path: &Path, error: NotOpened) -> StoreError {
 }
 
 fn begin(path: &Path, db: Db, identity: &Identity) -> Result<(SledLog, Recovered), StoreError> {
-    // Before anything is in the log: one with something in it and no watermark is damaged.
+    // Create the watermark first: a non-empty log without one counts as damaged.
     let watermark = Watermark::create(&path.join(WATERMARK))?;
     let meta = Meta { first: 1, ..Meta::default() };
     let mut batch = sled::Batch::default();
@@ -94,7 +94,7 @@ fn check_identity(path: &Path, whose: &[u8], ours: &Identity) -> Result<(), Stor
     }
 }
 
-/// The log holds at least what was durable once.
+/// Checks that the log contains everything that the watermark records as durable.
 fn check_mark(path: &Path, meta: &Meta, mark: &Mark) -> Result<(), StoreError> {
     let ours = meta.hard_state;
     let theirs = mark.hard_state;
@@ -138,16 +138,16 @@ fn read(
     Ok((log, recovered))
 }
 
-/// What has been read so far.
+/// The log's state after the records read so far.
 struct Found {
     log: Replay,
     first: u64,
     next: u64,
     chain: Option<u64>,
     extents: VecDeque<Extent>,
-    /// The record that is being put together: its number, its pieces.
+    /// The number and the pieces of the record that is being assembled.
     current: Option<(u64, Vec<sled::IVec>)>,
-    /// Keys that were to be removed when the process ended.
+    /// The keys of trimmed records that the previous process had not removed yet.
     leftovers: Vec<Vec<u8>>,
 }
 
@@ -164,7 +164,7 @@ impl Found {
         }
     }
 
-    /// Takes in the next piece; what is wrong with it, where something is.
+    /// Adds the next piece, or returns what is wrong with it.
     fn piece(&mut self, key: &[u8], piece: &sled::IVec, mark: &Mark) -> Result<(), String> {
         let parsed = parse_key(key).ok_or_else(|| "a key that is not the log's".to_owned());
         let (number, place) = parsed?;
@@ -183,7 +183,7 @@ impl Found {
         Ok(())
     }
 
-    /// Takes in the record whose pieces have come.
+    /// Verifies and applies the record whose pieces have been collected.
     fn end_of_record(&mut self, mark: &Mark) -> Result<(), String> {
         let Some((number, pieces)) = self.current.take() else { return Ok(()) };
         let whole = Bytes::from(pieces.concat());
@@ -223,7 +223,7 @@ impl Found {
         }
     }
 
-    /// The log, and what was found in it.
+    /// Returns the open log and the recovered data.
     fn into_log(
         self,
         db: Db,
