@@ -15,7 +15,7 @@ fn at(ms: u64) -> Moment {
     Moment(1_000) + Duration::from_millis(ms)
 }
 
-/// An order that has refused these.
+/// An order in which these ids were refused.
 fn refusing(ids: &[u64]) -> Order {
     let mut order = Order::new(1_024);
     ids.iter().for_each(|id| order.refused(place(*id), FULL));
@@ -23,7 +23,7 @@ fn refusing(ids: &[u64]) -> Order {
 }
 
 impl Order {
-    /// A write comes, and the node has room for it.
+    /// Offers a write to a node that has room for it.
     fn takes(&mut self, place: Place, now: Moment) -> bool {
         let taken = self.admits(place, now);
         if !taken {
@@ -96,15 +96,15 @@ fn never_sends_again(mut order: Order) {
     assert!(order.awaits_nothing());
 }
 
-/// The first one was given up and `acked` does not say so. Each of the others is given up, too, after
-/// a second, which is before its turn would come if each were awaited by itself.
+/// The client gives up the first write without reporting it in `acked`. It gives up each later
+/// write after a second, which is before its turn if each were awaited separately.
 #[test]
 fn writes_that_are_given_up_one_after_the_other_do_not_hold_up_a_client_for_ever() {
     let mut order = refusing(&[1]);
     let mut taken = None;
     for round in 0..100u64 {
         let now = round * 200;
-        // A new one each time, and those of the last second again.
+        // Each round sends one new write and resends those of the last second.
         let alive = 2 + (round + 1).saturating_sub(5)..2 + round + 1;
         for id in alive {
             if order.takes(place(id), at(now)) {
@@ -115,7 +115,7 @@ fn writes_that_are_given_up_one_after_the_other_do_not_hold_up_a_client_for_ever
     assert_eq!(taken, Some(3_000));
 }
 
-/// What is on its way when the time is up was sent before its client knew.
+/// Writes in flight when the patience ends were sent before the client saw the refusal.
 #[test]
 fn no_write_passes_one_of_its_own_message_when_the_time_is_up() {
     let mut order = refusing(&[5]);

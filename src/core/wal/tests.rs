@@ -1,4 +1,4 @@
-//! The log against every cut, every flipped byte, crashes of every kind and failing disks.
+//! Tests the log against truncated files, flipped bytes, crashes and failing disks.
 
 use std::sync::Arc;
 
@@ -127,7 +127,7 @@ fn segments_roll_and_are_read_as_one_log() {
     assert!(matches!(open(&fs, 6_000), Err(StoreError::Damaged { .. })));
 }
 
-/// A log of so many entries in small segments.
+/// A log of `entries` entries in small segments.
 fn long_log(fs: &MemoryFs, entries: u64) -> Wal {
     let (mut wal, _) = open(fs, 5_000).unwrap();
     for index in 1..=entries {
@@ -154,7 +154,7 @@ fn a_log_that_began_anew_behind_a_snapshot_does_so_after_a_restart() {
     let (mut wal, found) = open(&fs, 5_000).unwrap();
     assert_eq!((found.base, found.entries), (base, vec![entry(501, 21, 10)]));
     assert_eq!(found.hard_state, hard(20, 1));
-    // The old segments go once what is behind is checkpointed, too.
+    // The old segments are removed once a checkpoint covers the later entries too.
     for index in 502..=540 {
         wal.append(&[entry(index, 21, 200)]).unwrap();
         wal.sync().unwrap();
@@ -219,7 +219,7 @@ fn after_an_error_every_call_gives_it_and_nothing_is_tried_again() {
     }
 }
 
-/// Four batches; the entries that are durable after each.
+/// Writes four batches. Also returns the entries that are durable after each.
 fn small_log(segment_bytes: u64) -> (MemoryFs, Vec<Vec<Entry>>) {
     let fs = MemoryFs::default();
     let (mut wal, _) = open(&fs, segment_bytes).unwrap();
@@ -247,7 +247,7 @@ fn a_log_cut_at_any_byte_is_a_prefix_of_what_was_written() {
         copy.cut(&path, cut);
         let (_, found) = open(&copy, 1 << 20).unwrap();
         assert!(all.starts_with(&found.entries), "cut at {cut}");
-        // And it can be gone on with.
+        // The recovered log also accepts new writes.
         let (mut wal, found) = open(&copy, 1 << 20).unwrap();
         let next = found.entries.len() as u64 + 1;
         wal.append(&[entry(next, 9, 5)]).unwrap();
@@ -269,8 +269,8 @@ fn any_flipped_byte_is_found_and_never_shortens_what_was_synced() {
                 let copy = fs.copy();
                 copy.flip(&path, offset, 0x40);
                 match open(&copy, segment_bytes) {
-                    // Behind the last record, where it is cut away; or in the last mark, which
-                    // vouches for the rest and is itself nothing.
+                    // The byte was after the last record, or in the last mark, which contains no
+                    // data.
                     Ok((_, found)) => assert_eq!(found.entries, *all, "{path} at {offset}"),
                     Err(StoreError::Damaged { .. } | StoreError::Foreign { .. }) => {}
                     Err(other) => panic!("{path} at {offset}: {other}"),
@@ -280,7 +280,7 @@ fn any_flipped_byte_is_found_and_never_shortens_what_was_synced() {
     }
 }
 
-/// A log whose last segment was another one before, and has that one's records behind its own.
+/// A log whose last segment is a reused file, with old records after its own.
 fn reusing_log() -> (MemoryFs, Vec<Entry>) {
     let fs = MemoryFs::default();
     let mut wal = long_log(&fs, 30);
@@ -341,9 +341,9 @@ enum Step {
     Term,
     Sync,
     Crash(Crash),
-    /// The log may let go of so many tenths of what is synced.
+    /// Trims this many tenths of the synced entries.
     Trim(u64),
-    /// A snapshot is installed so far behind the last entry.
+    /// Installs a snapshot that ends this far after the last entry.
     Reset(u64),
 }
 

@@ -1,4 +1,4 @@
-//! Checkpoints: what was saved comes back, or the directory is refused.
+//! A checkpoint either loads exactly as it was saved, or is rejected.
 
 mod layout;
 
@@ -18,8 +18,7 @@ use crate::store::checkpoint::{CheckpointError, SledCheckpoints};
 
 const CACHE: u64 = 4 << 20;
 
-/// Opens the checkpoints; a sled that was just closed lets go of its lock from a thread of its
-/// own.
+/// Opens the checkpoints, with retries: a closed sled releases its lock in a background thread.
 pub(super) fn open(
     path: &Path,
 ) -> Result<(SledCheckpoints, Option<StateMachine>), CheckpointError> {
@@ -111,7 +110,7 @@ fn what_is_on_disk_stays_within_bounds_however_often_it_is_overwritten() {
             most = store.bytes();
         }
     }
-    // A megabyte of values. sled gives segments back from a thread of its own.
+    // The values total one megabyte. sled frees segments in a background thread.
     assert!(store.bytes() <= most.max(40 << 20) * 2, "{} bytes after {most}", store.bytes());
     drop(store);
     same(open(dir.path()).unwrap().1.as_ref(), &state);
@@ -152,7 +151,7 @@ enum Step {
     Put(u64, usize),
     Delete(u64),
     Session(u64, u64),
-    /// One is made, a key is hung on it, and perhaps another one renewed; meanwhile time passes.
+    /// Grants a lease, attaches a key and perhaps renews another lease, while time passes.
     Lease(u64, u64),
     Save,
     Whole,
@@ -274,7 +273,7 @@ fn a_damaged_checkpoint_is_a_saved_one_or_refused_and_no_panic_escapes() {
             let damaged = copy.path().join(file.strip_prefix(dir.path()).unwrap());
             std::fs::write(&damaged, content).unwrap();
             match open(copy.path()) {
-                // Damage that hits nothing, or takes sled back to what was.
+                // The damage was harmless, or took sled back to an earlier state.
                 Ok((_, None)) => {}
                 Ok((_, Some(found))) => {
                     assert!(saved.contains(&(found.position(), found.recompute_hash())));
@@ -290,7 +289,7 @@ fn a_damaged_checkpoint_is_a_saved_one_or_refused_and_no_panic_escapes() {
 /// The environment variable that makes this test binary the child of the test below.
 const CHILD: &str = "QUORATE_CHECKPOINT_CHILD";
 
-/// Saves for ever; says which checkpoint is durable.
+/// Saves checkpoints until it is killed, and prints each one that is durable.
 #[test]
 fn child_that_saves_until_it_is_killed() {
     let Some(path) = std::env::var_os(CHILD) else { return };
@@ -301,11 +300,11 @@ fn child_that_saves_until_it_is_killed() {
             let key = (state.applied().0 * 7 + key) % 300;
             put(&mut state, key, 4_000);
         }
-        // A whole one now and then.
+        // Occasionally write a full checkpoint.
         let changes = state.take_changes();
         let changes = (!state.applied().0.is_multiple_of(400)).then_some(changes);
         store.save(state.point_in_time(), changes).unwrap();
-        // What the parent judges by; each line is one write.
+        // The parent checks against these lines. Each is printed with one write.
         eprintln!("saved {} {:016x}", state.applied(), state.hash());
     }
 }
@@ -346,7 +345,7 @@ fn a_process_killed_while_it_saves_leaves_a_checkpoint_that_is_no_older_than_it_
         let last = said.last().unwrap().split_once(' ').unwrap();
         let last_index: u64 = last.0.parse().unwrap();
         assert!(index >= last_index, "{index} after {last_index} was said to be durable");
-        // It is the one that was said, or the one that was being saved.
+        // The checkpoint is the last one printed, or the one that was being saved.
         assert!(index == last_index + 50 || hash == last.1, "at {index}: {hash}, not {}", last.1);
         assert!(index <= last_index + 50);
         assert!(index > newest);

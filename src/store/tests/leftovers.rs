@@ -1,5 +1,5 @@
-//! What a start leaves that was cut short, by a kill, a full disk or a loss of power, costs nothing:
-//! sled would refuse it for ever.
+//! A start that is interrupted by a kill, a full disk or a power loss must lose no data, although
+//! sled by itself would reject the files that it leaves.
 
 use std::path::{Path, PathBuf};
 
@@ -12,18 +12,18 @@ use super::sled_log::{copied, open as open_log, written};
 use crate::store::checkpoint::CheckpointError;
 use crate::store::sled_files::put_in_order;
 
-/// A directory of sled's with files that only repeat what its database holds.
+/// A checkpoint's directory, including the files that sled can rebuild from its database.
 fn of_a_checkpoint() -> (TempDir, StateMachine) {
     let dir = TempDir::new().unwrap();
     let mut state = StateMachine::new();
     let (mut store, _) = open(dir.path()).unwrap();
-    // Of two generations, and more than a segment.
+    // Write two generations and more than one segment.
     for round in 0..3 {
         (0..40).for_each(|key| put(&mut state, key + round * 9, 100_000));
         save(&mut store, &mut state);
     }
     drop(store);
-    // The start that writes a snapshot.
+    // This start makes sled write its `snap.X` file.
     drop(open(dir.path()).unwrap());
     (dir, state)
 }
@@ -34,7 +34,7 @@ fn snapshot(dir: &Path) -> PathBuf {
     names.into_iter().find(is_one).expect("a start writes one")
 }
 
-/// All that can be left of a start: a snapshot that was begun, and files that were cut short.
+/// The files that an interrupted start can leave: an unfinished `snap.X`, and truncated files.
 fn leftovers(dir: &Path) -> Vec<(String, Vec<u8>)> {
     let snapshot = snapshot(dir);
     let conf = std::fs::read(dir.join("conf")).unwrap();
@@ -79,7 +79,7 @@ fn what_a_start_left_that_was_cut_short_costs_no_log() {
     }
 }
 
-/// The first start may end anywhere, too.
+/// The very first start may be interrupted too.
 #[test]
 fn a_log_whose_making_was_cut_short_is_made_again() {
     let dir = TempDir::new().unwrap();

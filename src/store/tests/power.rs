@@ -1,5 +1,5 @@
-//! Losses of power while a checkpoint is written. What was written since the last sync may have
-//! reached the disk or not, each block for itself, and so may the file's length.
+//! Power losses while a checkpoint is written. Each block written since the last sync may or may
+//! not have reached the disk, and the same goes for the file's length.
 
 use std::cell::RefCell;
 use std::io;
@@ -12,25 +12,25 @@ use tempfile::TempDir;
 use super::checkpoint::{open, put, save};
 use crate::store::sled_files::put_in_order;
 
-/// Where a sync is.
+/// How far a sync has progressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::store) enum Stage {
-    /// All is written, and nothing vouches for it.
+    /// The data is written but not durable.
     Flushed,
-    /// It survives a loss of power.
+    /// The data is durable.
     Durable,
 }
 
 type Watcher = Box<dyn FnMut(&Path, Stage) -> io::Result<()>>;
 
 thread_local! {
-    /// Who looks at the disk in the middle of this thread's syncs.
+    /// A hook that inspects the disk during this thread's syncs.
     static WATCHER: RefCell<Option<Watcher>> = const { RefCell::new(None) };
 }
 
 /// Called by each sync of sled's file, which may fail here.
 pub(in crate::store) fn may_fail(path: &Path, stage: Stage) -> io::Result<()> {
-    // Not there meanwhile: it opens copies, which sync, too.
+    // Remove the hook while it runs: it opens copies of the database, which also sync.
     let Some(mut watcher) = WATCHER.take() else { return Ok(()) };
     let answer = watcher(path, stage);
     WATCHER.set(Some(watcher));
@@ -39,7 +39,7 @@ pub(in crate::store) fn may_fail(path: &Path, stage: Stage) -> io::Result<()> {
 
 const BLOCK: usize = 4_096;
 
-/// What the disk may have of a file, of which only `durable` was synced. `chance` decides.
+/// A possible content of a file after a power loss, chosen by `chance`. Only `durable` was synced.
 fn after_a_loss(durable: &[u8], written: &[u8], mut chance: u64) -> Vec<u8> {
     let grown = chance.is_multiple_of(2) || written.len() < durable.len();
     let mut left = durable.to_vec();
@@ -56,7 +56,7 @@ fn after_a_loss(durable: &[u8], written: &[u8], mut chance: u64) -> Vec<u8> {
     left
 }
 
-/// Opens a copy of sled's directory with another file in it; what state it gives.
+/// Opens a copy of sled's directory with `db` as its data file, and returns the state in it.
 fn state_with(dir: &Path, db: &[u8]) -> Result<Option<(Position, u64)>, String> {
     let copy = TempDir::new().unwrap();
     for entry in std::fs::read_dir(dir).unwrap().map(Result::unwrap) {
@@ -107,7 +107,7 @@ fn a_loss_of_power_in_the_middle_of_a_checkpoint_leaves_the_one_before() {
     }
 }
 
-/// Linux takes what a failed sync has not written for written, and a later one does nothing for it.
+/// After a failed sync Linux treats the unwritten pages as written, so a later sync skips them.
 #[test]
 fn after_a_sync_that_failed_the_next_start_writes_everything_again() {
     let dir = TempDir::new().unwrap();

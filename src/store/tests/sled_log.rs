@@ -1,5 +1,4 @@
-//! The log in sled: it and the log in segments are one log, whatever is done to them, and it says
-//! so when something of it is gone.
+//! The log in sled behaves exactly like the log in segments, and reports lost data.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use crate::store::sled_log::SledLog;
 
 const IDENTITY: Identity = Identity { cluster: 9, node: NodeId(2), incarnation: 77 };
 
-/// Opens the log; a sled that was just closed lets go of its lock from a thread of its own.
+/// Opens the log, with retries: a closed sled releases its lock in a background thread.
 pub(super) fn open(dir: &Path) -> Result<(SledLog, Recovered), StoreError> {
     open_behind(dir, Index(0))
 }
@@ -45,7 +44,7 @@ fn hard(term: u64, vote: u64) -> HardState {
     HardState { term: Term(term), vote: (vote > 0).then_some(NodeId(vote)) }
 }
 
-/// A log of so many batches of an entry each, closed.
+/// Writes and closes a log of `batches` batches with one entry each.
 pub(super) fn written(dir: &Path, batches: u64) -> Vec<Entry> {
     let (mut log, _) = open(dir).unwrap();
     let entries: Vec<Entry> = (1..=batches).map(|index| entry(index, index, 300)).collect();
@@ -122,7 +121,7 @@ fn a_log_that_has_lost_its_end_or_everything_is_refused() {
     log.append(&[entry(6, 6, 10)]).unwrap();
     log.sync().unwrap();
     drop(log);
-    // sled as it was a batch ago: whole in itself.
+    // Put back sled's files from one batch earlier, which are consistent in themselves.
     std::fs::remove_dir_all(dir.path().join("sled")).unwrap();
     std::fs::rename(old.path(), dir.path().join("sled")).unwrap();
     let refused = open(dir.path()).map(drop).unwrap_err();
@@ -163,7 +162,7 @@ fn a_record_stays_while_a_later_one_reaches_back_before_its_own_beginning() {
     };
     batch(&mut log, 1, 8, 1);
     batch(&mut log, 9, 9, 1);
-    // The record that begins behind 9, and changes what is from 5 on.
+    // This record starts after entry 9 and truncates from entry 5.
     log.truncate_from(Index(5)).unwrap();
     batch(&mut log, 5, 30, 2);
     log.trim(Index(15)).unwrap();
@@ -218,9 +217,9 @@ enum Step {
     Term(u64),
     Sync,
     Reopen,
-    /// The log may let go of so many tenths of what is synced.
+    /// Trims this many tenths of the synced entries.
     Trim(u64),
-    /// A snapshot is installed so far behind the last entry.
+    /// Installs a snapshot that ends this far after the last entry.
     Reset(u64),
 }
 
@@ -251,7 +250,7 @@ impl Model {
         self.entries.last().map_or(self.base, Entry::position)
     }
 
-    /// What was found is this, but for what may have been let go.
+    /// Asserts that the recovered log equals this model, apart from trimmed entries.
     fn check(&self, which: &str, found: &Recovered) {
         let gone = found.base.index.0 - self.base.index.0;
         assert!(gone == 0 || found.base.index.0 <= self.trimmed, "{which} trimmed too much");
@@ -262,7 +261,7 @@ impl Model {
     }
 }
 
-/// Both logs, and what they must hold: with everything staged, and what is synced.
+/// Both logs, with one model of the staged state and one of the synced state.
 struct Mirror {
     dir: TempDir,
     logs: Option<(Wal, SledLog)>,
@@ -282,12 +281,12 @@ impl Mirror {
         mirror
     }
 
-    /// What was staged and not synced is gone, as after a kill.
+    /// Reopens both logs. Staged changes are lost, as after a kill.
     fn reopen(&mut self) {
         self.logs = None;
         let options = Options { segment_bytes: 5_000, preallocate_bytes: 512, identity: IDENTITY };
         let disk = Arc::new(Disk::new(self.dir.path()));
-        // Now and then there is a checkpoint, and nothing of what it holds is given.
+        // Sometimes assume a checkpoint, whose entries must then not be loaded.
         let has_checkpoint = self.synced.entries.len() % 2 == 1;
         let settled = Index(if has_checkpoint { self.synced.trimmed } else { 0 });
         let (wal, in_segments) = Wal::open_keeping(disk, options, Keep::after(settled)).unwrap();
@@ -306,7 +305,7 @@ impl Mirror {
         assert_eq!(wal.last_index(), sled.last_index());
     }
 
-    /// Whatever is asked for is what was synced, or nothing where it may have been let go.
+    /// Asserts that fetches return the synced entries, or nothing if they may have been trimmed.
     fn read_back(&mut self) {
         let Model { base, entries, trimmed, .. } = &self.synced;
         let (wal, sled) = self.logs.as_mut().unwrap();
@@ -345,12 +344,12 @@ impl Mirror {
                 self.now.entries.extend(entries);
             }
             Step::Truncate(back) => {
-                // Never at or below what is in a checkpoint.
+                // Never truncate an entry that a checkpoint covers.
                 let floor = self.now.trimmed.max(self.now.base.index.0) + 1;
                 let from = last.index.0.saturating_sub(back).max(floor);
                 self.both(|log| log.truncate_from(Index(from)));
                 self.now.entries.retain(|entry| entry.index.0 < from);
-                // What takes the place of it is a later leader's.
+                // The replacement entries come from a later leader.
                 self.next_term(last, 0);
             }
             Step::Term(vote) => self.next_term(last, vote),
@@ -364,7 +363,7 @@ impl Mirror {
                 if self.now.base != self.synced.base {
                     return;
                 }
-                // What is committed is durable here, and is not truncated any more.
+                // Committed entries are durable here and are never truncated.
                 let kept = self.synced.entries.iter().zip(&self.now.entries);
                 let kept = kept.take_while(|(a, b)| a == b).count() as u64;
                 let through = self.synced.base.index.0 + kept * tenths / 10;

@@ -1,12 +1,12 @@
-//! Where a membership of the past and a new disk meet (10.7): a node that comes in place of a lost
-//! one must not stand in for it, neither in an election nor in what a leader counts.
+//! A node with a new disk must not count as the lost voter that it replaces, either in an election
+//! or in a leader's quorum.
 
 use super::members::{accept, change, member, settled_leader};
 use super::solo::{Solo, at, messages};
 use crate::raft::{Boot, Config, Input, Message, Node, Note, RoleKind};
 use crate::types::{Change, Index, MemberRole, Membership, Moment, NodeId, Term, Ticket};
 
-/// Node 1 as it comes to join a group: nothing on its disk.
+/// Node 1 with an empty disk, about to join a cluster.
 fn blank() -> Solo {
     let node = Node::new(Config::new(NodeId(1), 7), Boot::default(), Moment(0));
     Solo { node, now: 0, seq: 0 }
@@ -79,8 +79,8 @@ fn a_voter_without_a_log_keeps_no_leader_and_confirms_no_read() {
     assert_eq!(solo.node.status().role, RoleKind::Follower, "no quorum was heard");
 }
 
-/// It was added behind entry 1, so it does not get the log from there; and a leader that has committed
-/// nothing has no state to send it.
+/// The member was added after entry 1, so it must not get the log from there. A leader that has
+/// committed nothing has no snapshot to send either.
 #[test]
 fn a_member_that_was_added_late_gets_the_log_from_a_leader_that_knows_nothing_of_it() {
     let mut solo = settled_leader(3);
@@ -88,7 +88,7 @@ fn a_member_that_was_added_late_gets_the_log_from_a_leader_that_knows_nothing_of
     solo.sync();
     (2..=4).for_each(|peer| accept(&mut solo, peer));
     let peer = NodeId(4);
-    // Another term, in which it was not heard yet.
+    // Start another term, in which the member has not replied yet.
     solo.feed([Input::StepDown]);
     let term = solo.lead();
     solo.feed([Input::Disconnected { peer }]);

@@ -1,7 +1,7 @@
-//! Random faults, all kinds at once, then quiet: what must hold always is checked after every
-//! event; in the end the cluster must come back within a bound.
+//! Injects random faults of all kinds, and checks the invariants after every event. Once the faults
+//! stop, the cluster must recover within a time limit.
 //!
-//! `QUORATE_SEED=17` replays one seed, `QUORATE_SEEDS=5000` runs so many.
+//! `QUORATE_SEED=17` replays one seed, and `QUORATE_SEEDS=5000` sets the number of seeds.
 
 use std::time::Duration;
 
@@ -25,13 +25,13 @@ fn tiny(config: &mut Config) {
     config.apply_bytes = 100;
 }
 
-/// One fault or the end of one.
+/// Starts or ends one random fault.
 fn strike(cluster: &mut Cluster, chance: &mut Random) {
     let ids = cluster.ids();
     let pick = |chance: &mut Random| 1 + chance.below(ids.len() as u64);
     let mut a = pick(chance);
     let b = pick(chance);
-    // Leaders have more to lose.
+    // Prefer the leader, where a fault does the most harm.
     if chance.below(2) == 0
         && let Some(leader) = ids.iter().copied().find(|id| cluster.is_leader(*id))
     {
@@ -48,7 +48,7 @@ fn strike(cluster: &mut Cluster, chance: &mut Random) {
         }
         2 => cluster.isolate(a),
         3 => {
-            // Two halves.
+            // Split the cluster into two halves.
             for x in &ids {
                 for y in &ids {
                     if x != y && (x % 2 == a % 2) != (y % 2 == a % 2) {
@@ -90,7 +90,7 @@ fn strike(cluster: &mut Cluster, chance: &mut Random) {
     }
 }
 
-/// The links work again; connections are said to stand.
+/// Heals all links and reports the connections as up.
 fn calm(cluster: &mut Cluster) {
     cluster.heal();
     for a in cluster.ids() {
@@ -110,7 +110,7 @@ fn start_all(cluster: &mut Cluster) {
     }
 }
 
-/// A node that was paused hears its clients first, and only then what it missed.
+/// A resumed node gets client requests first, and only then the messages that it missed.
 fn wake(cluster: &mut Cluster) {
     for id in cluster.ids() {
         if cluster.is_up(id) && cluster.machines[&id].paused_until == cluster.now + 1 {
@@ -169,8 +169,8 @@ fn storm(seed: u64) {
     quiet(&mut cluster);
 }
 
-/// The faults end. One leader, everything answered, all equal, and without any help of new
-/// traffic; then a write and a read go through.
+/// Ends the faults. Without new traffic, the cluster must elect a leader, answer every request and
+/// converge. A write and a read must then succeed.
 fn quiet(cluster: &mut Cluster) {
     cluster.faults = Faults { delay: 2, ..Faults::default() };
     cluster.heal();
@@ -196,7 +196,7 @@ fn quiet(cluster: &mut Cluster) {
     assert_eq!(leaders, 1, "{}", cluster.picture());
 }
 
-// 4.15, 5.1, 6.2, 9.2, 12.11: every kind of fault, together.
+// Every kind of fault at once.
 #[test]
 fn random_faults_break_no_promise_and_leave_no_wedge() {
     let seeds = match number("QUORATE_SEED") {

@@ -1,4 +1,4 @@
-//! What must hold after every event, whatever the faults. Each check panics.
+//! The invariants that must hold after every event. A violation panics.
 
 use std::collections::BTreeMap;
 
@@ -24,21 +24,21 @@ pub(super) enum Outcome {
 #[derive(Debug)]
 struct Request {
     node: u64,
-    /// `None`: a read.
+    /// `None` for a read.
     command: Option<Bytes>,
-    /// A read's: everything committed anywhere when it was asked.
+    /// For a read, the highest commit index on any node when the read was made.
     floor: Index,
     outcome: Option<Outcome>,
 }
 
-/// What a node's incarnation has reached.
+/// A node's progress since its last start.
 #[derive(Clone, Copy, Debug, Default)]
 struct Reached {
     term: Term,
     commit: Index,
 }
 
-/// The history that everything is held against.
+/// The history that every event is checked against.
 #[derive(Debug)]
 pub(super) struct Checks {
     size: u64,
@@ -52,7 +52,7 @@ pub(super) struct Checks {
     /// The term in which each of them was first seen committed.
     committed_in: BTreeMap<Index, Term>,
     reached: BTreeMap<u64, Reached>,
-    /// The highest term that a node has told anyone it is in.
+    /// The highest term that each node has sent in a message.
     announced: BTreeMap<u64, Term>,
     requests: BTreeMap<Ticket, Request>,
 }
@@ -124,7 +124,7 @@ impl Checks {
         for (expected, entry) in (before + 1..).zip(&apply.entries) {
             assert_eq!(entry.index.0, expected, "node {node} skips or repeats an entry");
             let committed = self.committed.get(&entry.index);
-            // The node that commits first is looked at after it applies.
+            // The first node to commit an entry is inspected only after it has applied it.
             if let Some(committed) = committed {
                 assert_eq!(committed, entry, "node {node} applies another entry");
             }
@@ -156,7 +156,7 @@ impl Checks {
 
     // ---- disks ----
 
-    /// A disk from before the test.
+    /// Records a disk that was filled before the test began.
     pub(super) fn recovered(&mut self, disk: &Disk) {
         self.know(&disk.log, Term(0));
     }

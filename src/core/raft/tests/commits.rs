@@ -24,7 +24,7 @@ fn round(messages: &[(NodeId, Message)]) -> Option<u64> {
     messages.iter().filter_map(beat).max()
 }
 
-// 5.1, 5.2: an entry of an older term on a quorum is not committed by that.
+// An entry of an older term is not committed just because it is on a quorum.
 #[test]
 fn entries_of_earlier_terms_commit_only_with_one_of_the_own() {
     let mut solo = Solo::new(3, &[2, 3], 3, None);
@@ -65,7 +65,7 @@ fn figure_8_commits_nothing_that_can_be_overwritten() {
     assert_eq!(cluster.terms(1)[0], 3, "the entry of term 2 was overwritten");
 }
 
-// 5.3: what lies behind the last entry known to match may conflict.
+// Entries after the last known match may conflict.
 #[test]
 fn a_follower_commits_no_further_than_what_matches() {
     let mut solo = Solo::new(3, &[2, 2, 2], 3, None);
@@ -93,7 +93,7 @@ fn a_heartbeat_carries_the_commit_clamped_to_the_match() {
     assert_eq!((commit(2), commit(3)), (Some(Index(2)), Some(Index(0))));
 }
 
-// 5.7, 5.10: in pieces, in order, and commit goes on meanwhile.
+// Entries are applied in order and in pieces, while commits continue.
 #[test]
 fn slow_applying_bounds_what_is_handed_out() {
     let mut cluster = Cluster::with(3, 1, |config| config.apply_bytes = 200);
@@ -108,7 +108,7 @@ fn slow_applying_bounds_what_is_handed_out() {
     tickets.iter().for_each(|ticket| cluster.assert_done(*ticket));
 }
 
-// 5.8: recovered by the next leader.
+// The commit index is not stored; the next leader establishes it again.
 #[test]
 fn the_commit_index_is_found_again_after_all_restart() {
     let mut cluster = Cluster::new(3);
@@ -127,7 +127,7 @@ fn the_commit_index_is_found_again_after_all_restart() {
     assert!(cluster.node(1).commit > committed);
 }
 
-// 6.1: before the term's first commit it waits; then it gets the commit of then.
+// The read waits for the term's first commit, and then gets that commit index.
 #[test]
 fn no_read_is_answered_before_the_term_has_a_commit() {
     let mut solo = Solo::new(3, &[2], 2, None);
@@ -144,7 +144,7 @@ fn no_read_is_answered_before_the_term_has_a_commit() {
     assert_eq!(effects.reads, [(Ticket(1), Index(3))]);
 }
 
-// 6.2, 6.3: an answer to an earlier round proves nothing about later.
+// A reply to an earlier round does not prove that the node still leads.
 #[test]
 fn a_read_is_confirmed_by_a_round_that_started_after_it() {
     let mut solo = Solo::new(3, &[], 1, None);
@@ -169,7 +169,7 @@ fn reads_that_come_while_a_round_is_on_its_way_share_the_next_one_or_do_not_wait
         let effects = solo.feed([Input::Read(vec![Ticket(ticket)])]);
         round(&effects.messages).expect("a read starts a round at once")
     };
-    // Nobody knows yet how near the others are.
+    // The leader does not know the round-trip time yet.
     let _ = asks(&mut solo, 8);
     let known = asks(&mut solo, 9);
     solo.hear(2, answered(term, known));
@@ -187,7 +187,7 @@ fn reads_that_come_while_a_round_is_on_its_way_share_the_next_one_or_do_not_wait
     assert_eq!(solo.hear(3, answered(term, third)).reads, [(Ticket(4), Index(2))]);
 }
 
-// 6.5, 6.7, 9.2: every one who waits is told, once, and never served.
+// Every pending request is refused exactly once, and never served.
 #[test]
 fn a_deposed_leader_fails_its_reads_and_writes() {
     let mut cluster = Cluster::new(3);
@@ -213,7 +213,7 @@ fn a_deposed_leader_fails_its_reads_and_writes() {
     }
 }
 
-// 9.2: by a higher term, and on being asked to stop.
+// Covers both a higher term and a request to stop.
 #[test]
 fn stepping_down_answers_everyone_who_waits() {
     for asked in [true, false] {
@@ -241,7 +241,7 @@ fn stepping_down_answers_everyone_who_waits() {
     }
 }
 
-// 9.3: another entry at the awaited index is no success.
+// A different entry at the awaited index must not be reported as success.
 #[test]
 fn who_waits_for_an_overwritten_entry_is_not_told_it_happened() {
     let mut cluster = Cluster::new(3);

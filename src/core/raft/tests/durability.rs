@@ -1,4 +1,4 @@
-//! What waits for the disk, and what comes back from it (12).
+//! Messages that must wait for a sync, and recovery from disk.
 
 use super::checks::Outcome;
 use super::harness::{Cluster, foreign};
@@ -13,7 +13,7 @@ fn append(term: u64, prev: (u64, u64), entries: &[(u64, u64)]) -> Message {
     Message::AppendEntries { term: Term(term), prev, commit, entries }
 }
 
-// 12.1: in `then`, in the same record, and nothing of the term leaves beside it.
+// The reply is in `then` of the `Persist` that saves the vote, and nothing is sent earlier.
 #[test]
 fn a_vote_is_saved_before_the_reply() {
     let mut solo = Solo::new(3, &[], 1, None);
@@ -26,7 +26,7 @@ fn a_vote_is_saved_before_the_reply() {
     assert_eq!(persist.then, [(NodeId(2), reply)]);
 }
 
-// 12.1: not even the answer to a heartbeat.
+// This includes the reply to a heartbeat.
 #[test]
 fn no_message_of_a_term_leaves_before_the_term_is_saved() {
     let mut solo = Solo::new(3, &[], 1, None);
@@ -45,7 +45,7 @@ fn no_message_of_a_term_leaves_before_the_term_is_saved() {
     assert_eq!(messages(&solo.hear(2, beat(3))).0.len(), 1, "saved now");
 }
 
-// 12.2: an acknowledgement is for what is durable.
+// Only durable entries are acknowledged.
 #[test]
 fn entries_are_saved_before_they_are_acknowledged() {
     let mut solo = Solo::new(3, &[], 2, None);
@@ -54,7 +54,7 @@ fn entries_are_saved_before_they_are_acknowledged() {
     let outcome = AppendOutcome::Accepted(Index(2));
     let reply = Message::AppendEntriesReply { term: Term(2), prev: Index(1), outcome };
     assert_eq!(persist.then, [(NodeId(2), reply)]);
-    // A repetition, too, waits for the first one's sync.
+    // The reply to a repeated append also waits for the first sync.
     let effects = solo.hear(2, append(2, (1, 1), &[(2, 2)]));
     assert!(effects.messages.is_empty() && effects.persist.unwrap().then.len() == 1);
 }
@@ -72,14 +72,14 @@ fn a_leaders_own_copy_counts_only_when_durable() {
     solo.feed([Input::Propose(vec![(Ticket(1), "x".into())])]);
     let effects = solo.hear(2, accept(3));
     assert!(effects.apply.is_none() && solo.node.status().commit == Index(2));
-    // A quorum without it commits; it applies what its own disk holds.
+    // A quorum of followers commits, but the leader applies only entries on its own disk.
     let effects = solo.hear(3, accept(3));
     assert!(effects.apply.is_none() && solo.node.status().commit == Index(3));
     let apply = solo.sync().apply.expect("durable here, too");
     assert_eq!(apply.waiting, [(Index(3), Ticket(1))]);
 }
 
-// 12.3: the disk's answer about entries that were replaced says nothing of their successors.
+// A sync of entries that were replaced says nothing about their replacements.
 #[test]
 fn a_late_answer_of_the_disk_does_not_speak_for_replaced_entries() {
     let mut solo = Solo::new(3, &[], 2, None);
@@ -93,7 +93,7 @@ fn a_late_answer_of_the_disk_does_not_speak_for_replaced_entries() {
     assert_eq!(solo.node.status().durable_index, Index(4));
 }
 
-// 12.3: entries that came and went before the disk was asked are not written at all.
+// Entries that are appended and truncated between two drains are never written.
 #[test]
 fn entries_replaced_before_they_were_handed_out_are_not_written() {
     let mut solo = Solo::new(3, &[], 2, None);
@@ -106,7 +106,7 @@ fn entries_replaced_before_they_were_handed_out_are_not_written() {
     assert_eq!(persist.truncate_from, None);
 }
 
-// 12.4: alone is no exception.
+// A one-node cluster is no exception.
 #[test]
 fn a_single_node_answers_only_after_its_own_sync() {
     let mut cluster = Cluster::new(1);
@@ -127,7 +127,7 @@ fn a_single_node_answers_only_after_its_own_sync() {
     cluster.assert_done(ticket);
 }
 
-// 12.8: from nothing, from a term without a log of it, from a log.
+// Covers an empty disk, a term without entries, and a log.
 #[test]
 fn a_node_starts_from_whatever_its_disk_holds() {
     for (terms, term, vote) in [(&[][..], 1, None), (&[], 9, Some(3)), (&[2, 2, 5], 9, Some(1))] {
@@ -140,14 +140,14 @@ fn a_node_starts_from_whatever_its_disk_holds() {
     }
 }
 
-// 12.8: a term lower than the log's is a lost term.
+// A term lower than the log's means that the saved term was lost.
 #[test]
 #[should_panic(expected = "the log is newer than the term")]
 fn a_log_newer_than_the_term_is_an_assertion() {
     Solo::new(3, &[5], 4, None);
 }
 
-// 12.11: all at once, again and again, what was applied stays.
+// All nodes crash together, repeatedly, and no applied entry is lost.
 #[test]
 fn what_was_applied_survives_any_restart() {
     let mut cluster = Cluster::new(3);
@@ -172,7 +172,7 @@ fn what_was_applied_survives_any_restart() {
     assert!(cluster.checks.committed.len() >= 20);
 }
 
-// 12.11: what was not durable anywhere is gone, and the rest goes on without it.
+// Entries that were not durable anywhere are lost, and the cluster continues without them.
 #[test]
 fn a_leader_that_crashes_before_its_sync_loses_only_what_it_did_not_promise() {
     let mut cluster = Cluster::new(3);

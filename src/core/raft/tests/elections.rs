@@ -21,7 +21,7 @@ fn a_cluster_of_any_size_elects_one_leader() {
     }
 }
 
-// 1.1, 1.2, 1.16: also after a restart.
+// This also holds after a restart.
 #[test]
 fn a_node_waits_a_full_timeout_of_its_own_before_it_campaigns() {
     let mut drawn = vec![];
@@ -37,7 +37,7 @@ fn a_node_waits_a_full_timeout_of_its_own_before_it_campaigns() {
     assert!((50..100).contains(&early), "skewed: {early} of 150 in the first half");
 }
 
-// 1.2: the next election draws anew.
+// A timeout is not reused for the next election.
 #[test]
 fn each_election_draws_its_timeout_anew() {
     let mut solo = Solo::new(3, &[], 1, None);
@@ -49,7 +49,7 @@ fn each_election_draws_its_timeout_anew() {
     assert!(drawn.len() > 8, "{drawn:?}");
 }
 
-// 1.3, 12.1: the request leaves only with the sync of term and vote, the own vote counts after.
+// Requests are sent, and the candidate's vote counts, only after term and vote are synced.
 #[test]
 fn a_candidate_saves_its_vote_before_it_asks_and_counts_it_after() {
     let mut solo = Solo::new(3, &[], 1, None);
@@ -68,7 +68,7 @@ fn a_candidate_saves_its_vote_before_it_asks_and_counts_it_after() {
     assert_eq!(solo.node.status().role, RoleKind::Leader);
 }
 
-// 1.5: as a pair, not each by itself.
+// Term and index are compared as a pair, not separately.
 #[test]
 fn a_vote_goes_to_logs_that_are_at_least_as_up_to_date() {
     let asks = [(at(3, 4), false), (at(9, 2), false), (at(4, 4), true), (at(2, 5), true)];
@@ -83,7 +83,7 @@ fn a_vote_goes_to_logs_that_are_at_least_as_up_to_date() {
     }
 }
 
-// 1.6, 12.1: the same answer again, and after a restart.
+// A repeated request gets the same answer, even after a restart.
 #[test]
 fn a_vote_is_given_once_a_term_also_across_a_restart() {
     let mut solo = Solo::new(3, &[], 1, None);
@@ -113,7 +113,7 @@ fn a_request_of_an_old_term_is_refused_with_the_current_one() {
     assert_eq!(messages(&effects).1, [&reply]);
 }
 
-// 1.8: also among an even number.
+// This also holds for an even number of nodes.
 #[test]
 fn a_split_vote_resolves_in_a_later_round() {
     for seed in 1..=30 {
@@ -142,7 +142,7 @@ fn a_candidate_follows_the_winner_of_its_term() {
     assert_eq!((status.role, status.leader), (RoleKind::Follower, Some(NodeId(3))));
 }
 
-// 1.10: a vote counts once, in its term, from a member.
+// A vote counts only once, only in its term, and only from a member.
 #[test]
 fn votes_that_are_late_double_or_foreign_do_not_count() {
     let mut solo = Solo::new(5, &[], 1, None);
@@ -158,7 +158,7 @@ fn votes_that_are_late_double_or_foreign_do_not_count() {
     assert_eq!(solo.node.status().role, RoleKind::Leader);
 }
 
-// 1.11: only what a quorum holds is needed.
+// A winner needs only the entries that are on a quorum.
 #[test]
 fn who_is_behind_a_quorum_cannot_win() {
     let logs = [vec![2, 2], vec![2], vec![]];
@@ -178,7 +178,7 @@ fn a_new_leader_overwrites_a_longer_uncommitted_tail() {
     assert_eq!(cluster.terms(3)[..1], [3]);
 }
 
-// 1.15: never silent.
+// This safety violation must never pass silently.
 #[test]
 #[should_panic(expected = "two leaders in term")]
 fn a_second_leader_in_a_term_is_an_assertion() {

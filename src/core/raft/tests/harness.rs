@@ -1,6 +1,6 @@
-//! A small deterministic cluster of real nodes: a disk that takes its time and forgets what is
-//! not synced, a network that cuts, holds, drops, doubles and reorders, and a virtual clock.
-//! After every event the [`Checks`] look at what happened.
+//! A small deterministic cluster of real nodes, with a virtual clock. Disks are slow and lose
+//! unsynced writes. The network cuts, delays, drops, duplicates and reorders messages. [`Checks`]
+//! runs after every event.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -22,14 +22,14 @@ pub(super) struct Packet {
     pub(super) message: Message,
 }
 
-/// What the network does to messages, out of a hundred.
+/// The network's faults. Probabilities are in percent.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Faults {
     pub(super) drop: u64,
     pub(super) double: u64,
     /// Delays are drawn from `1..=delay`, so that messages overtake each other.
     pub(super) delay: u64,
-    /// Inputs that wait for others before the node drains.
+    /// The chance that a node does not drain right after an input.
     pub(super) lazy: u64,
 }
 
@@ -54,17 +54,17 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// A cluster of that many nodes with the default settings, nothing started twice.
+    /// A cluster of `size` nodes with the default settings.
     pub(super) fn new(size: u64) -> Self {
         Self::with(size, 1, |_| {})
     }
 
-    /// A cluster whose every node's settings went through `tune`.
+    /// A cluster in which `tune` adjusts each node's settings.
     pub(super) fn with(size: u64, seed: u64, tune: impl Fn(&mut Config)) -> Self {
         Self::from_logs(&vec![vec![]; usize::try_from(size).unwrap()], seed, tune)
     }
 
-    /// A cluster whose nodes come from disks with these terms behind the first entry.
+    /// A cluster whose logs have entries of these terms after the first entry.
     pub(super) fn from_logs(logs: &[Vec<u64>], seed: u64, tune: impl Fn(&mut Config)) -> Self {
         let size = logs.len() as u64;
         let member = |id| Member::voter(NodeId(id), String::new(), String::new());
@@ -172,7 +172,7 @@ impl Cluster {
         self.cut.remove(&(from, to));
     }
 
-    /// Every link works; what was held arrives.
+    /// Restores every link and delivers the held messages.
     pub(super) fn heal(&mut self) {
         self.cut.clear();
         self.release();
@@ -222,7 +222,7 @@ impl Cluster {
         self.drain(id);
     }
 
-    /// Nothing on that machine happens for so long.
+    /// Pauses a machine for `ms` milliseconds.
     pub(super) fn pause(&mut self, id: u64, ms: u64) {
         let until = self.now + ms;
         self.machine(id).paused_until = until;
@@ -263,7 +263,7 @@ impl Cluster {
 
     // ---- time ----
 
-    /// One fact for a node that is up; the node drains at once unless it is lazy.
+    /// Gives one input to a running node, which drains at once unless `lazy` delays it.
     pub(super) fn feed(&mut self, id: u64, input: Input) {
         let now = self.moment();
         let lazy = self.random.below(100) < self.faults.lazy;
@@ -276,7 +276,7 @@ impl Cluster {
         }
     }
 
-    /// A message out of nowhere, as if `from` had sent it.
+    /// Injects a message as if `from` had sent it.
     pub(super) fn deliver(&mut self, from: u64, to: u64, message: Message) {
         self.feed(to, Input::Received { from: NodeId(from), message });
     }
@@ -354,7 +354,7 @@ impl Cluster {
         self.checks.persisted(disk, persist);
     }
 
-    /// The disk finishes what is due; what waited for it leaves, then the node hears of it.
+    /// Completes the writes that are due, sends their `then` messages, and notifies the node.
     fn sync(&mut self, id: u64) {
         while self.machines[&id].disk.queue.front().is_some_and(|(due, _)| *due <= self.now) {
             let (_, persist) = self.machine(id).disk.queue.pop_front().expect("just looked at");
@@ -370,7 +370,7 @@ impl Cluster {
         }
     }
 
-    /// Sets how long a machine's syncs take; a disk that hung goes on.
+    /// Sets how long a machine's syncs take. A hung disk resumes if `delay` is not `None`.
     pub(super) fn disk_delay(&mut self, id: u64, delay: Option<u64>) {
         let now = self.now;
         let disk = &mut self.machine(id).disk;
@@ -421,7 +421,7 @@ impl Cluster {
         }
     }
 
-    /// Runs until it holds; panics when it does not within that many milliseconds.
+    /// Runs until `done` holds. Panics after `ms` milliseconds.
     pub(super) fn run_until(&mut self, ms: u64, what: &str, done: impl Fn(&Self) -> bool) {
         for _ in 0..ms {
             if done(self) {

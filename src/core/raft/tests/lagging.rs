@@ -1,4 +1,4 @@
-//! What is kept for those who lag, and how they get it.
+//! The entries that are kept for lagging members, and how they are sent.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::raft::{
 use crate::store::Fetched;
 use crate::types::{Entry, HardState, Index, Membership, Moment, NodeId, Term};
 
-/// Node 1 leads 3, memory holds next to nothing, and node 3 lacks what is behind entry 2.
+/// Node 1 leads three nodes with a tiny memory limit. Node 3 lacks the entries after index 2.
 fn with_a_laggard(count: u64) -> Solo {
     let mut solo = leader();
     solo.node.config.memory_bytes = 100;
@@ -27,12 +27,12 @@ fn lose_node_3(solo: &mut Solo) {
     solo.feed([Input::Disconnected { peer: NodeId(3) }]);
 }
 
-/// A checkpoint of all that is applied is durable; the state is longer than any log.
+/// Completes a checkpoint of all applied entries, with a state larger than any log.
 fn checkpoint(solo: &mut Solo) -> Option<Index> {
     checkpoint_of(solo, u64::MAX)
 }
 
-/// The same, of a state of so many bytes.
+/// Like `checkpoint`, with a state of `state_bytes`.
 fn checkpoint_of(solo: &mut Solo, state_bytes: u64) -> Option<Index> {
     solo.feed([Input::Checkpoint]);
     let status = solo.node.status();
@@ -48,7 +48,7 @@ fn read(fetch: &Fetch) -> Input {
     Input::Fetched { peer: fetch.peer, after: fetch.after, found: Some(Fetched { prev, entries }) }
 }
 
-/// The appends to node 3: behind which entry, and how many.
+/// The `prev` index and the number of entries of each append to node 3.
 fn appends(effects: &Effects) -> Vec<(u64, usize)> {
     let to_3 = effects.messages.iter().filter(|(to, _)| *to == NodeId(3));
     let appends = to_3.filter_map(|(_, message)| match message {
@@ -74,7 +74,7 @@ fn what_memory_does_not_hold_is_read_from_the_disk() {
     assert_eq!(appends(&sent), [(2, 5)]);
     let next = answer(&mut solo, 2, AppendOutcome::Accepted(Index(7)));
     assert_eq!(next.fetches.first().map(|fetch| fetch.after), Some(Index(7)));
-    // As soon as memory has what follows, it comes from there.
+    // Entries are sent from memory again as soon as possible.
     let ahead = answer(&mut solo, 2, AppendOutcome::Accepted(base));
     let (behind, count) = appends(&ahead)[0];
     assert_eq!((behind, behind + count as u64), (base.0, solo.node.status().last_index.0));
@@ -136,7 +136,7 @@ fn who_does_not_take_the_state_gets_the_log_if_it_is_there() {
     let effects = solo.feed([Input::SnapshotFailed { peer: NodeId(3) }]);
     assert_eq!(effects.snapshots, Some(vec![]));
     assert_eq!(effects.fetches.first().map(|fetch| fetch.after), Some(Index(2)));
-    // Nothing else helps where the log is gone.
+    // If the entries are gone, a snapshot is the only option.
     let mut solo = with_a_laggard(100);
     solo.feed([Input::ShortOfSpace(true)]);
     checkpoint_of(&mut solo, 1);
@@ -171,7 +171,7 @@ fn what_was_written_meanwhile_comes_from_the_log_however_short_the_state_is() {
     apply(&mut solo);
     let sent = solo.feed([Input::SnapshotSent { peer: NodeId(3), index }]);
     assert_eq!(sent.fetches.first().map(|fetch| fetch.after), Some(index), "no other snapshot");
-    // Once it has had all of it, the next absence is judged anew.
+    // Once the follower has caught up, its next absence allows a snapshot again.
     accept(&mut solo, 3);
     write(&mut solo, 1);
     accept(&mut solo, 3);
@@ -307,7 +307,7 @@ fn what_follows_a_snapshot_is_kept_on_disk_while_it_is_on_its_way() {
     assert_eq!(sent.fetches.first().map(|fetch| fetch.after), Some(held), "and no other snapshot");
 }
 
-/// Writes and makes checkpoints until no more is kept for node 3; the most that was.
+/// Writes and checkpoints until nothing is kept for node 3. Returns the most that was kept.
 fn kept_at_most(solo: &mut Solo) -> u64 {
     let mut kept = 0;
     for _ in 0..100 {
@@ -388,7 +388,7 @@ fn a_conflict_below_memory_is_found_in_few_tries() {
     solo.feed([Input::StepDown]);
     let term = solo.lead();
     let tried = appends(&solo.feed([Input::Connected { peer: NodeId(3) }]));
-    // Node 3 has entries of its own behind 5, and says of each try that the one before may match.
+    // Node 3 diverges after index 5, and each of its hints goes back only one entry.
     let mut prev = tried[0].0;
     let mut tries = Vec::new();
     loop {
@@ -431,8 +431,7 @@ fn what_was_kept_before_a_start_goes_with_the_first_heartbeat_or_where_space_is_
     assert_eq!(started().hear(2, beat).trim, Some(Index(90)));
 }
 
-/// A disk that hangs while it reads for a follower hangs for every write, too, and there may be none
-/// whose time could run out.
+/// A disk that hangs on a read would hang on writes too, but there may be no write to time out.
 #[test]
 fn a_leader_whose_disk_does_not_read_steps_down() {
     let mut solo = with_a_laggard(100);

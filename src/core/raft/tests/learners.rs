@@ -1,4 +1,4 @@
-//! What goes to those without a vote, and when they have caught up.
+//! Replication to learners, and when they count as caught up.
 
 use super::members::{accept, all_accept, change, member, settled_leader};
 use super::solo::Solo;

@@ -1,4 +1,4 @@
-//! What a voter promises where reads are answered under leases (6.9).
+//! The promise that a voter makes when read leases are on.
 
 use super::members::member;
 use super::solo::{Solo, at};

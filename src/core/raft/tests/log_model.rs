@@ -1,4 +1,4 @@
-//! The log in memory against a plain vector, for everything it can be asked.
+//! Compares every query of the in-memory log with a plain vector.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -10,16 +10,16 @@ use crate::types::{
 
 #[derive(Clone, Debug)]
 enum Op {
-    /// An entry whose term is so much above the last one's.
+    /// Appends an entry whose term exceeds the previous one by this amount.
     Append(u64, Payload),
     Truncate(u64),
     Durable(prop::sample::Index),
-    /// Up to the limit, down to so many entries and so many bytes.
+    /// The arguments of `forget`: limit, entries and bytes.
     Forget(prop::sample::Index, u64, usize),
     Compact(prop::sample::Index),
 }
 
-/// What the log should be: all that it holds, in a vector.
+/// The expected log, as a vector.
 #[derive(Clone, Debug)]
 struct Model {
     base: Position,
@@ -27,7 +27,7 @@ struct Model {
     begin: Index,
     base_membership: Option<Membership>,
     entries: Vec<Entry>,
-    /// The weights of those that only the disk has, behind `begin`.
+    /// The weights of the entries after `begin` that are only on disk.
     on_disk: Vec<(Index, usize)>,
     durable: u64,
 }
@@ -121,14 +121,14 @@ impl Model {
         self.durable = self.durable.max(self.base.index.0);
     }
 
-    /// What is behind an entry, on disk and in memory.
+    /// The size of the entries after `index`, on disk and in memory.
     fn bytes_behind(&self, index: Index) -> u64 {
         let held = self.entries.iter().map(|entry| (entry.index, entry.weight()));
         let all = self.on_disk.iter().copied().chain(held);
         all.filter(|(at, _)| *at > index).map(|(_, weight)| weight as u64).sum()
     }
 
-    /// Of what only the disk has the bytes are known about, and never too few.
+    /// Asserts that the log never underestimates the size of the entries on disk.
     fn is_weighed_by(&self, log: &Log) {
         let last = self.last().index;
         let mut before = log.bytes_behind(self.begin);
@@ -148,7 +148,7 @@ impl Model {
         }
     }
 
-    /// Every question, and every answer.
+    /// Asserts that the log answers every query as the model does.
     fn is_told_by(&self, log: &Log) {
         let last = self.last();
         assert_eq!((log.base(), log.last()), (self.base, last));
@@ -171,7 +171,7 @@ impl Model {
         }
     }
 
-    /// As many as fit, in order, and at least one where there is any.
+    /// As many entries as fit, in order, but at least one if the range is not empty.
     fn slice(&self, after: u64, to: u64, max: usize, max_bytes: usize) -> Vec<Entry> {
         let mut bytes = 0;
         let mut slice = vec![];
@@ -240,7 +240,7 @@ proptest! {
                 prop_assert_eq!(slice, model.slice(after, *to, *max, *max_bytes));
             }
         }
-        // What comes from a disk is the same log, all of it durable.
+        // A recovered log is the same log, with all entries durable.
         model.durable = model.last().index.0;
         model.begin = model.base.index;
         let membership = model.base_membership.clone();

@@ -1,17 +1,17 @@
-//! One machine of the tests' cluster: its disk, and what outlives its node.
+//! One machine of the test cluster: its disk and other state that survives a restart.
 
 use std::collections::VecDeque;
 
 use crate::raft::{Config, Node, Persist};
 use crate::types::{Entry, HardState, Index, Term};
 
-/// What a machine's disk holds, and what it was asked to hold.
+/// A machine's durable data and its pending writes.
 #[derive(Debug, Default)]
 pub(super) struct Disk {
     pub(super) hard_state: HardState,
     /// The durable log, from index 1.
     pub(super) log: Vec<Entry>,
-    /// What waits to be written, and when that is done.
+    /// The pending writes, each with its completion time.
     pub(super) queue: VecDeque<(u64, Persist)>,
     /// How long a sync takes, in milliseconds; `None`: it hangs.
     pub(super) delay: Option<u64>,
@@ -53,6 +53,6 @@ pub(super) struct Machine {
     /// How long applying takes, in milliseconds.
     pub(super) apply_delay: u64,
     pub(super) paused_until: u64,
-    /// It absorbed something and has not drained.
+    /// The node has had an input since its last drain.
     pub(super) dirty: bool,
 }

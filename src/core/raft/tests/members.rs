@@ -1,5 +1,4 @@
-//! Members that change (10), leadership that is handed over (11), snapshots (7) and leases (6.9):
-//! one leader, driven by hand.
+//! Membership changes, leadership transfer, snapshots and the read lease, on one scripted node.
 
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use crate::types::{
     Term, Ticket,
 };
 
-/// Node 1, leading so many, with the term's first entry committed.
+/// Node 1 as the leader of `size` nodes, with the term's first entry committed.
 pub(super) fn settled_leader(size: u64) -> Solo {
     let mut solo = Solo::new(size, &[], 1, None);
     solo.time_out();
@@ -60,7 +59,7 @@ fn a_learner_that_was_never_heard_or_lags_is_not_promoted_however_short_the_log(
     let refused = Some(Refusal::Change(ChangeRefusal::NotCaughtUp(NodeId(2))));
     assert_eq!(change(&mut solo, 2, promote()), refused);
     accept(&mut solo, 2);
-    // It was level, and is not heard any more.
+    // The learner had caught up, but no longer replies.
     solo.now += 600;
     assert_eq!(change(&mut solo, 3, promote()), refused);
     accept(&mut solo, 2);
@@ -114,12 +113,12 @@ fn what_would_leave_no_quorum_in_reach_is_refused_unless_forced() {
     solo.now += 450;
     accept(&mut solo, 2);
     solo.now += 100;
-    // Of 1, 2, 3 without 2 only 1 is in reach.
+    // After node 2 is removed, node 1 is the only reachable voter.
     let refused = Some(Refusal::Change(ChangeRefusal::WouldLoseQuorum));
     assert_eq!(change(&mut solo, 1, vec![Change::Remove(NodeId(2))]), refused);
     let changes = vec![Change::Remove(NodeId(2))];
     let forced = Input::ChangeMembers { ticket: Ticket(2), changes, force: true };
-    // It is appended, and as foretold: without 3 there is no majority of 1 and 3.
+    // The forced change is appended, and stalls as predicted: nodes 1 and 3 need node 3.
     assert_eq!(solo.feed([forced]).refused, [(Ticket(2), Refusal::Unknown)]);
 }
 
@@ -174,7 +173,7 @@ fn leadership_goes_once_the_target_is_level_and_nobody_waits_or_not_at_all() {
     assert_eq!(waiting, Some(vec![(index, Ticket(7))]), "who waits is answered first");
     let effects = solo.wait(1);
     assert!(tells(&effects));
-    // It is not taken over: the leader goes on.
+    // The target does not take over, so the leader continues.
     accept(&mut solo, 2);
     accept(&mut solo, 3);
     let mut ended = vec![];
@@ -188,7 +187,7 @@ fn leadership_goes_once_the_target_is_level_and_nobody_waits_or_not_at_all() {
     assert!(again.refused.is_empty());
 }
 
-/// Node 1 of three with a log behind `base`, and a state as of `state`.
+/// Node 1 of three, with a log that starts after `base` and a checkpoint at `state`.
 fn restarted(base: Position, state: Position, entries: u64) -> Node {
     let members = Membership::of((1..=3).map(member).collect());
     let entries = (1..=entries).map(|n| crate::types::Entry {
@@ -270,7 +269,7 @@ fn a_snapshot_that_the_log_does_not_hold_replaces_it_once_it_is_durable() {
     let status = node.status();
     assert_eq!((status.first_index, status.commit), (Index(51), Index(50)));
     assert_eq!(status.membership, members, "the snapshot's, not the log's");
-    // An older one moves nothing back.
+    // An older snapshot does not move the state backwards.
     node.step(Moment(0), Input::SnapshotReceived { position: at(40, 6), membership: members });
     assert!(!node.drain(Moment(0)).install.expect("a verdict").accept);
 }
@@ -307,10 +306,10 @@ fn a_lease_answers_at_once_for_a_while_and_never_after_a_transfer() {
     solo.node.config.lease_reads = true;
     round(&mut solo);
     assert!(lease_read(&mut solo, 2));
-    // 500 ms less a fifth, from when the round was sent; a pause of the node's own ends it, too.
+    // The read lease lasts 400 ms from when the round was sent. A pause of the node also ends it.
     for _ in 0..4 {
         solo.now += 90;
-        // Appends that are acknowledged keep it leading, and give no lease.
+        // Acknowledged appends satisfy check-quorum, but do not renew the read lease.
         accept(&mut solo, 3);
         assert!(lease_read(&mut solo, 3), "at {}", solo.now);
     }

@@ -1,4 +1,4 @@
-//! What a node keeps of its log in memory: the tail, what is not applied, and what a member lacks.
+//! The entries that stay in memory: the newest, the unapplied, and those that a member lacks.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,21 +13,21 @@ use crate::types::{Index, NodeId, Term, Ticket};
 
 pub(super) const TAIL: u64 = 10;
 
-/// Node 1, leading 3, with so small a tail.
+/// Node 1 as the leader of three nodes, keeping only a short tail.
 pub(super) fn leader() -> Solo {
     let mut solo = settled_leader(3);
     solo.node.config.trailing_entries = TAIL;
     solo
 }
 
-/// Appends so many and makes them durable here.
+/// Appends `count` entries and syncs them on this node.
 pub(super) fn write(solo: &mut Solo, count: u64) {
     let proposals = (0..count).map(|ticket| (Ticket(ticket), Bytes::from_static(b"command")));
     solo.feed([Input::Propose(proposals.collect())]);
     solo.sync();
 }
 
-/// Everything committed is applied.
+/// Applies all committed entries.
 pub(super) fn apply(solo: &mut Solo) -> Effects {
     let index = solo.node.status().commit;
     solo.feed([Input::Applied { index }])
@@ -50,7 +50,7 @@ fn what_everyone_has_is_kept_on_disk_only_but_for_a_tail() {
     assert_eq!(first_in_memory(&solo), status.last_index.0 - TAIL + 1);
     assert_eq!(status.first_index, Index(1), "no checkpoint holds it");
     assert!(status.log_bytes < 100 * 40, "{} bytes in memory", status.log_bytes);
-    // A checkpoint lets the disk go as far as memory went.
+    // After a checkpoint the disk may drop the same entries as memory did.
     solo.feed([Input::Checkpoint]);
     let position = at(status.applied.0, status.term.0);
     let effects =
@@ -177,7 +177,7 @@ fn what_a_follower_lacks_is_kept_in_memory_only_as_far_as_there_is_room() {
     assert_eq!((effects.snapshots, effects.fetches.len()), (None, 1), "the disk has it");
 }
 
-/// Writes so many that node 2 accepts and that are applied; whether a checkpoint begins with it.
+/// Commits and applies `count` entries. Returns whether a checkpoint starts.
 fn write_on(solo: &mut Solo, count: u64) -> bool {
     write(solo, count);
     let index = solo.node.status().last_index;
@@ -190,7 +190,7 @@ fn write_on(solo: &mut Solo, count: u64) -> bool {
     captures
 }
 
-/// The checkpoint of all that is applied is durable; the next one is to rest for 90 ms.
+/// Completes a checkpoint of all applied entries, with a rest of 90 ms.
 fn stored(solo: &mut Solo) {
     let status = solo.node.status();
     let position = at(status.applied.0, status.term.0);
@@ -216,7 +216,7 @@ fn a_checkpoint_that_took_long_is_not_followed_by_another_at_once() {
     assert!(solo.feed([Input::Checkpoint]).capture, "who asks for one gets it");
 }
 
-/// After how many entries, a few at a time, a node with that seed makes its next checkpoint although it rests.
+/// The number of entries after which a node with this seed ends its rest and makes a checkpoint.
 fn rests_for(seed: u64) -> u64 {
     let mut solo = leader();
     solo.node.config.snapshot_entries = 1_000;

@@ -1,7 +1,5 @@
-//! The core's tests: a deterministic cluster of real nodes, scenarios named after the claim
-//! that they hold the core to, and random faults. The numbers in the tests' comments group
-//! the claims: 1 elections, 2 pre-vote, 3 check-quorum and partial connectivity, 4 conflicts,
-//! 5 commit and apply, 6 reads, 8 bounds, 9 outcomes for clients, 12 durability.
+//! Raft's tests: scenarios named after the claim that they check, and random faults. They run on
+//! one scripted node (`solo`) or on a deterministic cluster (`harness`).
 
 mod blank;
 mod bounds;

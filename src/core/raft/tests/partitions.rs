@@ -22,7 +22,7 @@ fn a_pre_vote_changes_nothing_on_either_side() {
     assert_eq!(solo.node.hard_state, before);
 }
 
-// 2.2: its term stays, and its return deposes nobody.
+// The node's term does not rise, so its return does not depose the leader.
 #[test]
 fn an_isolated_node_comes_back_without_disturbing() {
     let mut cluster = Cluster::new(3);
@@ -38,21 +38,21 @@ fn an_isolated_node_comes_back_without_disturbing() {
     assert!(cluster.ids().iter().all(|id| cluster.node(*id).term() == term));
 }
 
-// 2.3: answered, not dropped, so that nobody is stuck.
+// The request is answered, not dropped, so that its sender does not get stuck.
 #[test]
 fn a_pre_vote_of_a_lower_term_is_answered_with_the_current_one() {
     let mut solo = Solo::new(3, &[], 6, None);
     let effects = solo.hear(2, Message::PreVote { term: Term(3), last: at(9, 2) });
     let reply = Message::PreVoteReply { term: Term(6), granted: false };
     assert_eq!(messages(&effects).0, [&reply]);
-    // And the one who hears it takes the term over.
+    // The sender then adopts the higher term.
     let mut solo = Solo::new(3, &[], 2, None);
     solo.time_out();
     solo.hear(2, reply);
     assert_eq!(solo.node.term(), Term(6));
 }
 
-// 2.3: a longer log in a lower term and a higher term without the log, alone together.
+// Only two nodes can talk: one has the longer log, the other the higher term.
 #[test]
 fn a_higher_term_and_a_longer_log_do_not_wait_for_each_other() {
     let mut cluster = Cluster::from_logs(&[vec![2, 2], vec![], vec![]], 1, |_| {});
@@ -63,7 +63,7 @@ fn a_higher_term_and_a_longer_log_do_not_wait_for_each_other() {
     assert_eq!(cluster.elect(), 1);
 }
 
-// 2.5, 3.10: no redirects to a leader that is given up.
+// Clients are not redirected to a leader that is presumed dead.
 #[test]
 fn a_pre_candidate_forgets_its_leader() {
     let mut cluster = Cluster::new(3);
@@ -76,7 +76,7 @@ fn a_pre_candidate_forgets_its_leader() {
     assert_eq!(cluster.outcome(told), Some(Outcome::Refused(Refusal::NoLeader)));
 }
 
-// 2.6: a live leader protects against others, not against itself.
+// Hearing a leader blocks pre-votes for other nodes, but not for that leader.
 #[test]
 fn a_follower_grants_a_pre_vote_to_its_own_leader_only() {
     let mut solo = Solo::new(3, &[], 3, None);
@@ -92,7 +92,7 @@ fn a_follower_grants_a_pre_vote_to_its_own_leader_only() {
     }
 }
 
-// 3.1: with a quorum it stays, without one it goes.
+// The leader stays as long as it hears a quorum.
 #[test]
 fn a_leader_without_a_quorum_steps_down() {
     let mut cluster = Cluster::new(5);
@@ -107,7 +107,7 @@ fn a_leader_without_a_quorum_steps_down() {
     assert!(!cluster.is_leader(1), "{}", cluster.picture());
 }
 
-// 3.2: neither a vote nor a new term.
+// The follower neither votes nor adopts the term.
 #[test]
 fn a_follower_of_a_live_leader_ignores_requests_of_a_higher_term() {
     let mut solo = Solo::new(3, &[], 3, None);
@@ -119,7 +119,7 @@ fn a_follower_of_a_live_leader_ignores_requests_of_a_higher_term() {
     let effects = solo.hear(3, ask.clone());
     assert!(effects.messages.is_empty() && effects.persist.is_none(), "{effects:?}");
     assert_eq!(solo.node.term(), Term(3));
-    // An election timeout later it is free again.
+    // An election timeout later the follower may vote again.
     solo.now += 500;
     let effects = solo.hear(3, ask);
     let reply = Message::RequestVoteReply { term: Term(8), granted: true };
@@ -139,7 +139,7 @@ fn a_stuck_candidate_of_a_higher_term_is_freed() {
     });
 }
 
-// 3.1 (rule of the disk): its own disk is a member, too.
+// Check-quorum also covers the leader's own disk.
 #[test]
 fn a_leader_whose_disk_hangs_steps_down_and_another_takes_over() {
     let mut cluster = Cluster::new(3);
@@ -166,7 +166,7 @@ fn stays(cluster: &mut Cluster, ms: u64) {
     cluster.assert_done(ticket);
 }
 
-// 3.6: two of three mutually cut, both see the third; whoever led before.
+// Both nodes can reach the third. It does not matter which node led before.
 #[test]
 fn a_stable_leader_emerges_when_two_of_three_cannot_see_each_other() {
     for leader in 1..=3 {
@@ -177,7 +177,7 @@ fn a_stable_leader_emerges_when_two_of_three_cannot_see_each_other() {
     }
 }
 
-// 3.7: a chain, and two that see one each.
+// The nodes at the ends of the chain each reach only one other.
 #[test]
 fn a_stable_leader_emerges_in_a_chain() {
     let chain = [(1, 2), (2, 3), (3, 4), (4, 5)];
@@ -192,7 +192,7 @@ fn a_stable_leader_emerges_in_a_chain() {
     }
 }
 
-// 3.8: the old leader must go, and the bridge must stop refusing.
+// The old leader must step down, so that the bridge stops refusing votes.
 #[test]
 fn a_leader_that_reaches_only_the_bridge_gives_way() {
     let mut cluster = Cluster::new(5);

@@ -1,5 +1,5 @@
-//! The end of a removal (10.6, 10.8), of a transfer (11.3), and of a promise (6.9): what goes wrong
-//! when a node leaves too early, or is not heard any more.
+//! The last steps of a removal, a leadership transfer and a read lease promise, when a node could
+//! leave too early or fall silent.
 
 use super::members::{accept, all_accept, change, member, settled_leader};
 use super::solo::{Solo, at};
@@ -65,8 +65,8 @@ fn a_removal_that_only_the_removed_node_holds_is_completed_by_it() {
     }
 }
 
-/// Others that lack the removal know when it was added. Were it to say that nothing had added it,
-/// they would take its disk for the one that it had before it was added, and refuse it for ever.
+/// Nodes that lack the removal know the index at which this node was added. If it reported no such
+/// index, they would mistake its disk for an older one and refuse it permanently.
 #[test]
 fn a_node_knows_what_added_it_until_its_removal_is_committed() {
     let joined = members(&[2]).changed(&[Change::Add(member(1))], Index(1)).unwrap();
@@ -89,8 +89,8 @@ fn a_node_whose_removal_is_committed_never_campaigns() {
     }
 }
 
-/// A change that would have given it a vote was lost elsewhere. The voters hold less, and no two of
-/// them can elect each other against it: it must bring them what it has, and then it goes.
+/// The learner's promotion was lost elsewhere. The voters have older logs and cannot elect one of
+/// their own, so the learner must lead, replicate its log, and then step down.
 #[test]
 fn a_learner_whose_log_a_voter_needs_leads_until_the_voters_have_it() {
     let old = members(&[2, 3]);
@@ -130,7 +130,7 @@ fn who_was_removed_does_not_disturb_and_leads_again_once_it_was_added_again() {
     let ask = |last: Position| Message::PreVote { term: Term(2), last };
     assert!(solo.hear(3, ask(last)).messages.is_empty(), "it has nothing that is new here");
     assert!(!solo.hear(3, ask(at(9, 1))).messages.is_empty(), "it may have been added again");
-    // It was, elsewhere: the leader of term 4 is node 3, and this node lags.
+    // Node 3 was added again and leads term 4, but this node does not know that yet.
     let entries = vec![Entry { term: Term(4), index: Index(4), payload: Payload::Noop }];
     let append = Message::AppendEntries { term: Term(4), prev: last, commit: Index(3), entries };
     let effects = solo.hear(3, append);
@@ -140,7 +140,7 @@ fn who_was_removed_does_not_disturb_and_leads_again_once_it_was_added_again() {
             && matches!(m, Message::AppendEntriesReply { outcome: o, .. } if *o == outcome)
     });
     assert!(acknowledged);
-    // What the leader that removed itself says last is heard, too.
+    // The last messages of a leader that removed itself are accepted too.
     solo.sync();
     let effects = solo.hear(3, Message::TimeoutNow { term: Term(4) });
     assert_eq!(solo.node.status().role, RoleKind::Candidate, "{:?}", effects.notes);
@@ -154,7 +154,7 @@ fn a_leader_that_is_removed_answers_everyone_before_it_goes() {
     solo.feed([write(2)]);
     solo.sync();
     all_accept(&mut solo, 3);
-    // The change is complete but for its commit: the leader takes nothing new.
+    // The removal only awaits its commit, so the leader accepts no new writes.
     let refused = solo.feed([write(3)]).refused;
     assert!(matches!(refused[..], [(Ticket(3), Refusal::Transferring(_))]), "{refused:?}");
     let again = change(&mut solo, 4, vec![Change::Add(member(4))]);
@@ -182,7 +182,7 @@ fn a_transfer_is_done_when_its_target_leads_and_failed_when_another_does() {
     for (winner, done) in [(2, true), (3, false)] {
         let mut solo = settled_leader(3);
         solo.feed([Input::TransferLeadership { ticket: Ticket(8), to: Some(NodeId(2)) }]);
-        // Somebody campaigned: that alone does not say who won.
+        // A higher term alone does not show which node won.
         let effects = solo.hear(3, Message::PreVoteReply { term: Term(3), granted: false });
         assert_eq!((effects.done, effects.refused), (vec![], vec![]));
         let heartbeat =

@@ -34,7 +34,7 @@ fn is_append(message: &Message) -> bool {
     matches!(message, Message::AppendEntries { .. })
 }
 
-// 4.1, 4.4: also without entries, and the hint is where it could match.
+// This also holds for an empty append. The hint is the last entry that could match.
 #[test]
 fn an_append_is_accepted_only_behind_what_matches() {
     let cases = [
@@ -50,7 +50,7 @@ fn an_append_is_accepted_only_behind_what_matches() {
     }
 }
 
-// 4.2: an append that comes late and is short must not cut what came after it.
+// A short append that arrives late must not remove later entries.
 #[test]
 fn entries_that_are_there_already_are_not_removed() {
     let mut solo = Solo::new(3, &[2, 2], 2, None);
@@ -62,7 +62,7 @@ fn entries_that_are_there_already_are_not_removed() {
     assert_eq!(solo.node.log.last(), at(6, 3));
 }
 
-// 4.3: only from the first entry that conflicts.
+// The entries before the conflict stay.
 #[test]
 fn a_conflict_removes_from_the_first_conflicting_entry() {
     let mut solo = Solo::new(3, &[2, 2, 2], 2, None);
@@ -72,7 +72,7 @@ fn a_conflict_removes_from_the_first_conflicting_entry() {
     assert_eq!(solo.node.log.last(), at(3, 3));
 }
 
-// 4.3: never silent.
+// This safety violation must never pass silently.
 #[test]
 #[should_panic(expected = "at or below the commit")]
 fn a_conflict_below_the_commit_is_an_assertion() {
@@ -91,7 +91,7 @@ fn repair(logs: &[Vec<u64>], follower: u64) -> usize {
     cluster.sent.iter().filter(to).count()
 }
 
-// 4.5: a round trip a term, however long each is.
+// The number of entries in each term does not matter.
 #[test]
 fn a_conflict_is_repaired_one_term_a_round_trip() {
     let run = |terms: &[u64]| terms.iter().flat_map(|t| [*t; 40]).collect::<Vec<_>>();
@@ -132,7 +132,7 @@ fn figure_7_heals_in_a_few_messages() {
     }
 }
 
-// 4.7: what a late rejection says is old news.
+// A late rejection carries outdated information.
 #[test]
 fn a_stale_rejection_moves_nothing() {
     let mut solo = Solo::new(3, &[2, 2], 2, None);
@@ -143,7 +143,7 @@ fn a_stale_rejection_moves_nothing() {
     let stale = [
         reply(3, AppendOutcome::Rejected(at(1, 1))),
         reply(4, AppendOutcome::Rejected(at(1, 1))),
-        // 4.8: nor does a late acceptance.
+        // A late acceptance changes nothing either.
         reply(1, AppendOutcome::Accepted(Index(2))),
     ];
     for message in stale {
@@ -152,7 +152,7 @@ fn a_stale_rejection_moves_nothing() {
     }
 }
 
-// 4.7: a correct follower cannot say this.
+// No correct follower sends such an acknowledgement.
 #[test]
 #[should_panic(expected = "beyond this log")]
 fn an_acknowledgement_beyond_the_log_is_an_assertion() {
@@ -162,7 +162,7 @@ fn an_acknowledgement_beyond_the_log_is_an_assertion() {
     solo.hear(2, Message::AppendEntriesReply { term, prev: Index(1), outcome });
 }
 
-// 4.9, 4.12: what is in flight is sent once, and the next goes with the acknowledgement.
+// Each entry is sent once, and an acknowledgement releases the next append.
 #[test]
 fn appends_are_pipelined_and_not_repeated() {
     let mut cluster = Cluster::with(3, 1, |config| config.batch_entries = 4);
@@ -186,7 +186,7 @@ fn appends_are_pipelined_and_not_repeated() {
     assert_eq!(seen.len(), 40);
 }
 
-// 4.9, 8.5: shown by the answer to a heartbeat, without new traffic.
+// A heartbeat reply reveals the loss, even without new writes.
 #[test]
 fn a_lost_append_is_noticed_and_sent_again() {
     let mut cluster = Cluster::new(3);
@@ -199,7 +199,7 @@ fn a_lost_append_is_noticed_and_sent_again() {
     cluster.run_until(250, "the second heartbeat shows it", Cluster::all_equal);
 }
 
-// 4.11: back to probing with the connection, and forward again.
+// A lost connection starts probing, and a match resumes pipelining.
 #[test]
 fn a_follower_is_probed_again_after_its_connection_was_lost() {
     let mut cluster = Cluster::new(3);
@@ -217,7 +217,7 @@ fn a_follower_is_probed_again_after_its_connection_was_lost() {
     assert_eq!(state(&cluster), ProgressState::Replicate);
 }
 
-// 4.16: with the term that deposes its sender.
+// The reply carries the term that deposes the sender.
 #[test]
 fn an_append_of_an_old_term_is_refused_with_the_current_one() {
     let mut solo = Solo::new(3, &[], 9, None);
@@ -231,7 +231,7 @@ fn an_append_of_an_old_term_is_refused_with_the_current_one() {
     assert_eq!(solo.node.term(), Term(9));
 }
 
-// 8.1: a full window stops, an acknowledgement opens it up to its index.
+// A full window blocks appends. An acknowledgement frees it up to the acknowledged index.
 #[test]
 fn the_window_in_flight_is_bounded_and_acknowledgements_free_it() {
     let mut solo = Solo::new(3, &[], 1, None);
@@ -249,12 +249,12 @@ fn the_window_in_flight_is_bounded_and_acknowledgements_free_it() {
     }
     assert_eq!(sent, 3, "more than the window");
     let effects = solo.feed([accept(4)]);
-    // All that waited goes in one.
+    // All waiting entries are sent in one append.
     let lengths: Vec<usize> = appends(&effects, 2).iter().map(|entries| entries.len()).collect();
     assert_eq!(lengths, [7]);
 }
 
-// 8.1: what is lost does not close the window for ever.
+// Lost appends must not block the window permanently.
 #[test]
 fn a_full_window_of_lost_appends_does_not_wedge() {
     let tiny = |config: &mut Config| (config.inflight_batches, config.batch_entries) = (1, 1);
@@ -270,7 +270,7 @@ fn a_full_window_of_lost_appends_does_not_wedge() {
     cluster.run_until(1_000, "all equal", Cluster::all_equal);
 }
 
-// 8.2, 8.3: a leader alone accepts only so much, and says so.
+// An isolated leader accepts proposals up to the limit, and refuses the rest.
 #[test]
 fn uncommitted_bytes_are_bounded() {
     let mut cluster = Cluster::with(3, 1, |config| config.uncommitted_bytes = 1_000);
@@ -283,13 +283,13 @@ fn uncommitted_bytes_are_bounded() {
     assert_eq!(kept, 10);
     cluster.heal();
     cluster.run(100);
-    // Committed: there is room again, and a large one alone goes through.
+    // The commit has made room, and a single large command is accepted.
     let large = cluster.propose_sized(1, 5_000);
     cluster.run(100);
     cluster.assert_done(large);
 }
 
-// Else a long command would never get in among many short ones: they take all that becomes free.
+// Otherwise small commands would take all the free space and starve a large one.
 #[test]
 fn a_long_command_is_taken_where_a_short_one_would_be() {
     for bytes in [1, 900, 100_000] {
@@ -303,7 +303,7 @@ fn a_long_command_is_taken_where_a_short_one_would_be() {
     }
 }
 
-// Whoever proposes several together relies on their order: none passes one that was refused.
+// The caller relies on the order of a batch, so no command may overtake a refused one.
 #[test]
 fn behind_a_refused_command_none_of_the_same_batch_is_taken() {
     let mut solo = Solo::new(3, &[], 1, None);
@@ -315,8 +315,8 @@ fn behind_a_refused_command_none_of_the_same_batch_is_taken() {
     assert_eq!(refused, [3, 4].map(|n| (Ticket(n), Refusal::Overloaded)));
 }
 
-// 8.2: what a leader did not append itself, the tail of earlier terms and its no-op, neither
-// counts when it comes nor frees anything when it commits.
+// Entries of earlier terms and the no-op do not count toward the limit, and committing them frees
+// nothing.
 #[test]
 fn the_tail_of_earlier_terms_neither_fills_nor_frees_the_bound() {
     let mut solo = Solo::new(3, &[2; 50], 2, None);

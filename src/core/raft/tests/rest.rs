@@ -1,5 +1,5 @@
-//! Who has nothing to do says until when, and may be left alone for so long. That it is true is what the
-//! simulator asserts with each tick.
+//! An idle node reports when it next needs a tick. The simulator verifies that report at every
+//! tick.
 
 use super::harness::Cluster;
 use crate::types::Moment;

@@ -1,4 +1,4 @@
-//! One node, driven by hand: its peers are whatever the test says they sent.
+//! A single node whose incoming messages are scripted by the test.
 
 use super::harness::foreign;
 use crate::raft::{Boot, Config, Effects, Input, Message, Node};
@@ -17,7 +17,7 @@ pub(super) fn at(index: u64, term: u64) -> Position {
 }
 
 impl Solo {
-    /// Node 1 of so many, with these terms in its log behind the first entry.
+    /// Node 1 of `size` nodes, with entries of these terms after the first entry.
     pub(super) fn new(size: u64, terms: &[u64], term: u64, vote: Option<u64>) -> Self {
         let member = |id| Member::voter(NodeId(id), String::new(), String::new());
         let mut boot = Boot::first(Membership::of((1..=size).map(member).collect()));
@@ -27,7 +27,7 @@ impl Solo {
         Self { node, now: 0, seq: 0 }
     }
 
-    /// Absorbs all of it, then drains once.
+    /// Steps through all inputs, then drains once.
     pub(super) fn feed(&mut self, inputs: impl IntoIterator<Item = Input>) -> Effects {
         let now = Moment(self.now * 1_000);
         for input in inputs {
@@ -50,13 +50,13 @@ impl Solo {
         self.feed([Input::Persisted { seq: self.seq }])
     }
 
-    /// So many milliseconds later, a tick.
+    /// Advances the clock by `ms` milliseconds and ticks.
     pub(super) fn wait(&mut self, ms: u64) -> Effects {
         self.now += ms;
         self.feed([Input::Tick])
     }
 
-    /// Ticks until the election timeout has passed; says what came of it.
+    /// Ticks until the election timeout has passed, and returns the effects.
     pub(super) fn time_out(&mut self) -> Effects {
         for _ in 0..200 {
             let effects = self.wait(10);
@@ -87,7 +87,7 @@ pub(super) fn received(from: u64, message: Message) -> Input {
     Input::Received { from: NodeId(from), message }
 }
 
-/// What goes out at once and what goes out after the sync.
+/// The messages that are sent at once, and those sent after the sync.
 pub(super) fn messages(effects: &Effects) -> (Vec<&Message>, Vec<&Message>) {
     let then = effects.persist.iter().flat_map(|persist| &persist.then);
     (effects.messages.iter().map(|(_, m)| m).collect(), then.map(|(_, m)| m).collect())

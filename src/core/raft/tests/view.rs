@@ -1,4 +1,4 @@
-//! Looking at the tests' cluster, and waiting for what is to be seen.
+//! Helpers that inspect the test cluster and wait for conditions.
 
 use super::checks::Outcome;
 use super::harness::Cluster;
@@ -33,7 +33,7 @@ impl Cluster {
         }
     }
 
-    /// Makes that node the leader: the others do not campaign, for they hang meanwhile.
+    /// Makes this node the leader, while keeping the others from campaigning.
     pub(super) fn elect_node(&mut self, id: u64) {
         self.campaign(id);
         self.run_until(2_000, "that leader", |cluster| cluster.leader() == Some(id));
@@ -56,13 +56,13 @@ impl Cluster {
         })
     }
 
-    /// The terms of a node's log behind the first entry.
+    /// The terms of a node's log after the first entry.
     pub(super) fn terms(&self, id: u64) -> Vec<u64> {
         let node = self.node(id);
         (2..=node.log.last().index.0).map(|i| node.log.term_at(Index(i)).unwrap().0).collect()
     }
 
-    /// A line for each node, for messages.
+    /// One line per node, for failure messages.
     pub(super) fn picture(&self) -> String {
         let line = |(id, machine): (&u64, &Machine)| match &machine.node {
             None => format!("  {id}: down\n"),

@@ -1,6 +1,6 @@
-//! The power goes at any operation on the disk: inside a sync, inside a roll, inside the start
-//! after the last time. What is found then is a state that the log was in, no older than the one
-//! that was synced last; and the log can be gone on with.
+//! Cuts the power at every disk operation: during a sync, a segment roll or a recovery. The
+//! recovered log must be in a state that it really had, no older than the last sync, and must
+//! accept new writes.
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::*;
 use crate::fs::{File, Fs};
 
-/// A disk whose power goes after so many more operations. Reads are free.
+/// A disk that loses power after a given number of operations. Reads do not count.
 #[derive(Clone)]
 struct Mains {
     disk: MemoryFs,
@@ -86,7 +86,7 @@ impl File for MainsFile {
     }
 }
 
-/// A log, and what the next start may find of it.
+/// A log, and the states that the next recovery may find.
 pub(super) struct Tried {
     pub(super) disk: MemoryFs,
     left: Arc<AtomicUsize>,
@@ -101,7 +101,7 @@ pub(super) struct Tried {
 }
 
 impl Tried {
-    /// A log of segments of that size, on an empty disk whose power lasts for so many operations.
+    /// A log on an empty disk that loses power after `operations` operations.
     pub(super) fn new(segment_bytes: u64, operations: usize) -> Self {
         let model = Model::default();
         let mut tried = Self {
@@ -121,7 +121,7 @@ impl Tried {
         self.left.load(Ordering::Relaxed) == 0
     }
 
-    /// The power is back, for so many operations.
+    /// Restores the power for `operations` operations.
     fn start(&mut self, operations: usize) {
         self.left.store(operations, Ordering::Relaxed);
         let fs = Mains { disk: self.disk.clone(), left: self.left.clone() };
@@ -252,7 +252,7 @@ fn scripted(operations: usize) -> Tried {
     tried(script(), operations)
 }
 
-/// Appends in small segments, a trim, a snapshot behind them, appends, and another trim.
+/// Appends in small segments, a trim, a later snapshot, more appends, and another trim.
 fn trimming() -> Vec<Step> {
     let some = [Step::Term, Step::Append(3, 120), Step::Sync];
     let mut steps = some.repeat(5);
@@ -283,7 +283,7 @@ fn the_power_may_go_after_any_operation_of_a_trim_or_a_reset() {
 fn tried(steps: Vec<Step>, operations: usize) -> Tried {
     let mut tried = Tried::new(SEGMENT_BYTES, operations);
     for step in steps {
-        // The start within the script has no more power than the rest.
+        // A restart within the script uses the same budget of operations.
         if let Step::Crash(crash) = step {
             if !tried.out_of_power() {
                 let left = tried.left.load(Ordering::Relaxed);
@@ -370,7 +370,7 @@ fn the_power_may_go_again_while_the_log_is_opened() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Random histories against the model, the power going anywhere, again and again.
+    /// Compares random histories with the model, under repeated power cuts.
     #[test]
     fn any_history_survives_any_number_of_power_cuts(
         lives in prop::collection::vec((steps(), 0usize..120, any::<u64>(), 0usize..3), 1..6),
@@ -414,7 +414,7 @@ fn what_was_cut_does_not_come_back_behind_what_is_written_in_its_place() {
     assert!(fs.flip("log/00000000000000000001.wal", end + 60, 1));
     let (mut wal, found) = open(&fs, 1 << 20).unwrap();
     assert_eq!(found.entries, [entry(1, 1, 64)]);
-    // As long as the record it replaces: the old third one lies right behind it.
+    // The new record is as long as the one it replaces, so the old third record follows it.
     wal.append(&[entry(2, 2, 64)]).unwrap();
     wal.sync().unwrap();
     fs.crash(Crash::SyncedOnly);

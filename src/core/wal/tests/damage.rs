@@ -1,5 +1,5 @@
-//! Every bit of a log with several segments, truncations and terms, flipped; every cut of each of
-//! its files. What was synced comes back whole, or the damage is named.
+//! Flips every bit of a log with several segments, and truncates each file at every byte. Recovery
+//! must return all synced data or report the damage.
 
 use super::cuts::{SEGMENT_BYTES, Tried, script};
 use super::*;
@@ -36,7 +36,7 @@ fn is_named(error: &StoreError) -> bool {
     matches!(error, StoreError::Damaged { .. } | StoreError::Foreign { .. })
 }
 
-/// Every bit of the records, and of what a header says; a few of its filling.
+/// Flips every bit of the records and the header fields, and a few bits of the padding.
 #[test]
 fn any_flipped_bit_is_named_or_of_no_consequence() {
     let log = written();
@@ -57,8 +57,8 @@ fn any_flipped_bit_is_named_or_of_no_consequence() {
     }
 }
 
-/// The one exception that the module names: a batch that was synced, whose mark was not, when the
-/// power went. It may be taken for a torn tail; nothing older may.
+/// The documented exception: a synced batch whose mark was lost in a power cut may be mistaken for
+/// a torn tail. No older batch may be.
 #[test]
 fn only_a_last_batch_without_its_mark_may_be_given_up() {
     let mut log = Tried::new(1 << 20, usize::MAX);
@@ -90,7 +90,7 @@ fn only_a_last_batch_without_its_mark_may_be_given_up() {
     assert!(given_up > 0, "the exception is real");
 }
 
-/// A file cut short: all but the last are named; the last gives a state that the log was in.
+/// A truncated segment is reported as damage. Only the last may instead give an earlier state.
 #[test]
 fn any_file_cut_anywhere_is_named_or_gives_a_state_the_log_was_in() {
     let log = written();
@@ -131,7 +131,7 @@ fn states() -> Vec<Model> {
     states
 }
 
-/// A file that is gone, unless it is the last, or two that changed places, are damage.
+/// A missing segment (other than the last) and two swapped segments are reported as damage.
 #[test]
 fn a_missing_or_exchanged_segment_is_named() {
     let log = written();

@@ -1,5 +1,5 @@
-//! After a sync that failed, the kernel takes its pages for written: a process that starts again
-//! reads from memory what the disk never got, and a second sync does nothing for it.
+//! After a failed sync the kernel treats the pages as written. A restarted process then reads data
+//! that never reached the disk, and a second sync does not write it.
 
 use super::*;
 

@@ -3,7 +3,7 @@
 use super::*;
 use crate::store::Fetched;
 
-/// All that is behind `after`, in as many goes as it takes.
+/// Fetches all entries after `after`, in as many calls as needed.
 fn all_behind(wal: &mut Wal, after: Index, most: (usize, usize)) -> Vec<Entry> {
     let to = wal.last_index();
     let mut all = Vec::<Entry>::new();
@@ -71,7 +71,7 @@ fn a_trimmed_log_begins_with_the_entry_that_it_has_there_now() {
     let (mut wal, _) = open(&fs, 5_000).unwrap();
     wal.append(&(1..=5).map(|index| entry(index, 1, 100)).collect::<Vec<_>>()).unwrap();
     wal.sync().unwrap();
-    // The next segment begins behind entry 5 of term 1, and with a snapshot that replaces it.
+    // The next segment starts after entry 5 of term 1, with a reset that replaces that entry.
     wal.reset(Position { term: Term(2), index: Index(3) }).unwrap();
     wal.append(&(4..=9).map(|index| entry(index, 2, 900)).collect::<Vec<_>>()).unwrap();
     wal.sync().unwrap();
@@ -83,7 +83,7 @@ fn a_trimmed_log_begins_with_the_entry_that_it_has_there_now() {
 #[derive(Clone, Debug)]
 enum Step {
     Append(u64, usize),
-    /// So many of the last entries are replaced by one of a later term.
+    /// Replaces this many of the last entries with one of a later term.
     Replace(u64),
     Trim(u64),
     Reset(u64),
@@ -101,7 +101,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..40)
 }
 
-/// Does a step, and the same to what the log must hold.
+/// Applies a step to both the log and the model.
 fn take(fs: &MemoryFs, wal: &mut Wal, model: &mut Model, step: &Step) {
     let last = model.last();
     let term = last.term.0.max(1);
@@ -128,7 +128,7 @@ fn take(fs: &MemoryFs, wal: &mut Wal, model: &mut Model, step: &Step) {
             model.trimmed = through;
         }
         Step::Reset(ahead) => {
-            // Also where the log has another entry, of an earlier term.
+            // The snapshot may also end at an index where the log has an entry of an earlier term.
             let index = (last.index.0 + ahead).saturating_sub(7).max(model.trimmed + 1);
             let base = Position { term: Term(term + 1), index: Index(index) };
             wal.reset(base).unwrap();

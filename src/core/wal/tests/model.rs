@@ -3,15 +3,14 @@
 use crate::types::{Entry, HardState, Position};
 use crate::wal::Recovered;
 
-/// What the log must hold: every state it passed through, oldest first. What was synced is
-/// the floor below which no crash may fall.
+/// The expected contents of a log. No crash may take the log back past its last synced state.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Model {
     /// Where the last snapshot ends.
     pub(super) base: Position,
     pub(super) entries: Vec<Entry>,
     pub(super) hard_state: HardState,
-    /// The log may have let go of everything up to here.
+    /// The log may have trimmed the entries up to this index.
     pub(super) trimmed: u64,
 }
 
@@ -20,7 +19,7 @@ impl Model {
         self.entries.last().map_or(self.base, Entry::position)
     }
 
-    /// Whether what was found is this, but for what may have been let go.
+    /// Whether the recovered log equals this model, apart from trimmed entries.
     pub(super) fn allows(&self, found: &Recovered) -> bool {
         let gone = found.base.index.0.checked_sub(self.base.index.0);
         let Some(gone) = gone.and_then(|gone| usize::try_from(gone).ok()) else { return false };

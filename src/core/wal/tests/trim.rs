@@ -1,4 +1,4 @@
-//! What a checkpoint holds goes, and its room is used again.
+//! Trimming removes the entries that a checkpoint covers, and reuses their space.
 
 use super::*;
 
@@ -51,7 +51,7 @@ fn what_was_trimmed_is_freed_in_small_steps_and_counted_until_then() {
     assert!(steps > 10, "{steps}");
     let spares = || names(&fs).iter().filter(|name| name.ends_with("spare")).count();
     assert_eq!(spares(), 3);
-    // Where space is short nothing is kept.
+    // No spares are kept if space is short.
     assert!(!wal.reclaim(u64::MAX, true).unwrap());
     assert_eq!((spares(), wal.bytes()), (0, on_disk()));
     wal.append(&[entry(41, 41, 5_000)]).unwrap();
@@ -69,7 +69,7 @@ fn a_restart_keeps_the_room_behind_the_end_of_a_reused_segment() {
     let spares = || names(&fs).iter().filter(|name| name.ends_with("spare")).count();
     let before = spares();
     let mut end = 40;
-    // Until the last segment is one that was another before.
+    // Write until the last segment is a reused file.
     while spares() == before {
         end += 1;
         wal.append(&[entry(end, 41, 200)]).unwrap();
@@ -114,7 +114,7 @@ fn a_segment_stays_while_a_later_one_reaches_back_before_its_own_beginning() {
     wal.sync().unwrap();
     let mut index = 3;
     while names(&fs).len() < 2 {
-        // What replaces the tail is the first thing in the second segment.
+        // The truncation is the first record of the second segment.
         wal.truncate_from(Index(index)).unwrap();
         wal.append(&[entry(index, 2, 600)]).unwrap();
         wal.sync().unwrap();

@@ -1,8 +1,8 @@
-//! How a checkpoint lies in sled, and what is found of damage to it.
+//! The layout of a checkpoint in sled, and how damage to it is detected.
 
 use super::*;
 
-/// sled itself, on a checkpoint's directory; closed when `act` is done.
+/// Opens a checkpoint's directory directly in sled, runs `act`, and closes it.
 fn in_sled(path: &Path, act: impl FnOnce(&sled::Db)) {
     let config = sled::Config::new().path(path).segment_size(8 << 20);
     let deadline = Instant::now() + Duration::from_secs(10);
@@ -18,7 +18,7 @@ fn in_sled(path: &Path, act: impl FnOnce(&sled::Db)) {
     db.flush().unwrap();
 }
 
-/// A part of the first state.
+/// Runs `act` on one part of the first generation.
 fn in_part(path: &Path, part: u32, act: impl FnOnce(&sled::Tree)) {
     in_sled(path, |db| act(&db.open_tree(format!("state-1.0.{part}")).unwrap()));
 }
@@ -29,7 +29,7 @@ fn what_a_save_that_was_cut_short_left_is_gone_and_harmless() {
     let mut state = StateMachine::new();
     put(&mut state, 1, 100);
     save(&mut open(dir.path()).unwrap().0, &mut state);
-    // Runs that nothing names: the next one, and the next generation.
+    // Add runs that `current` does not refer to: the next run and the next generation.
     in_sled(dir.path(), |db| {
         for name in ["state-1.1.0", "state-1.1.1", "state-1.2.0", "state-2.0.0", "state-2.0.1"] {
             for piece in 0..3_u8 {
@@ -48,7 +48,7 @@ fn what_a_save_that_was_cut_short_left_is_gone_and_harmless() {
     same(open(dir.path()).unwrap().1.as_ref(), &state);
 }
 
-/// The bytes of all states that are there, and how many runs they are in.
+/// The total size of the stored runs, and their number.
 fn kept(path: &Path) -> (usize, usize) {
     let mut bytes = 0;
     let mut runs = std::collections::BTreeSet::new();
@@ -74,7 +74,7 @@ fn about_twice_the_state_is_kept_and_few_changes_are_a_run_of_their_own() {
         }
         save(&mut store, &mut state);
         drop(store);
-        // What changed is as much as the state: a whole one again, and nothing of before.
+        // The changes were as large as the state, so a full checkpoint replaced all earlier runs.
         let (bytes, runs) = kept(dir.path());
         assert_eq!(runs, 1, "round {round}");
         assert!((4_000_000..4_400_000).contains(&bytes), "{bytes}");
@@ -132,8 +132,8 @@ fn a_piece_that_rots_is_found_by_its_checksum() {
     assert!(refused.contains("checksum is wrong"), "{refused}");
 }
 
-/// What is said of a checkpoint of several parts of whose trees one is spoilt. It gets the names,
-/// from the first part to the last.
+/// The error for a checkpoint that `spoil` has damaged. `spoil` gets the names of the parts' trees,
+/// in order.
 fn refusal(spoil: impl FnOnce(&sled::Db, &[String])) -> String {
     let dir = TempDir::new().unwrap();
     let mut state = StateMachine::new();
@@ -177,7 +177,7 @@ fn no_node_is_so_long_that_sled_moves_it_to_a_file_that_it_never_syncs() {
     let (mut store, _) = open(dir.path()).unwrap();
     let mut state = StateMachine::new();
     (0..200).for_each(|key| put(&mut state, key, 60_000));
-    // What is left of old segments is moved by a thread of sled's, once a second.
+    // A background thread of sled moves the live data of old segments once a second.
     let started = Instant::now();
     let mut round = 0;
     while started.elapsed() < Duration::from_secs(4) {
@@ -225,7 +225,7 @@ fn there_are_only_so_many_runs() {
         save(&mut store, &mut state);
     }
     drop(store);
-    // 256, then a whole one, and one more.
+    // After 256 runs of changes come a full checkpoint and one more run.
     assert_eq!(kept(dir.path()).1, 2);
     same(open(dir.path()).unwrap().1.as_ref(), &state);
 }
@@ -240,7 +240,7 @@ fn a_generation_in_one_tree_is_read_and_the_next_is_in_parts() {
     put(&mut state, 1, 10);
     save(&mut store, &mut state);
     drop(store);
-    // As it was written before: the keys of the pieces are the same.
+    // Convert to the old single-tree layout, which uses the same keys for the pieces.
     in_sled(dir.path(), |db| {
         let one = db.open_tree("state-1").unwrap();
         for name in db.tree_names().iter().filter(|name| name.starts_with(b"state-1.")) {
@@ -249,7 +249,7 @@ fn a_generation_in_one_tree_is_read_and_the_next_is_in_parts() {
                 .for_each(|piece| drop(one.insert(piece.clone().unwrap().0, piece.unwrap().1)));
             db.drop_tree(name).unwrap();
         }
-        // A run that does not count.
+        // A leftover of an interrupted run.
         one.insert([0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0], "left over").unwrap();
     });
     let (mut store, found) = open(dir.path()).unwrap();
