@@ -16,6 +16,7 @@ pub mod connect;
 pub mod doctor;
 pub mod export;
 pub mod fsync;
+mod help;
 pub mod keys;
 pub mod lease;
 pub mod lock;
@@ -133,9 +134,7 @@ fn execute(common: &Common, command: Command) -> Result<(), Failed> {
             clap_complete::generate(shell, &mut words, "quorate", &mut script);
             output::print_bytes(&script, true)
         }
-        Command::Man => clap_mangen::Man::new(Cli::command())
-            .render(&mut std::io::stdout())
-            .or_else(output::unread_is_fine),
+        Command::Man { command } => output::print_bytes(&help::manual(&command)?, true),
         Command::Version if common.json() => {
             print_line(serde_json::json!({"version": env!("CARGO_PKG_VERSION")}))
         }

@@ -49,7 +49,7 @@ fn unknown_word(error: &clap::Error) -> ExitCode {
 }
 
 /// Flags that other stores have, or other commands of this one.
-fn elsewhere(flag: &str) -> Option<&'static str> {
+fn hint_for_flag(flag: &str) -> Option<&'static str> {
     Some(match flag {
         "--prefix" => "keys that begin alike: quorate range --prefix KEY",
         "--stale" => "for what one node has: --consistency stale",
@@ -82,7 +82,7 @@ fn wrong_usage(error: &clap::Error) -> ExitCode {
         .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more"))
         .collect();
     let unknown = error.get(ContextKind::InvalidArg).map(ToString::to_string);
-    let tip = if let Some(known) = unknown.and_then(|word| elsewhere(&word)) {
+    let tip = if let Some(known) = unknown.and_then(|word| hint_for_flag(&word)) {
         known.to_owned()
     } else if wanted.is_empty() {
         "try: quorate --help".to_owned()

@@ -66,8 +66,8 @@ pub fn end_as_first_process() {
 /// Listens for a node. While it starts, a signal ends the process at once: whatever is on the disk
 /// then is what a crash may leave, too, and nobody has been answered yet.
 pub struct Stop {
-    starts: Arc<Mutex<bool>>,
-    told: oneshot::Receiver<()>,
+    is_starting: Arc<Mutex<bool>>,
+    stop_requested: oneshot::Receiver<()>,
 }
 
 impl Stop {
@@ -76,23 +76,23 @@ impl Stop {
     /// # Errors
     /// The operating system's.
     pub fn listen() -> io::Result<Self> {
-        let starts = Arc::new(Mutex::new(true));
-        let (tell, told) = oneshot::channel();
-        let state = Arc::clone(&starts);
+        let is_starting = Arc::new(Mutex::new(true));
+        let (request_stop, stop_requested) = oneshot::channel();
+        let state = Arc::clone(&is_starting);
         on_first(move |_| {
-            let starts = state.lock().unwrap_or_else(PoisonError::into_inner);
-            if *starts {
+            let is_starting = state.lock().unwrap_or_else(PoisonError::into_inner);
+            if *is_starting {
                 log::info!("node: told to stop while it starts");
                 std::process::exit(0);
             }
-            let _ = tell.send(());
+            let _ = request_stop.send(());
         })?;
-        Ok(Self { starts, told })
+        Ok(Self { is_starting, stop_requested })
     }
 
     /// The node runs from now on, and ends in order once this is ready.
     pub fn started(self) -> impl Future<Output = ()> {
-        *self.starts.lock().unwrap_or_else(PoisonError::into_inner) = false;
-        async { drop(self.told.await) }
+        *self.is_starting.lock().unwrap_or_else(PoisonError::into_inner) = false;
+        async { drop(self.stop_requested.await) }
     }
 }

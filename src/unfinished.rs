@@ -15,9 +15,10 @@ use signal_hook::low_level::emulate_default_handler;
 const ENDS: [i32; 5] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGXFSZ];
 
 /// What a signal removes. Signals are the process's, and so is this.
-static UNFINISHED: Mutex<Known> = Mutex::new(Known { listens: false, paths: BTreeSet::new() });
+static UNFINISHED: Mutex<Registry> =
+    Mutex::new(Registry { listens: false, paths: BTreeSet::new() });
 
-struct Known {
+struct Registry {
     listens: bool,
     paths: BTreeSet<PathBuf>,
 }
@@ -34,13 +35,13 @@ impl Unfinished {
     /// What `make` says, or the operating system where it has no signals to give.
     pub fn make<T: AsRef<Path>>(make: impl FnOnce() -> io::Result<T>) -> io::Result<(T, Self)> {
         // Held meanwhile: no signal finds it made and not known.
-        let mut known = known();
-        if !known.listens {
+        let mut registry = registry();
+        if !registry.listens {
             listen()?;
-            known.listens = true;
+            registry.listens = true;
         }
         let made = make()?;
-        known.paths.insert(made.as_ref().to_owned());
+        registry.paths.insert(made.as_ref().to_owned());
         let path = made.as_ref().to_owned();
         Ok((made, Self(path)))
     }
@@ -48,11 +49,11 @@ impl Unfinished {
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        known().paths.remove(&self.0);
+        registry().paths.remove(&self.0);
     }
 }
 
-fn known() -> MutexGuard<'static, Known> {
+fn registry() -> MutexGuard<'static, Registry> {
     UNFINISHED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -72,8 +73,8 @@ fn listen() -> io::Result<()> {
 /// Ends the process as a signal does that nobody listens to, and leaves nothing unfinished.
 pub fn end_by(signal: i32) -> ! {
     // Held to the end: nothing is begun any more.
-    let known = known();
-    known.paths.iter().for_each(|path| remove(path));
+    let registry = registry();
+    registry.paths.iter().for_each(|path| remove(path));
     if std::process::id() != 1 {
         // A shell's loop ends with a command that a signal has ended, not with an exit code.
         let _ = emulate_default_handler(signal);

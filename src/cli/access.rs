@@ -65,7 +65,7 @@ pub(super) fn is_needed(command: &Command) -> bool {
             | Command::Fsync(_)
             | Command::Doctor { directory: Some(_) }
             | Command::Completions { .. }
-            | Command::Man
+            | Command::Man { .. }
             | Command::Version
     )
 }

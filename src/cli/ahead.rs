@@ -16,7 +16,7 @@ const MOST_BYTES: usize = 8 << 20;
 const OVERHEAD_BYTES: usize = 256;
 
 /// A record, which counts as held until this is dropped.
-pub(super) struct Held {
+pub(super) struct BufferedRecord {
     /// The record.
     pub(super) record: Record,
     /// How many bytes of the source had been read behind it.
@@ -25,14 +25,14 @@ pub(super) struct Held {
 }
 
 /// Records in their order, up to the first one that is wrong.
-pub(super) type Coming = mpsc::UnboundedReceiver<Result<Held, Failed>>;
+pub(super) type RecordReceiver = mpsc::UnboundedReceiver<Result<BufferedRecord, Failed>>;
 
 /// Begins to read. The thread ends with the records, or when nobody takes them any more.
 ///
 /// # Panics
 /// Outside of a runtime, or when no thread can be started.
-pub(super) fn read(mut records: Records) -> Coming {
-    let (sender, coming) = mpsc::unbounded_channel();
+pub(super) fn read(mut records: Records) -> RecordReceiver {
+    let (sender, incoming) = mpsc::unbounded_channel();
     let room = Arc::new(Semaphore::new(MOST_BYTES));
     let runtime = Handle::current();
     let reading = move || {
@@ -40,7 +40,7 @@ pub(super) fn read(mut records: Records) -> Coming {
             let held = record.map(|record| {
                 let bytes = record.key.len() + record.value.len() + OVERHEAD_BYTES;
                 let read = records.read;
-                Held { record, read, _room: take(&room, &runtime, bytes.min(MOST_BYTES)) }
+                BufferedRecord { record, read, _room: take(&room, &runtime, bytes.min(MOST_BYTES)) }
             });
             let wrong = held.is_err();
             if sender.send(held).is_err() || wrong {
@@ -49,7 +49,7 @@ pub(super) fn read(mut records: Records) -> Coming {
         }
     };
     std::thread::Builder::new().name("records".into()).spawn(reading).expect("a thread can start");
-    coming
+    incoming
 }
 
 /// Waits until there is room.

@@ -1,4 +1,4 @@
-//! The words of the command line.
+//! The commands and their arguments. clap turns the doc comments into the help text.
 
 use std::path::{Path, PathBuf};
 
@@ -8,25 +8,24 @@ use super::words::{milliseconds, node_id, typed};
 
 /// A fault-tolerant key-value store on Raft.
 #[derive(Debug, Parser)]
-#[command(name = "quorate", version, about, propagate_version = true, max_term_width = 100)]
+#[command(name = "quorate", version, propagate_version = true, max_term_width = 100)]
 #[command(arg_required_else_help = true)]
 pub struct Cli {
-    /// What every command takes.
+    /// The options that every command accepts.
     #[command(flatten)]
     pub common: Common,
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// What every command takes.
+/// The options that every command accepts.
 #[derive(Clone, Debug, Args)]
 pub struct Common {
-    /// The configuration: nodes are started from it, clients find the nodes in it [default:
-    /// config.toml, where it is there]
+    /// The configuration file that lists the nodes [default: config.toml, if it exists]
     #[arg(long, global = true, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Override a key of the configuration, as in `--set raft.heartbeat_ms=50`
+    /// Override a configuration key, as in `--set raft.heartbeat_ms=50`
     #[arg(long, global = true, value_name = "KEY=VALUE", value_parser = key_value)]
     pub set: Vec<(String, String)>,
     /// Client addresses to use instead of those in the configuration
@@ -38,10 +37,10 @@ pub struct Common {
         value_name = "HOST:PORT,.."
     )]
     pub endpoints: Vec<String>,
-    /// How connections are encrypted.
+    /// The TLS and token options.
     #[command(flatten)]
     pub trust: Trust,
-    /// How results are written
+    /// The output format
     #[arg(short, long, short_alias = 'w', global = true, value_enum, default_value_t = Format::Text)]
     pub output: Format,
     /// The same as `-o json`
@@ -50,10 +49,10 @@ pub struct Common {
     /// How long a request may take, in milliseconds
     #[arg(long, global = true, default_value_t = 5_000, value_name = "MS")]
     pub timeout_ms: u64,
-    /// Write nothing but what was asked for
+    /// Print only the result
     #[arg(short, long, global = true)]
     pub quiet: bool,
-    /// Tell what happens on the way
+    /// Print debug logs
     #[arg(short, long, global = true)]
     pub verbose: bool,
 }
@@ -63,14 +62,14 @@ fn key_value(text: &str) -> Result<(String, String), String> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// How results are written.
+/// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people; values unchanged into a pipe
+    /// Readable text; values written to a pipe are not escaped
     Text,
     /// One JSON value
     Json,
-    /// One JSON value a line
+    /// One JSON value per line
     Jsonl,
     /// The value's bytes, always unchanged
     Raw,
@@ -79,7 +78,7 @@ pub enum Format {
 }
 
 impl Common {
-    /// The configuration's file: the one that was named, or the one that lies here.
+    /// The file given with `--config`, or `config.toml` in the current directory.
     #[must_use]
     pub fn config_file(&self) -> &Path {
         self.config.as_deref().unwrap_or(Path::new("config.toml"))
@@ -110,11 +109,11 @@ pub use playground::{Chaos, MAX_NODES, PlaygroundArgs};
 #[cfg(test)]
 pub(crate) use range::TXN_FORMS;
 pub use range::{ListArgs, RangeArgs, TxnArgs};
-pub use setup::{CertsCommand, ConfigCommand, Span, Trust};
+pub use setup::{CertsCommand, ConfigCommand, Trust, Validity};
 pub use time::{ElectArgs, HistoryArgs, LeaseCommand, LockArgs, SessionCommand};
 pub use tokens::{AuthCommand, CreateArgs, TokenCommand};
 
-/// What to do.
+/// The command to run.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run one node of the configuration in the foreground
@@ -128,55 +127,55 @@ pub enum Command {
     Put(PutArgs),
     /// Print a key's value
     Get(GetArgs),
-    /// Add bytes at the end of a key's value
+    /// Append bytes to a key's value
     Append(AppendArgs),
     /// Remove keys
     #[command(visible_aliases = ["delete", "rm"])]
     Del(DelArgs),
-    /// Print the keys that begin so
+    /// List keys, optionally by prefix
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Print the keys of a range, and their values
+    /// Print the keys and values in a range
     Range(RangeArgs),
-    /// Do several things at once or none of them, if all is as expected
+    /// Run a transaction: check conditions, then apply operations atomically
     Txn(TxnArgs),
-    /// Set or remove a key if it is as expected
+    /// Compare and swap: set or remove a key if it is as expected
     Cas(CasArgs),
-    /// Add to a decimal number
+    /// Increment the integer stored in a key
     Incr(IncrArgs),
-    /// Print what becomes of keys, as it happens
+    /// Print changes to keys as they happen
     Watch(WatchArgs),
-    /// Print what became of a key, as far as that is kept
+    /// Print the past changes of a key
     History(HistoryArgs),
-    /// Make, keep, end or show leases: keys that hang on one end with it
+    /// Manage leases: keys attached to a lease are removed when it expires
     Lease {
-        /// What to do
+        /// The subcommand
         #[command(subcommand)]
         command: LeaseCommand,
     },
-    /// Run a command while a lock is held, on one machine at a time
+    /// Run a command while holding a lock
     Lock(LockArgs),
-    /// Lead an election, while this command runs
+    /// Wait to win an election, then lead it until this command exits
     Elect(ElectArgs),
-    /// Print who leads an election, now and from now on; an empty line where nobody does
+    /// Print each leader of an election, or an empty line while it has none
     Observe {
         /// The election's name
         name: String,
     },
-    /// Find out what became of a write
+    /// Find out whether a write with an unknown outcome was executed
     Session {
-        /// What to do
+        /// The subcommand
         #[command(subcommand)]
         command: SessionCommand,
     },
-    /// Let the history before a revision go
+    /// Discard the history before a revision
     Compact {
-        /// The oldest revision that is to be kept
+        /// The oldest revision to keep
         revision: u64,
     },
-    /// Show all nodes
+    /// Show the cluster's health and the status of each node
     Status {
-        /// Show them again every second
+        /// Refresh every second
         #[arg(long)]
         watch: bool,
     },
@@ -184,130 +183,133 @@ pub enum Command {
     Members,
     /// Add, promote, remove or replace a member
     Member {
-        /// What to do
+        /// The subcommand
         #[command(subcommand)]
         command: MemberCommand,
     },
-    /// Show the leader, or hand leadership over
+    /// Show the leader, or transfer leadership
     Leader {
-        /// What to do
+        /// The subcommand
         #[command(subcommand)]
         command: Option<LeaderCommand>,
     },
-    /// Make a checkpoint now, on every node
+    /// Write a checkpoint on every node now
     Snapshot,
-    /// Save a backup of a running cluster, or look at one
+    /// Save, verify or inspect a backup
     Backup {
-        /// What to do
+        /// The subcommand
         #[command(subcommand)]
         command: BackupCommand,
     },
-    /// Begin a new cluster from a backup: fills the empty data directories of a configuration
+    /// Create the data directories of a new cluster from a backup
     Restore(RestoreArgs),
-    /// Make a backup of what one node's data directory holds, when the cluster is lost
+    /// Make a backup from one node's data directory after the cluster is lost
     Recover(RecoverArgs),
-    /// Say what is wrong with a data directory, or with the running cluster
+    /// Diagnose the running cluster or a data directory
     Doctor {
-        /// A data directory; without one, the cluster is asked
+        /// The data directory to check [default: check the running cluster]
         directory: Option<PathBuf>,
     },
     /// Write many keys from JSON lines or tab-separated lines, each exactly once
     Import(ImportArgs),
-    /// Read what an import wrote and compare
+    /// Check that the store matches an imported file
     Verify(VerifyArgs),
     /// Print all keys as JSON lines
     Export(ExportArgs),
-    /// Measure how many requests the cluster answers, and how fast
+    /// Measure the cluster's throughput and latency
     Bench(BenchArgs),
-    /// Measure whether a disk is fit for a node
+    /// Measure whether a disk is fast enough for a node
     Fsync(FsyncArgs),
     /// Write, check, print or explain the configuration
     Config {
-        /// What about it
+        /// The subcommand
         #[command(subcommand)]
         command: ConfigCommand,
     },
-    /// Make the certificates that encrypt a cluster's connections
+    /// Create TLS certificates for a cluster
     Certs {
-        /// Which ones
+        /// The subcommand
         #[command(subcommand)]
         command: CertsCommand,
     },
-    /// Ask for tokens, or not
+    /// Turn token authentication on or off
     Auth {
-        /// What to do
+        /// The subcommand
         #[command(subcommand)]
         command: AuthCommand,
     },
-    /// Make, revoke or list tokens: who may do what
+    /// Create, revoke or list access tokens
     Token {
-        /// What to do
+        /// The subcommand
         #[command(subcommand)]
         command: TokenCommand,
     },
-    /// Print what completes these words in a shell
+    /// Print a shell completion script
     Completions {
         /// The shell
         shell: clap_complete::Shell,
     },
-    /// Print the manual page: `quorate man | man -l -`
-    Man,
+    /// Print a manual page, as in `quorate man put | man -l -`
+    Man {
+        /// The command, such as `put` or `member add` [default: quorate itself]
+        command: Vec<String>,
+    },
     /// Print the version
     Version,
 }
 
-/// `node`
+/// The arguments of `node`.
 #[derive(Debug, Args)]
 pub struct NodeArgs {
-    /// Which of the configuration's nodes
+    /// The node's id in the configuration
     #[arg(long, env = "QUORATE_NODE_ID", value_parser = node_id)]
     pub id: u64,
-    /// Client addresses of a running cluster to join, if the data directory is empty; as
+    /// If the data directory is empty, join the cluster at these client addresses. Overrides
     /// `cluster.join`
     #[arg(long, value_delimiter = ',')]
     pub join: Vec<String>,
-    /// End when the process that started this one ends
+    /// Exit when the parent process exits
     #[arg(long, hide = true)]
     pub with_parent: bool,
-    /// The folder of the playground that this node is a part of
+    /// The directory of the playground that this node belongs to
     #[arg(long, hide = true, value_name = "FOLDER")]
     pub playground: Option<PathBuf>,
 }
 
-/// How a value is given: a word, `@FILE`, or `-` for standard input.
+/// Whether keys and values on the command line contain escape sequences.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Escapes {
-    /// Read `\xNN`, `\n`, `\t` and `\\` in keys and values as the bytes they stand for. So a value is
-    /// written that begins with an `@` or is a `-`: `\x40alice`, `\x2d`
+    /// Decode `\xNN`, `\n`, `\t` and `\\` in keys and values. Write `\x40` for a leading `@`, and
+    /// `\x2d` for the value `-`
     #[arg(long)]
     pub escaped: bool,
 }
 
-/// `put`
+/// The arguments of `put`.
 #[derive(Debug, Args)]
 pub struct PutArgs {
     /// The key
     #[arg(value_parser = typed)]
     pub key: String,
-    /// The value; `@FILE` reads a file, `-` reads standard input, as does nothing where there is some. A word that begins with an
-    /// `@` itself: `--escaped '\x40alice'`
+    /// The value. `@FILE` reads a file; `-`, or no value at all, reads standard input. For a
+    /// literal leading `@`, write `--escaped '\x40alice'`
     #[arg(allow_negative_numbers = true, value_parser = typed)]
     pub value: Option<String>,
-    /// Print the value that was there before
+    /// Print the previous value
     #[arg(long)]
     pub previous: bool,
     /// Remove the key after this time, such as 30s, 5m or 2h
     #[arg(long, value_name = "TIME", value_parser = milliseconds, conflicts_with = "lease")]
     pub ttl: Option<u64>,
-    /// Remove the key when this lease ends
+    /// Remove the key when this lease expires or is revoked
     #[arg(long, value_name = "NUMBER")]
     pub lease: Option<u64>,
-    /// How words become bytes
+    /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,
 }
 
-/// `get`
+/// The arguments of `get`.
 #[derive(Debug, Args)]
 pub struct GetArgs {
     /// The key
@@ -315,19 +317,19 @@ pub struct GetArgs {
     /// How fresh the answer must be
     #[arg(long, value_enum, default_value_t = Freshness::Linearizable)]
     pub consistency: Freshness,
-    /// With `--consistency stale`: not older than this
+    /// With `--consistency stale`: the maximum age of the answer
     #[arg(long, value_name = "MS")]
     pub max_age_ms: Option<u64>,
-    /// What it was at this revision, if that is still kept
+    /// Read the value at this revision, if it is still in the history
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     pub revision: Option<u64>,
-    /// Print the entry's numbers too
+    /// Also print the key's version, revisions and size
     #[arg(long)]
     pub meta: bool,
     /// Print nothing, only set the exit code
     #[arg(long)]
     pub exists: bool,
-    /// How words become bytes
+    /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,
 }
@@ -335,45 +337,45 @@ pub struct GetArgs {
 /// How fresh a read must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Freshness {
-    /// As of now, confirmed by a quorum
+    /// Up to date, confirmed by a quorum
     Linearizable,
-    /// Whatever the node that is asked has
+    /// The node's local data, which may be out of date
     Stale,
 }
 
-/// `append`
+/// The arguments of `append`.
 #[derive(Debug, Args)]
 pub struct AppendArgs {
     /// The key
     #[arg(value_parser = typed)]
     pub key: String,
-    /// The bytes to add; `@FILE` reads a file, `-` or nothing reads standard input. A word that begins
-    /// with an `@` itself: `--escaped '\x40alice'`
+    /// The bytes to append. `@FILE` reads a file; `-`, or no value at all, reads standard input.
+    /// For a literal leading `@`, write `--escaped '\x40alice'`
     #[arg(allow_negative_numbers = true, value_parser = typed)]
     pub value: Option<String>,
-    /// How words become bytes
+    /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,
 }
 
-/// `del`
+/// The arguments of `del`.
 #[derive(Debug, Args)]
 pub struct DelArgs {
     /// The keys
     #[arg(required_unless_present = "prefix")]
     pub keys: Vec<String>,
-    /// All keys that begin so: up to 10,000 at once, more in several steps
+    /// Remove all keys with this prefix: up to 10,000 atomically, more in several steps
     #[arg(long, conflicts_with = "keys")]
     pub prefix: Option<String>,
-    /// With `--prefix`: do not ask
+    /// With `--prefix`: do not ask for confirmation
     #[arg(long, requires = "prefix")]
     pub yes: bool,
-    /// How words become bytes
+    /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,
 }
 
-/// `cas`
+/// The arguments of `cas`.
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("expected").required(true))]
 #[command(group = clap::ArgGroup::new("wanted").required(true))]
@@ -381,14 +383,14 @@ pub struct CasArgs {
     /// The key
     #[arg(value_parser = typed)]
     pub key: String,
-    /// The new value; `@FILE` reads a file, `-` reads standard input. A word that begins with an `@`
-    /// itself: `--escaped '\x40alice'`
+    /// The new value. `@FILE` reads a file; `-` reads standard input. For a literal leading `@`,
+    /// write `--escaped '\x40alice'`
     #[arg(group = "wanted", allow_hyphen_values = true, value_parser = typed)]
     pub value: Option<String>,
-    /// Remove the key instead
+    /// Remove the key instead of setting it
     #[arg(long, group = "wanted")]
     pub delete: bool,
-    /// Expect this value, which is written as the new one is
+    /// Expect this value; `@FILE` and `-` work here too
     #[arg(
         long,
         group = "expected",
@@ -397,54 +399,54 @@ pub struct CasArgs {
         value_parser = typed
     )]
     pub expect: Option<String>,
-    /// Expect an entry last written at this revision
+    /// Expect that the key was last written at this revision
     #[arg(long, group = "expected", value_name = "REVISION")]
     pub expect_revision: Option<u64>,
-    /// Expect no such key
+    /// Expect that the key does not exist
     #[arg(long, group = "expected")]
     pub expect_absent: bool,
-    /// How words become bytes
+    /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,
 }
 
-/// `incr`
+/// The arguments of `incr`.
 #[derive(Debug, Args)]
 pub struct IncrArgs {
     /// The key
     pub key: String,
-    /// What is added
+    /// The amount to add; may be negative
     #[arg(default_value_t = 1, allow_negative_numbers = true)]
     pub by: i64,
-    /// How words become bytes
+    /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,
 }
 
-/// `watch`
+/// The arguments of `watch`.
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("watched").required(true))]
 pub struct WatchArgs {
     /// The key
     #[arg(group = "watched")]
     pub key: Option<String>,
-    /// All keys that begin so, instead of one; an empty one stands for all keys
+    /// Watch all keys with this prefix. An empty prefix matches every key
     #[arg(long, group = "watched", value_name = "P")]
     pub prefix: Option<String>,
     /// Begin with this revision instead of the next one
     #[arg(long, value_name = "REVISION")]
     pub from: Option<u64>,
-    /// Print first what is there, as if it was written now
+    /// Print the existing keys first, as put events
     #[arg(long, conflicts_with = "from")]
     pub present: bool,
-    /// End when everything up to this revision has been printed
+    /// Exit once all changes up to this revision are printed
     #[arg(long, value_name = "REVISION")]
     pub until_revision: Option<u64>,
-    /// Run this by a shell for each event, one after the other, instead of printing it: with
-    /// QUORATE_EVENT (put or delete), QUORATE_KEY, QUORATE_VALUE and QUORATE_REVISION
+    /// Run this shell command for each event in turn, instead of printing the event. It gets the
+    /// variables QUORATE_EVENT (put or delete), QUORATE_KEY, QUORATE_VALUE and QUORATE_REVISION
     #[arg(long, value_name = "CMD")]
     pub exec: Option<String>,
-    /// How words become bytes
+    /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,
 }

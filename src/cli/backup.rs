@@ -29,22 +29,32 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
         BackupCommand::Save { file } => save(common, file),
         BackupCommand::Verify { file } => {
             let (head, _) = read(common, file)?;
-            tell(common, &head, "whole: every checksum and the state's hash are right", false)
+            print_summary(
+                common,
+                &head,
+                "whole: every checksum and the state's hash are right",
+                false,
+            )
         }
-        BackupCommand::Show { file } => tell(common, &open(file)?.head, "", false),
+        BackupCommand::Show { file } => print_summary(common, &open(file)?.head, "", false),
     }
 }
 
 /// A line on standard output; `beside` a backup that goes there, on standard error.
-pub(super) fn line(beside: bool, line: impl Display) -> Result<(), Failed> {
-    if !beside {
+pub(super) fn line(to_stderr: bool, line: impl Display) -> Result<(), Failed> {
+    if !to_stderr {
         return print_line(line);
     }
     say(line);
     Ok(())
 }
 
-fn tell(common: &Common, head: &Head, verdict: &str, beside: bool) -> Result<(), Failed> {
+fn print_summary(
+    common: &Common,
+    head: &Head,
+    verdict: &str,
+    to_stderr: bool,
+) -> Result<(), Failed> {
     if common.json() {
         let head = json!({
             "cluster": head.cluster, "cluster_id": head.cluster_id, "version": head.version,
@@ -52,7 +62,7 @@ fn tell(common: &Common, head: &Head, verdict: &str, beside: bool) -> Result<(),
             "revision": head.revision, "keys": head.keys, "hash": format!("{:016x}", head.hash),
             "verified": !verdict.is_empty(),
         });
-        return line(beside, head);
+        return line(to_stderr, head);
     }
     let cluster = &head.cluster;
     let position = head.position;
@@ -60,8 +70,8 @@ fn tell(common: &Common, head: &Head, verdict: &str, beside: bool) -> Result<(),
         "cluster {cluster}, as of {position}: {} keys, revision {}, state hash {:016x}, written by {}",
         head.keys, head.revision, head.hash, head.version
     );
-    line(beside, about)?;
-    if verdict.is_empty() { Ok(()) } else { line(beside, verdict) }
+    line(to_stderr, about)?;
+    if verdict.is_empty() { Ok(()) } else { line(to_stderr, verdict) }
 }
 
 fn bar(common: &Common, records: u64, what: &'static str) -> ProgressBar {
@@ -73,7 +83,7 @@ fn bar(common: &Common, records: u64, what: &'static str) -> ProgressBar {
 }
 
 /// Fills buffers from a reader, for the backup's own reader.
-fn filled(mut from: impl Read) -> impl FnMut(&mut [u8]) -> Result<(), String> {
+fn exact_reader(mut from: impl Read) -> impl FnMut(&mut [u8]) -> Result<(), String> {
     move |buffer| {
         from.read_exact(buffer).map_err(|error| match error.kind() {
             std::io::ErrorKind::UnexpectedEof => "it is cut short".to_owned(),
@@ -106,10 +116,10 @@ fn damaged(file: &Path, what: &str) -> Failed {
 }
 
 /// What fills a buffer to its end.
-type Filling = Box<dyn FnMut(&mut [u8]) -> Result<(), String>>;
+type ReadExact = Box<dyn FnMut(&mut [u8]) -> Result<(), String>>;
 
 /// Opens a backup; `-` is standard input.
-fn open(file: &Path) -> Result<Reader<Filling>, Failed> {
+fn open(file: &Path) -> Result<Reader<ReadExact>, Failed> {
     let mut source: Box<dyn BufRead> = if file == Path::new("-") {
         Box::new(std::io::stdin().lock())
     } else {
@@ -121,7 +131,7 @@ fn open(file: &Path) -> Result<Reader<Filling>, Failed> {
         let what = format!("it is {kind}: unpack it, as in `{command} FILE | quorate restore -`");
         return Err(damaged(file, &what));
     }
-    let filling: Filling = Box::new(filled(source));
+    let filling: ReadExact = Box::new(exact_reader(source));
     Reader::new(filling).map_err(|what| damaged(file, &what))
 }
 
@@ -137,7 +147,7 @@ pub(super) fn read(common: &Common, file: &Path) -> Result<(Head, StateMachine),
 /// Takes the state from whichever node answers, checks it on the way, and gives the file its
 /// name only when it is whole and durable.
 fn save(common: &Common, file: &Path) -> Result<(), Failed> {
-    let mut said = Vec::new();
+    let mut errors = Vec::new();
     // Of each step, not of the whole: a large state takes what it takes.
     let time = Some(Duration::from_millis(common.timeout_ms));
     let addresses = endpoints(common)?;
@@ -158,17 +168,17 @@ fn save(common: &Common, file: &Path) -> Result<(), Failed> {
             Ok((head, state)) => {
                 return write(common, (file, out), state, &head);
             }
-            Err(what) => said.push(format!("{address}: {what}")),
+            Err(what) => errors.push(format!("{address}: {what}")),
         }
     }
-    let text = format!("no backup, nothing was saved: no node gives one ({})", said.join("; "));
+    let text = format!("no backup, nothing was saved: no node gives one ({})", errors.join("; "));
     Err(Failed::new(exit::UNREACHABLE, "unreachable", text))
 }
 
 /// Reads a backup off the network; what is wrong with it.
 fn receive(common: &Common, from: impl Read) -> Result<(Head, StateMachine), String> {
     let whole = |what: String| format!("the backup did not arrive whole: {what}");
-    let reader = Reader::new(filled(from)).map_err(whole)?;
+    let reader = Reader::new(exact_reader(from)).map_err(whole)?;
     let head = reader.head.clone();
     let bar = bar(common, head.records, "receiving");
     let state = reader.state(|done| bar.set_position(done));
@@ -191,7 +201,7 @@ pub(super) fn write(
     state: StateMachine,
     head: &Head,
 ) -> Result<(), Failed> {
-    let beside = out.is_stdout();
+    let to_stderr = out.is_stdout();
     let write = || {
         let mut out = BufWriter::new(out);
         for piece in Writer::new(state, &head.cluster, head.cluster_id, &head.version) {
@@ -200,5 +210,5 @@ pub(super) fn write(
         out.into_inner().map_err(IntoInnerError::into_error)?.finish()
     };
     write().map_err(|error| Failed::file(&name(file), &error))?;
-    tell(common, head, &format!("saved to {}", name(file)), beside)
+    print_summary(common, head, &format!("saved to {}", name(file)), to_stderr)
 }

@@ -9,7 +9,7 @@ use quorate_client::{Client, Error, Limits, Pending};
 use quorate_core::wire::client::{Get, Op, Put, Success};
 use serde_json::{Value, json};
 
-use super::ahead::{self, Held};
+use super::ahead::{self, BufferedRecord};
 use super::args::{CellArgs, Common, ImportArgs, VerifyArgs};
 use super::connect::builder;
 use super::output::{Failed, escape, exit, print_line};
@@ -87,7 +87,7 @@ fn open(file: &str, cells: CellArgs) -> Result<Records, Failed> {
 
 /// Reads a file to its end before anything is written: one wrong record is no reason to write half of
 /// the others. What comes through a pipe is gone once it is read.
-async fn read_once(file: &str, cells: CellArgs, limits: Limits) -> Result<(), Failed> {
+async fn validate_file(file: &str, cells: CellArgs, limits: Limits) -> Result<(), Failed> {
     if !std::fs::metadata(file).is_ok_and(|metadata| metadata.is_file()) {
         return Ok(());
     }
@@ -116,23 +116,26 @@ pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
         .connect()
         .await?;
     let limits = client.connection().await?.limits;
-    read_once(&args.file, args.cells, limits).await?;
+    validate_file(&args.file, args.cells, limits).await?;
     let records = records.within(limits);
     let mut pass = Pass::new("importing", records.total, common.quiet || common.json());
-    let mut coming = Some(ahead::read(records));
-    let mut waiting: VecDeque<(Held, Pending)> = VecDeque::new();
+    let mut incoming = Some(ahead::read(records));
+    let mut waiting: VecDeque<(BufferedRecord, Pending)> = VecDeque::new();
     let mut wrong = None;
-    while coming.is_some() || !waiting.is_empty() {
-        let more = coming.as_mut().filter(|_| waiting.len() < args.outstanding.max(1));
+    while incoming.is_some() || !waiting.is_empty() {
+        let more = incoming.as_mut().filter(|_| waiting.len() < args.outstanding.max(1));
         match next(more, waiting.front_mut()).await {
-            Next::Came(Ok(held)) => {
+            Next::Received(Ok(held)) => {
                 let Record { key, value } = held.record.clone();
                 let put = Put { key, value, ..Put::default() };
                 waiting.push_back((held, client.submit(Op::Put(put), None)));
             }
             // What came before it is written all the same.
-            Next::Came(Err(failed)) => (wrong, coming) = (Some(failed), None),
-            Next::End => coming = None,
+            Next::Received(Err(failed)) => {
+                wrong = Some(failed);
+                incoming = None;
+            }
+            Next::End => incoming = None,
             Next::Answered(outcome) => {
                 let Some((held, _)) = waiting.pop_front() else { break };
                 outcome.map_err(|error| stopped(error.into(), &held.record, pass.done))?;
@@ -156,7 +159,7 @@ pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
 /// What happens next in an import.
 enum Next {
     /// A record has come, or what is none.
-    Came(Result<Held, Failed>),
+    Received(Result<BufferedRecord, Failed>),
     /// No more will come.
     End,
     /// The oldest write has its outcome.
@@ -165,10 +168,13 @@ enum Next {
 
 /// Waits for a further record and for the oldest write, where there is one: a slow source holds up
 /// no write, and a slow write no further ones.
-async fn next(coming: Option<&mut ahead::Coming>, oldest: Option<&mut (Held, Pending)>) -> Next {
-    let came = async {
-        match coming {
-            Some(coming) => coming.recv().await.map_or(Next::End, Next::Came),
+async fn next(
+    incoming: Option<&mut ahead::RecordReceiver>,
+    oldest: Option<&mut (BufferedRecord, Pending)>,
+) -> Next {
+    let received = async {
+        match incoming {
+            Some(incoming) => incoming.recv().await.map_or(Next::End, Next::Received),
             None => std::future::pending().await,
         }
     };
@@ -180,7 +186,7 @@ async fn next(coming: Option<&mut ahead::Coming>, oldest: Option<&mut (Held, Pen
     };
     tokio::select! {
         biased;
-        next = came => next,
+        next = received => next,
         next = answered => next,
     }
 }
@@ -225,7 +231,7 @@ struct Findings {
 }
 
 impl Findings {
-    fn tell(&mut self, kind: fn(&mut Self) -> &mut u64, key: &Bytes, what: &str) {
+    fn report(&mut self, kind: fn(&mut Self) -> &mut u64, key: &Bytes, what: &str) {
         let count = kind(self);
         *count += 1;
         if *count <= 10 {
@@ -292,20 +298,20 @@ fn ask(client: &Client, key: &Bytes) -> Pending {
 
 fn compare(record: &Record, times: Option<u64>, answer: &Success, findings: &mut Findings) {
     let Success::Get { entry, .. } = answer else {
-        return findings.tell(
+        return findings.report(
             |f| &mut f.different,
             &record.key,
             "the node answered something else",
         );
     };
     let Some(entry) = entry else {
-        return findings.tell(|f| &mut f.missing, &record.key, "missing");
+        return findings.report(|f| &mut f.missing, &record.key, "missing");
     };
     if entry.value != record.value {
-        findings.tell(|f| &mut f.different, &record.key, "has another value");
+        findings.report(|f| &mut f.different, &record.key, "has another value");
     }
     if times.is_some_and(|times| entry.version != times) {
         let what = format!("was written {} times", entry.version);
-        findings.tell(|f| &mut f.rewritten, &record.key, &what);
+        findings.report(|f| &mut f.rewritten, &record.key, &what);
     }
 }

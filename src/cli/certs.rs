@@ -14,7 +14,7 @@ use rcgen::{
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, date_time_ymd,
 };
 
-use super::args::{CertsCommand, Common, Span};
+use super::args::{CertsCommand, Common, Validity};
 use super::connect::load;
 use super::output::{Failed, exit, print_line};
 use crate::config::{Config, Node, host_fault};
@@ -30,32 +30,34 @@ const DAYS: u32 = 397;
 /// When a file is there already, or cannot be written.
 pub fn certs(common: &Common, command: &CertsCommand) -> Result<(), Failed> {
     let config = load(common)?;
-    let mut made = Made::default();
+    let mut created = CreatedFiles::default();
     let done = match command {
-        CertsCommand::Init { span } => init(&config, *span, &mut made),
-        CertsCommand::Node { ids, host, span } => {
+        CertsCommand::Init { validity } => init(&config, *validity, &mut created),
+        CertsCommand::Node { ids, host, validity } => {
             let nodes = ids.iter().map(|id| config.node(NodeId(*id)));
             let nodes = nodes.collect::<Result<Vec<_>, _>>();
             let nodes = nodes.map_err(|text| Failed::new(exit::USAGE, "no_such_node", text))?;
             let hosts = given_hosts(host)?;
             let ca = Ca::open(&config)?;
-            nodes.into_iter().try_for_each(|one| node(&config, &ca, one, &hosts, *span, &mut made))
+            nodes
+                .into_iter()
+                .try_for_each(|one| node(&config, &ca, one, &hosts, *validity, &mut created))
         }
-        CertsCommand::Client { name, span } => client(&config, name, *span, &mut made),
+        CertsCommand::Client { name, validity } => client(&config, name, *validity, &mut created),
     };
     // Files that were written before a failure are listed, too.
-    let printed = made.print(common);
+    let printed = created.print(common);
     done.and(printed)
 }
 
 /// The files that were written, and what to do next.
 #[derive(Default)]
-struct Made {
+struct CreatedFiles {
     files: Vec<String>,
     next: Option<String>,
 }
 
-impl Made {
+impl CreatedFiles {
     fn print(&self, common: &Common) -> Result<(), Failed> {
         if common.json() && !self.files.is_empty() {
             return print_line(serde_json::json!({"files": self.files}));
@@ -81,25 +83,25 @@ fn ca_file(config: &Config) -> PathBuf {
     config.file(&config.tls.ca, first)
 }
 
-fn init(config: &Config, span: Span, made: &mut Made) -> Result<(), Failed> {
+fn init(config: &Config, validity: Validity, created: &mut CreatedFiles) -> Result<(), Failed> {
     let file = ca_file(config);
     let pair = key_pair()?;
-    let signed = ca_params(config, span.days.unwrap_or(CA_DAYS))
+    let signed = ca_params(config, validity.days.unwrap_or(CA_DAYS))
         .self_signed(&pair)
         .map_err(|error| failed(&error))?;
     let mut text = signed.pem();
-    if span.renew {
+    if validity.renew {
         // What the old one has signed is trusted until it is replaced, too.
         text.push_str(&read(&file, Content::Certificates)?);
     }
     write(
         &[(file.with_extension("key"), pair.serialize_pem(), 0o600), (file.clone(), text, 0o644)],
-        span.renew,
-        made,
+        validity.renew,
+        created,
     )?;
     let ids: Vec<String> = config.nodes.iter().map(|node| node.id.to_string()).collect();
-    let renew = if span.renew { " --renew" } else { "" };
-    made.next = Some(format!(
+    let renew = if validity.renew { " --renew" } else { "" };
+    created.next = Some(format!(
         "Next: quorate certs node {}{renew}. Whoever has {} can join the cluster: keep it where no node runs",
         ids.join(" "),
         file.with_extension("key").display()
@@ -109,7 +111,7 @@ fn init(config: &Config, span: Span, made: &mut Made) -> Result<(), Failed> {
 
 /// The one name that a cluster's CAs have: what they sign bears it, and no certificate need be read for that.
 fn ca_params(config: &Config, days: u32) -> CertificateParams {
-    let mut params = valid(&format!("Quorate CA of {}", config.cluster.name), days);
+    let mut params = params_valid_for(&format!("Quorate CA of {}", config.cluster.name), days);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params
@@ -160,21 +162,21 @@ fn node(
     ca: &Ca,
     node: &Node,
     more: &[String],
-    span: Span,
-    made: &mut Made,
+    validity: Validity,
+    created: &mut CreatedFiles,
 ) -> Result<(), Failed> {
     let id = node.id;
     let tls = &config.tls;
     let cluster = &config.cluster.name;
-    let days = span.days.unwrap_or(DAYS);
+    let days = validity.days.unwrap_or(DAYS);
     let name = format!("node {id} of {cluster}");
-    let mut for_clients = valid(&name, days);
+    let mut for_clients = params_valid_for(&name, days);
     for host in hosts(node).iter().chain(more) {
         let parsed = CertificateParams::new([host.clone()]);
         let parsed = parsed.map_err(|_| Failed::usage(format!("\"{host}\" is no host's name")))?;
         for_clients.subject_alt_names.extend(parsed.subject_alt_names);
     }
-    let mut for_peers = valid(&name, days);
+    let mut for_peers = params_valid_for(&name, days);
     let uri = member_name(cluster, id.0).try_into().map_err(|error| failed(&error))?;
     for_peers.subject_alt_names.push(SanType::URI(uri));
     let (client, client_key) = ca.sign(for_clients)?;
@@ -186,7 +188,7 @@ fn node(
         (file(&tls.peer_key), peer_key, 0o600),
         (file(&tls.peer_cert), peer, 0o644),
     ];
-    write(&files, span.renew, made)
+    write(&files, validity.renew, created)
 }
 
 /// What clients call a node: the hosts of its addresses, and this machine's own names where it listens on them.
@@ -209,16 +211,21 @@ fn hosts(node: &Node) -> Vec<String> {
     hosts
 }
 
-fn client(config: &Config, name: &str, span: Span, made: &mut Made) -> Result<(), Failed> {
+fn client(
+    config: &Config,
+    name: &str,
+    validity: Validity,
+    created: &mut CreatedFiles,
+) -> Result<(), Failed> {
     let fine = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     if name.is_empty() || name.len() > 64 || name.starts_with('.') || !name.chars().all(fine) {
         return Err(Failed::usage("a client's name is 1 to 64 letters, digits, -, _ and ."));
     }
     let ca = Ca::open(config)?;
-    let (signed, key) = ca.sign(valid(name, span.days.unwrap_or(DAYS)))?;
+    let (signed, key) = ca.sign(params_valid_for(name, validity.days.unwrap_or(DAYS)))?;
     let file = |end: &str| ca.file.with_file_name(format!("client-{name}.{end}"));
-    write(&[(file("key"), key, 0o600), (file("pem"), signed, 0o644)], span.renew, made)?;
-    made.next = Some(format!(
+    write(&[(file("key"), key, 0o600), (file("pem"), signed, 0o644)], validity.renew, created)?;
+    created.next = Some(format!(
         "To use it: --ca {} --cert {}, or QUORATE_CA and QUORATE_CERT",
         ca.file.display(),
         file("pem").display()
@@ -227,7 +234,7 @@ fn client(config: &Config, name: &str, span: Span, made: &mut Made) -> Result<()
 }
 
 /// A certificate for that many days. It begins yesterday, for machines whose clocks are behind.
-fn valid(name: &str, days: u32) -> CertificateParams {
+fn params_valid_for(name: &str, days: u32) -> CertificateParams {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let date = |seconds: u64| {
         let (year, month, day) = quorate_net::tls::certificate::date(seconds);
@@ -245,7 +252,11 @@ fn key_pair() -> Result<KeyPair, Failed> {
 }
 
 /// Writes files, each whole or not at all, and none where one of them is there.
-fn write(files: &[(PathBuf, String, u32)], renew: bool, made: &mut Made) -> Result<(), Failed> {
+fn write(
+    files: &[(PathBuf, String, u32)],
+    renew: bool,
+    created: &mut CreatedFiles,
+) -> Result<(), Failed> {
     if let Some((file, ..)) =
         files.iter().find(|(file, ..)| !renew && file.symlink_metadata().is_ok())
     {
@@ -258,7 +269,7 @@ fn write(files: &[(PathBuf, String, u32)], renew: bool, made: &mut Made) -> Resu
     for (file, text, mode) in files {
         let written = write_one(file, text, *mode, renew);
         written.map_err(|error| Failed::file(&file.to_string_lossy(), &error))?;
-        made.files.push(file.display().to_string());
+        created.files.push(file.display().to_string());
     }
     Ok(())
 }

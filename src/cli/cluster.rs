@@ -30,7 +30,7 @@ const STOP_TIME: Duration = Duration::from_secs(10);
 /// # Errors
 /// When a node cannot be started; with its own exit code where one ends before all are ready.
 pub async fn cluster(common: &Common) -> Result<(), Failed> {
-    let told = crate::signals::stop();
+    let stop_requested = crate::signals::stop();
     let config = configuration(common)?;
     let mut ended = JoinSet::new();
     let mut pids = BTreeMap::new();
@@ -41,7 +41,7 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
     }
     let result = tokio::select! {
         result = serve(&config, &pids, &mut ended) => result,
-        () = told => Ok(()),
+        () = stop_requested => Ok(()),
     };
     stop(&pids, &mut ended).await;
     result
@@ -111,10 +111,10 @@ async fn watch(id: u64, mut child: Child) -> (u64, Option<i32>) {
 async fn prefix(id: u64, lines: impl AsyncRead + Unpin) {
     // Whatever the bytes are: a node whose lines nobody takes any more could not tell the next ones.
     let mut lines = BufReader::new(lines).split(b'\n');
-    let mut told = Lines::default();
+    let mut stderr = Lines::default();
     while let Ok(Some(line)) = lines.next_segment().await {
         let line = format!("n{id} | {}\n", String::from_utf8_lossy(&line));
-        let _ = told.write_all(line.as_bytes());
+        let _ = stderr.write_all(line.as_bytes());
     }
 }
 

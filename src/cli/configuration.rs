@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::args::{Common, ConfigCommand};
 use super::connect::{self, BUILT_IN_DATA};
-use super::node::tls::judged;
+use super::node::tls::check_certificates;
 use super::output::{Failed, exit, print_line};
 use super::say::say;
 use crate::config::shipped;
@@ -39,11 +39,11 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
                 let warnings: Vec<_> = warnings.iter().map(|it| redact(&it.to_string())).collect();
                 return print_line(json!({
                     "file": config.name(), "cluster": config.cluster.name, "nodes": config.nodes.len(),
-                    "warnings": warnings, "certificates": judged(&config)?,
+                    "warnings": warnings, "certificates": check_certificates(&config)?,
                 }));
             }
             warn(&warnings);
-            let certificates = judged(&config)?;
+            let certificates = check_certificates(&config)?;
             print_line(format_args!(
                 "{} is fine: cluster {}, {} nodes",
                 config.name(),

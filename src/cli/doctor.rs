@@ -47,7 +47,7 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
     let options = Options { segment_bytes: 64 << 20, preallocate_bytes: 1 << 20, identity };
     let had_log = logs::kept_in(path).is_some();
     let mut boot = Boot::default();
-    match look_at_log(path, options)? {
+    match inspect_log(path, options)? {
         Ok(found) => {
             let torn = found.torn.map_or(String::new(), |torn| {
                 format!(
@@ -80,8 +80,8 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
             ));
         }
     }
-    let known = match look_at_checkpoint(path, "state")? {
-        Looked::At(Ok(Some(state))) => {
+    let known = match inspect_checkpoint(path, "state")? {
+        Inspection::Done(Ok(Some(state))) => {
             boot.state = state.position();
             let summary = state.summary();
             findings.note(format_args!(
@@ -90,18 +90,18 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
             ))?;
             true
         }
-        Looked::At(Ok(None)) => findings.note("checkpoint  none yet").map(|()| true)?,
-        Looked::At(Err(what)) => {
+        Inspection::Done(Ok(None)) => findings.note("checkpoint  none yet").map(|()| true)?,
+        Inspection::Done(Err(what)) => {
             findings.note(format_args!("checkpoint  {what}"))?;
             findings.problems.push("the checkpoint is damaged: start the node, it moves it aside and gets the state from its leader".to_owned());
             true
         }
-        Looked::Not(why) => {
+        Inspection::Skipped(why) => {
             findings.note(format_args!("checkpoint  not looked at: {why}")).map(|()| false)?
         }
     };
     if known && boot.state.index < boot.base.index {
-        if let Some(aside) = whole_one_aside(path, boot.base.index)? {
+        if let Some(aside) = usable_checkpoint_aside(path, boot.base.index)? {
             findings.problems.push(format!(
                 "{aside} holds the state: start the node, it takes it back into use"
             ));
@@ -120,39 +120,39 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
 }
 
 /// What the disk refuses is no damage of what is on it.
-fn refused(error: &dyn std::fmt::Display) -> Failed {
+fn disk_error(error: &dyn std::fmt::Display) -> Failed {
     Failed::new(exit::DISK, "disk", format!("disk error: {error}. Nothing is known of the rest"))
 }
 
 /// The log, or how it is damaged. One in sled is looked at in a copy.
-fn look_at_log(path: &Path, options: Options) -> Result<Result<Recovered, StoreError>, Failed> {
+fn inspect_log(path: &Path, options: Options) -> Result<Result<Recovered, StoreError>, Failed> {
     let home = logs::kept_in(path);
     let found = match home {
         None => Ok(Recovered::default()),
         Some("sled") => {
-            let copied = Copied::of(path, "log").map_err(|error| refused(&error))?;
+            let copied = Copied::of(path, "log").map_err(|error| disk_error(&error))?;
             logs::inspect(copied.path(), options)
         }
         Some(_) => logs::inspect(path, options),
     };
     match found {
-        Err(error @ StoreError::Io { .. }) => Err(refused(&error)),
+        Err(error @ StoreError::Io { .. }) => Err(disk_error(&error)),
         found => Ok(found),
     }
 }
 
 /// What became of looking at a checkpoint.
-enum Looked {
-    At(Result<Option<Box<StateMachine>>, String>),
+enum Inspection {
+    Done(Result<Option<Box<StateMachine>>, String>),
     /// Why not.
-    Not(String),
+    Skipped(String),
 }
 
 /// The name of a checkpoint that was moved aside and holds the state up to there.
-fn whole_one_aside(path: &Path, least: Index) -> Result<Option<String>, Failed> {
+fn usable_checkpoint_aside(path: &Path, least: Index) -> Result<Option<String>, Failed> {
     for aside in aside::found(&path.join("state")) {
         let name = aside.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if let Looked::At(Ok(Some(state))) = look_at_checkpoint(path, &name)?
+        if let Inspection::Done(Ok(Some(state))) = inspect_checkpoint(path, &name)?
             && state.applied() >= least
         {
             return Ok(Some(name));
@@ -162,25 +162,25 @@ fn whole_one_aside(path: &Path, least: Index) -> Result<Option<String>, Failed> 
 }
 
 /// Opens a copy of the checkpoint of that name.
-fn look_at_checkpoint(path: &Path, name: &str) -> Result<Looked, Failed> {
+fn inspect_checkpoint(path: &Path, name: &str) -> Result<Inspection, Failed> {
     if !path.join(name).exists() {
-        return Ok(Looked::At(Ok(None)));
+        return Ok(Inspection::Done(Ok(None)));
     }
     let copied = match Copied::of(path, name) {
         Ok(copied) => copied,
         Err(error) if error.kind() == ErrorKind::StorageFull => {
-            return Ok(Looked::Not(error.to_string()));
+            return Ok(Inspection::Skipped(error.to_string()));
         }
-        Err(error) => return Err(refused(&error)),
+        Err(error) => return Err(disk_error(&error)),
     };
     match SledCheckpoints::open(&copied.path().join(name), 64 << 20) {
-        Ok((_, state)) => Ok(Looked::At(Ok(state.map(Box::new)))),
+        Ok((_, state)) => Ok(Inspection::Done(Ok(state.map(Box::new)))),
         Err(CheckpointError::Damaged { what, .. }) => {
             let text =
                 format!("the checkpoint in {} cannot be used: {what}", path.join(name).display());
-            Ok(Looked::At(Err(text)))
+            Ok(Inspection::Done(Err(text)))
         }
-        Err(CheckpointError::Store(error @ StoreError::Io { .. })) => Err(refused(&error)),
-        Err(CheckpointError::Store(error)) => Ok(Looked::At(Err(error.to_string()))),
+        Err(CheckpointError::Store(error @ StoreError::Io { .. })) => Err(disk_error(&error)),
+        Err(CheckpointError::Store(error)) => Ok(Inspection::Done(Err(error.to_string()))),
     }
 }

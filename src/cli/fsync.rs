@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_counts_is_the_slowest_but_one_in_a_hundred() {
+    fn the_99th_percentile_decides() {
         let mut millis = vec![1; 199];
         millis.push(500);
         assert_eq!(unfit(&times(&millis), "d", false), None);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_no_disk_however_fast() {
+    fn a_file_system_in_memory_is_never_suitable() {
         assert!(unfit(&times(&[0]), "/dev/shm", true).unwrap().contains("in memory"));
     }
 }

@@ -35,7 +35,7 @@ impl<'a> Session<'a> {
     }
 
     /// Why a value is no number shows in the value: most often it ends with a line end.
-    async fn no_number(&self, key: bytes::Bytes, failed: Failed) -> Failed {
+    async fn with_current_value(&self, key: bytes::Bytes, failed: Failed) -> Failed {
         let get = Get { key, ..Get::default() };
         match self.call(Op::Get(get)).await {
             Ok(Success::Get { entry: Some(entry), .. }) if entry.value.len() <= 40 => {
@@ -257,7 +257,7 @@ pub async fn incr(common: &Common, args: &IncrArgs) -> Result<(), Failed> {
     let increment = Op::Increment(Increment { key: key.clone(), by: args.by });
     let answer = match session.call(increment).await {
         Err(failed) if failed.exit == exit::USAGE => {
-            return Err(session.no_number(key, failed).await);
+            return Err(session.with_current_value(key, failed).await);
         }
         answer => answer?,
     };

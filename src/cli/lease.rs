@@ -18,8 +18,8 @@ pub async fn lease(common: &Common, command: &LeaseCommand) -> Result<(), Failed
     let client = builder(common)?.connect().await?;
     let done = match command {
         LeaseCommand::Grant { ttl } => grant(&client, *ttl).await.and_then(|lease| {
-            let told = json!({"lease": lease.lease, "ttl_ms": lease.ttl_ms});
-            if common.json() { print_line(told) } else { print_line(lease.lease) }
+            let object = json!({"lease": lease.lease, "ttl_ms": lease.ttl_ms});
+            if common.json() { print_line(object) } else { print_line(lease.lease) }
         }),
         LeaseCommand::Keep { lease, once } => keep(&client, *lease, *once).await,
         LeaseCommand::Revoke { lease } => revoke(common, &client, *lease).await,
@@ -36,11 +36,11 @@ pub async fn lease(common: &Common, command: &LeaseCommand) -> Result<(), Failed
 /// # Errors
 /// As the request's.
 pub async fn grant(client: &Client, ttl_ms: u64) -> Result<Lease, Failed> {
-    asked(client, LeaseOp::Grant { lease: 0, ttl_ms }).await
+    call_lease(client, LeaseOp::Grant { lease: 0, ttl_ms }).await
 }
 
 /// What is told of one lease.
-async fn asked(client: &Client, op: LeaseOp) -> Result<Lease, Failed> {
+async fn call_lease(client: &Client, op: LeaseOp) -> Result<Lease, Failed> {
     match client.call(Op::Lease(op), None).await {
         Ok(Success::Lease(lease)) => Ok(lease),
         Ok(other) => Err(Failed::surprised(&other)),
@@ -57,7 +57,7 @@ fn refused(error: Error) -> Failed {
 
 async fn keep(client: &Client, lease: u64, once: bool) -> Result<(), Failed> {
     loop {
-        let Lease { ttl_ms, .. } = asked(client, LeaseOp::KeepAlive(lease)).await?;
+        let Lease { ttl_ms, .. } = call_lease(client, LeaseOp::KeepAlive(lease)).await?;
         if once {
             return Ok(());
         }
@@ -76,13 +76,13 @@ async fn revoke(common: &Common, client: &Client, lease: u64) -> Result<(), Fail
 }
 
 async fn show(common: &Common, client: &Client, lease: u64) -> Result<(), Failed> {
-    let lease = asked(client, LeaseOp::Info(lease)).await?;
+    let lease = call_lease(client, LeaseOp::Info(lease)).await?;
     let keys = lease.keys.clone().unwrap_or_default();
     if common.json() {
-        let mut told = as_json(&lease);
+        let mut object = as_json(&lease);
         let names = keys.iter().map(|key| String::from_utf8_lossy(key).into_owned());
-        told["keys"] = names.collect::<Vec<_>>().into();
-        return print_line(told);
+        object["keys"] = names.collect::<Vec<_>>().into();
+        return print_line(object);
     }
     print_line(in_words(&lease))?;
     keys.iter().try_for_each(|key| print_line(escape(key)))

@@ -147,12 +147,12 @@ async fn list(common: &Common, lock: &Lock) -> Result<(), Failed> {
 }
 
 fn as_json(Contender { value, fence, lease, holds, .. }: &Contender) -> Value {
-    let mut told = Map::new();
-    told.insert("fence".to_owned(), (*fence).into());
-    told.insert("lease".to_owned(), (*lease).into());
-    told.insert("holds".to_owned(), (*holds).into());
-    insert_bytes(&mut told, "holder", value);
-    told.into()
+    let mut object = Map::new();
+    object.insert("fence".to_owned(), (*fence).into());
+    object.insert("lease".to_owned(), (*lease).into());
+    object.insert("holds".to_owned(), (*holds).into());
+    insert_bytes(&mut object, "holder", value);
+    object.into()
 }
 
 fn in_words(Contender { value, fence, lease, holds, .. }: &Contender) -> String {

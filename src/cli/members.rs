@@ -111,21 +111,21 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
         return changed(common, &members).await;
     }
     let kind = if *standby { "standby" } else { "learner" };
-    let told = print_line(format_args!(
+    let printed = print_line(format_args!(
         "added n{id} as {kind}: {} (unchanged)",
         tolerance(before, &health)
     ));
     if *standby {
-        return told;
+        return printed;
     }
     if !wait {
-        told?;
+        printed?;
         return print_line(format_args!(
             "start it with an empty data directory and cluster.join (or --join); it becomes a voter once it has caught up"
         ));
     }
     wait_for_vote(client, id).await?;
-    told?;
+    printed?;
     let health = Survey::take(common).await?.health;
     print_line(format_args!("n{id} is a voter: {}", tolerance(before + 1, &health)))?;
     if (before + 1).is_multiple_of(2) {
@@ -281,16 +281,16 @@ pub async fn leadership(common: &Common, command: Option<&LeaderCommand>) -> Res
         while started.elapsed() < timeout {
             let answers = ask_all(&addresses, timeout).await;
             if leader(&answers).is_some_and(|status| to.0 == 0 || status.node == to.0) {
-                return tell_leader(common, &answers);
+                return print_leader(common, &answers);
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
     let answers = ask_all(&addresses, timeout).await;
-    tell_leader(common, &answers)
+    print_leader(common, &answers)
 }
 
-fn tell_leader(common: &Common, answers: &[Answer]) -> Result<(), Failed> {
+fn print_leader(common: &Common, answers: &[Answer]) -> Result<(), Failed> {
     // Who was elected may not say so yet: the others know whom they follow.
     let newest = answers.iter().filter_map(|answer| answer.status.as_ref().ok());
     let newest = newest.filter(|status| status.leader.is_some()).max_by_key(|status| status.term);
@@ -312,7 +312,7 @@ pub async fn snapshot(common: &Common) -> Result<(), Failed> {
     let mut done = Vec::new();
     let mut last = String::from("no endpoint");
     // Where it cannot be told, the other nodes are asked all the same.
-    let mut told = Ok(());
+    let mut printed = Ok(());
     for address in endpoints(common)? {
         let client = client().endpoint(&address).pinned(true).sessionless(true);
         let client = client.deadline(Duration::from_millis(common.timeout_ms)).connect().await;
@@ -326,7 +326,8 @@ pub async fn snapshot(common: &Common) -> Result<(), Failed> {
         match asked {
             Ok(()) => {
                 if !common.json() {
-                    told = told.and(print_line(format_args!("{address}  checkpoint is durable")));
+                    printed =
+                        printed.and(print_line(format_args!("{address}  checkpoint is durable")));
                 }
                 done.push(address);
             }
@@ -346,7 +347,7 @@ pub async fn snapshot(common: &Common) -> Result<(), Failed> {
     if common.json() {
         return print_line(json!({"checkpoints": done}));
     }
-    told
+    printed
 }
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ impl OutFile {
                 Ok(Self::Direct { file, is_stdout: false })
             }
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-            Ok(_) | Err(_) => Self::beside(behind_links(path)?),
+            Ok(_) | Err(_) => Self::beside(resolve_links(path)?),
         }
     }
 
@@ -109,7 +109,7 @@ fn dir(path: &Path) -> &Path {
 }
 
 /// Where symbolic links lead, also to what is not there yet.
-fn behind_links(path: &Path) -> io::Result<PathBuf> {
+fn resolve_links(path: &Path) -> io::Result<PathBuf> {
     let mut path = path.to_owned();
     for _ in 0..LINKS {
         match std::fs::read_link(&path) {

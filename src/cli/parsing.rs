@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches};
+use clap::{Arg, ArgMatches, Command, FromArgMatches};
 
 use super::args::Cli;
 use super::output::warn;
@@ -12,7 +12,11 @@ use super::output::warn;
 /// # Errors
 /// Wrong usage, or a request for help.
 pub fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
-    let mut command = with_variable_rules(Cli::command());
+    let mut command = with_variable_rules(super::help::command());
+    if words.len() == 1 {
+        // clap counts a set variable as an argument, and would print an error instead of the help.
+        command = command.mut_args(|arg| arg.env(None));
+    }
     let overrides = overrides(&words);
     let matches = command.try_get_matches_from_mut(words)?;
     let mut cli = Cli::from_arg_matches(&matches)?;
@@ -45,7 +49,7 @@ fn overrides(words: &[OsString]) -> Vec<(String, String)> {
 fn with_variable_rules(command: Command) -> Command {
     let apply = |arg: Arg| {
         let Some(value) = arg.get_env().and_then(std::env::var_os) else { return arg };
-        if value.is_empty() && takes(&arg, "FILE") {
+        if value.is_empty() && has_value_name(&arg, "FILE") {
             return arg.env(None);
         }
         arg.hide_env_values(true)
@@ -53,13 +57,13 @@ fn with_variable_rules(command: Command) -> Command {
     command.mut_args(apply).mut_subcommands(with_variable_rules)
 }
 
-fn takes(arg: &Arg, value_name: &str) -> bool {
+fn has_value_name(arg: &Arg, value_name: &str) -> bool {
     arg.get_value_names().is_some_and(|names| names.iter().any(|name| name == value_name))
 }
 
 /// The times that were given without a unit. Zero is the same in every unit.
 fn bare_times(command: &Command, matches: &ArgMatches) -> Vec<u64> {
-    let times = command.get_arguments().filter(|arg| takes(arg, "TIME"));
+    let times = command.get_arguments().filter(|arg| has_value_name(arg, "TIME"));
     let words = times.filter_map(|arg| matches.get_raw(arg.get_id().as_str())).flatten();
     let mut numbers: Vec<u64> = words.filter_map(|word| word.to_str()?.parse().ok()).collect();
     numbers.retain(|number| *number > 0);

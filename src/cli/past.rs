@@ -34,12 +34,12 @@ pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> 
         Err(error) => return Err(error.into()),
     };
     let mut changes = Vec::new();
-    let mut told_up_to = oldest - 1;
-    while told_up_to < now {
-        let told = watching.next().await?;
-        told_up_to = told.revision;
-        if told_up_to <= now {
-            changes.extend(told.events.into_iter().map(|event| (told_up_to, event)));
+    let mut seen_up_to = oldest - 1;
+    while seen_up_to < now {
+        let batch = watching.next().await?;
+        seen_up_to = batch.revision;
+        if seen_up_to <= now {
+            changes.extend(batch.events.into_iter().map(|event| (seen_up_to, event)));
         }
     }
     if changes.is_empty() {

@@ -92,7 +92,7 @@ impl Records {
         cells: Cells,
     ) -> Result<Self, Failed> {
         let head = start::head(&mut source).map_err(|error| Failed::file(name, &error))?;
-        let (form, mark) = start::judge(&head)
+        let (form, mark) = start::detect_form(&head)
             .map_err(|what| Failed::new(exit::USAGE, "bad_record", format!("{name} {what}")))?;
         let text = io::Cursor::new(head.get(mark..).unwrap_or_default().to_vec()).chain(source);
         let form = match form {
@@ -148,10 +148,10 @@ impl Records {
         }
     }
 
-    fn judged(&mut self, record: Result<Record, String>) -> Result<Record, Failed> {
+    fn validate(&mut self, record: Result<Record, String>) -> Result<Record, Failed> {
         let record = record.map_err(|what| self.wrong(&what))?;
         self.all_encoded = Some(self.all_encoded != Some(false) && origin::looks_encoded(&record));
-        match self.limits.and_then(|limits| beyond(&record, &limits)) {
+        match self.limits.and_then(|limits| limit_violation(&record, &limits)) {
             Some(what) => Err(self.wrong(&what)),
             None => Ok(record),
         }
@@ -162,7 +162,7 @@ impl Records {
         if matches!(read, Ok((_, true))) {
             self.remark("leases are not imported: such keys stay until they are removed, or written with put --ttl");
         }
-        self.judged(read.map(|(record, _)| record))
+        self.validate(read.map(|(record, _)| record))
     }
 
     /// The next line without its end; `None` behind the last one.
@@ -217,7 +217,7 @@ impl Records {
         if let (Ok(record), Cells::Undecided, false) = (&record, self.cells, self.quiet) {
             cells::doubts(record).into_iter().for_each(|doubt| self.remark(doubt));
         }
-        self.judged(record)
+        self.validate(record)
     }
 }
 
@@ -237,7 +237,7 @@ fn is_blank(line: &[u8]) -> bool {
 }
 
 /// Why a node with these limits would refuse a record.
-fn beyond(record: &Record, limits: &Limits) -> Option<String> {
+fn limit_violation(record: &Record, limits: &Limits) -> Option<String> {
     let longer = |what, bytes: &Bytes, most: u64| {
         let length = bytes.len() as u64;
         (length > most).then(|| format!("the {what} has {length} bytes, the limit is {most}"))

@@ -65,16 +65,16 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
         records: state.record_count(),
         hash: summary.hash,
     };
-    let beside = out.is_stdout();
+    let to_stderr = out.is_stdout();
     write(common, (&args.out, out), state, &head)?;
     let from = format!(
         "from node {}'s checkpoint and {entries} entries of its log. What other nodes acknowledged and this one \
          never had is not in it; what it had and no quorum stored is",
         data.node()
     );
-    line(beside, from)?;
-    let file = if beside { "FILE".into() } else { args.out.to_string_lossy() };
-    line(beside, format_args!("next: quorate restore {file} --config NEW.toml"))
+    line(to_stderr, from)?;
+    let file = if to_stderr { "FILE".into() } else { args.out.to_string_lossy() };
+    line(to_stderr, format_args!("next: quorate restore {file} --config NEW.toml"))
 }
 
 /// Applies what the log holds behind the state, as a node that starts would judge the two: a log
@@ -132,7 +132,7 @@ mod tests {
 
     /// The snapshot is durable, and the log was not begun anew yet.
     #[test]
-    fn a_log_of_before_an_install_is_not_applied_to_what_was_installed() {
+    fn a_log_older_than_an_installed_snapshot_is_not_replayed() {
         for last in [3, 8] {
             let mut state = state(5, 2);
             let found = Recovered { entries: entries(1..=last, 1), ..Recovered::default() };
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_begins_behind_the_state_is_of_no_use() {
+    fn a_gap_between_checkpoint_and_log_is_refused() {
         let base = Position { index: Index(7), term: Term(1) };
         let found = Recovered { base, entries: entries(8..=9, 1), ..Recovered::default() };
         assert_eq!(replay(&mut state(5, 1), found), Err(base));

@@ -41,19 +41,17 @@ fn words(command: &Command, path: &str, into: &mut Vec<String>) {
 }
 
 #[test]
-fn commands_and_flags_of_0_1_0_are_still_there() {
+fn released_commands_and_flags_are_still_there() {
     let mut today = Vec::new();
     words(&Cli::command(), "quorate", &mut today);
-    if std::env::var_os("QUORATE_REWRITE").is_some() {
-        std::fs::write(
-            concat!(env!("CARGO_MANIFEST_DIR"), "/src/cli/released.txt"),
-            today.join("\n") + "\n",
-        )
-        .unwrap();
-    }
     let released: Vec<&str> = include_str!("released.txt").lines().collect();
-    assert!(released.len() > 100);
+    assert!(released.len() > 250);
     let gone: Vec<_> =
         released.iter().filter(|word| !today.iter().any(|it| it == **word)).collect();
     assert!(gone.is_empty(), "scripts rely on {gone:#?}");
+    // After the check, so that a rewrite can only add lines.
+    if std::env::var_os("QUORATE_REWRITE").is_some() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/cli/released.txt");
+        std::fs::write(path, today.join("\n") + "\n").unwrap();
+    }
 }

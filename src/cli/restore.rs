@@ -42,7 +42,7 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     let keys = state.summary().keys;
     let revision = state.revision();
     let cluster = new_cluster_id(&config, &head, &state);
-    let told = nodes.clone();
+    let all_nodes = nodes.clone();
     if again {
         // It was interrupted when some were finished, and a node may run there by now.
         nodes.retain(|node| {
@@ -54,7 +54,7 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     if !nodes.is_empty() {
         fill_all(&config, &nodes, cluster, state)?;
     }
-    for node in told {
+    for node in all_nodes {
         let dir = node.data_dir.display();
         print_line(format_args!("n{}: {keys} keys in {dir}, revision {revision}", node.id))?;
     }

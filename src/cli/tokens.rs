@@ -128,9 +128,9 @@ fn prefixes(words: &[String], escapes: &Escapes) -> Result<Vec<Bytes>, Failed> {
 
 fn as_json(token: &Token) -> Value {
     let keys = |prefix: &Bytes| {
-        let mut told = serde_json::Map::new();
-        insert_bytes(&mut told, "prefix", prefix);
-        Value::from(told)
+        let mut object = serde_json::Map::new();
+        insert_bytes(&mut object, "prefix", prefix);
+        Value::from(object)
     };
     let Token { name, grant: Grant { role, prefixes }, ends_at } = token;
     let ends_at = Some(*ends_at).filter(|end| *end != 0);

@@ -49,13 +49,13 @@ pub async fn watch(common: &Common, args: &WatchArgs) -> Result<(), Failed> {
         return Ok(());
     }
     loop {
-        let told = watching.next().await?;
-        if told.revision <= until {
-            for event in told.events {
-                show(common, args, told.revision, event).await?;
+        let batch = watching.next().await?;
+        if batch.revision <= until {
+            for event in batch.events {
+                show(common, args, batch.revision, event).await?;
             }
         }
-        if told.revision >= until || args.exec.is_none() && !is_read() {
+        if batch.revision >= until || args.exec.is_none() && !is_read() {
             return Ok(());
         }
     }

@@ -22,9 +22,9 @@ pub fn marked(words: impl Iterator<Item = OsString>) -> (Vec<OsString>, bool) {
         takes_values |= WITH_VALUES.iter().any(|name| word == *name);
         let is_value = takes_values && word.to_str().is_some_and(is_value);
         marked.push(if is_value {
-            let mut behind = OsString::from(MARK.to_string());
-            behind.push(word);
-            behind
+            let mut with_mark = OsString::from(MARK.to_string());
+            with_mark.push(word);
+            with_mark
         } else {
             word
         });

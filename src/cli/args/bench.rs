@@ -1,37 +1,37 @@
-//! The words of `bench` and `fsync`.
+//! The arguments of `bench` and `fsync`.
 
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
-/// `bench`
+/// The arguments of `bench`.
 #[derive(Clone, Debug, Args)]
 pub struct BenchArgs {
     /// What to measure
     #[arg(value_enum)]
     pub what: BenchWhat,
-    /// How many clients, each with a connection and a session of its own
+    /// The number of clients, each with its own connection and session
     #[arg(long, default_value_t = 4)]
     pub clients: usize,
-    /// With `watch`: how many watchers, over all clients; there are as many clients as that takes
+    /// With `watch`: the total number of watchers. Clients are added as needed
     #[arg(long, default_value_t = 1_000)]
     pub watchers: usize,
-    /// How many requests may be unanswered, over all clients
+    /// The most requests in flight, across all clients
     #[arg(long, default_value_t = 256)]
     pub outstanding: usize,
-    /// How many keys
+    /// The number of distinct keys
     #[arg(long, default_value_t = 10_000)]
     pub keys: u64,
     /// The size of a key
     #[arg(long, default_value_t = 16, value_name = "BYTES")]
     pub key_bytes: usize,
-    /// Which keys are asked for how often
+    /// How the key of each request is chosen
     #[arg(long, value_enum, default_value_t = Distribution::Uniform)]
     pub distribution: Distribution,
-    /// The size of a value; of what is added, for `append`
+    /// The size of a value; with `append`, of the appended bytes
     #[arg(long, default_value_t = 256, value_name = "BYTES")]
     pub value_bytes: usize,
-    /// With `mixed`: how many of a hundred requests are reads
+    /// With `mixed`: the percentage of requests that are reads
     #[arg(long, default_value_t = 50, value_name = "PERCENT")]
     pub reads: u32,
     /// With `get` and `mixed`: how fresh reads must be
@@ -43,11 +43,11 @@ pub struct BenchArgs {
     /// How long the load runs before it is measured
     #[arg(long, default_value_t = 1, value_name = "SECONDS")]
     pub warm_up: u64,
-    /// Write every key once before that
+    /// Write every key once before the warm-up
     #[arg(long)]
     pub prefill: bool,
-    /// Open loop: requests are due at this rate, whatever becomes of those before. Without it,
-    /// each answer lets the next request go; with `watch` 100 writes are due a second
+    /// Send requests at this rate without waiting for answers (open loop). By default each answer
+    /// triggers the next request, and `watch` writes 100 times per second
     #[arg(long, value_name = "PER_SECOND")]
     pub rate: Option<u64>,
     /// With `--rate`: how the requests are spread over time
@@ -56,8 +56,8 @@ pub struct BenchArgs {
     /// Compare with the JSON that an earlier run of the same kind printed
     #[arg(long, value_name = "OLD.json")]
     pub compare: Option<PathBuf>,
-    /// The directory in which this machine's sync is measured; by default the one for temporary
-    /// files
+    /// The directory in which to measure this machine's fsync time [default: the temporary
+    /// directory]
     #[arg(long, value_name = "DIR")]
     pub fsync_in: Option<PathBuf>,
 }
@@ -71,60 +71,60 @@ pub enum BenchWhat {
     Get,
     /// Reads and writes
     Mixed,
-    /// Writes that add to a value
+    /// Appends to a value
     Append,
     /// Writes that are conditional on the revision this client saw last
     Cas,
-    /// Transactions: one such condition, and two writes
+    /// Transactions with one revision check and two writes
     Txn,
-    /// Events, from the writer to many watchers of one prefix
+    /// Delivery of events from one writer to many watchers of a prefix
     Watch,
 }
 
-/// Which keys are asked for how often.
+/// How the key of each request is chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Distribution {
-    /// All alike
+    /// Every key is equally likely
     Uniform,
-    /// The first most, the next about half as often, and so on (exponent 0.99, as in YCSB)
+    /// A few keys get most requests (exponent 0.99, as in YCSB)
     Zipf,
-    /// One after the other, and again from the first
+    /// Each key in turn, starting over after the last
     Sequential,
 }
 
 /// How fresh reads must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum BenchConsistency {
-    /// As of now, confirmed by a quorum
+    /// Up to date, confirmed by a quorum
     Linearizable,
-    /// As of now, by the leader's lease where the cluster allows it
+    /// Up to date, using the leader's read lease if the cluster allows it
     Lease,
-    /// Whatever the node that is asked has
+    /// The node's local data, which may be out of date
     Stale,
 }
 
 /// How the requests of an open loop are spread over time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Arrivals {
-    /// At even distances
+    /// At regular intervals
     Constant,
-    /// At random, as those of many users who do not know of each other
+    /// At random intervals, like requests from many independent users
     Poisson,
 }
 
-/// The word that stands for a choice, on the command line and in JSON.
+/// The name of an enum value on the command line and in JSON.
 #[must_use]
 pub fn word(choice: impl ValueEnum + Copy) -> String {
     let possible = choice.to_possible_value();
     possible.map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
-/// `fsync`
+/// The arguments of `fsync`.
 #[derive(Debug, Args)]
 pub struct FsyncArgs {
-    /// A directory on the disk in question
+    /// A directory on the disk to measure
     pub directory: PathBuf,
-    /// How many syncs to measure, of each kind
+    /// How many syncs to time in each of the two measurements
     #[arg(long, default_value_t = 1_000)]
     pub count: u32,
 }

@@ -1,69 +1,69 @@
-//! The words of many records at once.
+//! The arguments of `import`, `verify` and `export`.
 
 use clap::Args;
 
 use super::Escapes;
 
-/// How the cells of lines `KEY<tab>VALUE` are written.
+/// The format of the cells in `KEY<tab>VALUE` lines.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct CellArgs {
-    /// In lines `KEY<tab>VALUE`, read `\t`, `\n`, `\r`, `\\` and `\xNN` as the bytes they stand for, as
-    /// `jq -r @tsv` writes them
+    /// In `KEY<tab>VALUE` lines, decode `\t`, `\n`, `\r`, `\\` and `\xNN`, as written by `jq -r
+    /// @tsv`
     #[arg(long, group = "cells")]
     pub escaped: bool,
-    /// In lines `KEY<tab>VALUE`, read cells in quotes as spreadsheets and csv modules write them
+    /// In `KEY<tab>VALUE` lines, decode quoted cells, as written by spreadsheets and CSV libraries
     #[arg(long, group = "cells")]
     pub quoted: bool,
-    /// In lines `KEY<tab>VALUE`, quotes belong to the cells
+    /// In `KEY<tab>VALUE` lines, treat quotes as part of the data
     #[arg(long, group = "cells")]
     pub plain: bool,
-    /// The first line of a table names its columns: skip it
+    /// Skip the first line of a table, which names its columns
     #[arg(long)]
     pub header: bool,
 }
 
-/// `import`
+/// The arguments of `import`.
 #[derive(Debug, Args)]
 pub struct ImportArgs {
-    /// JSON lines `{"key": .., "value": ..}` (or `key_base64`, `value_base64`), an array of such objects,
-    /// lines `KEY<tab>VALUE`, or what `etcdctl get --prefix "" -w json` and `consul kv export` write; `-`
-    /// reads standard input
+    /// The file to import; `-` reads standard input. Formats: JSON lines `{"key": .., "value": ..}`
+    /// (or `key_base64`, `value_base64`), an array of such objects, `KEY<tab>VALUE` lines, or the
+    /// output of `etcdctl get --prefix "" -w json` or `consul kv export`
     #[arg(default_value = "-")]
     pub file: String,
-    /// How cells are written
+    /// The format of the cells
     #[command(flatten)]
     pub cells: CellArgs,
-    /// How many writes may be unanswered
+    /// The most writes in flight
     #[arg(long, default_value_t = 512)]
     pub outstanding: usize,
-    /// How long to go on trying while the cluster cannot answer, in milliseconds
+    /// How long to keep retrying while the cluster is unavailable, in milliseconds
     #[arg(long, default_value_t = 60_000, value_name = "MS")]
     pub retry_for_ms: u64,
 }
 
-/// `verify`
+/// The arguments of `verify`.
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
     /// The file that was imported; `-` reads standard input
     pub file: String,
-    /// How cells are written
+    /// The format of the cells
     #[command(flatten)]
     pub cells: CellArgs,
-    /// How many reads may be unanswered
+    /// The most reads in flight
     #[arg(long, default_value_t = 512)]
     pub outstanding: usize,
-    /// Also expect that each key was written exactly once (or as often as the file has it)
+    /// Also check that each key was written exactly as often as it appears in the file
     #[arg(long)]
     pub exactly_once: bool,
 }
 
-/// `export`
+/// The arguments of `export`.
 #[derive(Debug, Args)]
 pub struct ExportArgs {
-    /// Only keys that begin so
+    /// Export only keys with this prefix
     #[arg(default_value = "")]
     pub prefix: String,
-    /// How words become bytes
+    /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,
 }

@@ -1,4 +1,4 @@
-//! The words of operators' commands.
+//! The arguments of `member`, `leader`, `backup`, `restore` and `recover`.
 
 use std::path::PathBuf;
 
@@ -7,134 +7,134 @@ use clap::{Args, Subcommand};
 use crate::cli::words::node_id;
 use crate::config::address_of;
 
-/// What the members' list says is dialled by everybody: it has to be an address.
+/// Validates an address before it enters the member list, where nodes and clients will dial it.
 fn address(text: &str) -> Result<String, String> {
     let text = text.trim();
     address_of(text).map(|()| text.to_owned()).map_err(|why| format!("it {why}: write host:port"))
 }
 
-/// What about the members.
+/// The subcommands of `member`.
 #[derive(Debug, Subcommand)]
 pub enum MemberCommand {
     /// Add a node: it receives the log, and votes once it has caught up
     Add(AddArgs),
-    /// Give a member a vote now
+    /// Make a member a voter now
     Promote {
-        /// The node
+        /// The node's id
         #[arg(value_parser = node_id)]
         id: u64,
-        /// Also when it lags, or a quorum may not be reachable afterwards
+        /// Promote the node even if it is behind, or a quorum may be unreachable afterwards
         #[arg(long)]
         force: bool,
     },
-    /// Remove a member for good
+    /// Remove a member permanently
     Remove {
-        /// The node
+        /// The node's id
         #[arg(value_parser = node_id)]
         id: u64,
-        /// Also when a quorum of the rest may not be reachable
+        /// Proceed even if a quorum of the remaining voters may be unreachable
         #[arg(long)]
         force: bool,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
     },
-    /// Let a node whose disk is lost come back as a new member
+    /// Remove a node that lost its disk, and add it back as a new member
     Replace(ReplaceArgs),
-    /// Give a member other addresses
+    /// Change a member's addresses
     Set {
-        /// The node
+        /// The node's id
         #[arg(value_parser = node_id)]
         id: u64,
-        /// Where the other nodes reach it, host:port
+        /// The node's new address for other nodes, as host:port
         #[arg(long, value_parser = address)]
         peer: Option<String>,
-        /// Where clients reach it, host:port
+        /// The node's new address for clients, as host:port
         #[arg(long, value_parser = address)]
         client: Option<String>,
     },
 }
 
-/// `member add`
+/// The arguments of `member add`.
 #[derive(Debug, Args)]
 pub struct AddArgs {
     /// The node's id, 1 to 65535
     #[arg(value_parser = node_id)]
     pub id: u64,
-    /// Where the other nodes reach it, host:port
+    /// The node's address for other nodes, as host:port
     #[arg(long, value_parser = address)]
     pub peer: String,
-    /// Where clients reach it, host:port
+    /// The node's address for clients, as host:port
     #[arg(long, value_parser = address)]
     pub client: String,
-    /// It stays without a vote
+    /// Keep the node as a non-voting member
     #[arg(long)]
     pub standby: bool,
-    /// Wait until it has caught up and votes
+    /// Wait until the node has caught up and become a voter
     #[arg(long)]
     pub wait: bool,
 }
 
-/// `member replace`
+/// The arguments of `member replace`.
 #[derive(Debug, Args)]
 pub struct ReplaceArgs {
-    /// The node
+    /// The node's id
     #[arg(value_parser = node_id)]
     pub id: u64,
-    /// Where the other nodes reach it from now on, host:port
+    /// The node's new address for other nodes, as host:port
     #[arg(long, value_parser = address)]
     pub peer: Option<String>,
-    /// Where clients reach it from now on, host:port
+    /// The node's new address for clients, as host:port
     #[arg(long, value_parser = address)]
     pub client: Option<String>,
-    /// Also when a quorum of the rest may not be reachable
+    /// Proceed even if a quorum of the remaining voters may be unreachable
     #[arg(long)]
     pub force: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     pub yes: bool,
 }
 
-/// What about backups.
+/// The subcommands of `backup`.
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
-    /// Save one, while the cluster serves
+    /// Save a backup of the running cluster
     Save {
         /// The file to write; `-` is standard output
         file: PathBuf,
     },
-    /// Read one to its end and check it
+    /// Read a whole backup and verify its checksums
     Verify {
         /// The file; `-` is standard input
         file: PathBuf,
     },
-    /// Say what one is of
+    /// Show a backup's cluster, revision and number of keys
     Show {
         /// The file; `-` is standard input
         file: PathBuf,
     },
 }
 
-/// `restore`
+/// The arguments of `restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
     /// The backup; `-` is standard input
     pub file: PathBuf,
-    /// Only this node's directory, on its machine; without it, all nodes' on this one
+    /// Restore only this node's directory [default: those of all nodes, on this machine]
     #[arg(long, value_parser = node_id)]
     pub id: Option<u64>,
-    /// By how much the store's revision is raised, so that nobody takes new revisions for old
+    /// How much to raise the revision, so that clients cannot confuse new revisions with old ones
     #[arg(long, default_value_t = 1_000_000)]
     pub revision_jump: u64,
-    /// Leave the old cluster's tokens out: the new one asks for none. Without it, it asks for them as the old one did
+    /// Drop the backup's tokens and turn authentication off. By default both are restored
     #[arg(long)]
     pub without_tokens: bool,
 }
 
-/// `recover`
+/// The arguments of `recover`.
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
-    /// The data directory of the node that has survived; better a copy of it
+    /// The surviving node's data directory, or preferably a copy of it
     #[arg(long)]
     pub from: PathBuf,
     /// The backup to write; `-` is standard output
@@ -142,12 +142,12 @@ pub struct RecoverArgs {
     pub out: PathBuf,
 }
 
-/// What about leadership.
+/// The subcommands of `leader`.
 #[derive(Debug, Subcommand)]
 pub enum LeaderCommand {
-    /// Hand leadership over
+    /// Transfer leadership to another node
     Transfer {
-        /// To which node; without it, to the one that lacks least
+        /// The new leader [default: the most up-to-date follower]
         #[arg(long, value_parser = node_id)]
         to: Option<u64>,
     },

@@ -1,59 +1,59 @@
-//! The words of commands on several keys.
+//! The arguments of `ls`, `range` and `txn`.
 
 use clap::Args;
 
 use super::{Escapes, Freshness};
 
-/// `ls`
+/// The arguments of `ls`.
 #[derive(Debug, Args)]
 pub struct ListArgs {
-    /// How they begin; without it, all keys
+    /// List only keys with this prefix
     #[arg(default_value = "")]
     pub prefix: String,
     /// The most keys to print
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
-    /// How words become bytes
+    /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,
 }
 
-/// `range`
+/// The arguments of `range`.
 #[derive(Debug, Args)]
 pub struct RangeArgs {
-    /// The first key; without one, from the first there is
+    /// The start of the range, inclusive [default: the first key]
     pub start: Option<String>,
-    /// The first key that is no longer wanted; without one, to the last there is
+    /// The end of the range, exclusive [default: no end]
     pub end: Option<String>,
-    /// The keys that begin so
+    /// Print the keys with this prefix
     #[arg(long, conflicts_with = "start")]
     pub prefix: Option<String>,
     /// The most keys to print
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
-    /// Only the keys
+    /// Print keys without their values
     #[arg(long)]
     pub keys: bool,
-    /// Only how many there are
+    /// Print only the number of keys
     #[arg(long, conflicts_with_all = ["keys", "limit", "reverse"])]
     pub count: bool,
-    /// The last key first
+    /// Print in descending order
     #[arg(long)]
     pub reverse: bool,
     /// How fresh the answer must be
     #[arg(long, value_enum, default_value_t = Freshness::Linearizable)]
     pub consistency: Freshness,
-    /// What they were at this revision, if that is still kept
+    /// Read the range at this revision, if it is still in the history
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     pub revision: Option<u64>,
-    /// How words become bytes
+    /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,
 }
 
-/// What `txn` reads.
-pub(crate) const TXN_FORMS: &str = r#"Three paragraphs: conditions, what is done if all of them hold, what is done if not. The last may be missing; a file
-without conditions begins with the empty line.
+/// The part of `txn --help` that describes the input formats.
+pub(crate) const TXN_FORMS: &str = r#"A transaction has three paragraphs: the conditions, the operations to run if all of them hold, and
+(optionally) the operations to run otherwise. A file without conditions begins with an empty line.
 
     value("lock") = "free"
     mod("config/a") > 7
@@ -63,23 +63,24 @@ without conditions begins with the empty line.
 
     get lock
 
-Conditions are of value, version, create or mod, with =, !=, < or >. Operations are put KEY VALUE, append KEY VALUE,
-incr KEY [BY], get KEY, del KEY, get --prefix KEY and del --prefix KEY.
+Conditions compare value, version, create or mod, using =, !=, < or >. Operations are put KEY VALUE,
+append KEY VALUE, incr KEY [BY], get KEY, del KEY, get --prefix KEY and del --prefix KEY.
 
-Or the same as JSON, in the words of the protocol; NAME_base64 holds bytes that are no text:
+The same transaction as JSON, with the protocol's field names (use NAME_base64 for binary data):
 
     {"compare": [{"key": "lock", "target": "value", "op": "=", "value": "free"},
                  {"key": "config/a", "target": "mod_revision", "op": ">", "mod_revision": 7}],
      "success": [{"put": {"key": "lock", "value": "mine\n"}}, {"delete_range": {"prefix": "old/"}}],
      "failure": [{"get": {"key": "lock"}}]}
 
-The exit code is 1 where a condition did not hold."#;
+The exit code is 1 if a condition did not hold."#;
 
-/// `txn`
+/// The arguments of `txn`.
 #[derive(Debug, Args)]
 #[command(after_long_help = TXN_FORMS)]
 pub struct TxnArgs {
-    /// A file with the transaction, in three paragraphs or as JSON (see below); `-` reads standard input
+    /// A file with the transaction, in three paragraphs or as JSON (see --help); `-` reads standard
+    /// input
     #[arg(default_value = "-")]
     pub file: String,
 }

@@ -1,4 +1,4 @@
-//! The words of the configuration, and of certificates.
+//! The arguments of `config` and `certs`, and the common TLS and token options.
 
 use std::path::PathBuf;
 
@@ -6,81 +6,81 @@ use clap::{Args, Subcommand};
 
 use crate::cli::words::node_id;
 
-/// What about the configuration.
+/// The subcommands of `config`.
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Write the commented file of a cluster of three nodes on this machine
+    /// Write a commented configuration file for three nodes on this machine
     Init,
-    /// Say what is wrong with it, all at once
+    /// Report every problem in the configuration
     Check,
     /// Print every key with its value
     Print {
-        /// Say where each value comes from
+        /// Show where each value comes from
         #[arg(long)]
         origin: bool,
     },
-    /// Say what a key means
+    /// Explain a configuration key
     Explain {
         /// The key, such as `raft.heartbeat_ms`
         key: String,
     },
 }
 
-/// Which certificates to make.
+/// The subcommands of `certs`.
 #[derive(Debug, Subcommand)]
 pub enum CertsCommand {
-    /// Make the CA that signs all others, at `tls.ca` and beside it
+    /// Create the cluster's CA: its certificate at `tls.ca`, and its key next to that
     Init {
-        /// How long it is valid
+        /// The validity and renewal options
         #[command(flatten)]
-        span: Span,
+        validity: Validity,
     },
-    /// Make what nodes of the configuration show to clients and to each other
+    /// Create the certificates that nodes present to clients and to each other
     Node {
-        /// Which nodes
+        /// The ids of the nodes
         #[arg(required = true, value_parser = node_id)]
         ids: Vec<u64>,
-        /// A further name or address that clients dial, such as that of a load balancer
+        /// An additional name or address that clients connect to, such as a load balancer's
         #[arg(long, value_name = "HOST")]
         host: Vec<String>,
-        /// How long they are valid
+        /// The validity and renewal options
         #[command(flatten)]
-        span: Span,
+        validity: Validity,
     },
-    /// Make what a client shows where `tls.client_certificates` asks for it
+    /// Create a client certificate, as required by `tls.client_certificates`
     Client {
         /// The client's name
         name: String,
-        /// How long it is valid
+        /// The validity and renewal options
         #[command(flatten)]
-        span: Span,
+        validity: Validity,
     },
 }
 
-/// How long a certificate is valid, and whether it takes the place of another one.
+/// How long a new certificate is valid, and whether it may replace an existing one.
 #[derive(Clone, Copy, Debug, Args)]
-pub struct Span {
-    /// How many days it is valid [default: 397; of the CA 3,650]
+pub struct Validity {
+    /// How many days the certificate is valid [default: 397, or 3,650 for the CA]
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=36_500))]
     pub days: Option<u32>,
-    /// Replace the one that is there. Without it, nothing is written over
+    /// Replace an existing certificate. By default nothing is overwritten
     #[arg(long)]
     pub renew: bool,
 }
 
-/// How connections to nodes are encrypted, and who asks.
+/// The TLS and token options for connections to nodes.
 #[derive(Clone, Debug, Args)]
 pub struct Trust {
-    /// Encrypt, and trust nodes whose certificate this CA has signed [default: as the configuration says]
+    /// Use TLS, and trust nodes signed by this CA [default: from the configuration]
     #[arg(long, global = true, env = "QUORATE_CA", value_name = "FILE")]
     pub ca: Option<PathBuf>,
-    /// The certificate to show to nodes that ask for one
+    /// The client certificate, for nodes that require one
     #[arg(long, global = true, env = "QUORATE_CERT", value_name = "FILE")]
     pub cert: Option<PathBuf>,
-    /// Its key [default: the file beside it that ends in .key]
+    /// The key for --cert [default: the same name, ending in .key]
     #[arg(long, global = true, env = "QUORATE_CERT_KEY", value_name = "FILE")]
     pub cert_key: Option<PathBuf>,
-    /// A file with the token to show, where the cluster asks for one
+    /// A file with the access token, if the cluster requires one
     #[arg(long, global = true, env = "QUORATE_TOKEN_FILE", value_name = "FILE")]
     pub token_file: Option<PathBuf>,
 }

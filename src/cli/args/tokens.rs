@@ -1,4 +1,4 @@
-//! The words of tokens.
+//! The arguments of `auth` and `token`.
 
 use std::path::PathBuf;
 
@@ -9,63 +9,63 @@ use quorate_core::wire::client::{Mode, Role};
 use super::Escapes;
 use crate::cli::words::milliseconds;
 
-/// `auth`
+/// The subcommands of `auth`.
 #[derive(Debug, Subcommand)]
 pub enum AuthCommand {
-    /// Make the first token, print it, and ask everybody for one from then on
+    /// Create and print the first token, then require a token from every client
     Init {
-        /// Its name
+        /// The token's name
         #[arg(long, default_value = "root")]
         name: String,
-        /// Serve those without a token, too, until `quorate auth mode require`
+        /// Keep serving clients without a token until `quorate auth mode require`
         #[arg(long)]
         accept: bool,
         /// Write the token to this new file, which only its owner can read
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
     },
-    /// Show whether tokens are asked for, or change that
+    /// Show or change whether tokens are required
     Mode {
-        /// `off`: nobody looks at them. `accept`: they count, and whoever shows none may do all but make tokens.
-        /// `require`: nothing goes without one
+        /// `off`: tokens are ignored. `accept`: tokens are checked, and a client without one may do
+        /// everything except manage tokens. `require`: every client needs a token
         #[arg(value_parser = mode())]
         mode: Option<Mode>,
     },
 }
 
-/// `token`
+/// The subcommands of `token`.
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Make a token, and print it. It is shown this once
+    /// Create a token and print it. It cannot be shown again
     Create(CreateArgs),
-    /// Take a token away, on all nodes at once
+    /// Revoke a token on all nodes
     Revoke {
-        /// Its name
+        /// The token's name
         name: String,
     },
     /// List the tokens, without their secrets
     List,
 }
 
-/// `token create`
+/// The arguments of `token create`.
 #[derive(Debug, Args)]
 pub struct CreateArgs {
-    /// What it is called in lists and logs
+    /// The token's name in lists and logs
     pub name: String,
-    /// What it is for: a writer reads, too, an operator also looks after members and backups, an admin also gives
-    /// and takes tokens
+    /// What the token permits. A writer can also read, an operator also manages members and
+    /// backups, and an admin also creates and revokes tokens
     #[arg(long, value_parser = role())]
     pub role: Role,
-    /// Only for keys that begin so; may be there several times
+    /// Restrict the token to keys with this prefix; may be repeated
     #[arg(long, value_name = "P")]
     pub prefix: Vec<String>,
-    /// How long it is worth something, such as 8h or 90d [default: until it is revoked]
+    /// How long the token is valid, such as 8h or 90d [default: until it is revoked]
     #[arg(long, value_name = "TIME", value_parser = milliseconds)]
     pub ttl: Option<u64>,
     /// Write the token to this new file, which only its owner can read
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
-    /// How words become bytes
+    /// Whether to decode escape sequences
     #[command(flatten)]
     pub escapes: Escapes,
 }

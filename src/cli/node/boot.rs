@@ -57,7 +57,7 @@ fn load(config: &Config, node: &Node, join: &[String]) -> Result<Start, Failed> 
     let (log_store, boot) = recover(config, node, &mut data, first, &mut opened, keep)?;
     let (checkpoints, state) = opened;
     let checkpoints = Box::new(checkpoints.beside_other_work());
-    let incarnations = Box::new(Known(data));
+    let incarnations = Box::new(StoredIncarnations(data));
     Ok(Start { settings, boot, log_store, state, checkpoints, incarnations, disk })
 }
 
@@ -89,13 +89,13 @@ fn wanted(
 /// The id of the cluster that runs at these client addresses.
 fn ask_cluster_id(name: &str, node: NodeId, join: &[String]) -> Result<u64, Failed> {
     let deadline = Instant::now() + JOIN_TIME;
-    let mut told = false;
+    let mut warned = false;
     loop {
         match ask_once(name, node, join)? {
             Ok(id) => return Ok(id),
             Err(failed) if Instant::now() >= deadline => return Err(failed),
             Err(failed) => {
-                if !std::mem::replace(&mut told, true) {
+                if !std::mem::replace(&mut warned, true) {
                     log::warn!("node: {failed}; it goes on asking for {} s", JOIN_TIME.as_secs());
                 }
                 std::thread::sleep(JOIN_PAUSE);
@@ -106,7 +106,7 @@ fn ask_cluster_id(name: &str, node: NodeId, join: &[String]) -> Result<u64, Fail
 
 /// Asks each address once. A cluster of another name is no reason to go on.
 fn ask_once(name: &str, node: NodeId, join: &[String]) -> Result<Result<u64, Failed>, Failed> {
-    let mut said = Vec::new();
+    let mut errors = Vec::new();
     for address in join {
         let request = http_get(address, "/v1/status").config();
         let answer = request.timeout_global(Some(ANSWER_TIME)).build().call();
@@ -114,11 +114,11 @@ fn ask_once(name: &str, node: NodeId, join: &[String]) -> Result<Result<u64, Fai
         let status: serde_json::Value = match answer.map(|text| serde_json::from_str(&text)) {
             Ok(Ok(status)) => status,
             Ok(Err(error)) => {
-                said.push(format!("{address}: no status: {error}"));
+                errors.push(format!("{address}: no status: {error}"));
                 continue;
             }
             Err(error) => {
-                said.push(format!("{address}: {}", plain(&error)));
+                errors.push(format!("{address}: {}", plain(&error)));
                 continue;
             }
         };
@@ -134,11 +134,11 @@ fn ask_once(name: &str, node: NodeId, join: &[String]) -> Result<Result<u64, Fai
             log::info!("node: joins cluster \"{name}\" at {address}");
             return Ok(Ok(id));
         }
-        said.push(format!("{address}: it does not tell its cluster's id"));
+        errors.push(format!("{address}: it does not tell its cluster's id"));
     }
     let text = format!(
         "node {node} cannot join: none of the nodes in cluster.join answers ({})",
-        said.join("; ")
+        errors.join("; ")
     );
     Ok(Err(Failed::new(exit::UNREACHABLE, "unreachable", text)))
 }
@@ -193,7 +193,7 @@ fn recover(
         return Err(lost(node));
     }
     let (mut log, recovered) = open_log(config, node, identity, keep)?;
-    tell_torn(&recovered);
+    warn_of_torn_tail(&recovered);
     if opened.1.applied() < recovered.base.index {
         take_back(config, node, opened, recovered.base.index)?;
     }
@@ -263,7 +263,7 @@ fn open_log(
     logs::open(&node.data_dir, wanted, options, keep).map_err(|error| damaged(node, &error))
 }
 
-fn tell_torn(recovered: &Recovered) {
+fn warn_of_torn_tail(recovered: &Recovered) {
     if let Some(torn) = &recovered.torn {
         let path = &torn.path;
         let offset = torn.offset;
@@ -366,9 +366,9 @@ fn damaged(node: &Node, error: &StoreError) -> Failed {
 }
 
 /// The incarnations of the other nodes, in this node's data directory.
-struct Known(DataDir);
+struct StoredIncarnations(DataDir);
 
-impl quorate_actors::peer::handshake::Incarnations for Known {
+impl quorate_actors::peer::handshake::Incarnations for StoredIncarnations {
     fn known(&self, node: NodeId, added: Index) -> Option<u64> {
         self.0.known_incarnation(node, added)
     }

@@ -42,7 +42,7 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
         log::warn!("config: {}", warning.to_string().trim());
     }
     let node = config.node(id).map_err(|text| Failed::new(exit::USAGE, "no_such_node", text))?;
-    judge_listening(&config, node)?;
+    check_listen_addresses(&config, node)?;
     let tls = tls::keyrings(&config, node)?;
     access::prepare_node(&config, &common.trust)?;
     founding::discard_unused(&config, node, &args.join)?;
@@ -55,7 +55,7 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     start.settings.tls = tls;
     let first_start = founding::prepare(&config, node, &start)?;
     if let Some(folder) = &args.playground {
-        start = staged::put_on(start, folder)?;
+        start = staged::attach_to_playground(start, folder)?;
     }
     quorate_actors::shared::fatal::abort_on_panic();
     let system = actix_rt::System::new();
@@ -64,7 +64,7 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
 }
 
 /// Whoever listens on all addresses says that he means it, also where a name stands for them.
-fn judge_listening(config: &Config, node: &Node) -> Result<(), Failed> {
+fn check_listen_addresses(config: &Config, node: &Node) -> Result<(), Failed> {
     for (key, address) in [("client", &node.client), ("peer", &node.peer)] {
         // What cannot be resolved is told when it is to be listened on.
         let required = config.tls.mode == "require";

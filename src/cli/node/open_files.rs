@@ -5,26 +5,26 @@ use quorate_actors::shared::settings::Queues;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 /// Kept for files, for the sockets of other nodes, and for HTTP requests.
-const KEPT: usize = 160;
+const RESERVED: usize = 160;
 /// Of these for what is not accepted: an idle node has 35, the log and sled open a few more, and each
 /// other node is dialled twice.
 const FILES: usize = 96;
 /// More sockets than this are not accepted, whatever the system allows.
-const MOST: usize = 1 << 20;
+const MAX_SOCKETS: usize = 1 << 20;
 /// The clients that are taken in any case.
-const LEAST: usize = 16;
+const MIN_CONNECTIONS: usize = 16;
 
 /// Asks for as many open files as the system allows, and fits the bounds of `queues` into them.
 pub(super) fn fit(queues: &mut Queues) {
     let allowed = raise();
-    let most = allowed.saturating_sub(KEPT).max(LEAST);
-    queues.sockets = allowed.saturating_sub(FILES).clamp(2 * LEAST, MOST);
+    let most = allowed.saturating_sub(RESERVED).max(MIN_CONNECTIONS);
+    queues.sockets = allowed.saturating_sub(FILES).clamp(2 * MIN_CONNECTIONS, MAX_SOCKETS);
     if queues.connections > most {
         log::warn!(
             "node: the system allows {allowed} open files, so {most} connections are taken and not {} \
              (limits.connections). To take all, raise its limit (ulimit -n) to {}",
             queues.connections,
-            queues.connections + KEPT
+            queues.connections + RESERVED
         );
         queues.connections = most;
     }

@@ -23,7 +23,7 @@ pub fn disk_file(folder: &Path, id: u64) -> PathBuf {
 }
 
 /// Puts a node that is about to start on the stage.
-pub(super) fn put_on(start: Start, folder: &Path) -> Result<Start, Failed> {
+pub(super) fn attach_to_playground(start: Start, folder: &Path) -> Result<Start, Failed> {
     let id = start.settings.id.0;
     let file = dial_file(folder, id);
     let text = std::fs::read_to_string(&file)

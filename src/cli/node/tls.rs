@@ -51,12 +51,12 @@ pub(super) fn keyrings(config: &Config, node: &Node) -> Result<Tls, Failed> {
 ///
 /// # Errors
 /// When a certificate cannot be used, is another node's or has ended.
-pub fn judged(config: &Config) -> Result<Vec<String>, Failed> {
+pub fn check_certificates(config: &Config) -> Result<Vec<String>, Failed> {
     let nodes = config.nodes.iter().filter(|_| config.tls.mode != "off");
-    nodes.map(|node| judged_of(config, node)).collect()
+    nodes.map(|node| check_node_certificates(config, node)).collect()
 }
 
-fn judged_of(config: &Config, node: &Node) -> Result<String, Failed> {
+fn check_node_certificates(config: &Config, node: &Node) -> Result<String, Failed> {
     let id = node.id;
     if !config.file(&config.tls.peer_cert, id).exists() {
         return Ok(format!("n{id}: its certificates are not on this machine"));

@@ -110,9 +110,9 @@ fn quoted(line: &[u8]) -> Result<Record, String> {
     let mut cells = Vec::new();
     let mut rest = Some(line);
     while let Some(text) = rest {
-        let (cell, behind) = cell(text)?;
+        let (cell, after) = cell(text)?;
         cells.push(Bytes::from(cell));
-        rest = behind;
+        rest = after;
     }
     match <[Bytes; 2]>::try_from(cells) {
         Ok([key, value]) => Ok(Record { key, value }),
@@ -130,9 +130,9 @@ fn cell(text: &[u8]) -> Result<(Vec<u8>, Option<&[u8]>), String> {
     let mut cell = Vec::new();
     loop {
         let end = rest.iter().position(|byte| *byte == b'"').ok_or("a quoted cell does not end")?;
-        let (part, behind) = rest.split_at(end);
+        let (part, after) = rest.split_at(end);
         cell.extend_from_slice(part);
-        match behind.get(1..).unwrap_or_default() {
+        match after.get(1..).unwrap_or_default() {
             [b'"', more @ ..] => {
                 cell.push(b'"');
                 rest = more;

@@ -12,7 +12,7 @@ use crate::cli::meant::meant;
 /// What a record has.
 const FIELDS: [&str; 4] = ["key", "value", "key_base64", "value_base64"];
 /// What `get`, `range` and `watch` tell beside that, as JSON: their lines are records, too.
-const TOLD: [&str; 8] = [
+const METADATA_FIELDS: [&str; 8] = [
     "create_revision",
     "mod_revision",
     "version",
@@ -24,7 +24,7 @@ const TOLD: [&str; 8] = [
 ];
 
 /// JSON is always UTF-8 (RFC 8259, 8.1); what is not comes from an editor with another habit.
-const NO_UTF8: &str =
+const NOT_UTF8: &str =
     "is no UTF-8. If it is Windows' own: iconv -f WINDOWS-1252 -t UTF-8 FILE | quorate import";
 
 /// Said of a configuration that somebody has as one object.
@@ -35,7 +35,7 @@ type Object = Map<String, Value>;
 
 /// The record, and whether it had a lease where it comes from.
 pub(super) fn record(text: &[u8], origin: &mut Origin) -> Result<(Record, bool), String> {
-    let text = std::str::from_utf8(text).map_err(|_| NO_UTF8)?;
+    let text = std::str::from_utf8(text).map_err(|_| NOT_UTF8)?;
     let value: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
     let object = value.as_object().ok_or("a record is a JSON object")?;
     let has_lease = object.get("lease").is_some_and(|it| !it.is_null() && it != 0 && it != "0");
@@ -52,7 +52,7 @@ pub(super) fn record(text: &[u8], origin: &mut Origin) -> Result<(Record, bool),
             return Ok((Record { key, value: decoded(object, value)? }, false));
         }
     }
-    judge(object)?;
+    check_fields(object)?;
     Ok((Record { key: field(object, "key")?, value: field(object, "value")? }, has_lease))
 }
 
@@ -68,8 +68,8 @@ fn decoded(object: &Object, name: &str) -> Result<Bytes, String> {
 }
 
 /// Whoever writes another field means something by it, which would not be done.
-fn judge(record: &Object) -> Result<(), String> {
-    let is_known = |name: &str| FIELDS.contains(&name) || TOLD.contains(&name);
+fn check_fields(record: &Object) -> Result<(), String> {
+    let is_known = |name: &str| FIELDS.contains(&name) || METADATA_FIELDS.contains(&name);
     if !record.keys().any(|name| is_known(name)) && !record.is_empty() {
         return Err(NO_RECORD.to_owned());
     }

@@ -44,7 +44,7 @@ pub(super) fn head(source: &mut impl BufRead) -> io::Result<Vec<u8>> {
 
 /// The form, and how many bytes of a mark lie before the text; or what is in the way, to be said behind
 /// the file's name.
-pub(super) fn judge(head: &[u8]) -> Result<(Form, usize), String> {
+pub(super) fn detect_form(head: &[u8]) -> Result<(Form, usize), String> {
     const SAVE: &str = "save it as tab-separated text, and import that with --quoted";
     if head.starts_with(b"\xd0\xcf\x11\xe0") {
         return Err(format!("is a spreadsheet: {SAVE}"));

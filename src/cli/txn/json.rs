@@ -67,7 +67,7 @@ impl Part {
     }
 
     /// A comparison compares one thing: of two, one would be left out.
-    fn judge(self, map: &Map<String, Value>) -> Result<(), String> {
+    fn check_operands(self, map: &Map<String, Value>) -> Result<(), String> {
         let is_there = |name: &str| map.get(name).is_some_and(|value| !value.is_null());
         let operands = COMPARE.iter().skip(OPERANDS);
         let operands =
@@ -160,7 +160,7 @@ impl<'de> Visitor<'de> for Part {
             }
             let value = fields.next_value_seed(part)?;
             map.insert(name, value);
-            self.judge(&map).map_err(A::Error::custom)?;
+            self.check_operands(&map).map_err(A::Error::custom)?;
         }
         Ok(map.into())
     }

@@ -187,16 +187,16 @@ fn words(line: &str, is_condition: bool) -> Result<Vec<Bytes>, Failed> {
         }
         if let Some(quoted) = rest.strip_prefix('\'') {
             let end = quoted.find('\'').ok_or_else(|| Failed::usage("a quote is not closed"))?;
-            let (word, behind) = quoted.split_at(end);
+            let (word, after) = quoted.split_at(end);
             words.push(Bytes::copy_from_slice(word.as_bytes()));
-            rest = behind.get(1..).unwrap_or_default();
+            rest = after.get(1..).unwrap_or_default();
             continue;
         }
         let Some(quoted) = rest.strip_prefix('"') else {
             let end = rest.find(is_border).unwrap_or(rest.len());
-            let (word, behind) = rest.split_at(end);
+            let (word, after) = rest.split_at(end);
             words.push(Bytes::copy_from_slice(word.as_bytes()));
-            rest = behind;
+            rest = after;
             continue;
         };
         let mut escaped = false;
@@ -206,9 +206,9 @@ fn words(line: &str, is_condition: bool) -> Result<Vec<Bytes>, Failed> {
             ends
         });
         let end = end.ok_or_else(|| Failed::usage("a quote is not closed"))?;
-        let (word, behind) = quoted.split_at(end);
+        let (word, after) = quoted.split_at(end);
         words.push(unescape(&word.replace("\\\"", "\\x22"))?.into());
-        rest = behind.get(1..).unwrap_or_default();
+        rest = after.get(1..).unwrap_or_default();
     }
 }
 
