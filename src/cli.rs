@@ -1,7 +1,7 @@
 //! The command line: one binary for nodes, clients and tools.
 //!
-//! Standard output bears data only; a failure is one sentence on standard error and an exit
-//! code ([`output::exit`]).
+//! Standard output carries only data. A failure is reported by a message on standard error and an
+//! exit code ([`output::exit`]).
 
 pub mod access;
 mod ahead;
@@ -52,7 +52,7 @@ use output::{Failed, print_line};
 /// Runs a command.
 ///
 /// # Errors
-/// Why it does not end with 0, and with which exit code.
+/// The command's failure, which includes the exit code.
 pub fn run(cli: Cli) -> Result<(), Failed> {
     let Cli { common, command } = cli;
     if !matches!(command, Command::Node(_)) {
@@ -129,7 +129,7 @@ fn execute(common: &Common, command: Command) -> Result<(), Failed> {
         Command::Certs { command } => certs::certs(common, &command),
         Command::Completions { shell } => {
             let mut words = Cli::command();
-            // Into memory: the generator panics when its reader is gone.
+            // Generate into memory, because the generator panics on a closed pipe.
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut words, "quorate", &mut script);
             output::print_bytes(&script, true)

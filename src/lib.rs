@@ -1,11 +1,11 @@
 //! Quorate: a fault-tolerant key-value store on Raft.
 //!
-//! This package is the outside of it: the configuration ([`config`]), the disk ([`store`]) and
-//! the command line ([`cli`]). What decides is in `quorate-core`; the actors around it are in
-//! `quorate-actors`; programs talk to a cluster through `quorate-client`.
+//! This package holds the outer layer: the configuration ([`config`]), disk storage ([`store`]) and
+//! the command line ([`cli`]). Raft and the state machine are in `quorate-core`, and the actors
+//! that run them are in `quorate-actors`. Applications use `quorate-client`.
 //!
-//! See `README.md` for what it is and is not, `docs/architecture.md` for how it works,
-//! `docs/protocol.md` for the clients' protocol.
+//! See `README.md` for an overview, `docs/architecture.md` for the design, and `docs/protocol.md`
+//! for the client protocol.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 

@@ -1,4 +1,4 @@
-//! The `quorate` binary: parses the words, runs the command, sets the exit code.
+//! The `quorate` binary: parses the arguments, runs the command and sets the exit code.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use clap::error::{ContextKind, ErrorKind};
 use quorate::cli::{self, output::exit, parsing, say::say, words};
 
-/// A put allocates and frees a dozen times on each node, much of it in batches that glibc's caches
-/// are too short for (docs/benchmarks.md).
+/// A put allocates and frees about a dozen times on each node, often in batches that overflow
+/// glibc's caches (docs/benchmarks.md).
 #[cfg(all(unix, feature = "jemalloc"))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -34,11 +34,11 @@ fn main() -> ExitCode {
     ExitCode::from(u8::try_from(code).unwrap_or(1))
 }
 
-/// A word too many of a command that takes values. It may be one, and a secret: it is not repeated.
+/// Reports an unexpected argument without quoting it, since it may be a secret value.
 fn unknown_word(error: &clap::Error) -> ExitCode {
     let near = error.get(ContextKind::SuggestedArg).map(|near| format!("did you mean {near}?"));
     say(format_args!(
-        "quorate: a word too many, or a flag that this command does not have\n{}",
+        "quorate: too many arguments, or a flag that this command does not have\n{}",
         near.unwrap_or_else(|| {
             "put quotes around a value with spaces, and -- before one that begins with a dash: \
              quorate put KEY -- -VALUE"
@@ -48,31 +48,31 @@ fn unknown_word(error: &clap::Error) -> ExitCode {
     ExitCode::from(u8::try_from(exit::USAGE).unwrap_or(2))
 }
 
-/// Flags that other stores have, or other commands of this one.
+/// Suggests an alternative for a flag that belongs to another store or another command.
 fn hint_for_flag(flag: &str) -> Option<&'static str> {
     Some(match flag {
-        "--prefix" => "keys that begin alike: quorate range --prefix KEY",
-        "--stale" => "for what one node has: --consistency stale",
-        "--from-key" => "keys from one on: quorate range KEY",
+        "--prefix" => "for keys with a prefix: quorate range --prefix KEY",
+        "--stale" => "to read one node's local data: --consistency stale",
+        "--from-key" => "for all keys starting at KEY: quorate range KEY",
         "--keys-only" => "keys without values: quorate ls KEY",
         _ => return None,
     })
 }
 
-/// Two lines, not a page: what is wrong, and the nearest word or where help is.
+/// Prints the requested help, or a usage error in two lines: the problem and a hint.
 fn wrong_usage(error: &clap::Error) -> ExitCode {
     if !error.use_stderr() {
         let _ = error.print();
         return ExitCode::SUCCESS;
     }
-    // Before it is split into lines: a key has several.
+    // Redact before splitting into lines, because a private key spans several.
     let text = quorate_net::secrets::redact(&error.to_string());
     if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
         say(text.trim_end());
         return ExitCode::from(u8::try_from(exit::USAGE).unwrap_or(2));
     }
     if error.kind() == ErrorKind::InvalidUtf8 {
-        say("quorate: a word is no UTF-8: write its bytes as \\xNN, with --escaped");
+        say("quorate: an argument is not valid UTF-8: write its bytes as \\xNN, with --escaped");
         return ExitCode::from(u8::try_from(exit::USAGE).unwrap_or(2));
     }
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());

@@ -1,10 +1,10 @@
-//! What this process has used, as the kernel tells it.
+//! This process's resource usage, as reported by the kernel.
 
 use quorate_actors::shared::settings::ProcessUse;
 use rustix::param::page_size;
 use rustix::time::{ClockId, clock_gettime};
 
-/// What the process has used since its start. What the kernel does not say is `None`.
+/// Returns the current resource usage. Figures that the kernel does not report are `None`.
 #[must_use]
 pub fn used() -> ProcessUse {
     let pages = std::fs::read_to_string("/proc/self/statm").ok().and_then(|text| resident(&text));
@@ -12,12 +12,12 @@ pub fn used() -> ProcessUse {
     ProcessUse {
         cpu_seconds: cpu_seconds(),
         resident_bytes: pages.map(|pages| pages * page_size() as u64),
-        // The directory that is being read is one of them.
+        // Do not count the descriptor that was opened to list the directory.
         open_files: files.map(|files| files.saturating_sub(1)),
     }
 }
 
-/// The processor time of all threads of this process, the kernel's on its behalf included.
+/// The user and system CPU time of all threads of this process.
 #[must_use]
 pub fn cpu_seconds() -> f64 {
     let time = clock_gettime(ClockId::ProcessCPUTime);

@@ -1,9 +1,9 @@
-//! When the process is asked to stop.
+//! Handles SIGTERM and SIGINT.
 //!
-//! The kernel ends a process that has no handler for SIGTERM, but not the first one of a container
-//! (pid_namespaces(7)): that one hears only what it listens to. So whoever runs for long listens from
-//! its first moment, on a thread of its own: a node's start is one long function that waits for
-//! nobody.
+//! SIGTERM normally terminates a process that has no handler, but PID 1 in a container only
+//! receives the signals it handles (pid_namespaces(7)). Long-running commands therefore install
+//! handlers first. A separate thread waits for the signals, because a node's startup is one long
+//! blocking call.
 
 use std::future::Future;
 use std::io;
@@ -13,7 +13,7 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
-/// SIGTERM and SIGINT (Ctrl-C), as listened to since this was made.
+/// Listeners for SIGTERM and SIGINT (Ctrl-C).
 struct Signals {
     term: Signal,
     int: Signal,
@@ -24,7 +24,7 @@ impl Signals {
         Ok(Self { term: signal(SignalKind::terminate())?, int: signal(SignalKind::interrupt())? })
     }
 
-    /// The number of the first one.
+    /// Waits for either signal and returns its number.
     async fn first(mut self) -> i32 {
         tokio::select! {
             _ = self.term.recv() => SignalKind::terminate().as_raw_value(),
@@ -33,10 +33,10 @@ impl Signals {
     }
 }
 
-/// Ready at the first SIGTERM or SIGINT since the call.
+/// Returns a future that completes on the first SIGTERM or SIGINT after this call.
 ///
 /// # Panics
-/// Outside a tokio runtime, or when the operating system has no signals to give.
+/// Outside a tokio runtime, or if the signal handlers cannot be installed.
 pub fn stop() -> impl Future<Output = ()> {
     let signals = Signals::new().expect("signals can be listened to");
     async {
@@ -44,7 +44,7 @@ pub fn stop() -> impl Future<Output = ()> {
     }
 }
 
-/// Calls `act` with the number of the first signal from now on, on a thread of its own.
+/// Starts a thread that waits for the next signal and calls `act` with its number.
 fn on_first(act: impl FnOnce(i32) + Send + 'static) -> io::Result<()> {
     let runtime: Runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let signals = {
@@ -55,26 +55,26 @@ fn on_first(act: impl FnOnce(i32) + Send + 'static) -> io::Result<()> {
     std::thread::Builder::new().name("signals".into()).spawn(listen).map(drop)
 }
 
-/// Has a container's first process end at a signal, as any other would by itself.
+/// If this process is PID 1, makes it exit on SIGTERM and SIGINT like any other process.
 pub fn end_as_first_process() {
     if std::process::id() == 1 {
         let ended = on_first(|number| crate::unfinished::end_by(number));
-        ended.unwrap_or_else(|error| log::warn!("signals are not heard: {error}"));
+        ended.unwrap_or_else(|error| log::warn!("cannot install signal handlers: {error}"));
     }
 }
 
-/// Listens for a node. While it starts, a signal ends the process at once: whatever is on the disk
-/// then is what a crash may leave, too, and nobody has been answered yet.
+/// A node's stop signal. During startup a signal exits the process immediately. That is safe: the
+/// disk looks as it would after a crash, and no request has been answered yet.
 pub struct Stop {
     is_starting: Arc<Mutex<bool>>,
     stop_requested: oneshot::Receiver<()>,
 }
 
 impl Stop {
-    /// Listens from now on.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// The operating system's.
+    /// If the handlers or their thread cannot be set up.
     pub fn listen() -> io::Result<Self> {
         let is_starting = Arc::new(Mutex::new(true));
         let (request_stop, stop_requested) = oneshot::channel();
@@ -82,7 +82,7 @@ impl Stop {
         on_first(move |_| {
             let is_starting = state.lock().unwrap_or_else(PoisonError::into_inner);
             if *is_starting {
-                log::info!("node: told to stop while it starts");
+                log::info!("node: received a stop signal during startup");
                 std::process::exit(0);
             }
             let _ = request_stop.send(());
@@ -90,7 +90,7 @@ impl Stop {
         Ok(Self { is_starting, stop_requested })
     }
 
-    /// The node runs from now on, and ends in order once this is ready.
+    /// Marks startup as finished. The returned future completes when the node should shut down.
     pub fn started(self) -> impl Future<Output = ()> {
         *self.is_starting.lock().unwrap_or_else(PoisonError::into_inner) = false;
         async { drop(self.stop_requested.await) }

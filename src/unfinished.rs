@@ -1,6 +1,5 @@
-//! Files and directories that must not stay behind half done: they go with the value that made
-//! them, and a signal that ends the process removes them, too. Only SIGKILL and a loss of power
-//! leave them there.
+//! Cleans up half-written files and directories when a signal terminates the process. Normally
+//! their owner removes them on drop, so only SIGKILL or a power loss leaves them on disk.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,10 +10,10 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGXFSZ};
 use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
 
-/// The signals that end a process which does not listen to them, and that it can listen to.
+/// Signals that terminate a process by default and can be caught.
 const ENDS: [i32; 5] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGXFSZ];
 
-/// What a signal removes. Signals are the process's, and so is this.
+/// The paths to remove on a signal. Global, because signals apply to the whole process.
 static UNFINISHED: Mutex<Registry> =
     Mutex::new(Registry { listens: false, paths: BTreeSet::new() });
 
@@ -23,18 +22,18 @@ struct Registry {
     paths: BTreeSet<PathBuf>,
 }
 
-/// While this lives, a signal that ends the process removes a path first. It does not remove
-/// anything itself.
+/// Registers a path for removal if a signal terminates the process. Dropping this guard only
+/// unregisters the path.
 #[derive(Debug)]
 pub struct Unfinished(PathBuf);
 
 impl Unfinished {
-    /// Makes something that has a path.
+    /// Calls `make` to create a file or directory, and registers its path.
     ///
     /// # Errors
-    /// What `make` says, or the operating system where it has no signals to give.
+    /// If `make` fails, or the signal handlers cannot be installed.
     pub fn make<T: AsRef<Path>>(make: impl FnOnce() -> io::Result<T>) -> io::Result<(T, Self)> {
-        // Held meanwhile: no signal finds it made and not known.
+        // Hold the lock so that no signal is handled between creation and registration.
         let mut registry = registry();
         if !registry.listens {
             listen()?;
@@ -70,27 +69,27 @@ fn listen() -> io::Result<()> {
     std::thread::Builder::new().name("unfinished".to_owned()).spawn(wait).map(drop)
 }
 
-/// Ends the process as a signal does that nobody listens to, and leaves nothing unfinished.
+/// Removes all registered paths, then terminates the process as the signal would by default.
 pub fn end_by(signal: i32) -> ! {
-    // Held to the end: nothing is begun any more.
+    // Keep the lock until exit, so that no new file is created.
     let registry = registry();
     registry.paths.iter().for_each(|path| remove(path));
     if std::process::id() != 1 {
-        // A shell's loop ends with a command that a signal has ended, not with an exit code.
+        // A shell only aborts a loop if the command died from the signal itself.
         let _ = emulate_default_handler(signal);
     }
-    // The first process of a container is not ended by its own signals (pid_namespaces(7)).
+    // PID 1 in a container cannot terminate itself by a signal (pid_namespaces(7)).
     std::process::exit(128 + signal)
 }
 
-/// Removes a file, or a directory that may still be filled by another thread.
+/// Removes a file or directory. Retries, since another thread may still be adding files.
 fn remove(path: &Path) {
     let removed = || std::fs::remove_file(path).or_else(|_| std::fs::remove_dir_all(path)).is_ok();
     let _ = (0..100).any(|_| removed() || !path.exists());
 }
 
-/// The signals that this process was started to ignore, as `nohup` and a shell's `&` ask for: to
-/// listen to one is to end at it after all. proc(5), `SigIgn`: a bit for each, from signal 1 on.
+/// The mask of ignored signals, with signal 1 in the lowest bit (`SigIgn` in proc(5)). `nohup` and
+/// a shell's `&` start a process with some signals ignored; handling those would undo that.
 pub(crate) fn ignored() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

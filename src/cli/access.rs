@@ -1,5 +1,5 @@
-//! How this process's connections to nodes are encrypted, as the command line says or else the configuration, and
-//! the token that it shows. It is found out once, before anything is dialled.
+//! The TLS settings and the token that this process uses to connect to nodes. They are read once,
+//! before the first connection, from the command line or else the configuration.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +22,7 @@ static SECURITY: OnceLock<Security> = OnceLock::new();
 static ONLY_TLS: AtomicBool = AtomicBool::new(false);
 static TOKEN: OnceLock<String> = OnceLock::new();
 
-/// How nodes are dialled.
+/// The TLS settings for connections to nodes.
 #[must_use]
 pub fn security() -> Security {
     let mut security = SECURITY.get().cloned().unwrap_or_default();
@@ -32,27 +32,27 @@ pub fn security() -> Security {
     security
 }
 
-/// Rules out the fallback of `tls.mode = "accept"` where one of the addresses asks for TLS.
+/// Disables the plaintext fallback of `tls.mode = "accept"` if any address asks for TLS.
 pub(super) fn respect_schemes(addresses: &[String]) {
     if addresses.iter().any(|address| address.contains("https://") || address.contains("wss://")) {
         ONLY_TLS.store(true, Ordering::Relaxed);
     }
 }
 
-/// The token to show, if there is one.
+/// The token to authenticate with, if there is one.
 #[must_use]
 pub fn token() -> Option<&'static str> {
     TOKEN.get().map(String::as_str)
 }
 
-/// Reads the token's file, as editors and `echo` leave it.
+/// Loads the token from `--token-file`, if given.
 fn prepare_token(trust: &Trust) -> Result<(), Failed> {
     let Some(file) = &trust.token_file else { return Ok(()) };
     let _ = TOKEN.set(super::token_file::read(file)?);
     Ok(())
 }
 
-/// Whether a command speaks to nodes as a client.
+/// Whether a command connects to nodes as a client.
 pub(super) fn is_needed(command: &Command) -> bool {
     !matches!(
         command,
@@ -70,10 +70,10 @@ pub(super) fn is_needed(command: &Command) -> bool {
     )
 }
 
-/// Finds out how nodes are dialled.
+/// Loads the TLS settings and the token for a client command.
 ///
 /// # Errors
-/// When the files that are named cannot be used.
+/// If a certificate, key or token file cannot be used.
 pub(super) fn prepare(common: &Common) -> Result<(), Failed> {
     respect_schemes(&common.endpoints);
     prepare_token(&common.trust)?;
@@ -89,10 +89,10 @@ pub(super) fn prepare(common: &Common) -> Result<(), Failed> {
     Ok(())
 }
 
-/// The same for a node, which asks others when it joins them.
+/// Loads the TLS settings and the token for a node, which acts as a client when it joins a cluster.
 ///
 /// # Errors
-/// As [`prepare`].
+/// The same as [`prepare`].
 pub(super) fn prepare_node(config: &Config, trust: &Trust) -> Result<(), Failed> {
     prepare_token(trust)?;
     if config.tls.mode != "off" {
@@ -101,8 +101,8 @@ pub(super) fn prepare_node(config: &Config, trust: &Trust) -> Result<(), Failed>
     Ok(())
 }
 
-/// The configuration that the nodes to dial are of, where it encrypts. Whoever names endpoints may mean another
-/// cluster.
+/// Returns the configuration if it enables TLS and describes the nodes to connect to. `--endpoints`
+/// may point to a different cluster.
 fn configured(common: &Common) -> Option<Config> {
     let config = found_config(common).filter(|config| config.tls.mode != "off")?;
     let is_ours = |address: &String| {
@@ -132,7 +132,7 @@ fn of_config(config: &Config, own: Option<Pair>) -> Result<Security, Failed> {
     let of = |written: &str| ids.iter().map(|id| config.file(written, *id)).collect::<Vec<_>>();
     let all = of(&config.tls.ca);
     let ca = all.iter().find(|file| readable(file)).or(all.first()).cloned().unwrap_or_default();
-    // Who can read a node's key can do all that the node can.
+    // Using a node's key grants nothing new: a user who can read it can already act as that node.
     let pairs = of(&config.tls.peer_cert).into_iter().zip(of(&config.tls.peer_key));
     let mut pairs = pairs.map(|(certificate, key)| Pair { certificate, key });
     let of_node = || pairs.find(|pair| readable(&pair.certificate) && readable(&pair.key));
@@ -141,17 +141,17 @@ fn of_config(config: &Config, own: Option<Pair>) -> Result<Security, Failed> {
 }
 
 fn of_files(ca: PathBuf, own: Option<Pair>, or_clear: bool) -> Result<Security, Failed> {
-    let hint = if ca.exists() { "" } else { ". Name the file with the CA of the nodes" };
+    let hint = if ca.exists() { "" } else { ". Specify the file with the nodes' CA certificate" };
     let keyring = Keyring::open(Files { ca, own }, Role::Client)
         .map_err(|why| Failed::new(exit::CONFIG, "certificates", why + hint))?;
     Ok(Security::Tls { keyring: Arc::new(keyring), or_clear })
 }
 
-/// What HTTP requests go by.
+/// The TLS configuration for HTTP requests.
 pub(super) fn http_tls() -> TlsConfig {
     let builder = TlsConfig::builder();
     let Security::Tls { keyring, .. } = security() else { return builder.build() };
-    // ureq takes the one that the process has chosen (its `tls/rustls.rs`).
+    // ureq uses the process's default crypto provider (see its `tls/rustls.rs`).
     let _ = (*tls::provider()).clone().install_default();
     let files = keyring.files();
     let roots = certificates(&files.ca);
@@ -171,7 +171,7 @@ fn certificates(file: &Path) -> Vec<ureq::tls::Certificate<'static>> {
     parse_pem(&pem).filter_map(certificate).collect()
 }
 
-/// `https` or `http`. Where both may be right, the node is tried.
+/// Returns `https` or `http`. If both are allowed, probes the node to find out.
 pub(super) fn scheme(address: &str) -> &'static str {
     let security = security();
     let encrypted = match &security {
@@ -180,14 +180,14 @@ pub(super) fn scheme(address: &str) -> &'static str {
         Security::Tls { or_clear: true, .. } => {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             let dialled = runtime.map(|runtime| runtime.block_on(tls::dial(address, 0, &security)));
-            // A refused certificate is no reason to send the token in the clear.
+            // Never send the token unencrypted just because a certificate was refused.
             !matches!(dialled, Ok(Ok(stream)) if !stream.is_encrypted())
         }
     };
     if encrypted { "https" } else { "http" }
 }
 
-/// What a node has that gives nothing to this token, or wants one: to ask again, or elsewhere, is in vain.
+/// Converts HTTP 401 and 403 to a failure. Retrying these, even on another node, cannot help.
 pub(super) fn refused(error: &ureq::Error) -> Option<Failed> {
     let text = match error {
         ureq::Error::StatusCode(401) => {

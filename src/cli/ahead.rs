@@ -1,5 +1,5 @@
-//! Reads records on a thread of its own, a little ahead of who writes them: a pipe may be slow, and
-//! what has come is to be written meanwhile.
+//! Reads records ahead on a separate thread, so that `import` can keep writing the records it has
+//! while it waits for a slow pipe.
 
 use std::sync::Arc;
 
@@ -9,25 +9,25 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use super::output::Failed;
 use super::records::{Record, Records};
 
-/// The most bytes of records that are held at a time, read ahead or written and not answered; a
-/// single longer one may be held alone.
+/// The most bytes of records that are read but not yet acknowledged. A single larger record is
+/// allowed when the buffer is otherwise empty.
 const MOST_BYTES: usize = 8 << 20;
-/// What a record is counted with beside its key and value.
+/// The size counted for each record in addition to its key and value.
 const OVERHEAD_BYTES: usize = 256;
 
-/// A record, which counts as held until this is dropped.
+/// A record that counts against the buffer limit until it is dropped.
 pub(super) struct BufferedRecord {
     /// The record.
     pub(super) record: Record,
-    /// How many bytes of the source had been read behind it.
+    /// The offset in the input just after this record.
     pub(super) read: u64,
     _room: OwnedSemaphorePermit,
 }
 
-/// Records in their order, up to the first one that is wrong.
+/// Receives records in input order, up to and including the first error.
 pub(super) type RecordReceiver = mpsc::UnboundedReceiver<Result<BufferedRecord, Failed>>;
 
-/// Begins to read. The thread ends with the records, or when nobody takes them any more.
+/// Starts the reader thread. It exits at the end of the input, or when the receiver is dropped.
 ///
 /// # Panics
 /// Outside of a runtime, or when no thread can be started.
@@ -52,9 +52,9 @@ pub(super) fn read(mut records: Records) -> RecordReceiver {
     incoming
 }
 
-/// Waits until there is room.
+/// Reserves buffer space, blocking until enough is free.
 fn take(room: &Arc<Semaphore>, runtime: &Handle, bytes: usize) -> OwnedSemaphorePermit {
-    let bytes = u32::try_from(bytes).expect("less than is ever held");
+    let bytes = u32::try_from(bytes).expect("bounded by the buffer limit");
     let at_once = Arc::clone(room).try_acquire_many_owned(bytes);
     at_once.unwrap_or_else(|_| {
         let later = runtime.block_on(Arc::clone(room).acquire_many_owned(bytes));

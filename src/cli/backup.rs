@@ -1,4 +1,4 @@
-//! `backup`: the state of a running cluster in a file. `restore` is the way back.
+//! `backup`: saves the state of a running cluster to a file that `restore` can read.
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -20,10 +20,10 @@ use super::output::{Failed, exit, print_line};
 use super::records::start::packer;
 use super::say::say;
 
-/// `backup ...`
+/// Runs `quorate backup`.
 ///
 /// # Errors
-/// When no node answers, or the file cannot be read or written, or is damaged (76).
+/// If no node answers, or the file cannot be read or written, or is damaged (76).
 pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
     match command {
         BackupCommand::Save { file } => save(common, file),
@@ -40,7 +40,7 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
     }
 }
 
-/// A line on standard output; `beside` a backup that goes there, on standard error.
+/// Prints a line to standard output, or to standard error if standard output carries the backup.
 pub(super) fn line(to_stderr: bool, line: impl Display) -> Result<(), Failed> {
     if !to_stderr {
         return print_line(line);
@@ -82,7 +82,7 @@ fn bar(common: &Common, records: u64, what: &'static str) -> ProgressBar {
     bar
 }
 
-/// Fills buffers from a reader, for the backup's own reader.
+/// Adapts a reader to the callback that the backup decoder reads from.
 fn exact_reader(mut from: impl Read) -> impl FnMut(&mut [u8]) -> Result<(), String> {
     move |buffer| {
         from.read_exact(buffer).map_err(|error| match error.kind() {
@@ -115,7 +115,7 @@ fn damaged(file: &Path, what: &str) -> Failed {
     Failed::new(exit::DAMAGED, "damaged", text)
 }
 
-/// What fills a buffer to its end.
+/// A callback that fills a buffer completely, or fails.
 type ReadExact = Box<dyn FnMut(&mut [u8]) -> Result<(), String>>;
 
 /// Opens a backup; `-` is standard input.
@@ -144,14 +144,14 @@ pub(super) fn read(common: &Common, file: &Path) -> Result<(Head, StateMachine),
     state.map(|state| (head, state)).map_err(|what| damaged(file, &what))
 }
 
-/// Takes the state from whichever node answers, checks it on the way, and gives the file its
-/// name only when it is whole and durable.
+/// Downloads and verifies the state from the first node that answers. The file gets its final name
+/// only when it is complete and durable.
 fn save(common: &Common, file: &Path) -> Result<(), Failed> {
     let mut errors = Vec::new();
-    // Of each step, not of the whole: a large state takes what it takes.
+    // The timeout applies to each step, since a large download can take arbitrarily long.
     let time = Some(Duration::from_millis(common.timeout_ms));
     let addresses = endpoints(common)?;
-    // First: a file that cannot be written is no reason to send a whole state.
+    // Open the file first, so that an unwritable path fails before the download.
     let out = begin(file)?;
     for address in addresses {
         let request = http_get(&address, "/v1/backup").config();
@@ -171,11 +171,12 @@ fn save(common: &Common, file: &Path) -> Result<(), Failed> {
             Err(what) => errors.push(format!("{address}: {what}")),
         }
     }
-    let text = format!("no backup, nothing was saved: no node gives one ({})", errors.join("; "));
+    let text =
+        format!("no backup, nothing was saved: no node provided one ({})", errors.join("; "));
     Err(Failed::new(exit::UNREACHABLE, "unreachable", text))
 }
 
-/// Reads a backup off the network; what is wrong with it.
+/// Reads a backup from the network and verifies it.
 fn receive(common: &Common, from: impl Read) -> Result<(Head, StateMachine), String> {
     let whole = |what: String| format!("the backup did not arrive whole: {what}");
     let reader = Reader::new(exact_reader(from)).map_err(whole)?;
@@ -194,7 +195,7 @@ pub(super) fn begin(file: &Path) -> Result<OutFile, Failed> {
     OutFile::open(file).map_err(|error| Failed::file(&name(file), &error))
 }
 
-/// Writes a backup and says so.
+/// Writes a backup and prints its summary.
 pub(super) fn write(
     common: &Common,
     (file, out): (&Path, OutFile),

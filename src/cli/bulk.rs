@@ -1,4 +1,4 @@
-//! `import` and `verify`: many keys, pipelined, with a bar for whoever watches.
+//! `import` and `verify`: pipelined writes and reads of many keys, with a progress bar.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use super::connect::builder;
 use super::output::{Failed, escape, exit, print_line};
 use super::records::{Cells, Record, Records};
 
-/// A bar on stderr, by bytes where the total is known; hidden where nobody watches.
+/// A progress bar on stderr, or a spinner if the total is unknown. Only shown on a terminal.
 fn bar(total: Option<u64>, quiet: bool) -> ProgressBar {
     let bar = match total {
         Some(total) => ProgressBar::new(total).with_style(style(
@@ -35,7 +35,7 @@ fn style(template: &str) -> ProgressStyle {
     ProgressStyle::with_template(&template).unwrap_or_else(|_| ProgressStyle::default_bar())
 }
 
-/// Where a pipelined pass over records stands.
+/// The progress of an import or verification.
 struct Pass {
     bar: ProgressBar,
     started: Instant,
@@ -85,14 +85,14 @@ fn open(file: &str, cells: CellArgs) -> Result<Records, Failed> {
     Ok(Records::open(file, cells.into())?.with_header(cells.header))
 }
 
-/// Reads a file to its end before anything is written: one wrong record is no reason to write half of
-/// the others. What comes through a pipe is gone once it is read.
+/// Validates a whole file before anything is written, so that a bad record does not leave a partial
+/// import. Pipes are skipped, because they can be read only once.
 async fn validate_file(file: &str, cells: CellArgs, limits: Limits) -> Result<(), Failed> {
     if !std::fs::metadata(file).is_ok_and(|metadata| metadata.is_file()) {
         return Ok(());
     }
     let records = open(file, cells)?.silent().within(limits);
-    // The session goes on meanwhile.
+    // Read on another thread to keep the session alive.
     let read = tokio::task::spawn_blocking(move || {
         records.into_iter().find_map(Result::err).map_or(Ok(()), Err)
     });
@@ -103,11 +103,11 @@ async fn validate_file(file: &str, cells: CellArgs, limits: Limits) -> Result<()
     })
 }
 
-/// `import`: every record a put of its own in one session, so that each happens exactly once
-/// however often the leader changes on the way, and in the order of the file.
+/// Runs `quorate import`. Each record is a separate put in a single session, so the puts are
+/// executed exactly once and in file order, even across leader changes.
 ///
 /// # Errors
-/// When a record is wrong, or a write fails or is unknown; what was written before stays.
+/// If a record is invalid, or a write fails or has an unknown outcome. Earlier writes remain.
 pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
     let records = open(&args.file, args.cells)?;
     let client = builder(common)?
@@ -130,7 +130,7 @@ pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
                 let put = Put { key, value, ..Put::default() };
                 waiting.push_back((held, client.submit(Op::Put(put), None)));
             }
-            // What came before it is written all the same.
+            // The records before the invalid one are still written.
             Next::Received(Err(failed)) => {
                 wrong = Some(failed);
                 incoming = None;
@@ -150,7 +150,7 @@ pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
     }
     let Some(wrong) = wrong else { return summary(common, "imported", &pass, &json!({})) };
     let message = format!(
-        "{}. The {} records before it are written, and none behind it",
+        "{}. The {} records before it are written, and none after it",
         wrong.message, pass.done
     );
     Err(Failed { message, ..wrong })
@@ -158,16 +158,16 @@ pub async fn import(common: &Common, args: &ImportArgs) -> Result<(), Failed> {
 
 /// What happens next in an import.
 enum Next {
-    /// A record has come, or what is none.
+    /// The reader produced a record or an error.
     Received(Result<BufferedRecord, Failed>),
-    /// No more will come.
+    /// The input has ended.
     End,
-    /// The oldest write has its outcome.
+    /// The oldest pending write has completed.
     Answered(Result<Success, Error>),
 }
 
-/// Waits for a further record and for the oldest write, where there is one: a slow source holds up
-/// no write, and a slow write no further ones.
+/// Waits for the next record or for the oldest pending write, whichever is ready first. This way
+/// slow input and slow writes do not block each other.
 async fn next(
     incoming: Option<&mut ahead::RecordReceiver>,
     oldest: Option<&mut (BufferedRecord, Pending)>,
@@ -191,7 +191,7 @@ async fn next(
     }
 }
 
-/// A failure in the middle of an import says how far it came.
+/// Adds the progress of the import to a failure's message.
 fn stopped(mut failed: Failed, record: &Record, done: u64) -> Failed {
     failed.message = format!(
         "stopped at key \"{}\" after {done} records: {}. Importing the same file again is safe: \
@@ -219,14 +219,14 @@ fn summary(common: &Common, verb: &str, pass: &Pass, more: &Value) -> Result<(),
     ))
 }
 
-/// What `verify` found.
+/// The mismatches that `verify` found.
 #[derive(Default)]
 struct Findings {
-    /// Each is reported as a line of JSON.
+    /// Whether mismatches are reported as JSON lines.
     json: bool,
     missing: u64,
     different: u64,
-    /// Written more or less often than the file has the key.
+    /// Keys whose number of writes differs from their number of records in the file.
     rewritten: u64,
 }
 
@@ -240,10 +240,10 @@ impl Findings {
     }
 }
 
-/// `verify`: the last record of each key is what the store must hold.
+/// Runs `quorate verify`: checks that the store holds the file's last value for each key.
 ///
 /// # Errors
-/// Exit code 1 where something is missing or different.
+/// Exit code 1 if a key is missing or differs.
 pub async fn verify(common: &Common, args: &VerifyArgs) -> Result<(), Failed> {
     let mut expected: BTreeMap<Bytes, (Bytes, u64)> = BTreeMap::new();
     let mut records = open(&args.file, args.cells)?;
@@ -301,7 +301,7 @@ fn compare(record: &Record, times: Option<u64>, answer: &Success, findings: &mut
         return findings.report(
             |f| &mut f.different,
             &record.key,
-            "the node answered something else",
+            "the node sent an unexpected reply",
         );
     };
     let Some(entry) = entry else {

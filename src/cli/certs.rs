@@ -1,4 +1,4 @@
-//! `certs`: a CA, and what it signs for nodes and clients. The CA is the cluster's own: nobody else need trust it.
+//! `certs`: creates a private CA for the cluster, and signs node and client certificates with it.
 
 use std::fs::Permissions;
 use std::io::Write;
@@ -20,14 +20,14 @@ use super::output::{Failed, exit, print_line};
 use crate::config::{Config, Node, host_fault};
 
 const DAY: u64 = 86_400;
-/// How long a CA is valid, and what it signs, where nobody says otherwise.
+/// The default validity of the CA, and of the certificates it signs.
 const CA_DAYS: u32 = 3_650;
 const DAYS: u32 = 397;
 
-/// `certs`
+/// Runs `quorate certs`.
 ///
 /// # Errors
-/// When a file is there already, or cannot be written.
+/// If a file already exists or cannot be written.
 pub fn certs(common: &Common, command: &CertsCommand) -> Result<(), Failed> {
     let config = load(common)?;
     let mut created = CreatedFiles::default();
@@ -66,7 +66,7 @@ impl CreatedFiles {
     }
 }
 
-/// The names of `--host`, each of which may be a list.
+/// Validates the `--host` values, each of which may be a comma-separated list.
 fn given_hosts(words: &[String]) -> Result<Vec<String>, Failed> {
     let checked = |host: &str| match host_fault(host.strip_prefix("*.").unwrap_or(host)) {
         None => Ok(host.trim_matches(['[', ']']).trim_end_matches('.').to_owned()),
@@ -77,7 +77,7 @@ fn given_hosts(words: &[String]) -> Result<Vec<String>, Failed> {
     words.iter().flat_map(|word| word.split(',')).map(str::trim).map(checked).collect()
 }
 
-/// Where the CA is. One file serves all nodes, whatever it is called.
+/// The path of the CA certificate. All nodes share one CA, so the first node's path is used.
 fn ca_file(config: &Config) -> PathBuf {
     let first = config.nodes.first().map_or(NodeId(1), |node| node.id);
     config.file(&config.tls.ca, first)
@@ -91,7 +91,7 @@ fn init(config: &Config, validity: Validity, created: &mut CreatedFiles) -> Resu
         .map_err(|error| failed(&error))?;
     let mut text = signed.pem();
     if validity.renew {
-        // What the old one has signed is trusted until it is replaced, too.
+        // Keep the old CA, so that its certificates stay trusted until they are renewed.
         text.push_str(&read(&file, Content::Certificates)?);
     }
     write(
@@ -102,14 +102,15 @@ fn init(config: &Config, validity: Validity, created: &mut CreatedFiles) -> Resu
     let ids: Vec<String> = config.nodes.iter().map(|node| node.id.to_string()).collect();
     let renew = if validity.renew { " --renew" } else { "" };
     created.next = Some(format!(
-        "Next: quorate certs node {}{renew}. Whoever has {} can join the cluster: keep it where no node runs",
+        "Next: quorate certs node {}{renew}. Anyone with {} can join the cluster: keep it off the nodes' machines",
         ids.join(" "),
         file.with_extension("key").display()
     ));
     Ok(())
 }
 
-/// The one name that a cluster's CAs have: what they sign bears it, and no certificate need be read for that.
+/// The CA's parameters. Its name depends only on the cluster's name, so signing does not need to
+/// parse the CA certificate to learn the issuer.
 fn ca_params(config: &Config, days: u32) -> CertificateParams {
     let mut params = params_valid_for(&format!("Quorate CA of {}", config.cluster.name), days);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -117,7 +118,7 @@ fn ca_params(config: &Config, days: u32) -> CertificateParams {
     params
 }
 
-/// What signs.
+/// The cluster's certificate authority.
 struct Ca {
     file: PathBuf,
     pem: Vec<u8>,
@@ -136,7 +137,7 @@ impl Ca {
         Ok(Self { file, pem, issuer: Issuer::new(ca_params(config, 1), pair) })
     }
 
-    /// Signs a certificate, and gives it with its key.
+    /// Signs a new certificate. Returns the certificate and its private key as PEM.
     fn sign(&self, mut params: CertificateParams) -> Result<(String, String), Failed> {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages =
@@ -173,7 +174,8 @@ fn node(
     let mut for_clients = params_valid_for(&name, days);
     for host in hosts(node).iter().chain(more) {
         let parsed = CertificateParams::new([host.clone()]);
-        let parsed = parsed.map_err(|_| Failed::usage(format!("\"{host}\" is no host's name")))?;
+        let parsed =
+            parsed.map_err(|_| Failed::usage(format!("\"{host}\" is not a valid host name")))?;
         for_clients.subject_alt_names.extend(parsed.subject_alt_names);
     }
     let mut for_peers = params_valid_for(&name, days);
@@ -191,7 +193,8 @@ fn node(
     write(&files, validity.renew, created)
 }
 
-/// What clients call a node: the hosts of its addresses, and this machine's own names where it listens on them.
+/// The host names that clients may use for a node: those in its addresses, plus the loopback names
+/// if it listens on loopback.
 fn hosts(node: &Node) -> Vec<String> {
     let host = |address: &str| {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
@@ -233,7 +236,8 @@ fn client(
     Ok(())
 }
 
-/// A certificate for that many days. It begins yesterday, for machines whose clocks are behind.
+/// Parameters for a certificate that expires in `days`. It is valid from yesterday, to allow for
+/// slow clocks.
 fn params_valid_for(name: &str, days: u32) -> CertificateParams {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let date = |seconds: u64| {
@@ -251,7 +255,7 @@ fn key_pair() -> Result<KeyPair, Failed> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| failed(&error))
 }
 
-/// Writes files, each whole or not at all, and none where one of them is there.
+/// Writes each file atomically. Without `renew`, writes nothing if any of the files exists.
 fn write(
     files: &[(PathBuf, String, u32)],
     renew: bool,
@@ -288,7 +292,7 @@ fn write_one(file: &Path, text: &str, mode: u32, renew: bool) -> std::io::Result
 }
 
 fn read(file: &Path, content: Content) -> Result<String, Failed> {
-    let hint = if file.exists() { "" } else { ". `quorate certs init` makes the CA that signs" };
+    let hint = if file.exists() { "" } else { ". `quorate certs init` creates the CA" };
     pem::read(file, content).map_err(|why| Failed::new(exit::CONFIG, "certificates", why + hint))
 }
 

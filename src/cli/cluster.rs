@@ -1,4 +1,4 @@
-//! `cluster`: all nodes of the configuration as child processes of this one.
+//! `cluster`: runs every node of the configuration as a child process.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -20,15 +20,15 @@ use super::say::{Lines, say};
 use super::status::{admitted, ask_all, leader};
 use crate::config::Config;
 
-/// How long the nodes may take to elect a leader before that is said.
+/// How long to wait for a leader before printing a warning.
 const READY_TIME: Duration = Duration::from_secs(30);
 /// How long a node may take to stop before it is killed.
 const STOP_TIME: Duration = Duration::from_secs(10);
 
-/// `cluster`
+/// Runs `quorate cluster`.
 ///
 /// # Errors
-/// When a node cannot be started; with its own exit code where one ends before all are ready.
+/// If a node cannot be started. If a node exits during startup, its exit code is passed on.
 pub async fn cluster(common: &Common) -> Result<(), Failed> {
     let stop_requested = crate::signals::stop();
     let config = configuration(common)?;
@@ -47,7 +47,7 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
     result
 }
 
-/// Without a file, the nodes of the one that is built in begin here.
+/// Loads the configuration. Without a file, sets up the built-in one in the current directory.
 fn configuration(common: &Common) -> Result<Config, Failed> {
     let file = common.config_file();
     if common.config.is_none() && file.symlink_metadata().is_err() {
@@ -63,7 +63,7 @@ fn configuration(common: &Common) -> Result<Config, Failed> {
     load(common)
 }
 
-/// How to call this program again: its name where a shell finds it by that, else its path.
+/// The command for running this program: its name if it is on `PATH`, otherwise its full path.
 fn own_name() -> String {
     let program = std::env::current_exe().unwrap_or_default();
     let name = program.file_name().unwrap_or_default();
@@ -84,7 +84,7 @@ fn start(common: &Common, id: u64) -> Result<Child, Failed> {
     for (key, value) in &common.set {
         command.arg("--set").arg(format!("{key}={value}"));
     }
-    // A group of its own: Ctrl-C comes to this process, which stops the nodes in order.
+    // In a separate process group the node does not receive Ctrl-C; this process stops it instead.
     command
         .args(["node", "--with-parent", "--id", &id.to_string()])
         .stdin(Stdio::null())
@@ -97,7 +97,7 @@ fn start(common: &Common, id: u64) -> Result<Child, Failed> {
     })
 }
 
-/// Prints a node's lines with its name before them; its exit code once it ends.
+/// Prints a node's output, prefixed with its name. Returns its id and exit code when it exits.
 async fn watch(id: u64, mut child: Child) -> (u64, Option<i32>) {
     let out = child.stdout.take().map(|out| tokio::spawn(prefix(id, out)));
     let errors = child.stderr.take().map(|errors| tokio::spawn(prefix(id, errors)));
@@ -109,7 +109,7 @@ async fn watch(id: u64, mut child: Child) -> (u64, Option<i32>) {
 }
 
 async fn prefix(id: u64, lines: impl AsyncRead + Unpin) {
-    // Whatever the bytes are: a node whose lines nobody takes any more could not tell the next ones.
+    // Keep reading even after invalid UTF-8, or the node could not log anything more.
     let mut lines = BufReader::new(lines).split(b'\n');
     let mut stderr = Lines::default();
     while let Ok(Some(line)) = lines.next_segment().await {
@@ -118,7 +118,7 @@ async fn prefix(id: u64, lines: impl AsyncRead + Unpin) {
     }
 }
 
-/// Waits until the nodes have a leader, says so, and then until all have ended.
+/// Announces when the nodes have a leader, then waits until all of them have exited.
 async fn serve(
     config: &Config,
     pids: &BTreeMap<NodeId, u32>,
@@ -159,7 +159,7 @@ async fn ready(addresses: &[String], pids: &BTreeMap<NodeId, u32>) {
     let started = Instant::now();
     loop {
         let answers = ask_all(addresses, Duration::from_millis(500)).await;
-        // Nodes that have run for longer are another cluster's, at the same addresses.
+        // A node with a longer uptime belongs to another cluster that uses the same addresses.
         let ran = (started.elapsed() + Duration::from_secs(1)).as_millis();
         let is_ours = |status: &Status| u128::from(status.uptime_ms) <= ran;
         let all =
@@ -201,11 +201,11 @@ async fn ready(addresses: &[String], pids: &BTreeMap<NodeId, u32>) {
     }
 }
 
-/// Asks every node to stop, and kills what does not.
+/// Sends SIGTERM to every node, and kills those that do not exit in time.
 async fn stop(pids: &BTreeMap<NodeId, u32>, ended: &mut JoinSet<(u64, Option<i32>)>) {
     for pid in pids.values() {
         if let Some(pid) = i32::try_from(*pid).ok().and_then(Pid::from_raw) {
-            // A node that has ended already is no longer there to be told.
+            // This fails harmlessly if the node has already exited.
             let _ = kill_process(pid, Signal::TERM);
         }
     }

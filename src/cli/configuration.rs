@@ -1,4 +1,4 @@
-//! `config`: the configuration is written, checked, printed and explained.
+//! `config`: writes, checks, prints and explains the configuration.
 
 use std::io::{ErrorKind, Write};
 use std::path::Path;
@@ -13,10 +13,10 @@ use super::output::{Failed, exit, print_line};
 use super::say::say;
 use crate::config::shipped;
 
-/// `config`
+/// Runs `quorate config`.
 ///
 /// # Errors
-/// Where the configuration is unusable, or a file is there already.
+/// If the configuration is invalid, or `init` finds an existing file.
 pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
     match command {
         ConfigCommand::Init => init(common),
@@ -66,8 +66,8 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
     }
 }
 
-/// Writes the file that is shipped, and never over another one. Where nodes have run without a file, their
-/// data stay theirs.
+/// Writes the default configuration, without overwriting an existing file. If nodes have already
+/// run here on the built-in configuration, the new file points to their data.
 fn init(common: &Common) -> Result<(), Failed> {
     let file = common.config_file();
     let beside = file.parent().unwrap_or(Path::new("")).join(BUILT_IN_DATA);

@@ -1,4 +1,4 @@
-//! From the command line to a client: which addresses, which deadlines.
+//! Turns command-line arguments into endpoints, a configuration, clients, keys and values.
 
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
@@ -17,9 +17,9 @@ use crate::config::{Config, Warning, address_of, shipped};
 
 pub(super) mod refusal;
 
-/// Where a client looks when nothing says otherwise: the nodes of the configuration that is built in.
+/// The client addresses of the built-in configuration.
 const DEFAULT_ENDPOINTS: [&str; 3] = ["127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103"];
-/// Where the nodes of the configuration that is built in keep their data, beside whoever starts them.
+/// The data directory of the built-in configuration, relative to the current directory.
 pub const BUILT_IN_DATA: &str = "quorate-data";
 /// The most that `limits.value_bytes` can be set to.
 const LONGEST_VALUE_BYTES: u64 = 64 << 20;
@@ -28,7 +28,7 @@ const LONGEST_VALUE_BYTES: u64 = 64 << 20;
 /// else the default.
 ///
 /// # Errors
-/// When one of them cannot be an address, or a configuration is there and unusable.
+/// If an address is malformed, or the configuration exists but is invalid.
 pub fn endpoints(common: &Common) -> Result<Vec<String>, Failed> {
     if !common.endpoints.is_empty() {
         return addresses("--endpoints (or QUORATE_ENDPOINTS)", &common.endpoints);
@@ -40,7 +40,7 @@ pub fn endpoints(common: &Common) -> Result<Vec<String>, Failed> {
     Ok(config.nodes.iter().map(|node| node.client_advertise.clone()).collect())
 }
 
-/// Adds a hint where a failure comes from a setting that is missing: the token, or the endpoints.
+/// Adds a hint if a failure is probably caused by a missing token or missing endpoints.
 #[must_use]
 pub fn explained(common: &Common, failed: Failed) -> Failed {
     let has_unread_token = access::token().is_none() && std::env::var_os("QUORATE_TOKEN").is_some();
@@ -64,11 +64,11 @@ pub fn explained(common: &Common, failed: Failed) -> Failed {
     Failed { message, ..failed }
 }
 
-/// Addresses as a person wrote them in `place`: spaces around them, a comma too many and one that is
-/// there twice cost nothing.
+/// Parses the addresses that the user gave in the option `place`. Extra spaces, empty items and
+/// duplicates are ignored.
 ///
 /// # Errors
-/// When one is no `host:port`, or there is none.
+/// If an address is not `host:port`, or the list is empty.
 pub fn addresses(place: &str, written: &[String]) -> Result<Vec<String>, Failed> {
     let all = written.join(",");
     let secret = quorate_net::secrets::kind_in(&all);
@@ -101,17 +101,17 @@ pub fn addresses(place: &str, written: &[String]) -> Result<Vec<String>, Failed>
     Ok(addresses)
 }
 
-/// An address without its `https://`, and whether it had one.
+/// Strips `https://` or `wss://` from an address, and returns whether it was present.
 fn bare(address: &str) -> (bool, &str) {
     let found = ["https://", "wss://"].iter().find_map(|scheme| address.strip_prefix(scheme));
     (found.is_some(), found.map_or(address, |address| address.trim_end_matches('/')))
 }
 
-/// A configuration that was named has to be there, whatever the command: without it a client would
-/// talk to the default address, which may be another store. Whoever names endpoints needs none.
+/// Checks that the file given with `--config` exists. Otherwise a client would fall back to the
+/// default addresses, which may belong to another cluster. With `--endpoints` no file is needed.
 ///
 /// # Errors
-/// Exit code 78, and the name.
+/// Exit code 78 if the file is missing.
 pub fn require_named_config(common: &Common) -> Result<(), Failed> {
     match &common.config {
         Some(file) if common.endpoints.is_empty() && !file.exists() => load(common).map(drop),
@@ -119,28 +119,28 @@ pub fn require_named_config(common: &Common) -> Result<(), Failed> {
     }
 }
 
-/// The configuration, where there is one that can be used.
+/// The configuration, if it exists and is valid.
 pub fn found_config(common: &Common) -> Option<Config> {
     (is_built_in(common) || is_there(common.config_file())).then(|| load(common).ok())?
 }
 
-/// Whether there is something of that name, also where it cannot be looked at, or points nowhere.
+/// Whether the path exists. Inaccessible paths and dangling links count as existing.
 fn is_there(file: &Path) -> bool {
     !file.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound)
 }
 
-/// The configuration, for a client: its warnings are the nodes' business.
+/// Loads the configuration for a client. Warnings are dropped, since they only concern nodes.
 ///
 /// # Errors
-/// The whole report of what is wrong with it.
+/// If the configuration is invalid. The message lists every problem.
 pub fn load(common: &Common) -> Result<Config, Failed> {
     load_for(common, None).map(|(config, _)| config)
 }
 
-/// The configuration, for a node that runs or for none, and its warnings.
+/// Loads the configuration and its warnings. `node` is the node this process runs, if any.
 ///
 /// # Errors
-/// As [`load`].
+/// The same as [`load`].
 pub fn load_for(common: &Common, node: Option<NodeId>) -> Result<(Config, Vec<Warning>), Failed> {
     let loaded = crate::config::environment().and_then(|env| {
         if is_built_in(common) {
@@ -153,13 +153,13 @@ pub fn load_for(common: &Common, node: Option<NodeId>) -> Result<(Config, Vec<Wa
     loaded.map_err(|errors| Failed::new(exit::CONFIG, "config", errors.to_string()))
 }
 
-/// Whether the nodes here run from the configuration that is built in: there is no file, and their data are.
+/// Whether the built-in configuration applies: there is no file, and its data directory exists.
 #[must_use]
 pub fn is_built_in(common: &Common) -> bool {
     common.config.is_none() && !is_there(common.config_file()) && Path::new(BUILT_IN_DATA).is_dir()
 }
 
-/// A client that dials as this process does.
+/// A client builder with this process's TLS settings and token.
 #[must_use]
 pub fn client() -> Builder {
     let builder = Client::builder().security(access::security());
@@ -169,10 +169,10 @@ pub fn client() -> Builder {
     }
 }
 
-/// A client's settings as the command line asks for them.
+/// A client builder with the endpoints and timeout from the command line.
 ///
 /// # Errors
-/// As [`endpoints`].
+/// The same as [`endpoints`].
 pub fn builder(common: &Common) -> Result<Builder, Failed> {
     let name = concat!("quorate-cli/", env!("CARGO_PKG_VERSION"));
     Ok(client()
@@ -181,12 +181,12 @@ pub fn builder(common: &Common) -> Result<Builder, Failed> {
         .deadline(Duration::from_millis(common.timeout_ms)))
 }
 
-/// Who asks nodes over HTTP. It goes there directly, as websockets do: ureq would ask the proxy that
-/// `http_proxy` or `ALL_PROXY` names (its `Proxy::try_from_env`), which rarely reaches nodes, and would
-/// see all data where it does.
+/// An HTTP client that connects to nodes directly, as the websocket client does. By default ureq
+/// would use the proxy in `http_proxy` or `ALL_PROXY` (`Proxy::try_from_env`). Such a proxy can
+/// rarely reach the nodes, and would see all data if it could.
 #[must_use]
 pub fn http_agent() -> Agent {
-    // A redirect must not lead out of TLS.
+    // A redirect must not downgrade the connection to plain HTTP.
     let only_tls = matches!(access::security(), Security::Tls { or_clear: false, .. });
     Agent::config_builder()
         .https_only(only_tls)
@@ -198,13 +198,13 @@ pub fn http_agent() -> Agent {
         .into()
 }
 
-/// A single request for a page of a node over HTTP.
+/// Builds an authenticated GET request to a node.
 pub fn http_get(address: &str, page: &str) -> RequestBuilder<WithoutBody> {
     let request = http_agent().get(format!("{}://{address}{page}", access::scheme(address)));
     shows_token(request)
 }
 
-/// The same request with this process's token.
+/// Adds this process's token to a request.
 pub fn shows_token<B>(request: RequestBuilder<B>) -> RequestBuilder<B> {
     match access::token() {
         Some(token) => request.header("authorization", format!("Bearer {token}")),
@@ -212,28 +212,28 @@ pub fn shows_token<B>(request: RequestBuilder<B>) -> RequestBuilder<B> {
     }
 }
 
-/// Runs a client's work on a runtime of its own.
+/// Runs a future to completion on a new single-threaded runtime.
 ///
 /// # Errors
-/// The work's own.
+/// If the runtime cannot be created, or `work` fails.
 pub fn run<T>(work: impl Future<Output = Result<T, Failed>>) -> Result<T, Failed> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failed::file("the runtime", &error))?;
     runtime.block_on(work)
 }
 
-/// The bytes of a key.
+/// Converts a key argument to bytes.
 ///
 /// # Errors
-/// When an escape is wrong.
+/// If an escape sequence is invalid.
 pub fn key(text: &str, escapes: &Escapes) -> Result<Bytes, Failed> {
     word(text, escapes)
 }
 
-/// The bytes of a value: a word, `@FILE`, or `-` and nothing for standard input.
+/// Converts a value argument to bytes. `@FILE` reads a file; `-` or `None` reads standard input.
 ///
 /// # Errors
-/// When an escape is wrong, or the file cannot be read.
+/// If an escape sequence is invalid, the file cannot be read, or the value is too large.
 pub fn value(text: Option<&str>, escapes: &Escapes) -> Result<Bytes, Failed> {
     let bytes = read_value(text, escapes)?;
     if bytes.len() as u64 > LONGEST_VALUE_BYTES {
@@ -259,7 +259,7 @@ fn read_value(text: Option<&str>, escapes: &Escapes) -> Result<Bytes, Failed> {
         None | Some("-") => {
             let bytes = read_bounded(io::stdin().lock(), LONGEST_VALUE_BYTES)
                 .map_err(|error| Failed::file("standard input", &error))?;
-            // A variable that is not set leaves no word behind, and jobs have no standard input.
+            // Probably an unset shell variable in a job without standard input, not an empty value.
             if text.is_none() && bytes.is_empty() {
                 let text =
                     "there is no VALUE, and standard input is empty. Write '' for an empty value";
@@ -270,8 +270,9 @@ fn read_value(text: Option<&str>, escapes: &Escapes) -> Result<Bytes, Failed> {
         Some(text) => match text.strip_prefix('@') {
             Some(path) => read_file(path).map_err(|error| {
                 let Failed { message, .. } = Failed::file(path, &error);
-                let text =
-                    format!("{message}. If \"{text}\" is meant itself: --escaped '\\x40{path}'");
+                let text = format!(
+                    "{message}. If \"{text}\" is the literal value: --escaped '\\x40{path}'"
+                );
                 Failed::new(exit::DISK, "file", text)
             }),
             None => word(text, escapes),

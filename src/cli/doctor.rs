@@ -1,5 +1,5 @@
-//! `doctor`: what is wrong, and what to run. A data directory is inspected offline and not
-//! changed; a cluster is asked.
+//! `doctor`: finds problems and suggests commands to fix them. It either inspects a data directory
+//! offline, without changing it, or queries a running cluster.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -27,11 +27,11 @@ mod moved;
 pub use cluster::cluster;
 use findings::Findings;
 
-/// `doctor DIRECTORY`
+/// Runs `quorate doctor DIRECTORY`.
 ///
 /// # Errors
-/// 76 where the directory is damaged, 73 where a node uses it, and what else keeps a node from
-/// starting on it.
+/// Exit code 76 if the directory is damaged, and 73 if a node is using it. Also any other error
+/// that would prevent a node from starting on it.
 pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
     let mut findings = Findings::new(common);
     let data = DataDir::look(path)
@@ -59,7 +59,7 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
             boot.base = found.base;
             boot.entries = found.entries;
             findings.note(format_args!(
-                "log         {} entries behind {}, to {}; term {}: ok{torn}",
+                "log         {} entries after {}, to {}; term {}: ok{torn}",
                 boot.entries.len(),
                 boot.base,
                 boot.last(),
@@ -67,7 +67,7 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
             ))?;
             if is_lost(&data, had_log, boot.last() == Position::default()) {
                 findings.problems.push(format!(
-                    "the log is empty, and it was not before: this node does not start, it would vote as if it had never voted. Keep {} for inspection and run: quorate member replace {node}",
+                    "the log is empty, but it held entries before: this node does not start, because it would vote as if it had never voted. Keep {} for inspection and run: quorate member replace {node}",
                     path.display()
                 ));
             }
@@ -75,7 +75,7 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
         Err(error) => {
             findings.note(format_args!("log         {error}"))?;
             findings.problems.push(format!(
-                "the log is damaged: this node must not start, it could vote on a shortened log. Keep {} for inspection and run: quorate member replace {node}",
+                "the log is damaged: this node must not start, because it could vote on a shortened log. Keep {} for inspection and run: quorate member replace {node}",
                 path.display()
             ));
         }
@@ -93,7 +93,7 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
         Inspection::Done(Ok(None)) => findings.note("checkpoint  none yet").map(|()| true)?,
         Inspection::Done(Err(what)) => {
             findings.note(format_args!("checkpoint  {what}"))?;
-            findings.problems.push("the checkpoint is damaged: start the node, it moves it aside and gets the state from its leader".to_owned());
+            findings.problems.push("the checkpoint is damaged: start the node, which moves it aside and gets the state from its leader".to_owned());
             true
         }
         Inspection::Skipped(why) => {
@@ -102,12 +102,12 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
     };
     if known && boot.state.index < boot.base.index {
         if let Some(aside) = usable_checkpoint_aside(path, boot.base.index)? {
-            findings.problems.push(format!(
-                "{aside} holds the state: start the node, it takes it back into use"
-            ));
+            findings
+                .problems
+                .push(format!("{aside} holds the state: start the node, which will use it again"));
         } else if findings.problems.is_empty() {
             findings.problems.push(format!(
-                "the checkpoint ends at {} and the log begins behind {}: start the node, it gets the state from its leader. In a cluster of one: quorate restore a backup",
+                "the checkpoint ends at {} and the log begins after {}: start the node, which gets the state from its leader. In a cluster of one: quorate restore a backup",
                 boot.state, boot.base
             ));
         }
@@ -119,12 +119,12 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
     findings.finish(details, "nothing is wrong with it", exit::DAMAGED)
 }
 
-/// What the disk refuses is no damage of what is on it.
+/// Reports an I/O error, which does not imply that the data is damaged.
 fn disk_error(error: &dyn std::fmt::Display) -> Failed {
-    Failed::new(exit::DISK, "disk", format!("disk error: {error}. Nothing is known of the rest"))
+    Failed::new(exit::DISK, "disk", format!("disk error: {error}. The rest was not checked"))
 }
 
-/// The log, or how it is damaged. One in sled is looked at in a copy.
+/// Reads the log; the inner error describes damage. A sled log is copied before it is opened.
 fn inspect_log(path: &Path, options: Options) -> Result<Result<Recovered, StoreError>, Failed> {
     let home = logs::kept_in(path);
     let found = match home {
@@ -141,14 +141,14 @@ fn inspect_log(path: &Path, options: Options) -> Result<Result<Recovered, StoreE
     }
 }
 
-/// What became of looking at a checkpoint.
+/// The result of inspecting a checkpoint.
 enum Inspection {
     Done(Result<Option<Box<StateMachine>>, String>),
-    /// Why not.
+    /// The checkpoint was not inspected, for this reason.
     Skipped(String),
 }
 
-/// The name of a checkpoint that was moved aside and holds the state up to there.
+/// Finds an intact checkpoint that was moved aside and reaches at least index `least`.
 fn usable_checkpoint_aside(path: &Path, least: Index) -> Result<Option<String>, Failed> {
     for aside in aside::found(&path.join("state")) {
         let name = aside.file_name().unwrap_or_default().to_string_lossy().into_owned();

@@ -8,10 +8,10 @@ use super::connect::{builder, key};
 use super::output::{Failed, insert_bytes, is_read, print_line};
 use super::range::warn_if_torn;
 
-/// `export`
+/// Runs `quorate export`.
 ///
 /// # Errors
-/// When no node answers, or standard output cannot be written.
+/// If no node answers, or standard output cannot be written.
 pub async fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
     let keys = KeyRange::Prefix(key(&args.prefix, &args.escapes)?);
     let client = builder(common)?.sessionless(true).connect().await?;

@@ -1,5 +1,5 @@
-//! `fsync`: whether a disk is fit for a node. Each write of a cluster waits for a quorum's syncs, and
-//! a leader whose syncs hold up its heartbeats is voted out.
+//! `fsync`: measures whether a disk is fast enough for a node. Every write waits for a quorum to
+//! sync, and a leader loses leadership if slow syncs delay its heartbeats.
 
 use std::io;
 use std::path::Path;
@@ -12,28 +12,28 @@ use super::args::{Common, FsyncArgs};
 use super::output::{Failed, exit, print_line};
 use crate::store::sync_time::{Space, is_in_memory, sync_times};
 
-/// Of a hundred syncs 99 are to be faster: the advice of etcd's documentation, whose heartbeats are as
-/// long as ours.
+/// The limit for the 99th percentile of sync times. It follows the advice of etcd, which uses the
+/// same heartbeat interval.
 const SUITABLE: Duration = Duration::from_millis(10);
-/// A disk that is slower than this for each kind has shown what it is.
+/// The time limit for each of the two measurements.
 const WITHIN: Duration = Duration::from_secs(20);
 
-/// The percentiles that are told.
+/// The percentiles to print.
 const PERCENTILES: [(&str, f64); 5] =
     [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p999", 0.999), ("max", 1.0)];
 
-/// Times of syncs.
+/// A histogram of sync durations.
 #[derive(Clone, Debug)]
 pub struct Times(Histogram<u64>);
 
 impl Times {
-    /// Measures in a directory.
+    /// Times up to `count` syncs in a directory, stopping after `within`.
     ///
     /// # Errors
-    /// The operating system's.
+    /// If the test file cannot be written or synced.
     ///
     /// # Panics
-    /// Never: an hour and three digits are bounds that a histogram takes.
+    /// Never: the histogram's bounds are valid constants.
     pub fn measure(
         directory: &Path,
         space: Space,
@@ -58,7 +58,7 @@ impl Times {
         self.at(quantile).as_secs_f64() * 1e3
     }
 
-    /// In milliseconds, with how many there are.
+    /// The percentiles in milliseconds and the number of syncs, as JSON.
     #[must_use]
     pub fn json(&self) -> Value {
         let mut all = json!({ "syncs": self.0.len() });
@@ -77,10 +77,10 @@ impl Times {
     }
 }
 
-/// `fsync`
+/// Runs `quorate fsync`.
 ///
 /// # Errors
-/// 74 where the directory cannot be written, 1 where its disk is not fit.
+/// Exit code 74 if the directory cannot be written, and 1 if its disk is unsuitable.
 pub fn fsync(common: &Common, args: &FsyncArgs) -> Result<(), Failed> {
     if !(100..=1_000_000).contains(&args.count) {
         let text = format!("--count {} is not between 100 and 1000000", args.count);
@@ -109,23 +109,23 @@ pub fn fsync(common: &Common, args: &FsyncArgs) -> Result<(), Failed> {
         if unfit.is_none() {
             let p99 = zeros.millis(0.99);
             let most = SUITABLE.as_millis();
-            print_line(format_args!("suitable: p99 is {p99:.2} ms, and below {most} ms is asked"))?;
+            print_line(format_args!("suitable: p99 is {p99:.2} ms, and the limit is {most} ms"))?;
         }
     }
     unfit.map_or(Ok(()), |why| Err(Failed::new(exit::NO, "not_suitable", why)))
 }
 
-/// Why a disk is not fit, if it is not.
+/// Returns the reason if the disk is unsuitable.
 fn unfit(zeros: &Times, directory: &str, in_memory: bool) -> Option<String> {
     if in_memory {
         return Some(format!(
-            "not suitable: {directory} is in memory: what is synced there is gone after a restart"
+            "not suitable: {directory} is in memory: data synced there is lost after a restart"
         ));
     }
     (zeros.at(0.99) >= SUITABLE).then(|| {
         format!(
-            "not suitable: p99 is {:.1} ms, and below {} ms is asked: each write waits for a sync, and \
-             heartbeats behind slow ones come late. Give {directory} a faster disk, or one of its own",
+            "not suitable: p99 is {:.1} ms, and the limit is {} ms: each write waits for a sync, and \
+             slow syncs delay heartbeats. Give {directory} a faster disk, or one of its own",
             zeros.millis(0.99),
             SUITABLE.as_millis()
         )
@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(unfit(&times(&millis), "d", false), None);
         millis.extend([11, 11]);
         let why = unfit(&times(&millis), "d", false).unwrap();
-        assert!(why.starts_with("not suitable: p99 is 11.0 ms, and below 10 ms is asked"), "{why}");
+        assert!(why.starts_with("not suitable: p99 is 11.0 ms, and the limit is 10 ms"), "{why}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `put get append del cas incr`: one request, one result.
+//! The commands on single keys: `put`, `get`, `append`, `del`, `cas` and `incr`.
 
 use std::io::IsTerminal;
 use std::time::Instant;
@@ -16,7 +16,7 @@ use super::connect::{self, builder};
 use super::output::{Failed, entry_json, escape, exit, insert_bytes, print_bytes, print_line};
 use super::{lease, range};
 
-/// One client, for one command.
+/// The client connection of one command.
 struct Session<'a> {
     common: &'a Common,
     client: Client,
@@ -34,7 +34,8 @@ impl<'a> Session<'a> {
         Ok(self.client.call(op, None).await?)
     }
 
-    /// Why a value is no number shows in the value: most often it ends with a line end.
+    /// Adds the current value to a failed increment's message. The cause is often a trailing
+    /// newline.
     async fn with_current_value(&self, key: bytes::Bytes, failed: Failed) -> Failed {
         let get = Get { key, ..Get::default() };
         match self.call(Op::Get(get)).await {
@@ -51,7 +52,7 @@ impl<'a> Session<'a> {
         let _ = self.client.close().await;
     }
 
-    /// What a write prints: JSON where asked, a line for people on a terminal, else nothing.
+    /// Prints a write's result: JSON if requested, a short line on a terminal, otherwise nothing.
     fn report(&self, line: &str, revision: u64, value: Value) -> Result<(), Failed> {
         if self.common.json() {
             return print_line(value);
@@ -64,10 +65,10 @@ impl<'a> Session<'a> {
     }
 }
 
-/// `put`
+/// Runs `quorate put`.
 ///
 /// # Errors
-/// As the request's.
+/// If the request fails.
 pub async fn put(common: &Common, args: &PutArgs) -> Result<(), Failed> {
     let put = Put {
         key: connect::key(&args.key, &args.escapes)?,
@@ -99,10 +100,10 @@ pub async fn put(common: &Common, args: &PutArgs) -> Result<(), Failed> {
     Ok(())
 }
 
-/// `get`
+/// Runs `quorate get`.
 ///
 /// # Errors
-/// As the request's; exit code 1 where there is no such key.
+/// If the request fails. Exit code 1 if there is no such key.
 pub async fn get(common: &Common, args: &GetArgs) -> Result<(), Failed> {
     let key = connect::key(&args.key, &args.escapes)?;
     let consistency = match args.consistency {
@@ -113,7 +114,7 @@ pub async fn get(common: &Common, args: &GetArgs) -> Result<(), Failed> {
     let revision = args.revision.unwrap_or(0);
     let get = Get { key, consistency, max_age_ms, revision, ..Get::default() };
     if get.max_age_ms.is_some() && consistency != Consistency::Stale {
-        return Err(Failed::usage("--max-age-ms goes with --consistency stale"));
+        return Err(Failed::usage("--max-age-ms requires --consistency stale"));
     }
     let session = Session::open(common, true).await?;
     let answer = session.call(Op::Get(get.clone())).await?;
@@ -150,10 +151,10 @@ fn print_entry(common: &Common, entry: &KeyValue, revision: u64, meta: bool) -> 
     print_bytes(&entry.value, common.output == Format::Raw)
 }
 
-/// `append`
+/// Runs `quorate append`.
 ///
 /// # Errors
-/// As the request's.
+/// If the request fails.
 pub async fn append(common: &Common, args: &AppendArgs) -> Result<(), Failed> {
     let key = connect::key(&args.key, &args.escapes)?;
     let value = connect::value(args.value.as_deref(), &args.escapes)?;
@@ -169,10 +170,10 @@ pub async fn append(common: &Common, args: &AppendArgs) -> Result<(), Failed> {
     Ok(())
 }
 
-/// `del`
+/// Runs `quorate del`.
 ///
 /// # Errors
-/// As the requests'; exit code 1 where none of the keys was there.
+/// If a request fails. Exit code 1 if none of the keys existed.
 pub async fn del(common: &Common, args: &DelArgs) -> Result<(), Failed> {
     if let Some(prefix) = &args.prefix {
         return range::delete_prefix(common, args, prefix).await;
@@ -200,10 +201,10 @@ pub async fn del(common: &Common, args: &DelArgs) -> Result<(), Failed> {
     if total == 0 { Err(Failed::silent(exit::NO)) } else { Ok(()) }
 }
 
-/// `cas`
+/// Runs `quorate cas`.
 ///
 /// # Errors
-/// As the request's; exit code 1 where it was not as expected.
+/// If the request fails. Exit code 1 if the key was not as expected.
 pub async fn cas(common: &Common, args: &CasArgs) -> Result<(), Failed> {
     let key = connect::key(&args.key, &args.escapes)?;
     let expect = match (&args.expect, args.expect_revision) {
@@ -247,10 +248,10 @@ pub async fn cas(common: &Common, args: &CasArgs) -> Result<(), Failed> {
     Err(Failed::new(exit::NO, "condition_false", text))
 }
 
-/// `incr`
+/// Runs `quorate incr`.
 ///
 /// # Errors
-/// As the request's.
+/// If the request fails.
 pub async fn incr(common: &Common, args: &IncrArgs) -> Result<(), Failed> {
     let key = connect::key(&args.key, &args.escapes)?;
     let session = Session::open(common, false).await?;

@@ -1,4 +1,4 @@
-//! `lease`: times that end, and keys that end with them.
+//! `lease`: grants, renews, revokes and shows leases.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use super::args::{Common, LeaseCommand};
 use super::connect::builder;
 use super::output::{Failed, escape, exit, print_line, print_list};
 
-/// `lease`
+/// Runs `quorate lease`.
 ///
 /// # Errors
-/// As the requests'; exit code 1 where there is no such lease.
+/// If a request fails. Exit code 1 if there is no such lease.
 pub async fn lease(common: &Common, command: &LeaseCommand) -> Result<(), Failed> {
     let client = builder(common)?.connect().await?;
     let done = match command {
@@ -26,20 +26,20 @@ pub async fn lease(common: &Common, command: &LeaseCommand) -> Result<(), Failed
         LeaseCommand::Show { lease } => show(common, &client, *lease).await,
         LeaseCommand::List => list(common, &client).await,
     };
-    // At once, so that the cluster need not wait for the session to expire.
+    // Close the session now, so that the cluster need not wait for it to expire.
     let _ = client.close().await;
     done
 }
 
-/// Makes a lease of so many milliseconds.
+/// Grants a lease that lasts `ttl_ms` milliseconds.
 ///
 /// # Errors
-/// As the request's.
+/// If the request fails.
 pub async fn grant(client: &Client, ttl_ms: u64) -> Result<Lease, Failed> {
     call_lease(client, LeaseOp::Grant { lease: 0, ttl_ms }).await
 }
 
-/// What is told of one lease.
+/// Sends a lease operation and returns the lease from the reply.
 async fn call_lease(client: &Client, op: LeaseOp) -> Result<Lease, Failed> {
     match client.call(Op::Lease(op), None).await {
         Ok(Success::Lease(lease)) => Ok(lease),
@@ -48,7 +48,7 @@ async fn call_lease(client: &Client, op: LeaseOp) -> Result<Lease, Failed> {
     }
 }
 
-/// A lease that is not there is an answer, and no fault.
+/// Converts a client error, using exit code 1 for a lease that does not exist.
 fn refused(error: Error) -> Failed {
     let is_gone = matches!(&error, Error::NotExecuted { code: ErrorCode::NotFound, .. });
     let failed = Failed::from(error);
@@ -101,7 +101,7 @@ fn in_words(lease: &Lease) -> String {
     format!("{lease}  {} left of {}", span(left_ms.unwrap_or(0)), span(*ttl_ms))
 }
 
-/// Seconds, or days where seconds would be too many to read.
+/// Formats a duration in seconds, or in days if it is longer than 30 days.
 fn span(ms: u64) -> String {
     const DAY: f64 = 86_400.0;
     let seconds = Duration::from_millis(ms).as_secs_f64();

@@ -1,4 +1,4 @@
-//! `lock`, `elect` and `observe`: commands that run on one machine at a time, and who it is.
+//! `lock`, `elect` and `observe`: run a command on one machine at a time, and show the leader.
 
 use std::time::Duration;
 
@@ -19,13 +19,13 @@ mod job;
 
 pub use detach::become_job_if_asked;
 
-/// How long a command that got no turn waits to leave the line: long enough for a change of leader.
+/// How long a waiter that gives up tries to leave the lock's queue. Long enough for a failover.
 const LEAVING: Duration = Duration::from_secs(3);
 
-/// `lock`
+/// Runs `quorate lock`.
 ///
 /// # Errors
-/// The command's exit code; 75 where the lock was not to be had in time, or was lost.
+/// The job's exit code, or 75 if the lock was not acquired in time or was lost.
 pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
     let mut endings = Endings::listen();
     let client = unless_ended(&mut endings, builder(common)?.connect()).await?;
@@ -60,10 +60,10 @@ pub async fn lock(common: &Common, args: &LockArgs) -> Result<(), Failed> {
     done
 }
 
-/// `elect`
+/// Runs `quorate elect`.
 ///
 /// # Errors
-/// As [`lock`].
+/// The same as [`lock`].
 pub async fn elect(common: &Common, args: &ElectArgs) -> Result<(), Failed> {
     let mut endings = Endings::listen();
     let client = unless_ended(&mut endings, builder(common)?.connect()).await?;
@@ -77,10 +77,10 @@ pub async fn elect(common: &Common, args: &ElectArgs) -> Result<(), Failed> {
     done
 }
 
-/// `observe`
+/// Runs `quorate observe`.
 ///
 /// # Errors
-/// When standard output cannot be written.
+/// If standard output cannot be written.
 pub async fn observe(common: &Common, name: &str) -> Result<(), Failed> {
     let client = builder(common)?.sessionless(true).connect().await?;
     let mut leaders = client.election(name).leaders();
@@ -100,7 +100,7 @@ pub async fn observe(common: &Common, name: &str) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Waits for a turn, and leaves the line if a signal or a failure comes first.
+/// Waits for the lock or for leadership. Leaves the queue if a signal or an error comes first.
 async fn wait<T>(
     client: &Client,
     endings: &mut Endings,
@@ -113,7 +113,7 @@ async fn wait<T>(
     turn
 }
 
-/// Drops the work when a signal comes. The signal goes first, so that no job begins after it.
+/// Runs `work` until a signal cancels it. Signals have priority, so no job starts after one.
 async fn unless_ended<T, E: Into<Failed>>(
     endings: &mut Endings,
     work: impl Future<Output = Result<T, E>>,
@@ -126,18 +126,19 @@ async fn unless_ended<T, E: Into<Failed>>(
     }
 }
 
-/// Closes the session, which follows the release of a place that was dropped. False if no node answers.
+/// Closes the session, after the abandoned queue entry is released. Returns false if no node
+/// answers.
 async fn leave(client: &Client) -> bool {
     matches!(timeout(LEAVING, client.clone().close()).await, Ok(Ok(())))
 }
 
-/// Does what is to be done while this is held, and releases it.
+/// Runs the job, or waits for a signal if there is no job. Then releases the lock.
 async fn work(held: Held, endings: &mut Endings, command: &[String]) -> Result<(), Failed> {
     let done = match command.split_first() {
         Some((program, words)) => job::run(&held, endings, program, words).await,
         None => hold(&held, endings).await,
     };
-    // The work is done; what cannot be released ends by itself.
+    // If the release fails, the lock is freed when its lease expires.
     let _ = held.release().await;
     done
 }
@@ -160,7 +161,7 @@ fn in_words(Contender { value, fence, lease, holds, .. }: &Contender) -> String 
     format!("{does}  {}  fence {fence}  lease {lease}", escape(value))
 }
 
-/// Holds it until somebody ends this command.
+/// Prints the fencing number, and holds the lock until a signal arrives or the lock is lost.
 async fn hold(held: &Held, endings: &mut Endings) -> Result<(), Failed> {
     print_line(held.fence())?;
     tokio::select! {

@@ -1,12 +1,13 @@
-//! What somebody may have meant by a word that is not known.
+//! "Did you mean" hints for unknown words.
 
-/// A remark behind the sentence that refuses the word: the most alike of the known ones, or all.
+/// A suffix for an error message. It suggests the closest known word, or lists all if none is
+/// close.
 #[must_use]
 pub fn meant(word: &str, known: &[&str]) -> String {
     let alike = |other: &str| strsim::normalized_damerau_levenshtein(word, other);
     let nearest = known.iter().max_by(|a, b| alike(a).total_cmp(&alike(b)));
     match nearest.filter(|nearest| alike(nearest) >= 0.5) {
         Some(nearest) => format!(": did you mean \"{nearest}\"?"),
-        None => format!(": there are {}", known.join(", ")),
+        None => format!(": the choices are {}", known.join(", ")),
     }
 }

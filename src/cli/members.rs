@@ -1,7 +1,7 @@
-//! `members`, `member ...`, `leader ...`, `snapshot`: who is in the cluster, and who leads it.
+//! `members`, `member`, `leader` and `snapshot`: manage membership, leadership and checkpoints.
 //!
-//! Every change says first what it does to the quorum. The leader refuses by itself what would
-//! stop the cluster, unless it is forced.
+//! Membership changes print their effect on the quorum. The leader refuses a change that would stop
+//! the cluster, unless `--force` is given.
 
 use std::io::{BufRead, IsTerminal};
 use std::time::{Duration, Instant};
@@ -19,10 +19,10 @@ use super::output::{Failed, exit, print_line};
 use super::say::{ask, say};
 use super::status::{Answer, Survey, ask_all, leader};
 
-/// `members`
+/// Runs `quorate members`.
 ///
 /// # Errors
-/// The client's; exit code 1 where the nodes are not one cluster.
+/// If the request fails. Exit code 1 if the nodes belong to different clusters.
 pub async fn members(common: &Common) -> Result<(), Failed> {
     let members = builder(common)?.sessionless(true).connect().await?.members().await?;
     let survey = Survey::take(common).await?;
@@ -50,17 +50,17 @@ fn count_voters(members: &[MemberInfo]) -> usize {
     members.iter().filter(|member| member.role == "voter").count()
 }
 
-/// The quorum, and how many may fail now, where that is known of these voters.
+/// Describes the quorum and, if known, how many more voters may fail.
 fn tolerance(voters: usize, health: &Health) -> String {
     let may_lose = health.may_lose.filter(|_| health.voters == voters);
     let may_lose = may_lose.map(|count| format!(", may lose {count}")).unwrap_or_default();
     format!("a quorum is {} of {voters}{may_lose}", quorum(voters))
 }
 
-/// `member ...`
+/// Runs `quorate member`.
 ///
 /// # Errors
-/// Why it is not done: the leader's sentence, or the client's.
+/// If the leader refuses the change, or the request fails.
 pub async fn member(common: &Common, command: &MemberCommand) -> Result<(), Failed> {
     let client = builder(common)?.sessionless(true).connect().await?;
     match command {
@@ -129,7 +129,9 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
     let health = Survey::take(common).await?.health;
     print_line(format_args!("n{id} is a voter: {}", tolerance(before + 1, &health)))?;
     if (before + 1).is_multiple_of(2) {
-        print_line("an odd number of voters serves better: one more may be lost with it")?;
+        print_line(
+            "an odd number of voters is better: with one more voter, the cluster survives one more failure",
+        )?;
     }
     Ok(())
 }
@@ -163,7 +165,7 @@ async fn remove(
     changed(common, &call(client, Admin::RemoveMember { id, force }).await?).await
 }
 
-/// A disk is lost: its node is removed, and comes back as a new member.
+/// Removes a node that lost its disk, and adds it back as a new member.
 async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result<(), Failed> {
     let id = NodeId(args.id);
     let members = client.members().await?;
@@ -186,7 +188,9 @@ async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result
     call(client, Admin::RemoveMember { id, force: args.force }).await?;
     let line = add_line(id, &peer, &address);
     if !common.json() {
-        say(format_args!("n{id} is removed. Should this end before it is added again: {line}"));
+        say(format_args!(
+            "n{id} is removed. If this command stops before the node is added again: {line}"
+        ));
     }
     let admin = Admin::AddMember { id, peer, client: address, standby: false };
     let members = call(client, admin).await.map_err(|failed| only_removed(failed, id, &line))?;
@@ -204,13 +208,13 @@ fn add_line(id: NodeId, peer: &str, client: &str) -> String {
     format!("quorate member add {id} --peer {peer} --client {client}")
 }
 
-/// The second half of a replacement failed; the first is done.
+/// Extends a failure's message when a replacement removed the node but could not add it back.
 fn only_removed(mut failed: Failed, id: NodeId, line: &str) -> Failed {
     failed.message = format!("{}. n{id} is removed, and not added again: {line}", failed.message);
     failed
 }
 
-/// The addresses of a node that is no member: as they were named, or as the file has them.
+/// The peer and client addresses of a non-member, from the arguments or else the configuration.
 fn addresses_of(common: &Common, args: &ReplaceArgs) -> (String, String) {
     let node = load(common).ok().and_then(|config| config.node(NodeId(args.id)).ok().cloned());
     let of = |named: &Option<String>, known: Option<String>| {
@@ -225,7 +229,7 @@ fn old_clients(members: &[MemberInfo], but: NodeId) -> String {
     others.map(|member| member.client.clone()).collect::<Vec<_>>().join(",")
 }
 
-/// Says what the quorum is before and after a removal, and how many voters are well.
+/// Prints the quorum before and after a removal, and how many voters are healthy.
 async fn preview(common: &Common, id: NodeId) -> Result<(), Failed> {
     if common.json() {
         return Ok(());
@@ -246,10 +250,10 @@ async fn preview(common: &Common, id: NodeId) -> Result<(), Failed> {
     Ok(())
 }
 
-/// A person on a terminal is asked; a script must have said so.
+/// Asks for confirmation on a terminal. Scripts must pass `--yes`.
 ///
 /// # Errors
-/// Where the answer is no, or nobody can be asked.
+/// If the user declines, or standard input is not a terminal.
 pub fn confirm(question: &str, yes: bool) -> Result<(), Failed> {
     if yes {
         return Ok(());
@@ -265,10 +269,10 @@ pub fn confirm(question: &str, yes: bool) -> Result<(), Failed> {
     }
 }
 
-/// `leader`, `leader transfer`
+/// Runs `quorate leader` or `quorate leader transfer`.
 ///
 /// # Errors
-/// Where there is no leader, or it does not hand over.
+/// If there is no leader, or the transfer fails.
 pub async fn leadership(common: &Common, command: Option<&LeaderCommand>) -> Result<(), Failed> {
     let timeout = Duration::from_millis(common.timeout_ms.min(2_000));
     let addresses = endpoints(common)?;
@@ -276,7 +280,7 @@ pub async fn leadership(common: &Common, command: Option<&LeaderCommand>) -> Res
         let client = builder(common)?.sessionless(true).connect().await?;
         let to = NodeId(to.unwrap_or(0));
         call(&client, Admin::TransferLeadership { to }).await?;
-        // It is given up and not taken over yet: for a moment nobody leads.
+        // The old leader has stepped down, but the new one may not be elected yet.
         let started = Instant::now();
         while started.elapsed() < timeout {
             let answers = ask_all(&addresses, timeout).await;
@@ -291,7 +295,7 @@ pub async fn leadership(common: &Common, command: Option<&LeaderCommand>) -> Res
 }
 
 fn print_leader(common: &Common, answers: &[Answer]) -> Result<(), Failed> {
-    // Who was elected may not say so yet: the others know whom they follow.
+    // The new leader's own status may predate its election, so use any node's view of the leader.
     let newest = answers.iter().filter_map(|answer| answer.status.as_ref().ok());
     let newest = newest.filter(|status| status.leader.is_some()).max_by_key(|status| status.term);
     let Some((status, known)) = newest.and_then(|status| Some((status, status.leader.as_ref()?)))
@@ -304,14 +308,14 @@ fn print_leader(common: &Common, answers: &[Answer]) -> Result<(), Failed> {
     print_line(format_args!("n{}  {}  term {}", known.id, known.address, status.term))
 }
 
-/// `snapshot`: a checkpoint on every node that answers.
+/// Runs `quorate snapshot`: writes a checkpoint on every node that answers.
 ///
 /// # Errors
-/// Where no node answers.
+/// If no node answers.
 pub async fn snapshot(common: &Common) -> Result<(), Failed> {
     let mut done = Vec::new();
     let mut last = String::from("no endpoint");
-    // Where it cannot be told, the other nodes are asked all the same.
+    // A failure to print must not prevent checkpoints on the remaining nodes.
     let mut printed = Ok(());
     for address in endpoints(common)? {
         let client = client().endpoint(&address).pinned(true).sessionless(true);

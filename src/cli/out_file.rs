@@ -1,9 +1,9 @@
-//! A file that a command writes where the user says: whole or not at all.
+//! Writes a command's output file atomically, if the target allows it.
 //!
 //! ```text
-//! a regular file, or none yet   a new file beside it, which gets its name once it is durable
-//! a symbolic link               the same where it leads, and the link stays
-//! `-`, a FIFO, a device         written to directly: there is nothing to put in its place
+//! a regular file, or none yet: write a temporary file next to it, sync it, and rename it
+//! a symbolic link:             do the same for the link's target, and keep the link
+//! `-`, a FIFO or a device:     write directly, since these cannot be replaced
 //! ```
 
 use std::fs::{File, Metadata};
@@ -16,30 +16,30 @@ use tempfile::{Builder, NamedTempFile};
 
 use crate::unfinished::Unfinished;
 
-/// As many links in a row as Linux follows (path_resolution(7)).
+/// The most symbolic links that Linux follows in one path (path_resolution(7)).
 const LINKS: usize = 40;
 
-/// A file to write. Dropped before [`OutFile::finish`], it leaves what was there.
+/// An output file. If it is dropped before [`OutFile::finish`], an existing file stays unchanged.
 #[derive(Debug)]
 pub(super) enum OutFile {
-    /// What exists and is no regular file, or standard output.
+    /// Standard output, or an existing target that is not a regular file.
     Direct { file: File, is_stdout: bool },
-    /// A new file beside its target. The fields are dropped in this order.
+    /// A temporary file next to the target. The fields are dropped in this order.
     Beside { file: NamedTempFile, _unfinished: Unfinished, target: PathBuf },
 }
 
 impl OutFile {
-    /// Opens it. A FIFO waits for its reader.
+    /// Opens the output. Opening a FIFO blocks until it has a reader.
     ///
     /// # Errors
-    /// The operating system's.
+    /// If the file cannot be opened or created.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
         if path == Path::new("-") {
             return Ok(Self::Direct { file: stdout, is_stdout: true });
         }
         match std::fs::metadata(path) {
-            // `/dev/stdout`, also where that is a file: what was written to it before stays.
+            // `/dev/stdout` may be redirected to a file, whose earlier content must be kept.
             Ok(found) if is_same(&found, &stdout.metadata()?) => {
                 Ok(Self::Direct { file: stdout, is_stdout: true })
             }
@@ -53,23 +53,23 @@ impl OutFile {
     }
 
     fn beside(target: PathBuf) -> io::Result<Self> {
-        // A name of its own: two at once do not meet, and no file of the user's is called so. Its
-        // mode is 600: what is in the store is nobody else's business.
+        // The random name avoids collisions with other runs and with the user's files. The mode is
+        // 600, because the store's data is private.
         let make =
             || Builder::new().prefix(".quorate-").suffix(".partial").tempfile_in(dir(&target));
         let (file, unfinished) = Unfinished::make(make)?;
         Ok(Self::Beside { file, _unfinished: unfinished, target })
     }
 
-    /// Whether it is standard output, which then bears nothing else.
+    /// Whether this is standard output, in which case nothing else may be printed there.
     pub(super) fn is_stdout(&self) -> bool {
         matches!(self, Self::Direct { is_stdout: true, .. })
     }
 
-    /// Makes it durable and gives it its name.
+    /// Syncs the file and renames it to its target.
     ///
     /// # Errors
-    /// The operating system's; what was there is there then.
+    /// If the sync or the rename fails. The old file is only replaced once the new one is durable.
     pub(super) fn finish(self) -> io::Result<()> {
         let (file, target) = match self {
             Self::Direct { file, .. } => return sync_if_stored(&file),
@@ -108,20 +108,20 @@ fn dir(path: &Path) -> &Path {
     path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Where symbolic links lead, also to what is not there yet.
+/// Follows symbolic links to the final path, which need not exist yet.
 fn resolve_links(path: &Path) -> io::Result<PathBuf> {
     let mut path = path.to_owned();
     for _ in 0..LINKS {
         match std::fs::read_link(&path) {
             Ok(next) => path = dir(&path).join(next),
-            // It is no link, or nothing.
+            // The path is not a link, or does not exist.
             Err(_) => return Ok(path),
         }
     }
     Err(io::Error::other("too many symbolic links"))
 }
 
-/// Pipes and terminals keep nothing that could be made durable: EINVAL (fsync(2)).
+/// Syncs a file, ignoring the EINVAL that pipes and terminals return (fsync(2)).
 fn sync_if_stored(file: &File) -> io::Result<()> {
     match file.sync_all() {
         Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),

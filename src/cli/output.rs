@@ -1,4 +1,4 @@
-//! What is printed, and how a command ends.
+//! Output helpers, exit codes and the error type of all commands.
 
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
@@ -16,29 +16,29 @@ use super::say::say;
 
 /// The exit codes of every command.
 pub mod exit {
-    /// Ended as asked.
+    /// Success.
     pub const OK: i32 = 0;
     /// Not found, or the condition is false.
     pub const NO: i32 = 1;
     /// Wrong usage.
     pub const USAGE: i32 = 2;
-    /// The outcome is unknown.
+    /// A write may or may not have been executed.
     pub const UNKNOWN: i32 = 64;
-    /// The data directory is another's.
+    /// The data directory belongs to another node or cluster.
     pub const WRONG_DATA_DIRECTORY: i32 = 65;
     /// The node was removed from its cluster.
     pub const REMOVED: i32 = 66;
-    /// No leader, or nobody reachable.
+    /// There is no leader, or no node is reachable.
     pub const UNREACHABLE: i32 = 69;
-    /// A rule was broken inside the program.
+    /// An internal error.
     pub const INTERNAL: i32 = 70;
     /// The data directory is in use.
     pub const IN_USE: i32 = 73;
     /// The disk failed, or a file cannot be read or written.
     pub const DISK: i32 = 74;
-    /// Overloaded, or somebody else has the lock.
+    /// The cluster is overloaded, or a lock is taken or was lost.
     pub const OVERLOADED: i32 = 75;
-    /// The data are damaged.
+    /// The data is damaged.
     pub const DAMAGED: i32 = 76;
     /// Not permitted.
     pub const NOT_PERMITTED: i32 = 77;
@@ -46,24 +46,24 @@ pub mod exit {
     pub const CONFIG: i32 = 78;
 }
 
-/// Why a command does not end with 0: one sentence, and the exit code.
+/// A command's failure: a message and an exit code.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Failed {
     /// The exit code.
     pub exit: i32,
-    /// The code of the protocol, or another short word.
+    /// The protocol's error code, or a similar short identifier.
     pub code: &'static str,
     /// What happened, what it means for the data, what to do.
     pub message: String,
-    /// The leader, where one was named.
+    /// The leader, if the node's reply named one.
     pub leader: Option<Leader>,
-    /// Nothing is to be printed: the exit code says it all, or it was printed already.
+    /// Print nothing, because the exit code is enough or the result was already printed.
     pub silent: bool,
 }
 
 impl Failed {
-    /// A failure with an exit code, a word and a sentence.
+    /// Creates a failure from an exit code, an error code and a message.
     pub fn new(exit: i32, code: &'static str, message: impl Into<String>) -> Self {
         Self { exit, code, message: message.into(), leader: None, silent: false }
     }
@@ -73,31 +73,31 @@ impl Failed {
         Self::new(exit::USAGE, "usage", message)
     }
 
-    /// A file of the user's that cannot be read or written.
+    /// A failure to read or write a file.
     pub fn file(path: &str, error: &io::Error) -> Self {
         Self::new(exit::DISK, "file", format!("cannot read or write {path}: {error}"))
     }
 
-    /// Only an exit code.
+    /// A failure that only sets the exit code.
     #[must_use]
     pub fn silent(exit: i32) -> Self {
         Self { silent: true, ..Self::new(exit, "", "") }
     }
 
-    /// A node answers what nobody asked for.
+    /// A node's reply does not match the request.
     #[must_use]
     pub fn surprised(success: &Success) -> Self {
-        let text = format!("the node answered something else: {success:?}");
+        let text = format!("the node sent an unexpected reply: {success:?}");
         Self::new(exit::INTERNAL, "internal", text)
     }
 
-    /// Prints it on stderr, as JSON where asked.
+    /// Prints the failure to stderr, as JSON if requested.
     pub fn print(&self, json: bool) {
         if self.silent {
             return;
         }
         if json {
-            // Before it is encoded, so that the JSON stays whole.
+            // Redact before encoding, so that the JSON stays valid.
             let message = redact(&self.message);
             let error = json!({"code": self.code, "message": message, "leader": self.leader});
             say(json!({ "error": error }));
@@ -136,7 +136,7 @@ impl From<quorate_client::Error> for Failed {
                 Self::new(exit::UNREACHABLE, "unreachable", message)
             }
             Error::Unknown { session, id, reason } => {
-                // Without a session nobody keeps what became of it.
+                // Without a session the cluster does not record the write's outcome.
                 let ask = match session {
                     0 => "read the key before you write again".to_owned(),
                     _ => format!("`quorate session resolve {session}:{id}` finds out"),
@@ -150,7 +150,7 @@ impl From<quorate_client::Error> for Failed {
     }
 }
 
-/// Writes a warning to stderr, as a line of JSON where asked.
+/// Writes a warning to stderr, as a line of JSON if requested.
 pub fn warn(json: bool, message: &str) {
     if json {
         say(json!({"warning": {"message": redact(message)}}));
@@ -164,7 +164,7 @@ fn changes_layout(character: char) -> bool {
     matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Bytes for a terminal: printable text as it is, the rest as `\xNN`.
+/// Escapes bytes for a terminal: printable text is kept, and other bytes become `\xNN`.
 #[must_use]
 pub fn escape(bytes: &[u8]) -> String {
     let mut out = String::new();
@@ -190,10 +190,10 @@ pub fn escape(bytes: &[u8]) -> String {
     out
 }
 
-/// The bytes that an escaped text stands for.
+/// Decodes the escape sequences in `text`.
 ///
 /// # Errors
-/// What is wrong with it.
+/// If an escape sequence is invalid.
 pub fn unescape(text: &str) -> Result<Vec<u8>, Failed> {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text;
@@ -202,7 +202,9 @@ pub fn unescape(text: &str) -> Result<Vec<u8>, Failed> {
         let wrong = || {
             // The rest of the value may be a secret.
             let after: String = after.chars().take(3).collect();
-            Failed::usage(format!("\"\\{after}\" is no escape: \\xNN, \\n, \\r, \\t and \\\\ are"))
+            Failed::usage(format!(
+                "\"\\{after}\" is not a valid escape: use \\xNN, \\n, \\r, \\t or \\\\"
+            ))
         };
         let mut characters = after.chars();
         rest = match characters.next() {
@@ -237,7 +239,7 @@ pub fn unescape(text: &str) -> Result<Vec<u8>, Failed> {
 /// Writes a value to stdout: unchanged into a pipe, escaped and with a newline on a terminal.
 ///
 /// # Errors
-/// When stdout cannot be written.
+/// If stdout cannot be written.
 pub fn print_bytes(bytes: &[u8], raw: bool) -> Result<(), Failed> {
     let mut out = io::stdout().lock();
     let written = if out.is_terminal() && !raw {
@@ -251,7 +253,7 @@ pub fn print_bytes(bytes: &[u8], raw: bool) -> Result<(), Failed> {
 /// Writes a line to stdout.
 ///
 /// # Errors
-/// When stdout cannot be written.
+/// If stdout cannot be written.
 pub fn print_line(line: impl std::fmt::Display) -> Result<(), Failed> {
     writeln!(io::stdout().lock(), "{line}").or_else(unread_is_fine)
 }
@@ -259,7 +261,7 @@ pub fn print_line(line: impl std::fmt::Display) -> Result<(), Failed> {
 /// Writes a list: as one JSON value `{"NAME": [..]}`, or each element on a line of its own.
 ///
 /// # Errors
-/// As [`print_line`].
+/// The same as [`print_line`].
 pub fn print_list<T>(
     common: &Common,
     name: &str,
@@ -280,8 +282,8 @@ pub fn print_list<T>(
     print_line(json!({ name: all.collect::<Vec<_>>() }))
 }
 
-/// `| head` wants no more: the rest is dropped. What the command does and its exit code stay what
-/// they are; one that would print for ever asks [`is_read`].
+/// Ignores a broken pipe, as caused by `| head`. The remaining output is dropped, but the command's
+/// effect and exit code do not change. Commands that print forever must check [`is_read`].
 ///
 /// # Errors
 /// Any other error.
@@ -293,8 +295,8 @@ pub fn unread_is_fine(error: io::Error) -> Result<(), Failed> {
     Err(Failed::file("standard output", &error))
 }
 
-/// Whether stdout may still have a reader. The end of a pipe that nobody reads is in error, without
-/// a byte written (poll(2), `POLLERR`).
+/// Whether stdout may still have a reader. poll(2) reports `POLLERR` for a pipe without one, so
+/// nothing needs to be written to find out.
 #[must_use]
 pub fn is_read() -> bool {
     let stdout = io::stdout();
@@ -304,7 +306,7 @@ pub fn is_read() -> bool {
     poll(&mut asked, Some(&at_once)).is_err() || !asked[0].revents().intersects(gone)
 }
 
-/// `NAME` where the bytes are UTF-8, else `NAME_base64`.
+/// Inserts the bytes as `NAME` if they are valid UTF-8, and as `NAME_base64` otherwise.
 pub fn insert_bytes(map: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
     match std::str::from_utf8(bytes) {
         Ok(text) => map.insert(name.to_owned(), text.into()),

@@ -7,7 +7,7 @@ use clap::{Arg, ArgMatches, Command, FromArgMatches};
 use super::args::Cli;
 use super::output::warn;
 
-/// Parses the words, and warns of each time without a unit.
+/// Parses the arguments, and warns about each duration that has no unit.
 ///
 /// # Errors
 /// Wrong usage, or a request for help.
@@ -31,7 +31,7 @@ pub fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
     Ok(cli)
 }
 
-/// Every `--set`. clap drops those before a command's name where another one follows it.
+/// Collects every `--set`. If there is one after the command's name, clap drops those before it.
 fn overrides(words: &[OsString]) -> Vec<(String, String)> {
     let mut words = words.iter().filter_map(|word| word.to_str()).take_while(|word| *word != "--");
     let mut found = Vec::new();
@@ -44,8 +44,8 @@ fn overrides(words: &[OsString]) -> Vec<(String, String)> {
     found
 }
 
-/// Help shows no variable's value, which may be a secret. An empty variable names no file: Compose
-/// and systemd pass unset variables that way.
+/// Hides the values of environment variables in the help, since they may be secrets. Also ignores
+/// an empty variable for a file option, which is how Compose and systemd pass unset variables.
 fn with_variable_rules(command: Command) -> Command {
     let apply = |arg: Arg| {
         let Some(value) = arg.get_env().and_then(std::env::var_os) else { return arg };
@@ -61,7 +61,7 @@ fn has_value_name(arg: &Arg, value_name: &str) -> bool {
     arg.get_value_names().is_some_and(|names| names.iter().any(|name| name == value_name))
 }
 
-/// The times that were given without a unit. Zero is the same in every unit.
+/// The durations that were given without a unit, except zero, which needs none.
 fn bare_times(command: &Command, matches: &ArgMatches) -> Vec<u64> {
     let times = command.get_arguments().filter(|arg| has_value_name(arg, "TIME"));
     let words = times.filter_map(|arg| matches.get_raw(arg.get_id().as_str())).flatten();

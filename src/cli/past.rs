@@ -1,4 +1,4 @@
-//! `history` and `session resolve`: what became of a key, and of a write.
+//! `history`, `compact` and `session resolve`: commands about past changes and past writes.
 
 use quorate_client::{Error, Event, Watch, Watched};
 use quorate_core::wire::client::{Get, Op, Resolved, Success};
@@ -10,10 +10,10 @@ use super::output::{Failed, exit, print_line, print_list};
 use super::say::say;
 use super::watch;
 
-/// `history`: each change of a key that is still kept.
+/// Runs `quorate history`: prints each change of a key that is still in the history.
 ///
 /// # Errors
-/// As the requests'; exit code 1 where no change is kept.
+/// If a request fails. Exit code 1 if the key does not exist and has no changes in the history.
 pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> {
     let key = connect::key(&args.key, &args.escapes)?;
     let client = builder(common)?.sessionless(true).connect().await?;
@@ -44,11 +44,12 @@ pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> 
     }
     if changes.is_empty() {
         if entry.is_none() {
-            let text = format!("nothing is known of that key since revision {oldest}");
+            let text =
+                format!("that key does not exist and has no changes since revision {oldest}");
             return Err(Failed::new(exit::NO, "not_found", text));
         }
         say(format_args!(
-            "nothing has changed it since revision {oldest}, the oldest that is kept"
+            "the key has not changed since revision {oldest}, the oldest that is kept"
         ));
     }
     let as_json = |(revision, event): &(u64, Event)| watch::as_json(*revision, event);
@@ -56,10 +57,10 @@ pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> 
     print_list(common, "changes", &changes, as_json, in_words)
 }
 
-/// `compact`
+/// Runs `quorate compact`.
 ///
 /// # Errors
-/// As the request's.
+/// If the request fails.
 pub async fn compact(common: &Common, revision: u64) -> Result<(), Failed> {
     let client = builder(common)?.connect().await?;
     let answer = client.call(Op::Compact { revision }, None).await;
@@ -75,10 +76,11 @@ pub async fn compact(common: &Common, revision: u64) -> Result<(), Failed> {
     }
 }
 
-/// `session`
+/// Runs `quorate session`.
 ///
 /// # Errors
-/// As the request's; exit code 1 where the write was not executed or was refused, 64 where nobody knows.
+/// If the request fails. Exit code 1 if the write was not executed or was refused, and 64 if its
+/// outcome is no longer known.
 pub async fn session(common: &Common, command: &SessionCommand) -> Result<(), Failed> {
     let SessionCommand::Resolve { write: (session, id) } = *command;
     let client = builder(common)?.sessionless(true).connect().await?;
@@ -98,7 +100,7 @@ pub async fn session(common: &Common, command: &SessionCommand) -> Result<(), Fa
         }
         Resolved::Forgotten => {
             let text = "nobody knows any more whether it was executed: its answer was acknowledged, or its \
-                        session is gone. It will not be from now on";
+                        session is gone. It cannot be executed from now on";
             ("forgotten", None, text.to_owned())
         }
     };

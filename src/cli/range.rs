@@ -1,4 +1,4 @@
-//! `range` and `del --prefix`: the keys that lie together.
+//! `ls`, `range` and `del --prefix`: commands on ranges of keys.
 
 use std::io::{IsTerminal, Write};
 
@@ -16,10 +16,10 @@ use super::output::{
 };
 use super::say::say;
 
-/// `ls`
+/// Runs `quorate ls`.
 ///
 /// # Errors
-/// As [`range`].
+/// The same as [`range`].
 pub async fn list(common: &Common, args: &ListArgs) -> Result<(), Failed> {
     let range_args = RangeArgs {
         start: None,
@@ -36,10 +36,10 @@ pub async fn list(common: &Common, args: &ListArgs) -> Result<(), Failed> {
     range(common, &range_args).await
 }
 
-/// `range`
+/// Runs `quorate range`.
 ///
 /// # Errors
-/// As the requests'. That there are no such keys is no error.
+/// If a request fails. An empty range is not an error.
 pub async fn range(common: &Common, args: &RangeArgs) -> Result<(), Failed> {
     let bytes = |text: &Option<String>| match text {
         Some(text) => key(text, &args.escapes),
@@ -53,7 +53,7 @@ pub async fn range(common: &Common, args: &RangeArgs) -> Result<(), Failed> {
         (args.start.as_deref().and_then(|key| key.strip_suffix('*')), &args.end)
     {
         say(format_args!(
-            "a star stands for itself, and these are all keys from there on. What begins so: quorate range --prefix '{pattern}'"
+            "a star is not a wildcard, so this prints all keys from that key onward. For a prefix: quorate range --prefix '{pattern}'"
         ));
     }
     let consistency = match args.consistency {
@@ -80,7 +80,7 @@ pub async fn range(common: &Common, args: &RangeArgs) -> Result<(), Failed> {
     pages(common, args, &client, range).await
 }
 
-/// Prints all pages, which are of one revision.
+/// Prints all pages of a range, read at a single revision.
 async fn pages(
     common: &Common,
     args: &RangeArgs,
@@ -120,14 +120,14 @@ async fn pages(
         && !std::io::stdout().is_terminal()
     {
         say(format_args!(
-            "{unclear} of these keys and values hold tabs or line ends, so the lines do not tell where they end: \
-             `-o jsonl` does"
+            "{unclear} of these keys and values hold tabs or line ends, so the output is ambiguous: \
+             use `-o jsonl`"
         ));
     }
     Ok(())
 }
 
-/// Says so if the pages were not all of one revision.
+/// Prints a warning if the pages were read at different revisions.
 pub(super) fn warn_if_torn(common: &Common, pages: &Pages) {
     if pages.is_torn() && !common.quiet {
         say(format_args!(
@@ -138,13 +138,13 @@ pub(super) fn warn_if_torn(common: &Common, pages: &Pages) {
     }
 }
 
-/// Whether a line does not tell the key from the value, or ends too early.
+/// Whether a tab or line break in the entry makes its `KEY<tab>VALUE` line ambiguous.
 fn is_unclear(entry: &KeyValue, keys_only: bool) -> bool {
     let breaks = |bytes: &Bytes| bytes.iter().any(|byte| matches!(byte, b'\n' | b'\r'));
     breaks(&entry.key) || entry.key.contains(&b'\t') || (!keys_only && breaks(&entry.value))
 }
 
-/// Elements of a JSON array, of which there may be more.
+/// Prints one page of entries as elements of an open JSON array.
 fn print_elements(args: &RangeArgs, entries: &[KeyValue], are_first: bool) -> Result<(), Failed> {
     let mut text = String::new();
     for (at, entry) in entries.iter().enumerate() {
@@ -158,7 +158,7 @@ fn print_part(text: &str) -> Result<(), Failed> {
     std::io::stdout().lock().write_all(text.as_bytes()).or_else(unread_is_fine)
 }
 
-/// An entry as JSON; without a value where only keys were asked for.
+/// An entry as JSON, without its value if `keys_only` is set.
 fn entry_value(entry: &KeyValue, keys_only: bool) -> Value {
     let mut map = entry_json(entry);
     if keys_only {
@@ -178,10 +178,10 @@ fn print_entries(common: &Common, args: &RangeArgs, entries: &[KeyValue]) -> Res
     print_lines(entries, args.keys, common.output == Format::Raw)
 }
 
-/// A line each: the key, and behind a tab its value, as `import` reads them.
+/// Prints one `KEY<tab>VALUE` line per entry, in the format that `import` reads.
 ///
 /// # Errors
-/// When standard output cannot be written.
+/// If standard output cannot be written.
 pub fn print_lines(entries: &[KeyValue], keys_only: bool, raw: bool) -> Result<(), Failed> {
     let mut out = std::io::stdout().lock();
     let plain = raw || !out.is_terminal();
@@ -198,7 +198,7 @@ pub fn print_lines(entries: &[KeyValue], keys_only: bool, raw: bool) -> Result<(
     out.write_all(&lines).or_else(unread_is_fine)
 }
 
-/// Removes more keys than can be removed at once: a page after the other.
+/// Deletes a range page by page, when it is too large for a single request.
 async fn delete_in_parts(client: &Client, keys: KeyRange) -> Result<DeletedRange, Failed> {
     let page = Range { keys_only: true, ..Range::of(keys) };
     let mut all = DeletedRange { revision: 0, index: 0, deleted: 0 };
@@ -215,10 +215,10 @@ async fn delete_in_parts(client: &Client, keys: KeyRange) -> Result<DeletedRange
     }
 }
 
-/// `del --prefix`
+/// Runs `quorate del --prefix`.
 ///
 /// # Errors
-/// As the request's; exit code 1 where there was no such key, or somebody said no.
+/// If the request fails. Exit code 1 if no key matched, or the user declined.
 pub async fn delete_prefix(common: &Common, args: &DelArgs, prefix: &str) -> Result<(), Failed> {
     let prefix = key(prefix, &args.escapes)?;
     let keys = KeyRange::Prefix(prefix.clone());

@@ -1,5 +1,5 @@
-//! What `import` and `verify` read: the lines that `export` writes, JSON objects with `key` and `value`
-//! (or `key_base64` and `value_base64`), lines `KEY<tab>VALUE`, and what other stores export.
+//! Parses the input of `import` and `verify`: JSON objects with `key` and `value` (or `key_base64`
+//! and `value_base64`) as written by `export`, `KEY<tab>VALUE` lines, and etcd or Consul exports.
 
 mod cells;
 mod json;
@@ -23,16 +23,15 @@ use start::Form;
 use super::output::{Failed, escape, exit};
 use super::say::say;
 
-/// A line that is longer is none of ours: the longest value may have 64 MiB, and a byte of it six
-/// characters.
+/// The longest line to accept. A value has at most 64 MiB, and escaping can turn one byte into six.
 const LONGEST_BYTES: u64 = 512 << 20;
 
-/// One record.
+/// A key and its value, read from the input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its key.
+    /// The key.
     pub key: Bytes,
-    /// Its value.
+    /// The value.
     pub value: Bytes,
 }
 
@@ -44,11 +43,11 @@ pub struct Records {
     form: Text,
     cells: Cells,
     limits: Option<Limits>,
-    /// In which line the newest record began.
+    /// The line on which the latest record began.
     line: u64,
-    /// Remarks are for people, once.
+    /// Suppresses warnings, so that reading a file twice does not print them twice.
     quiet: bool,
-    /// Those that were made.
+    /// The warnings already printed.
     remarks: Vec<String>,
     origin: Origin,
     /// The next line that is not blank names the columns.
@@ -57,11 +56,11 @@ pub struct Records {
     all_encoded: Option<bool>,
     /// Bytes read so far.
     pub read: u64,
-    /// Bytes there are, where that is known.
+    /// The size of the input in bytes, if known.
     pub total: Option<u64>,
 }
 
-/// How the text is divided.
+/// The input, split into lines or into JSON objects.
 enum Text {
     Lines(Source),
     Objects(Objects),
@@ -71,7 +70,7 @@ impl Records {
     /// Opens a file, or `-` for standard input.
     ///
     /// # Errors
-    /// When it cannot be opened, or is of a kind that holds no records as text.
+    /// If the file cannot be opened, or has an unsupported format such as gzip or UTF-16.
     pub fn open(file: &str, cells: Cells) -> Result<Self, Failed> {
         let file = without_at(file);
         let (source, total): (Source, _) = if file == "-" {
@@ -123,13 +122,13 @@ impl Records {
         Self { skip_header: header, ..self }
     }
 
-    /// Makes no remarks.
+    /// Turns warnings off.
     #[must_use]
     pub fn silent(self) -> Self {
         Self { quiet: true, ..self }
     }
 
-    /// Records that a node with these limits would refuse are wrong from now on.
+    /// Rejects records that a node with these limits would refuse.
     #[must_use]
     pub fn within(self, limits: Limits) -> Self {
         Self { limits: Some(limits), ..self }
@@ -140,7 +139,7 @@ impl Records {
         Failed::new(exit::USAGE, "bad_record", text)
     }
 
-    /// Says what may be meant otherwise, once.
+    /// Prints a warning about suspicious input, unless it was printed before.
     fn remark(&mut self, what: &str) {
         if !self.quiet && !self.remarks.iter().any(|made| made == what) {
             self.remarks.push(what.to_owned());
@@ -165,7 +164,7 @@ impl Records {
         self.validate(read.map(|(record, _)| record))
     }
 
-    /// The next line without its end; `None` behind the last one.
+    /// Reads the next line without its newline. Returns `None` at the end of the input.
     fn next_line(&mut self) -> Result<Option<Vec<u8>>, Failed> {
         let Text::Lines(lines) = &mut self.form else { return Ok(None) };
         let mut line = Vec::new();
@@ -185,7 +184,7 @@ impl Records {
         Ok(Some(line))
     }
 
-    /// The record that begins with this line.
+    /// Parses the record that begins with this line.
     fn parse(&mut self, mut line: Vec<u8>) -> Result<Record, Failed> {
         let text = line.trim_ascii_start();
         if is_object(&line) {
@@ -211,7 +210,7 @@ impl Records {
         {
             let key = escape(&record.key);
             self.remark(&format!(
-                "\"{key}\" is taken for a record like the others: --header skips the line"
+                "\"{key}\" is treated as an ordinary record: --header skips the line"
             ));
         }
         if let (Ok(record), Cells::Undecided, false) = (&record, self.cells, self.quiet) {
@@ -221,7 +220,8 @@ impl Records {
     }
 }
 
-/// Consul's commands want an @ before a file's name. It counts where a file is called so.
+/// Strips the `@` that Consul's commands expect before a file name, unless the file really has that
+/// name.
 pub(super) fn without_at(file: &str) -> &str {
     let is_there = |name: &str| Path::new(name).exists();
     file.strip_prefix('@').filter(|name| !is_there(file) && is_there(name)).unwrap_or(file)
@@ -231,7 +231,8 @@ fn is_object(line: &[u8]) -> bool {
     line.starts_with(b"{") || line.trim_ascii_start().starts_with(b"{\"")
 }
 
-/// Nothing but spaces; a tab would stand between an empty key and an empty value.
+/// Whether a line has only spaces. A tab is not blank: it separates an empty key from an empty
+/// value.
 fn is_blank(line: &[u8]) -> bool {
     line.iter().all(|byte| matches!(byte, b' ' | b'\r'))
 }
@@ -256,7 +257,7 @@ impl Iterator for Records {
         let mut next = self.next_record();
         while matches!(&next, Some(Ok(record)) if is_line_key(&record.key)) {
             self.remark(
-                "places in the lines of locks, elections and queues are left out: without their \
+                "the entries of clients in line for locks, elections and queues are left out: without their \
                  owners they would block these for ever",
             );
             next = self.next_record();

@@ -1,4 +1,4 @@
-//! `recover`: the state in a file, out of what is left of a lost cluster.
+//! `recover`: makes a backup from the data directory of a node that survived its cluster.
 
 use quorate_core::kv::StateMachine;
 use quorate_core::kv::backup::Head;
@@ -13,11 +13,11 @@ use crate::store::aside;
 use crate::store::data_dir::DataDir;
 use crate::store::logs;
 
-/// `recover`: the checkpoint of a survivor and all of its log, also what was never committed: of
-/// two evils, to lose an acknowledged write is the greater.
+/// Runs `quorate recover`: applies the node's whole log to its checkpoint. This includes entries
+/// that may not have been committed, because losing an acknowledged write would be worse.
 ///
 /// # Errors
-/// When the directory is in use, damaged, or holds no state.
+/// If the directory is in use, damaged, or holds no state.
 pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     let data = DataDir::look(&args.from)
         .map_err(|error| Failed::new(error.exit_code(), "data_directory", error.to_string()))?;
@@ -41,7 +41,7 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     let from = state.applied();
     replay(&mut state, found).map_err(|base| {
         let text = format!(
-            "{} cannot be recovered: its checkpoint holds the state up to {}, and its log begins behind {base}. \
+            "{} cannot be recovered: its checkpoint holds the state up to {}, and its log begins after {base}. \
              Try another node's directory, or restore a backup",
             args.from.display(),
             state.position(),
@@ -68,8 +68,8 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     let to_stderr = out.is_stdout();
     write(common, (&args.out, out), state, &head)?;
     let from = format!(
-        "from node {}'s checkpoint and {entries} entries of its log. What other nodes acknowledged and this one \
-         never had is not in it; what it had and no quorum stored is",
+        "from node {}'s checkpoint and {entries} entries of its log. The backup lacks acknowledged writes that this node \
+         never received, and may include writes that no quorum stored",
         data.node()
     );
     line(to_stderr, from)?;
@@ -77,11 +77,11 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     line(to_stderr, format_args!("next: quorate restore {file} --config NEW.toml"))
 }
 
-/// Applies what the log holds behind the state, as a node that starts would judge the two: a log
-/// of a time before a snapshot was installed says nothing that the state does not hold.
+/// Applies the log entries after the state's index. As on node startup, a log that predates an
+/// installed snapshot is ignored.
 ///
 /// # Errors
-/// Where the log begins, if that is behind the state.
+/// Returns the log's base position if there is a gap between the state and the log.
 fn replay(state: &mut StateMachine, found: Recovered) -> Result<(), Position> {
     let boot = Boot {
         settled: found.settled,
@@ -130,7 +130,7 @@ mod tests {
         assert_eq!(state.applied(), Index(9));
     }
 
-    /// The snapshot is durable, and the log was not begun anew yet.
+    /// The node crashed after the snapshot became durable, but before its log was reset.
     #[test]
     fn a_log_older_than_an_installed_snapshot_is_not_replayed() {
         for last in [3, 8] {

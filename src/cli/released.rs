@@ -1,11 +1,11 @@
-//! The words that scripts written for version 0.1.0 use. Whatever is listed in `released.txt` stays.
+//! Checks that every released command and flag, as listed in `released.txt`, still exists.
 
 use clap::{ArgAction, Command, CommandFactory};
 
 use super::args::Cli;
 
-/// Each word, with what a script may rely on: its name, its place or its flags, how many values it
-/// takes, which ones, what it is by itself, and whether it must be there.
+/// Lists each command and argument with what scripts rely on: its names, how many values it takes,
+/// which values are allowed, and whether it is required.
 fn words(command: &Command, path: &str, into: &mut Vec<String>) {
     for arg in
         command.get_arguments().filter(|arg| !["help", "version"].contains(&arg.get_id().as_str()))

@@ -1,4 +1,4 @@
-//! `restore`: a backup becomes the data directories of a new cluster.
+//! `restore`: creates the data directories of a new cluster from a backup.
 
 use std::path::Path;
 
@@ -19,10 +19,10 @@ use crate::store::data_dir::{DataDir, DataDirError, Wanted};
 use crate::store::logs;
 use crate::store::restoring::{self, Restoring};
 
-/// `restore`
+/// Runs `quorate restore`.
 ///
 /// # Errors
-/// When the backup is damaged, a data directory is not empty, or the disk refuses.
+/// If the backup is damaged, a data directory is not empty, or a write fails.
 pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     let config = load(common)?;
     let mut nodes: Vec<&Node> = match args.id {
@@ -44,7 +44,7 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     let cluster = new_cluster_id(&config, &head, &state);
     let all_nodes = nodes.clone();
     if again {
-        // It was interrupted when some were finished, and a node may run there by now.
+        // Skip directories that the interrupted restore finished: a node may be using them by now.
         nodes.retain(|node| {
             let is_free = restoring::is_free(&node.data_dir).unwrap_or(false);
             is_free || !DataDir::is_of(&node.data_dir, &wanted(&config, node, cluster))
@@ -74,7 +74,8 @@ fn refused(error: &DataDirError) -> Failed {
     Failed::new(error.exit_code(), "data_directory", error.to_string())
 }
 
-/// Of another id than the cluster that the backup is of, and than any other restored from it.
+/// Derives an id that differs from the original cluster's, and from that of any restore with a
+/// different state or configuration.
 fn new_cluster_id(config: &Config, head: &Head, state: &StateMachine) -> u64 {
     let summary = state.summary();
     let salt = format!("{} {:x} {:x} {}", head.position, head.hash, summary.hash, summary.revision);
@@ -87,8 +88,7 @@ fn wanted(config: &Config, node: &Node, cluster_id: u64) -> Wanted {
     Wanted { cluster_name, cluster_id, node: node.id, joins: false }
 }
 
-/// Fills the directories of all these nodes, or leaves them without a state: a part of them must not
-/// start as a cluster.
+/// Fills either all of the nodes' directories or none, so that a subset cannot start as a cluster.
 fn fill_all(
     config: &Config,
     nodes: &[&Node],
@@ -101,7 +101,8 @@ fn fill_all(
         let data = restoring.open(&node.data_dir, &wanted(config, node, cluster));
         fill(config, node, data.map_err(|error| refused(&error))?, &state)?;
     }
-    // It may be large, and whoever ends this now should not wonder whether it was done.
+    // Freeing a large state is slow. Do it first, so that the command exits right after it finishes
+    // the restore and an interruption leaves no doubt.
     drop(state);
     restoring.finish().map_err(|error| nothing_restored(&error))
 }
@@ -110,7 +111,7 @@ fn nothing_restored(error: &dyn std::fmt::Display) -> Failed {
     Failed::new(exit::DISK, "disk", format!("disk error: {error}. Nothing was restored: try again"))
 }
 
-/// A node's directory as if it had just installed this state as a snapshot.
+/// Fills a node's directory as if the node had just installed this state as a snapshot.
 fn fill(
     config: &Config,
     node: &Node,

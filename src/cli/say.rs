@@ -1,12 +1,12 @@
-//! What is told on standard error: lines for people.
+//! Writes messages to standard error without ever panicking.
 //!
-//! Standard error may be closed, its disk full, its reader gone. `eprintln!` panics then, and a
-//! panic is the end of a command half done, or of a whole cluster (`cluster`). So every line of
-//! this program goes through [`say`]: what cannot be told is dropped, and all else goes on. Lints
-//! in `lib.rs` and `main.rs` keep the macros out.
+//! `eprintln!` panics if standard error is closed, its disk is full or its reader has exited. That
+//! would abort a command halfway, or stop every node of `quorate cluster`. All messages therefore
+//! go through [`say`], which drops what it cannot write. Lints in `lib.rs` and `main.rs` forbid the
+//! print macros.
 //!
-//! A reader that stands still is worse than none: whoever writes waits for it. The lines of nodes
-//! go through [`Lines`], which does not wait for long.
+//! A stalled reader would block the writer. Node logs therefore go through [`Lines`], which waits
+//! only briefly.
 //!
 //! Both remove secrets, so a message may quote whatever the user typed.
 
@@ -18,29 +18,29 @@ use quorate_net::secrets::redact;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
-/// How long a reader may stand still before lines are dropped.
+/// How long to wait for a stalled reader before dropping lines.
 const PATIENCE: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
 const AT_ONCE: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
-/// A pipe that has room takes so much without waiting (pipe(7), `PIPE_BUF`).
+/// The most bytes that a writable pipe accepts without blocking (`PIPE_BUF` in pipe(7)).
 const PIECE: usize = 4_096;
 
-/// Writes a line to standard error, or drops it.
+/// Writes a line to standard error, ignoring errors.
 pub fn say(line: impl Display) {
     ask(format_args!("{line}\n"));
 }
 
-/// Writes a question, whose answer is typed behind it, to standard error, or drops it.
+/// Writes a prompt without a newline to standard error, ignoring errors.
 pub fn ask(question: impl Display) {
-    // At once, so that lines of several processes do not run into each other.
+    // Use a single write, so that lines from several processes do not interleave.
     let text = redact(&question.to_string());
     let _ = io::stderr().lock().write_all(text.as_bytes());
 }
 
-/// Standard error for the lines of nodes. A node that waited for whoever reads them, a full pipe to a
-/// pager or a terminal that was stopped, would fall silent for its peers and clients.
+/// A writer for node logs that drops lines when standard error is blocked. Otherwise a full pipe or
+/// a suspended terminal would stop the node from answering its peers and clients.
 #[derive(Debug, Default)]
 pub struct Lines {
-    /// How many writes were dropped since the last one that was not.
+    /// How many writes were dropped since the last successful one.
     dropped: u64,
 }
 
@@ -50,11 +50,11 @@ impl Lines {
         let mut asked = [PollFd::new(&stderr, PollFlags::OUT)];
         let time = if self.dropped == 0 { PATIENCE } else { AT_ONCE };
         let ready = match poll(&mut asked, Some(&time)) {
-            // A signal ends the wait, most often the one to stop: nobody has read anything yet.
+            // A signal, usually SIGTERM, interrupted the wait. The pipe may still be full.
             Err(Errno::INTR) => poll(&mut asked, Some(&AT_ONCE)),
             ready => ready,
         };
-        // What is closed or broken keeps nobody waiting, either.
+        // Writing to a closed or broken descriptor does not block either.
         ready != Ok(0)
     }
 
@@ -92,7 +92,7 @@ impl Write for Lines {
     }
 }
 
-/// Colours where a terminal shows them and nobody said no (<https://no-color.org>).
+/// Enables colours on a capable terminal, unless `NO_COLOR` is set (<https://no-color.org>).
 #[must_use]
 pub fn style() -> WriteStyle {
     let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());

@@ -1,4 +1,4 @@
-//! `status`: every node, asked one by one, at the same time.
+//! `status`: queries all nodes concurrently and prints the cluster's health.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -20,18 +20,18 @@ mod survey;
 
 pub use survey::Survey;
 
-/// What one node answered.
+/// One node's answer to a status request.
 pub struct Answer {
-    /// Where it was asked.
+    /// The address that was queried.
     pub address: String,
-    /// Its status, or why there is none.
+    /// The node's status, or the reason that the request failed.
     pub status: Result<Box<Status>, String>,
     /// How long the answer took.
     pub took: Duration,
 }
 
 impl Answer {
-    /// Whether the node is there, and wants a token.
+    /// Whether the node is running but requires a token.
     #[must_use]
     pub fn wants_token(&self) -> bool {
         let wants = |why: &String| why.contains(ErrorCode::Unauthenticated.as_str());
@@ -39,10 +39,10 @@ impl Answer {
     }
 }
 
-/// Whether anything can be told of the nodes.
+/// Checks that a missing token is not the reason why no node returned its status.
 ///
 /// # Errors
-/// Where all that answer want a token: 77.
+/// Exit code 77 if all nodes that answer require a token.
 pub fn admitted(answers: &[Answer]) -> Result<(), Failed> {
     if answers.iter().any(|answer| answer.status.is_ok())
         || !answers.iter().any(Answer::wants_token)
@@ -53,7 +53,7 @@ pub fn admitted(answers: &[Answer]) -> Result<(), Failed> {
     Err(Failed::new(exit::NOT_PERMITTED, ErrorCode::Unauthenticated.as_str(), text))
 }
 
-/// Asks every address, all at once.
+/// Requests the status from all addresses concurrently.
 pub async fn ask_all(addresses: &[String], timeout: Duration) -> Vec<Answer> {
     let asked: Vec<_> =
         addresses.iter().map(|address| tokio::spawn(ask(address.clone(), timeout))).collect();
@@ -70,7 +70,7 @@ async fn ask(address: String, timeout: Duration) -> Answer {
     let started = Instant::now();
     let asking = async {
         let client = client().endpoint(&address).pinned(true).sessionless(true);
-        // A little less than the whole, so that the reason is told rather than the time.
+        // Expire before the outer timeout, so that the error names the actual cause.
         let client = client.deadline(timeout * 3 / 4);
         let client = client.connect().await?;
         let mut answer = client.call(Op::Status, None).await;
@@ -84,17 +84,17 @@ async fn ask(address: String, timeout: Duration) -> Answer {
     };
     let status = match tokio::time::timeout(timeout, asking).await {
         Ok(Ok(Success::Status(status))) => Ok(status),
-        Ok(Ok(_)) => Err("answered something else".to_owned()),
+        Ok(Ok(_)) => Err("sent an unexpected reply".to_owned()),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!("no answer within {} ms", timeout.as_millis())),
     };
     Answer { address, status, took: started.elapsed() }
 }
 
-/// `status`
+/// Runs `quorate status`.
 ///
 /// # Errors
-/// Exit code 69 where there is no leader or no quorum, 1 where the nodes are not one cluster.
+/// Exit code 69 without a leader or a quorum, and 1 if the nodes belong to different clusters.
 pub async fn status(common: &Common) -> Result<(), Failed> {
     let survey = Survey::take(common).await?;
     admitted(&survey.answers)?;
@@ -107,7 +107,8 @@ pub async fn status(common: &Common) -> Result<(), Failed> {
         Verdict::Healthy | Verdict::Degraded | Verdict::Unknown => Ok(()),
         Verdict::Split => survey.one_cluster(),
         Verdict::Stalled => {
-            let text = "fewer than a quorum of the voters are well, so writes wait: quorate doctor";
+            let text =
+                "fewer than a quorum of the voters are healthy, so writes wait: quorate doctor";
             Err(Failed::new(exit::UNREACHABLE, "no_quorum", text))
         }
         Verdict::NoLeader | Verdict::NoQuorum => {
@@ -118,14 +119,14 @@ pub async fn status(common: &Common) -> Result<(), Failed> {
     }
 }
 
-/// `status --watch`: again every second, until it is interrupted.
+/// Runs `quorate status --watch`: prints the status every second until interrupted.
 ///
 /// # Errors
-/// Only where nothing can be printed: a cluster that does not answer is what one watches for.
+/// If the output cannot be written or access is refused. An unreachable cluster is only reported.
 pub async fn watch(common: &Common) -> Result<(), Failed> {
     loop {
         if std::io::stdout().is_terminal() {
-            // To the top of an empty screen.
+            // Clear the screen and move the cursor to the top.
             print_line("\x1b[2J\x1b[H")?;
         }
         match status(common).await {
@@ -193,7 +194,7 @@ fn print_table(survey: &Survey) -> Result<(), Failed> {
     survey.outsiders().into_iter().try_for_each(print_line)
 }
 
-/// A node's role, with the word of `members` for a standby.
+/// A node's role. A standby is called "standby" rather than "learner", as in `quorate members`.
 #[must_use]
 pub fn role(status: &Status) -> &str {
     let listed = status.members.iter().find(|member| member.id.0 == status.node);
@@ -253,7 +254,7 @@ fn headline(survey: &Survey) -> String {
     }
 }
 
-/// Whether nodes at one applied index have one state.
+/// Describes the data's size, and whether nodes at the same applied index have the same state hash.
 fn hashes(answers: &[Answer]) -> String {
     let mut by_index: BTreeMap<u64, BTreeMap<&str, u64>> = BTreeMap::new();
     let statuses = || answers.iter().filter_map(|answer| answer.status.as_deref().ok());
@@ -293,7 +294,7 @@ fn warnings(survey: &Survey) -> Vec<String> {
     warnings
 }
 
-/// What a node's alarms mean, and what to do.
+/// Explains each of a node's alarms, with advice.
 #[must_use]
 pub fn alarms(status: &Status) -> Vec<String> {
     let has = |name: &str| status.alarms.iter().any(|alarm| alarm == name);

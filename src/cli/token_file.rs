@@ -13,15 +13,15 @@ use super::out_file::OutFile;
 use super::output::{Failed, exit, warn};
 use super::records::start::is_utf16;
 
-/// Far more than a token and what may surround it.
+/// The most bytes to read from a token file, far more than any token needs.
 const LONGEST_BYTES: u64 = 64 << 10;
 
-/// The token in a file.
+/// Reads the token from a file.
 pub(super) fn read(file: &Path) -> Result<String, Failed> {
     let name = file.display().to_string();
     let failed = |text: String| Failed::new(exit::CONFIG, "token", text);
     let unusable = |why: &str| {
-        failed(format!("the token's file {name}: {why}. It holds one token and nothing else"))
+        failed(format!("the token's file {name}: {why}. It must hold one token and nothing else"))
     };
     let mut bytes = Vec::new();
     let read = File::open(file).and_then(|file| file.take(LONGEST_BYTES).read_to_end(&mut bytes));
@@ -45,7 +45,7 @@ fn token_in(bytes: &[u8]) -> Result<&str, &'static str> {
     }
     let text = std::str::from_utf8(bytes).map_err(|_| "it is not text")?;
     let text = text.trim_start_matches('\u{feff}').trim();
-    // In quotes, as NAME=TOKEN, or in the JSON that `token create --json` prints.
+    // The token may be in quotes, in NAME=TOKEN, or in the JSON that `token create --json` prints.
     if let Some(token) = secrets::find_token(text)
         && !text.starts_with("qt_")
         && !text[..token.start].contains('#')
@@ -62,7 +62,8 @@ fn token_in(bytes: &[u8]) -> Result<&str, &'static str> {
     Ok(text)
 }
 
-/// Where a new token goes. It is opened first: a token that cannot be written is lost.
+/// The output for a new token. It is opened before the token is created, because a token that
+/// cannot be written is lost.
 pub(super) struct Destination {
     file: OutFile,
     name: String,
@@ -70,7 +71,7 @@ pub(super) struct Destination {
 }
 
 impl Destination {
-    /// The file of `--out`, or else standard output.
+    /// Opens the `--out` file, or else standard output.
     pub(super) fn open(common: &Common, out: Option<&Path>) -> Result<Self, Failed> {
         let name = out.map_or("standard output".to_owned(), |out| out.display().to_string());
         let file = OutFile::open(out.unwrap_or(Path::new("-")));
@@ -105,7 +106,7 @@ impl Destination {
     }
 }
 
-/// A shell creates the file of `> FILE` readable by everybody.
+/// Restricts a file to its owner. A shell's `> FILE` usually creates it world-readable.
 fn make_private(file: &File) -> io::Result<()> {
     let metadata = file.metadata()?;
     let mode = metadata.permissions().mode();

@@ -1,4 +1,4 @@
-//! `auth` and `token`: who may do what.
+//! `auth` and `token`: manage authentication and access tokens.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,10 +12,10 @@ use super::output::{Failed, escape, exit, insert_bytes, print_line, print_list, 
 use super::say::say;
 use super::token_file::Destination;
 
-/// `auth`
+/// Runs `quorate auth`.
 ///
 /// # Errors
-/// As the requests'; exit code 1 where tokens are asked for already.
+/// If a request fails. Exit code 1 if `init` finds authentication already on.
 pub async fn auth(common: &Common, command: &AuthCommand) -> Result<(), Failed> {
     let client = builder(common)?.connect().await?;
     match command {
@@ -31,7 +31,7 @@ pub async fn auth(common: &Common, command: &AuthCommand) -> Result<(), Failed> 
     }
 }
 
-/// The token is printed before anybody is asked for one.
+/// Creates and prints the first token, and only then turns authentication on.
 async fn init(
     common: &Common,
     client: &Client,
@@ -41,33 +41,33 @@ async fn init(
 ) -> Result<(), Failed> {
     let Tokens { mode, tokens } = client.tokens().await?;
     if mode != Mode::Off {
-        let text = "tokens are asked for already: `quorate token create` makes others";
+        let text = "tokens are already enabled: `quorate token create` creates more";
         return Err(Failed::new(exit::NO, "exists", text));
     }
     if tokens.iter().any(|token| token.name == name) {
         let text = format!(
             "there is a token \"{name}\" already. If you have it: quorate --token-file FILE auth mode require. If not: \
-             quorate token revoke {name}, and this again"
+             quorate token revoke {name}, then run this command again"
         );
         return Err(Failed::new(exit::NO, "exists", text));
     }
     let secret = client.create_token(name, Grant::all(), None).await?;
     out.write(name, &secret)?;
-    // Whoever shows none is not answered any more.
+    // Use the new token, since a client without one would not get the reply.
     let client = builder(common)?.token(secret).connect().await?;
     client.set_access(if accept { Mode::Accept } else { Mode::Require }).await?;
     if !common.quiet {
         say(
-            "this is the only time that it is shown. Commands find it by --token-file or QUORATE_TOKEN_FILE",
+            "this is the only time that the token is shown. Pass it to commands with --token-file or QUORATE_TOKEN_FILE",
         );
     }
     Ok(())
 }
 
-/// `token`
+/// Runs `quorate token`.
 ///
 /// # Errors
-/// As the requests'; exit code 1 where there is no such token.
+/// If a request fails. Exit code 1 if there is no such token.
 pub async fn token(common: &Common, command: &TokenCommand) -> Result<(), Failed> {
     let client = builder(common)?.connect().await?;
     match command {
@@ -96,7 +96,7 @@ async fn create(common: &Common, client: &Client, args: &CreateArgs) -> Result<(
     let grant = Grant { role: args.role, prefixes };
     let end = args.ttl.map(|ttl| SystemTime::now().checked_add(Duration::from_millis(ttl)));
     let ends_at = match end {
-        Some(None) => return Err(Failed::usage("--ttl is longer than the clock can tell")),
+        Some(None) => return Err(Failed::usage("--ttl is longer than the clock can represent")),
         Some(end) => end,
         None => None,
     };
@@ -105,7 +105,7 @@ async fn create(common: &Common, client: &Client, args: &CreateArgs) -> Result<(
     out.write(&args.name, &secret)
 }
 
-/// What in a prefix is taken literally, and was probably not meant so.
+/// Describes a character in a prefix that is taken literally but is probably a mistake.
 fn doubt(prefix: &str) -> Option<&'static str> {
     Some(match prefix {
         _ if prefix.contains('*') => "a star is not a wildcard",
@@ -118,7 +118,8 @@ fn doubt(prefix: &str) -> Option<&'static str> {
     })
 }
 
-/// An empty one is a variable that was not set, and would stand for all keys.
+/// Decodes the prefixes. An empty one is refused: it is probably an unset shell variable, and would
+/// grant access to all keys.
 fn prefixes(words: &[String], escapes: &Escapes) -> Result<Vec<Bytes>, Failed> {
     if words.iter().any(String::is_empty) {
         return Err(Failed::usage("--prefix is empty: leave it out for all keys"));

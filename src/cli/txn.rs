@@ -1,4 +1,4 @@
-//! `txn`: a transaction from a file.
+//! `txn`: runs a transaction read from a file.
 
 mod json;
 mod parse;
@@ -11,14 +11,14 @@ use super::connect::{builder, read_bounded};
 use super::output::{Failed, entry_json, exit, print_bytes, print_line};
 use super::records::without_at;
 
-/// Longer than the text of any transaction that a node accepts.
+/// The most input to read. This exceeds any transaction that a node accepts.
 const LONGEST_BYTES: u64 = 512 << 20;
 
-/// `txn`
+/// Runs `quorate txn`.
 ///
 /// # Errors
-/// As the request's, and where the file holds no transaction; exit code 1 where a condition did not
-/// hold, also if that made something else be done.
+/// If the file is not a valid transaction, or the request fails. Exit code 1 if a condition did not
+/// hold, even though the failure branch was executed.
 pub async fn txn(common: &Common, args: &TxnArgs) -> Result<(), Failed> {
     let text = match without_at(&args.file) {
         "-" => read_bounded(std::io::stdin().lock(), LONGEST_BYTES)
@@ -30,9 +30,9 @@ pub async fn txn(common: &Common, args: &TxnArgs) -> Result<(), Failed> {
     if text.len() as u64 > LONGEST_BYTES {
         return Err(Failed::usage(format!("the transaction has more than {LONGEST_BYTES} bytes")));
     }
-    // Its conditions would hold, whatever they should have been.
+    // An empty transaction would succeed, which would hide that the input is missing.
     if text.trim_ascii().is_empty() {
-        return Err(Failed::usage("there is no transaction: what was read is empty"));
+        return Err(Failed::usage("there is no transaction: the input is empty"));
     }
     let transaction = parse::transaction(&text)?;
     let client = builder(common)?.connect().await?;
@@ -56,7 +56,7 @@ pub async fn txn(common: &Common, args: &TxnArgs) -> Result<(), Failed> {
     if common.json() {
         return Err(Failed::silent(exit::NO));
     }
-    let text = "a condition did not hold: what is asked for in that case was done";
+    let text = "a condition did not hold: the failure branch was executed";
     Err(Failed::new(exit::NO, "condition_false", text))
 }
 
@@ -86,12 +86,12 @@ fn rows(outer: &str, results: &[Success]) -> Vec<Value> {
     all
 }
 
-/// What the command for a single operation prints.
+/// Prints an operation's result as the corresponding standalone command would.
 fn print_result(result: &Success) -> Result<(), Failed> {
     match result {
         Success::Get { entry: Some(entry), .. } => {
             print_bytes(&entry.value, false)?;
-            // On a terminal each is a line anyway.
+            // On a terminal, `print_bytes` has already added a newline.
             if std::io::IsTerminal::is_terminal(&std::io::stdout()) {
                 Ok(())
             } else {

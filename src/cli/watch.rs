@@ -1,4 +1,4 @@
-//! `watch`: what becomes of keys, a line or a command for each event.
+//! `watch`: prints a line or runs a command for each change to the watched keys.
 
 use std::ffi::OsStr;
 use std::io::Write;
@@ -13,15 +13,15 @@ use super::args::{Common, WatchArgs};
 use super::connect::{self, builder};
 use super::output::{Failed, escape, insert_bytes, is_read, print_line};
 
-/// How often the newest revision is asked for where the watch is to end at one.
+/// How often the node reports its revision when `--until-revision` is set.
 const PROGRESS_MS: u64 = 200;
-/// A longer value is no environment variable; Linux takes no more than 128 KiB.
+/// The largest value to pass in an environment variable. Linux allows at most 128 KiB.
 const VARIABLE_BYTES: usize = 64 << 10;
 
-/// `watch`
+/// Runs `quorate watch`.
 ///
 /// # Errors
-/// When no node begins the watch in time, the events are not kept any more, or a command fails.
+/// If no node starts the watch in time, the events have been compacted, or the command fails.
 pub async fn watch(common: &Common, args: &WatchArgs) -> Result<(), Failed> {
     let word = |text: &String| connect::key(text, &args.escapes);
     let keys = match (&args.key, &args.prefix) {
@@ -61,7 +61,7 @@ pub async fn watch(common: &Common, args: &WatchArgs) -> Result<(), Failed> {
     }
 }
 
-/// Shows the keys as they were at one revision, and gives the watch that goes on after it.
+/// Shows the existing keys at one revision, and returns a watch that continues from there.
 async fn present(
     common: &Common,
     args: &WatchArgs,
@@ -93,14 +93,14 @@ async fn show(
     event: Event,
 ) -> Result<(), Failed> {
     if let Some(command) = args.exec.clone() {
-        // The connection goes on meanwhile.
+        // Run on another thread to keep the connection alive.
         let run = tokio::task::spawn_blocking(move || execute(&command, revision, &event));
         return run.await.unwrap_or_else(|error| Err(Failed::file("the command", &error.into())));
     }
     print(common.json(), revision, &event)
 }
 
-/// An event as a line.
+/// Prints an event as one line.
 fn print(json: bool, revision: u64, event: &Event) -> Result<(), Failed> {
     if json {
         return print_line(as_json(revision, event));
@@ -108,7 +108,7 @@ fn print(json: bool, revision: u64, event: &Event) -> Result<(), Failed> {
     print_line(in_words(revision, event))
 }
 
-/// The revision, what became of the key, the key, and its value if it has one.
+/// Formats an event as tab-separated revision, kind, key and, for a put, value.
 #[must_use]
 pub fn in_words(revision: u64, event: &Event) -> String {
     let kind = event.kind.as_str();
@@ -119,8 +119,8 @@ pub fn in_words(revision: u64, event: &Event) -> String {
     }
 }
 
-/// `{"revision", "kind", "key", "value", "previous"}`; `value` only of a put, `previous` null where
-/// there was none, and absent where it is too long to be told.
+/// Formats an event as `{"revision", "kind", "key", "value", "previous"}`. Only a put has `value`.
+/// `previous` is null if the key did not exist, and absent if it was too long to send.
 #[must_use]
 pub fn as_json(revision: u64, event: &Event) -> Value {
     let mut map = Map::new();
@@ -138,7 +138,8 @@ pub fn as_json(revision: u64, event: &Event) -> Value {
     map.into()
 }
 
-/// Runs the command. The value is also its standard input, where any bytes are possible.
+/// Runs the command for an event. The value is also passed on standard input, which allows any
+/// bytes.
 fn execute(command: &str, revision: u64, event: &Event) -> Result<(), Failed> {
     let failed = |error| Failed::file("the command", &error);
     let mut shell = Command::new("sh");
@@ -154,14 +155,15 @@ fn execute(command: &str, revision: u64, event: &Event) -> Result<(), Failed> {
     }
     let mut child = shell.spawn().map_err(failed)?;
     if let Some(mut input) = child.stdin.take() {
-        // A command need not read it.
+        // The command may exit without reading its input.
         let _ = input.write_all(&event.entry.value);
     }
     let status = child.wait().map_err(failed)?;
     if status.success() {
         return Ok(());
     }
-    let text = format!("the command ended with {status} at revision {revision}: go on with --from");
+    let text =
+        format!("the command ended with {status} at revision {revision}: resume with --from");
     Err(Failed::new(status.code().unwrap_or(super::output::exit::INTERNAL), "command", text))
 }
 

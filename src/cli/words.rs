@@ -1,19 +1,19 @@
-//! Values that begin with a dash, as the command line has them.
+//! Parsers for argument values: durations, ids, and values that begin with a dash.
 //!
-//! `quorate put motd "-- closed --"`, or a certificate: clap takes each word that begins with a dash for
-//! a flag, and repeats it in its message. No flag has a space in its name or three dashes before it: such
-//! words are values, and go through clap behind a mark that no argument can hold (execve(2) ends them at a
-//! zero byte).
+//! clap treats any argument with a leading dash as a flag and quotes it in its error, as for
+//! `quorate put motd "-- closed --"` or a certificate. No flag contains a space or starts with
+//! three dashes, so such arguments must be values. They pass through clap with a zero byte in
+//! front, which no real argument can contain (execve(2)).
 
 use std::convert::Infallible;
 use std::ffi::OsString;
 
 const MARK: char = '\0';
 
-/// Commands whose words are users' values.
+/// The commands that take arbitrary user data as arguments.
 const WITH_VALUES: [&str; 4] = ["put", "set", "append", "cas"];
 
-/// The words of the command line with values marked; and whether the command takes values.
+/// Marks the arguments that only look like flags. Also returns whether the command takes values.
 #[must_use]
 pub fn marked(words: impl Iterator<Item = OsString>) -> (Vec<OsString>, bool) {
     let mut takes_values = false;
@@ -32,24 +32,24 @@ pub fn marked(words: impl Iterator<Item = OsString>) -> (Vec<OsString>, bool) {
     (marked, takes_values)
 }
 
-/// Whether a word that begins with a dash can be no flag.
+/// Whether an argument begins with a dash but cannot be a flag.
 fn is_value(word: &str) -> bool {
     let name = word.split_once('=').map_or(word, |(name, _)| name);
     word.starts_with("---") || (word.starts_with('-') && name.contains(char::is_whitespace))
 }
 
-/// A word as it was typed.
+/// Removes the mark, returning the argument as it was typed.
 pub(super) fn typed(word: &str) -> Result<String, Infallible> {
     Ok(word.strip_prefix(MARK).unwrap_or(word).to_owned())
 }
 
-/// The id of a node, `3` or `n3` as all outputs have it.
+/// Parses a node id: `3`, or `n3` as commands print it.
 pub(super) fn node_id(word: &str) -> Result<u64, String> {
     let digits = word.strip_prefix('n').unwrap_or(word);
     digits.parse().map_err(|_| "write a node's number, as in 3 or n3".to_owned())
 }
 
-/// A time in milliseconds: `10s`, `5m`, `2h`, `1d`, `250ms` or `250`.
+/// Parses a duration into milliseconds: `10s`, `5m`, `2h`, `1d`, `250ms` or `250`.
 pub(super) fn milliseconds(word: &str) -> Result<u64, String> {
     let digits = word.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
     let scale = match word.strip_prefix(digits) {
@@ -65,12 +65,12 @@ pub(super) fn milliseconds(word: &str) -> Result<u64, String> {
     time.ok_or_else(|| "write a time such as 250ms, 10s, 5m, 2h or 1d".to_owned())
 }
 
-/// The same, or 0 for not at all.
+/// Like [`milliseconds`], but also accepts zero.
 pub(super) fn waiting(word: &str) -> Result<u64, String> {
     if matches!(word, "0" | "0ms" | "0s" | "0m" | "0h" | "0d") { Ok(0) } else { milliseconds(word) }
 }
 
-/// A write: its session and its id there, `SESSION:ID`.
+/// Parses `SESSION:ID`, which identifies a write.
 pub(super) fn write_id(word: &str) -> Result<(u64, u64), String> {
     let numbers = word
         .split_once(':')

@@ -70,7 +70,8 @@ The same transaction as JSON, with the protocol's field names (use NAME_base64 f
 
     {"compare": [{"key": "lock", "target": "value", "op": "=", "value": "free"},
                  {"key": "config/a", "target": "mod_revision", "op": ">", "mod_revision": 7}],
-     "success": [{"put": {"key": "lock", "value": "mine\n"}}, {"delete_range": {"prefix": "old/"}}],
+     "success": [{"put": {"key": "lock", "value": "mine\n"}},
+                 {"delete_range": {"prefix": "old/"}}],
      "failure": [{"get": {"key": "lock"}}]}
 
 The exit code is 1 if a condition did not hold."#;

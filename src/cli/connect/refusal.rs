@@ -1,14 +1,14 @@
-//! Keeps the reason that a node gives when it refuses an HTTP request. ureq's own error for a status
-//! has the number only.
+//! Preserves the reason that a node gives for refusing an HTTP request. ureq's own error contains
+//! only the status code.
 
 use ureq::http::{Request, Response};
 use ureq::middleware::MiddlewareNext;
 use ureq::{Body, Error, SendBody};
 
-/// The most that is read of a refusal.
+/// The most bytes to read from an error response.
 const BODY_BYTES: u64 = 16 << 10;
 
-/// A refusal in the node's words.
+/// An HTTP error status with the node's message.
 #[derive(Debug, thiserror::Error)]
 #[error("{message} (HTTP {status})")]
 pub(crate) struct Refusal {
@@ -24,7 +24,7 @@ impl Refusal {
     }
 }
 
-/// Middleware that turns a status of 400 or more into an error, with the node's message if it has one.
+/// Middleware that turns a status of 400 or more into an error with the node's message, if any.
 pub(super) fn keep_reason(
     request: Request<SendBody<'_>>,
     next: MiddlewareNext<'_>,

@@ -17,12 +17,12 @@ const RECOVER: &str = "If a majority of the disks is lost for good, and not just
     here: stop the node with the longest log, keep its directory, and run quorate recover --from \
     DIRECTORY --out FILE, then quorate restore FILE";
 
-const MTU: &str = "where small messages arrive and large ones do not, look at the MTU";
+const MTU: &str = "if small messages arrive and large ones do not, check the MTU";
 
-/// `doctor`
+/// Runs `quorate doctor`.
 ///
 /// # Errors
-/// 69 where there is no leader or no quorum, 1 where something else is wrong.
+/// Exit code 69 without a leader or a quorum, and 1 for any other problem.
 pub async fn cluster(common: &Common) -> Result<(), Failed> {
     let survey = Survey::take(common).await?;
     admitted(&survey.answers)?;
@@ -83,7 +83,8 @@ async fn problems(common: &Common, survey: &Survey) -> Result<Vec<String>, Faile
     Ok(problems)
 }
 
-/// `named`: the endpoints that the user expects to reach.
+/// Describes a member's problem, if any. `named` lists the endpoints that the user expects to
+/// reach.
 fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<String> {
     let MemberInfo { id, client, peer, .. } = &it.member;
     let own = survey.report_of(*id);
@@ -117,12 +118,13 @@ fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<Str
         Condition::NeedsSnapshot if it.votes => Some(format!(
             "n{id} does not count until it has its snapshot: quorate status shows the progress; {MTU}"
         )),
-        // A learner begins with a snapshot, and a disk that hangs is among the node's alarms.
+        // A new learner normally needs a snapshot, and a hung disk is reported as an alarm.
         Condition::NeedsSnapshot | Condition::DiskHangs => None,
     }
 }
 
-/// What the log of a node without contact suggests. Older versions show another life only so.
+/// Compares a disconnected node's log with the leader's. With older versions, a longer log is the
+/// only sign that the other nodes started over with empty disks.
 fn compare_logs(own: &Status, leader: &Status) -> String {
     match leader.last_index.checked_sub(own.last_index) {
         Some(0) => String::new(),
@@ -155,7 +157,7 @@ fn of_quorum(survey: &Survey) -> Option<String> {
     }
 }
 
-/// What to run for members that have moved, by the configuration that is of this cluster.
+/// Suggests commands for members whose addresses changed, if the configuration is for this cluster.
 async fn moves(common: &Common, survey: &Survey) -> Vec<String> {
     let Some(config) = found_config(common) else { return vec![] };
     if !survey.reports().any(|report| report.cluster == config.cluster.name) {
@@ -168,7 +170,7 @@ async fn moves(common: &Common, survey: &Survey) -> Vec<String> {
     }
     vec![format!(
         "the nodes have moved: write their new addresses in the [[node]] list that each of them reads, \
-         and start them again. They find each other by it; then tell the cluster: {}",
+         and start them again. Once they have found each other, update the member list: {}",
         commands.join("; ")
     )]
 }

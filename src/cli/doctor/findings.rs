@@ -1,4 +1,4 @@
-//! What `doctor` has found, as text or as JSON.
+//! Collects and prints the findings of `doctor`, as text or JSON.
 
 use std::fmt::Display;
 
@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 use crate::cli::args::Common;
 use crate::cli::output::{Failed, print_line};
 
-/// Text is printed as it comes, JSON as one object at the end.
+/// The findings so far. Text is printed immediately; JSON is printed as one object at the end.
 pub(super) struct Findings {
     json: bool,
     notes: Vec<String>,
-    /// What is wrong, each with what to do.
+    /// The problems found, each with advice.
     pub(super) problems: Vec<String>,
 }
 
@@ -20,7 +20,7 @@ impl Findings {
         Self { json: common.json(), notes: vec![], problems: vec![] }
     }
 
-    /// Something that was seen, good or bad.
+    /// Records an observation, which need not be a problem.
     pub(super) fn note(&mut self, line: impl Display) -> Result<(), Failed> {
         if !self.json {
             return print_line(line);
@@ -29,7 +29,8 @@ impl Findings {
         Ok(())
     }
 
-    /// Ends with `code` where there are problems. `details` is an object, for JSON only.
+    /// Prints the result, and fails with `code` if there are problems. `details` holds extra JSON
+    /// fields.
     pub(super) fn finish(self, mut details: Value, fine: &str, code: i32) -> Result<(), Failed> {
         let ok = self.problems.is_empty();
         if self.json {

@@ -1,4 +1,4 @@
-//! Members that are where the configuration has them, and not where the members' list does.
+//! Finds members that listen at their configured address instead of the one in the member list.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use tokio::time::timeout;
 
 use crate::config::{Config, Node};
 
-/// How long an address may take to be connected.
+/// The timeout for connecting to an address.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// What to run for each member that has moved. A file that was not kept up has old addresses, too: so
-/// only an address that nobody listens on any more is given up, and only for one that answers.
+/// Suggests a command for each member that has moved. The configuration itself may be out of date,
+/// so a member counts as moved only if its listed address is dead and its configured one answers.
 pub(super) async fn moved(config: &Config, members: &[MemberInfo]) -> Vec<String> {
     let node = |member: &MemberInfo| config.nodes.iter().find(|node| node.id == member.id);
     let known = members.iter().filter_map(|member| Some((member, node(member)?)));

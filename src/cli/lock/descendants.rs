@@ -1,4 +1,4 @@
-//! The processes that a job has started, in whatever process group or session. Only Linux can list them.
+//! Finds the processes that a job has started, in any process group or session. Linux only.
 
 use std::collections::HashMap;
 use std::fs;
@@ -15,15 +15,16 @@ pub(super) struct Process {
     started: u64,
 }
 
-/// The descendants that this process gets from now on.
+/// Tracks the descendants that this process gains after this value is created.
 pub(super) struct Descendants {
-    /// Not the job's: a shell started them before it became this program, as for `2> >(tee log)`.
+    /// Children that do not belong to the job: the shell started them before exec, as for `2> >(tee
+    /// log)`.
     earlier: Vec<Process>,
 }
 
 impl Descendants {
-    /// Makes this process the parent of orphans below it, which could not be found otherwise. The caller
-    /// has to reap them.
+    /// Makes this process adopt its orphaned descendants, which could not be found otherwise. The
+    /// caller must reap them.
     pub(super) fn track() -> Self {
         #[cfg(target_os = "linux")]
         if let Err(error) = rustix::process::set_child_subreaper(Some(getpid())) {
@@ -32,7 +33,7 @@ impl Descendants {
         Self { earlier: Self { earlier: Vec::new() }.list() }
     }
 
-    /// Parents come before their children.
+    /// Lists the job's processes, parents before their children.
     pub(super) fn list(&self) -> Vec<Process> {
         let mut children: HashMap<Pid, Vec<Process>> = HashMap::new();
         for process in processes().into_iter().filter(|process| !self.is_earlier(process)) {
@@ -54,7 +55,7 @@ impl Descendants {
 }
 
 fn processes() -> Vec<Process> {
-    // In the /proc of another namespace, the ids mean other processes.
+    // If /proc belongs to another PID namespace, its ids refer to other processes.
     let own = std::process::id().to_string();
     if !fs::read_link("/proc/self").is_ok_and(|link| link.as_os_str() == own.as_str()) {
         return Vec::new();

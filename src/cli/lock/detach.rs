@@ -1,8 +1,9 @@
 //! Starts a job in a process group of its own, without a controlling terminal.
 //!
-//! A terminal stops a background group that reads it or changes its settings, and the lock would be held
-//! for ever. In a session of its own the job cannot open `/dev/tty`, and says so. Safe Rust cannot call
-//! setsid(2) between fork and exec, so this program starts itself under another name to do it.
+//! A terminal suspends a background process group that reads from it or changes its settings, and a
+//! suspended job would hold the lock forever. In its own session the job gets an error from
+//! `/dev/tty` instead. Safe Rust cannot call setsid(2) between fork and exec, so this program
+//! starts itself under another name to make that call.
 
 use std::fs::File;
 use std::io::{self, IsTerminal};
@@ -12,10 +13,10 @@ use std::process::{Command, Stdio};
 
 use crate::cli::output::Failed;
 
-/// The name under which this program only becomes the job.
+/// When started under this name, the program only calls setsid(2) and executes the job.
 const NAME: &str = "quorate-lock-job";
 
-/// A command whose process leads a process group.
+/// Builds a command that runs `program` as the leader of a new process group.
 pub(super) fn command(program: &str) -> io::Result<Command> {
     let mut command;
     if File::open("/dev/tty").is_ok() {
@@ -33,7 +34,7 @@ pub(super) fn command(program: &str) -> io::Result<Command> {
     Ok(command)
 }
 
-/// Replaces this process by a job, if `quorate lock` started it for that. Returns at once otherwise.
+/// Replaces this process with a job, if `quorate lock` started it for that. Otherwise returns.
 pub fn become_job_if_asked() {
     let mut words = std::env::args_os();
     let Some(program) = words.next().filter(|name| name == NAME).and_then(|_| words.next()) else {

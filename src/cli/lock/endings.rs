@@ -1,4 +1,5 @@
-//! The signals that would end this process, and leave its place in the line or its job without a lock.
+//! Catches the signals that would terminate `lock` or `elect`. An uncaught one would leave an entry
+//! in the lock's queue, or leave the job running without the lock.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -9,14 +10,14 @@ use signal_hook::consts::{
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Requests to stop. They count even after a shell's `&`, which starts commands with two of them ignored.
+/// Stop signals that are always handled, even though a shell's `&` sets two of them to be ignored.
 const ALWAYS: [i32; 3] = [SIGINT, SIGQUIT, SIGTERM];
 
-/// These count unless the process was started to ignore them, as by `nohup`.
+/// Signals that are handled unless the process started with them ignored, as under `nohup`.
 const OTHERS: [i32; 9] =
     [SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGXCPU, SIGXFSZ, SIGABRT];
 
-/// One listener from the first request to the release, so that no signal falls between two steps.
+/// Signal listeners that live from the first request until the release, so no signal is missed.
 pub(super) struct Endings(Vec<(i32, Signal)>);
 
 impl Endings {
@@ -29,7 +30,7 @@ impl Endings {
         Self(ALWAYS.into_iter().chain(others).filter_map(listen).collect())
     }
 
-    /// The number of the next signal.
+    /// Waits for the next signal and returns its number.
     pub(super) async fn next(&mut self) -> i32 {
         poll_fn(|context| {
             let mut all = self.0.iter_mut();

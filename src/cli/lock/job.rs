@@ -1,4 +1,5 @@
-//! Runs a command under a lock, and ends it with all that it started before the lock can pass on.
+//! Runs a command under a lock. Terminates the command and its descendants before another client
+//! can get the lock.
 
 use std::io;
 use std::time::Duration;
@@ -17,17 +18,17 @@ use super::{detach, lost};
 use crate::cli::output::{Failed, escape, exit};
 use crate::cli::say::say;
 
-/// How long the rest of an interrupted job may clean up after its command has ended.
+/// How long an interrupted job's remaining processes get to clean up after its main process exits.
 const CLEANUP: Duration = Duration::from_secs(5);
 
-/// How long killed processes are waited for. Those of another user cannot be killed.
+/// How long to wait for killed processes. Processes of another user cannot be killed.
 const KILLING: Duration = Duration::from_secs(2);
 
-/// How often it is checked whether all processes have ended.
+/// How often to check whether all processes have exited.
 const POLL: Duration = Duration::from_millis(10);
 
-/// Runs the command. When the lock counts as lost the job is asked to end, and it is killed halfway
-/// between that and the end of the lease.
+/// Runs the command. If the lock is considered lost, the job gets SIGTERM, and then SIGKILL halfway
+/// to the lease's expiry.
 pub(super) async fn run(
     held: &Held,
     endings: &mut Endings,
@@ -48,17 +49,18 @@ pub(super) async fn run(
 }
 
 struct Job {
-    /// The command's process, and its group.
+    /// The id of the job's main process, which is also its process group's id.
     leader: Pid,
     descendants: Descendants,
     child_ended: unix::Signal,
-    /// Whether it was sent SIGTERM.
+    /// Whether the job has been sent SIGTERM.
     is_ending: bool,
 }
 
 impl Job {
     fn start(held: &Held, program: &str, words: &[String]) -> io::Result<Self> {
-        // These would stop this process while the job goes on. Tokio's handler stays for good.
+        // These signals would suspend this process while the job keeps running. Tokio's handler
+        // stays installed after the drop.
         for stop in [Signal::TSTP, Signal::TTIN] {
             drop(unix::signal(SignalKind::from_raw(stop.as_raw()))?);
         }
@@ -72,7 +74,8 @@ impl Job {
         Ok(Self { leader, descendants, child_ended, is_ending: false })
     }
 
-    /// Passes signals on until the command ends. If it was interrupted, nothing that it started is left.
+    /// Forwards signals until the command exits. If it was interrupted, also terminates its
+    /// descendants.
     async fn finish(&mut self, endings: &mut Endings) -> WaitStatus {
         let mut hung_up = false;
         let status = loop {
@@ -95,7 +98,7 @@ impl Job {
 
     fn pass_on(&mut self, number: i32) {
         match Signal::from_named_raw(number) {
-            // Their meaning is the command's own, and they would end its helpers.
+            // Only the main process knows what these mean; they would terminate its children.
             Some(signal @ (Signal::USR1 | Signal::USR2)) => {
                 let _ = kill_process(self.leader, signal);
             }
@@ -110,7 +113,7 @@ impl Job {
         self.send(&[Signal::TERM, Signal::CONT]);
     }
 
-    /// Asks all processes to end, and kills those that are left after that time.
+    /// Sends SIGTERM to all of the job's processes, and kills those still running after `time`.
     async fn end(&mut self, time: Duration) {
         let ended = async {
             if !self.is_ending {
@@ -134,7 +137,7 @@ impl Job {
         }
     }
 
-    /// Each process gets each signal once. One that has just ended needs none.
+    /// Sends each signal once to each of the job's processes, ignoring any that have just exited.
     fn send(&self, signals: &[Signal]) {
         let mut outside = self.descendants.list();
         outside.retain(|process| process.group != Some(self.leader));
@@ -151,7 +154,8 @@ impl Job {
         test_kill_process_group(self.leader).is_ok() || !self.descendants.list().is_empty()
     }
 
-    /// Reaps all children that have ended, orphans included. Gives the command's status if it is among them.
+    /// Reaps all exited children, including orphans. Returns the main process's status if it has
+    /// exited.
     fn reap(&self) -> Option<WaitStatus> {
         let mut of_leader = None;
         while let Ok(Some((id, status))) = wait(WaitOptions::NOHANG) {

@@ -1,5 +1,5 @@
-//! What a node does before any actor starts: opens its data directory, reads its log and its
-//! checkpoint back, and judges them together. Recovery is a function.
+//! Recovers a node before any actor starts: opens the data directory, loads the log and the
+//! checkpoint, and reconciles the two.
 
 use std::time::{Duration, Instant};
 
@@ -23,21 +23,20 @@ use crate::store::logs;
 use crate::store::restoring;
 use crate::store::space::FileSystem;
 
-/// How long a node that joins goes on asking, and how often: the others may be starting, too.
+/// How long and how often a joining node retries. The other nodes may still be starting.
 const JOIN_TIME: Duration = Duration::from_secs(60);
 const JOIN_PAUSE: Duration = Duration::from_millis(500);
-/// How long one of them may take to answer: one that is stopped never does.
+/// The timeout for each request while joining. A suspended node would never answer.
 const ANSWER_TIME: Duration = Duration::from_secs(3);
 
-/// Everything that a node starts from. `join`: the clients' addresses of a cluster to join, as
-/// the command line names them.
+/// Loads everything a node needs to start. `join` holds the client addresses of a cluster to join.
 ///
 /// # Errors
-/// Why the node does not start.
+/// If the data directory is unusable or damaged, or the cluster cannot be joined.
 pub fn prepare(config: &Config, node: &Node, join: &[String]) -> Result<Start, Failed> {
-    // glibc reuses freed memory only within its arena, and gives the arena of a thread that has ended
-    // to the next new thread (malloc/arena.c, `arena_thread_freeres`): here that is the node's thread. A
-    // state that the main thread had loaded would take twice its size once it is overwritten.
+    // glibc reuses freed memory only within an arena, and hands an exited thread's arena to the
+    // next new thread (`arena_thread_freeres` in malloc/arena.c), which here is the node's thread.
+    // If the main thread loaded the state, memory use would double as the state is overwritten.
     let loaded = std::thread::scope(|scope| scope.spawn(|| load(config, node, join)).join());
     loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
@@ -61,17 +60,17 @@ fn load(config: &Config, node: &Node, join: &[String]) -> Result<Start, Failed> 
     Ok(Start { settings, boot, log_store, state, checkpoints, incarnations, disk })
 }
 
-/// A restore that ended at its very beginning has marked some of this machine's directories only: on
-/// the others an empty cluster would begin.
+/// Refuses to start if another node's directory holds an unfinished restore. A restore that was
+/// interrupted early marks only some directories, and the rest would form an empty cluster.
 fn refuse_beside_a_restore(config: &Config) -> Result<(), Failed> {
-    // What this process may not read is another one's business.
+    // A directory that this process cannot read belongs to another user; ignore it.
     let unfinished = |node: &&Node| restoring::is_unfinished(&node.data_dir).unwrap_or(false);
     let other = config.nodes.iter().find(unfinished);
     let refused = other.map_or(Ok(()), |other| refuse_unfinished(&other.data_dir));
     refused.map_err(|error| not_opened(&error))
 }
 
-/// Whose directory it must be; a new one of a node that joins is of the cluster that it joins.
+/// The identity that the data directory must have. A joining node asks the cluster for its id.
 fn wanted(
     config: &Config,
     node: &Node,
@@ -104,7 +103,8 @@ fn ask_cluster_id(name: &str, node: NodeId, join: &[String]) -> Result<u64, Fail
     }
 }
 
-/// Asks each address once. A cluster of another name is no reason to go on.
+/// Asks each address once. The inner error can be retried; the outer one, a wrong cluster name,
+/// cannot.
 fn ask_once(name: &str, node: NodeId, join: &[String]) -> Result<Result<u64, Failed>, Failed> {
     let mut errors = Vec::new();
     for address in join {
@@ -125,7 +125,7 @@ fn ask_once(name: &str, node: NodeId, join: &[String]) -> Result<Result<u64, Fai
         let theirs = status.get("cluster").and_then(|value| value.as_str()).unwrap_or_default();
         if theirs != name {
             let text = format!(
-                "{address} is of cluster \"{theirs}\", and node {node} is configured for \"{name}\": \
+                "{address} belongs to cluster \"{theirs}\", and node {node} is configured for \"{name}\": \
                  make cluster.name equal, or join another cluster"
             );
             return Err(Failed::new(exit::CONFIG, "wrong_cluster", text));
@@ -134,7 +134,7 @@ fn ask_once(name: &str, node: NodeId, join: &[String]) -> Result<Result<u64, Fai
             log::info!("node: joins cluster \"{name}\" at {address}");
             return Ok(Ok(id));
         }
-        errors.push(format!("{address}: it does not tell its cluster's id"));
+        errors.push(format!("{address}: it does not report its cluster's id"));
     }
     let text = format!(
         "node {node} cannot join: none of the nodes in cluster.join answers ({})",
@@ -143,8 +143,8 @@ fn ask_once(name: &str, node: NodeId, join: &[String]) -> Result<Result<u64, Fai
     Ok(Err(Failed::new(exit::UNREACHABLE, "unreachable", text)))
 }
 
-/// Opens the checkpoint and loads its state. One that cannot be used is moved aside: the other
-/// nodes have what it had.
+/// Opens the checkpoint and loads its state. A damaged checkpoint is moved aside, since the leader
+/// can send the state again.
 fn open_checkpoints(config: &Config, node: &Node) -> Result<Opened, Failed> {
     let started = Instant::now();
     let path = node.data_dir.join("state");
@@ -187,7 +187,7 @@ fn recover(
     let started = Instant::now();
     let identity =
         Identity { cluster: data.cluster_id(), node: node.id, incarnation: data.incarnation() };
-    // A node that joined may have begun a log in vain; one that is gone was begun.
+    // A joining node may have an empty log, but a missing log means that data was lost.
     let had_log = logs::kept_in(&node.data_dir).is_some();
     if is_lost(data, had_log, false) {
         return Err(lost(node));
@@ -200,7 +200,7 @@ fn recover(
     let state = &opened.1;
     let nothing = log.last_index() == Index(0);
     let empty = nothing && state.applied() == Index(0);
-    // A checkpoint does not replace the log: the vote and what was acknowledged since are lost.
+    // A checkpoint cannot replace the log: it lacks the vote and any later acknowledged entries.
     if is_lost(data, had_log, nothing) {
         return Err(lost(node));
     }
@@ -216,7 +216,7 @@ fn recover(
         data.set_initialized().map_err(|error| not_opened(&error))?;
     }
     log::info!(
-        "log: {} entries behind {}, term {}, recovered in {} ms",
+        "log: {} entries after {}, term {}, recovered in {} ms",
         boot.last().index.0 - boot.base.index.0,
         boot.base,
         boot.hard_state.term,
@@ -225,7 +225,7 @@ fn recover(
     Ok((log, boot))
 }
 
-/// The log begins behind the checkpoint: one that was moved aside may hold what is between.
+/// Tries to close a gap between the checkpoint and the log with a checkpoint that was moved aside.
 fn take_back(
     config: &Config,
     node: &Node,
@@ -238,7 +238,7 @@ fn take_back(
     taken.map_err(|error| damaged(node, &error))
 }
 
-/// Opens the log where `storage.log` says that it is.
+/// Opens the log with the backend that `storage.log` selects.
 fn open_log(
     config: &Config,
     node: &Node,
@@ -273,7 +273,7 @@ fn warn_of_torn_tail(recovered: &Recovered) {
     }
 }
 
-/// Judges the log and the checkpoint together.
+/// Makes the log consistent with the checkpoint, and returns Raft's initial state.
 fn reconcile(
     node: &Node,
     log: &mut dyn LogStore,
@@ -292,7 +292,7 @@ fn reconcile(
     let found = recovered.hard_state;
     let (boot, begins_at) = boot.reconciled();
     if let Some(base) = begins_at {
-        log::info!("log: it is older than the checkpoint, and begins anew behind {base}");
+        log::info!("log: it is older than the checkpoint, and restarts after {base}");
         log.reset(base).map_err(|error| damaged(node, &error))?;
     }
     if boot.hard_state != found {
@@ -301,7 +301,7 @@ fn reconcile(
     log.sync().map_err(|error| damaged(node, &error))?;
     if boot.state.index < boot.base.index {
         log::warn!(
-            "checkpoint: it holds the state up to {}, and the log begins behind {}: this node votes, \
+            "checkpoint: it holds the state up to {}, and the log begins after {}: this node votes, \
              and serves again when its leader has sent it a snapshot. If no other node has the state, restore a backup",
             boot.state,
             boot.base
@@ -314,17 +314,17 @@ fn not_opened(error: &DataDirError) -> Failed {
     Failed::new(error.exit_code(), "data_directory", error.to_string())
 }
 
-/// Whether the log held something once, and there is nothing now. One that joined may have begun
-/// its log in vain.
+/// Whether an initialized node has lost its log. An empty log is normal only for a node that joined
+/// and has not received entries yet.
 pub(crate) fn is_lost(data: &DataDir, had_log: bool, nothing: bool) -> bool {
     data.initialized() && (!had_log || nothing && !data.joined())
 }
 
-/// The log held something once, and there is nothing now.
+/// The error for a node that has lost its log.
 fn lost(node: &Node) -> Failed {
     let text = format!(
-        "damaged data: the log in {} is empty, and it was not before. Node {} does not start, because it \
-         would vote as if it had never voted. The other nodes have what it had: replace this node",
+        "damaged data: the log in {} is empty, but it held entries before. Node {} does not start, because it \
+         would vote as if it had never voted. The other nodes have its data: replace this node",
         node.data_dir.display(),
         node.id
     );
@@ -353,7 +353,7 @@ fn damaged(node: &Node, error: &StoreError) -> Failed {
             "damaged",
             format!(
                 "damaged data: {error}. Node {} does not start, because it could vote on a shortened log. \
-                 The other nodes have what it had: keep {dir} for inspection and replace this node",
+                 The other nodes have its data: keep {dir} for inspection and replace this node",
                 node.id
             ),
         ),
@@ -365,7 +365,7 @@ fn damaged(node: &Node, error: &StoreError) -> Failed {
     }
 }
 
-/// The incarnations of the other nodes, in this node's data directory.
+/// The other nodes' incarnations, stored in this node's data directory.
 struct StoredIncarnations(DataDir);
 
 impl quorate_actors::peer::handshake::Incarnations for StoredIncarnations {

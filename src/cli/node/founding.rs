@@ -1,5 +1,5 @@
-//! The data directory around a first start. Until a node has taken part in a cluster, its directory
-//! counts as empty: it may start again with a corrected list, or with `--join`.
+//! Manages the data directory during a first start. Until a node has taken part in a cluster, its
+//! directory counts as empty, so it can restart with a corrected member list or with `--join`.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -34,7 +34,8 @@ pub(super) fn discard_unused(config: &Config, node: &Node, join: &[String]) -> R
     Ok(())
 }
 
-/// Asks the log. The file alone proves nothing: an older version may have run here since.
+/// Checks in the log that the node never took part in a cluster. The first-start file does not
+/// prove that, because an older version may have run here since it was written.
 fn is_unused(config: &Config, node: &Node, data: &DataDir) -> bool {
     if !data.initialized() {
         return true;
@@ -52,7 +53,8 @@ fn is_unused(config: &Config, node: &Node, data: &DataDir) -> bool {
         .is_ok_and(|log| log.hard_state.term == FIRST_TERM && log.base.index == Index(0))
 }
 
-/// What the node must ask before it takes part; `None` if it has data, joins, or is alone.
+/// Prepares the check that a new node makes with the other founding members. Returns `None` if the
+/// node has data, is joining, or is the only member.
 pub(super) fn prepare(
     config: &Config,
     node: &Node,

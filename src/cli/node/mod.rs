@@ -1,7 +1,7 @@
-//! `node`: one node in the foreground, until it is told to stop.
+//! `node`: runs one node in the foreground until it receives a stop signal.
 //!
-//! Everything that can be wrong is found before any actor starts: the configuration, the data
-//! directory, the log. Recovery is a function; there is no node that is half started.
+//! The configuration, the data directory and the log are all checked before any actor starts, so a
+//! node is never half started.
 
 use std::net::ToSocketAddrs;
 
@@ -26,10 +26,10 @@ pub mod settings;
 pub mod staged;
 pub mod tls;
 
-/// `node`
+/// Runs `quorate node`.
 ///
 /// # Errors
-/// Why it does not start; once it runs, it ends with 0 or ends the process itself.
+/// If the node cannot start. A fatal error in a running node exits the process directly.
 pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     let stop = Stop::listen().map_err(|error| Failed::file("signals", &error))?;
     if args.with_parent {
@@ -63,10 +63,11 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     ran.map_err(|error| not_running(&error))
 }
 
-/// Whoever listens on all addresses says that he means it, also where a name stands for them.
+/// Refuses to listen unprotected on all interfaces unless `insecure_listen` is set. This includes
+/// host names that resolve to the wildcard address.
 fn check_listen_addresses(config: &Config, node: &Node) -> Result<(), Failed> {
     for (key, address) in [("client", &node.client), ("peer", &node.peer)] {
-        // What cannot be resolved is told when it is to be listened on.
+        // An address that cannot be resolved is reported later, when it is bound.
         let required = config.tls.mode == "require";
         if required && (key == "peer" || config.tls.client_certificates) {
             continue;
@@ -74,8 +75,8 @@ fn check_listen_addresses(config: &Config, node: &Node) -> Result<(), Failed> {
         let mut resolved = address.to_socket_addrs().into_iter().flatten();
         if !node.insecure_listen && resolved.any(|address| address.ip().is_unspecified()) {
             let text = format!(
-                "node {}: {key} = \"{address}\" stands for all addresses of this machine, and connections are not \
-                 encrypted: anyone who can reach it could read and write. Use a private address, or say \
+                "node {}: {key} = \"{address}\" resolves to all addresses of this machine, and connections are not \
+                 encrypted: anyone who can reach it could read and write. Use a private address, or set \
                  insecure_listen = true",
                 node.id
             );
@@ -85,8 +86,8 @@ fn check_listen_addresses(config: &Config, node: &Node) -> Result<(), Failed> {
     Ok(())
 }
 
-/// What a node with an empty directory goes by: the clients' addresses of the cluster that it joins,
-/// or none, and then the members of the configuration.
+/// Returns the client addresses of the cluster that a new node should join. An empty list means
+/// that it founds a cluster with the configured members.
 fn first_start(
     common: &Common,
     config: &Config,
@@ -100,8 +101,9 @@ fn first_start(
         let of_file = addresses("cluster.join", &config.cluster.join);
         return of_file.map_err(|failed| Failed { exit: exit::CONFIG, code: "config", ..failed });
     }
-    // The others know of this node what the file says: with another list each would begin a cluster of
-    // its own, for good. The file is read again only where that can be: it may be a pipe.
+    // The other nodes take this node's addresses from the file. If the environment overrides them,
+    // the member lists differ and the nodes form separate clusters permanently. Reread the file
+    // only if there are overrides, because it may be a pipe.
     let env = crate::config::environment().unwrap_or_default();
     if !env.keys().any(|name| name.starts_with("QUORATE_NODE_") && name != "QUORATE_NODE_ID") {
         return Ok(vec![]);
@@ -121,8 +123,8 @@ fn first_start(
     Ok(vec![])
 }
 
-/// Stops this node when the process that started it has ended. Elsewhere nothing tells of that: there
-/// a node goes on when its `cluster` is killed.
+/// Stops this node when its parent exits. Only Linux supports this; on other systems a node keeps
+/// running after `quorate cluster` is killed.
 fn end_with_parent() {
     #[cfg(any(target_os = "linux", target_os = "android", target_os = "freebsd"))]
     {
@@ -134,7 +136,7 @@ fn end_with_parent() {
 fn init_log(config: &Config, verbose: bool) {
     let level = if verbose { "debug" } else { config.log.level.as_str() };
     let quiet = "actix_server=warn,actix_web=warn,actix_http=warn,tungstenite=warn";
-    // An empty one stands in many containers for one that nobody has set.
+    // Many containers pass an unset variable as an empty string.
     let env = std::env::var("RUST_LOG").ok().filter(|filters| !filters.trim().is_empty());
     let env = env.unwrap_or_else(|| format!("{quiet},{level}"));
     let mut builder = env_logger::Builder::new();
@@ -150,7 +152,7 @@ fn not_running(error: &NodeError) -> Failed {
         {
             let text = format!(
                 "{address} ({what}) is taken by another process. Is this node running already? \
-                 `ss -ltnp` shows who listens"
+                 `ss -ltnp` shows which process is listening"
             );
             Failed::new(exit::CONFIG, "address_in_use", text)
         }

@@ -1,28 +1,28 @@
-//! How many files and sockets the system lets this process have, and how many of them clients may
-//! take: a log that cannot open its next file ends the node, so a crowd must not use them up.
+//! Fits the connection limits into the process's limit on open files. A node exits if it cannot
+//! open its next log file, so clients must never use up all descriptors.
 
 use quorate_actors::shared::settings::Queues;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-/// Kept for files, for the sockets of other nodes, and for HTTP requests.
+/// Descriptors reserved for files, peer connections and HTTP requests.
 const RESERVED: usize = 160;
-/// Of these for what is not accepted: an idle node has 35, the log and sled open a few more, and each
-/// other node is dialled twice.
+/// The part of the reserve for everything but accepted sockets. An idle node uses 35, the log and
+/// sled open a few more, and each peer needs two outgoing connections.
 const FILES: usize = 96;
-/// More sockets than this are not accepted, whatever the system allows.
+/// The most sockets to accept, however high the system limit is.
 const MAX_SOCKETS: usize = 1 << 20;
-/// The clients that are taken in any case.
+/// The number of client connections that is allowed however low the system limit is.
 const MIN_CONNECTIONS: usize = 16;
 
-/// Asks for as many open files as the system allows, and fits the bounds of `queues` into them.
+/// Raises the limit on open files as far as possible, and lowers the limits in `queues` to fit.
 pub(super) fn fit(queues: &mut Queues) {
     let allowed = raise();
     let most = allowed.saturating_sub(RESERVED).max(MIN_CONNECTIONS);
     queues.sockets = allowed.saturating_sub(FILES).clamp(2 * MIN_CONNECTIONS, MAX_SOCKETS);
     if queues.connections > most {
         log::warn!(
-            "node: the system allows {allowed} open files, so {most} connections are taken and not {} \
-             (limits.connections). To take all, raise its limit (ulimit -n) to {}",
+            "node: the system allows {allowed} open files, so {most} connections are accepted instead of {} \
+             (limits.connections). To accept them all, raise the limit (ulimit -n) to {}",
             queues.connections,
             queues.connections + RESERVED
         );
@@ -30,7 +30,7 @@ pub(super) fn fit(queues: &mut Queues) {
     }
 }
 
-/// Raises the soft limit to the hard one; what is allowed then.
+/// Raises the soft limit to the hard limit, and returns the limit now in effect.
 fn raise() -> usize {
     let mut limit = getrlimit(Resource::Nofile);
     let raised = rustix::process::Rlimit { current: limit.maximum, ..limit };

@@ -1,4 +1,4 @@
-//! From the configuration to what the actors are told.
+//! Converts the configuration into the actors' settings.
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ use quorate_core::wire::client::{Limits, MESSAGE_BYTES};
 use crate::config::{Config, Node};
 use crate::store::data_dir::DataDir;
 
-/// The longest value that fits into a message with its key and its numbers. The configuration takes a
-/// little more.
+/// The largest value that fits in a message together with its key and metadata. The configuration
+/// accepts a slightly higher limit.
 const READABLE_BYTES: u64 = MESSAGE_BYTES - (128 << 10);
 
-/// The longest page that does: each entry is sent with a few bytes more than a page counts for it.
+/// The largest range page that fits in a message, allowing for each entry's encoding overhead.
 const PAGE_BYTES: u64 = MESSAGE_BYTES / 4 * 3;
 
 /// The members as the configuration lists them, in order of their ids.
@@ -31,8 +31,8 @@ pub fn membership(config: &Config) -> Membership {
     Membership::of(members)
 }
 
-/// A cluster's id: a hash of its name and its first members, so that nodes which were first
-/// started with different lists never take each other for one cluster. Below 2^53.
+/// Hashes a cluster's name and initial members into an id below 2^53. Nodes that first started with
+/// different member lists get different ids, and so never act as one cluster.
 #[must_use]
 pub fn cluster_id(name: &str, membership: &Membership) -> u64 {
     let mut text = format!("{name}\n");
@@ -42,7 +42,7 @@ pub fn cluster_id(name: &str, membership: &Membership) -> u64 {
     xxhash_rust::xxh3::xxh3_64(text.as_bytes()) >> 11
 }
 
-/// Everything that a node's actors are told.
+/// Builds the settings for a node's actors.
 #[must_use]
 pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
     Settings {
@@ -82,7 +82,7 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
     }
 }
 
-/// The hosts that may be named: also those of the clients' addresses in the file.
+/// The allowed `Host` headers: `http.allowed_hosts` plus the hosts of all client addresses.
 fn hosts(config: &Config) -> Vec<String> {
     let addresses = config.nodes.iter().flat_map(|node| [&node.client, &node.client_advertise]);
     let hosts = addresses.filter_map(|address| Some(address.rsplit_once(':')?.0.to_owned()));
@@ -131,12 +131,12 @@ fn queues(config: &Config) -> Queues {
 fn raft(config: &Config, id: NodeId) -> raft::Config {
     let raft = &config.raft;
     let mut seed = [0; 8];
-    // Only the spread of timeouts hangs on it; a fixed seed differs between nodes by the id.
+    // The seed only randomizes timeouts. If this call fails, the node id still makes it unique.
     let _ = getrandom::fill(&mut seed);
     raft::Config {
         id,
         heartbeat: Duration::from_millis(raft.heartbeat_ms),
-        // A leader that sends or stores the longest request is as good as silent meanwhile.
+        // A leader is effectively silent while it sends or stores a request of the maximum size.
         election_timeout: Duration::from_millis(raft.election_timeout_ms)
             .max(limits(config).longest_transfer()),
         seed: u64::from_le_bytes(seed) ^ id.0,

@@ -1,5 +1,5 @@
-//! What makes a node a part of a playground: its folder says where the others are dialled, through proxies that
-//! cut and delay, and what is wrong with the node's disk.
+//! Connects a node to a playground. Files in the playground's directory list the proxies that cut
+//! and delay peer traffic, and the disk faults to inject.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,19 +10,19 @@ use quorate_core::types::NodeId;
 use crate::cli::output::Failed;
 use crate::store::troubled::{Trouble, TroubledLog, TroubledSpace};
 
-/// Where a node finds the addresses to dial: a line `ID HOST:PORT` for each other node.
+/// The file with the addresses to dial: one `ID HOST:PORT` line for each peer.
 #[must_use]
 pub fn dial_file(folder: &Path, id: u64) -> PathBuf {
     folder.join(format!("n{id}.dial"))
 }
 
-/// Where a node finds what is wrong with its disk.
+/// The file that names the disk fault to inject.
 #[must_use]
 pub fn disk_file(folder: &Path, id: u64) -> PathBuf {
     folder.join(format!("n{id}.disk"))
 }
 
-/// Puts a node that is about to start on the stage.
+/// Makes a node use the playground's proxies and disk faults.
 pub(super) fn attach_to_playground(start: Start, folder: &Path) -> Result<Start, Failed> {
     let id = start.settings.id.0;
     let file = dial_file(folder, id);

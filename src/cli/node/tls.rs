@@ -1,4 +1,4 @@
-//! A node's certificates, as the configuration names them.
+//! Loads and checks the certificates that the configuration names for a node.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -10,10 +10,10 @@ use quorate_net::tls::{Files, Keyring, Pair, Role};
 use crate::cli::output::{Failed, exit};
 use crate::config::{Config, Node};
 
-/// What a node shows and trusts; `None` where nothing is encrypted.
+/// Loads a node's certificates and its trusted CA. Returns `None` if TLS is off.
 ///
 /// # Errors
-/// When a file cannot be used, or the certificate is another node's.
+/// If a file cannot be used, or the certificate belongs to another node.
 pub(super) fn keyrings(config: &Config, node: &Node) -> Result<Tls, Failed> {
     let tls = &config.tls;
     if tls.mode == "off" {
@@ -47,10 +47,10 @@ pub(super) fn keyrings(config: &Config, node: &Node) -> Result<Tls, Failed> {
     Ok(Some(Keyrings { clients, peers, also_clear: tls.mode == "accept" }))
 }
 
-/// What there is to say of each node's certificates, where they are on this machine.
+/// Checks the node certificates that are on this machine, and returns a status line for each node.
 ///
 /// # Errors
-/// When a certificate cannot be used, is another node's or has ended.
+/// If a certificate cannot be used, belongs to another node or has expired.
 pub fn check_certificates(config: &Config) -> Result<Vec<String>, Failed> {
     let nodes = config.nodes.iter().filter(|_| config.tls.mode != "off");
     nodes.map(|node| check_node_certificates(config, node)).collect()
@@ -75,7 +75,7 @@ fn check_node_certificates(config: &Config, node: &Node) -> Result<String, Faile
     if let Some(why) = keyrings.as_ref().and_then(|tls| unknown_issuer(&tls.peers)) {
         return Err(unusable(why));
     }
-    // Not an error: clients may trust another CA than the nodes do.
+    // Not an error: clients may trust a different CA than the nodes do.
     if let Some(why) = keyrings.as_ref().and_then(|tls| unknown_issuer(&tls.clients)) {
         return Ok(format!("n{id}: warning: clients that trust only tls.ca will refuse it: {why}"));
     }

@@ -1,4 +1,4 @@
-//! A record as a line `KEY<tab>VALUE`, as it stands or as tables are saved.
+//! Parses `KEY<tab>VALUE` lines with plain, escaped or quoted cells.
 
 use bytes::Bytes;
 
@@ -8,18 +8,18 @@ use crate::cli::output::unescape;
 /// How the cells of tab-separated lines are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cells {
-    /// As they stand; one that a spreadsheet may have quoted is refused.
+    /// Cells are literal, but a cell that looks quoted by a spreadsheet is refused.
     Undecided,
-    /// As they stand.
+    /// Cells are literal.
     Plain,
-    /// With `\t`, `\n`, `\r`, `\\` and `\xNN` for bytes, as `jq -r @tsv` writes them.
+    /// Cells contain the escapes `\t`, `\n`, `\r`, `\\` and `\xNN`, as written by `jq -r @tsv`.
     Escaped,
-    /// In quotes where they hold a quote, a tab or a line end, as spreadsheets and Python's csv module
-    /// write them.
+    /// Cells with a quote, tab or line break are quoted, as by spreadsheets and Python's csv
+    /// module.
     Quoted,
 }
 
-/// The record in a line.
+/// Parses a line as a record.
 pub(super) fn record(line: &[u8], cells: Cells) -> Result<Record, String> {
     if !line.contains(&b'\t') && line.iter().any(|byte| b",;".contains(byte)) {
         let text = "no tab, so it looks like CSV: save it as tab-separated text, and import that \
@@ -34,11 +34,9 @@ pub(super) fn record(line: &[u8], cells: Cells) -> Result<Record, String> {
     let (key, value) = line.split_at(tab);
     let value = value.get(1..).unwrap_or_default();
     if cells == Cells::Undecided && (is_quoted(key, true) || is_quoted(value, false)) {
-        return Err(
-            "a cell in quotes: say --quoted where a spreadsheet or a csv module wrote it, \
-                    --plain where the quotes belong to it"
-                .to_owned(),
-        );
+        return Err("a cell in quotes: use --quoted if a spreadsheet or a csv module wrote it, \
+                    or --plain if the quotes are part of the data"
+            .to_owned());
     }
     if cells == Cells::Undecided && holds_lines(value) {
         return Err(
@@ -55,7 +53,8 @@ pub(super) fn record(line: &[u8], cells: Cells) -> Result<Record, String> {
     Ok(Record { key: bytes(key)?, value: bytes(value)? })
 }
 
-/// Whether further records follow behind carriage returns, as old programs for the Mac save them.
+/// Whether a value looks like more records separated by carriage returns, as old Mac programs
+/// write.
 fn holds_lines(value: &[u8]) -> bool {
     let mut pieces =
         value.split(|byte| *byte == b'\r').skip(1).filter(|piece| !piece.is_empty()).peekable();
@@ -73,25 +72,25 @@ pub(super) fn looks_like_header(record: &Record) -> bool {
     ) || is_one_of(&record.value, &["value", "values", "content", "wert", "valeur", "valor"])
 }
 
-/// What is stored as it stands, and may have been meant otherwise.
+/// Warnings about content that is stored literally but may be a mistake.
 pub(super) fn doubts(record: &Record) -> Vec<&'static str> {
     let is_text = [&record.key, &record.value].iter().all(|cell| std::str::from_utf8(cell).is_ok());
     let mut doubts = Vec::new();
     if !is_text {
         doubts.push(
-            "bytes that are no UTF-8 are stored as they are (--plain says so). Of Windows' own text: \
+            "bytes that are not valid UTF-8 are stored as they are (--plain hides this warning). For Windows text: \
              iconv -f WINDOWS-1252 -t UTF-8 FILE | quorate import",
         );
     }
     if record.value.contains(&b'\t') {
-        doubts.push("all behind the first tab is the value, further tabs too (--plain says so)");
+        doubts.push("everything after the first tab is the value, further tabs too (--plain hides this warning)");
     }
     doubts
 }
 
-/// Whether a cell looks as if a table's writer had quoted it: that is done only to cells with a quote, a tab,
-/// a line end or (by Excel) a list separator in them, or to all.
-/// So a value `"text"` is one as it stands, where its key has no quotes.
+/// Whether a cell looks quoted by a spreadsheet or CSV library. These quote either every cell, or
+/// only cells with a quote, a tab, a line break or (in Excel) a list separator. So the value
+/// `"text"` is literal if its key is not quoted.
 fn is_quoted(cell: &[u8], also_without_need: bool) -> bool {
     let Some(inner) = cell.strip_prefix(b"\"") else { return false };
     match inner.strip_suffix(b"\"") {
@@ -100,7 +99,8 @@ fn is_quoted(cell: &[u8], also_without_need: bool) -> bool {
     }
 }
 
-/// Whether a quoted cell goes on behind the line's end: a quote within one is doubled.
+/// Whether a quoted cell continues on the next line. Quotes inside a cell are doubled, so an odd
+/// count means that one is still open.
 pub(super) fn is_open(line: &[u8]) -> bool {
     let quotes = line.iter().filter(|byte| **byte == b'"').count();
     !quotes.is_multiple_of(2)
@@ -116,11 +116,11 @@ fn quoted(line: &[u8]) -> Result<Record, String> {
     }
     match <[Bytes; 2]>::try_from(cells) {
         Ok([key, value]) => Ok(Record { key, value }),
-        Err(cells) => Err(format!("{} cells, where KEY<tab>VALUE has two", cells.len())),
+        Err(cells) => Err(format!("{} cells, but KEY<tab>VALUE has two", cells.len())),
     }
 }
 
-/// The first cell, and what is behind its tab.
+/// Splits off the first cell. Also returns the text after its tab, if there is one.
 fn cell(text: &[u8]) -> Result<(Vec<u8>, Option<&[u8]>), String> {
     let Some(mut rest) = text.strip_prefix(b"\"") else {
         let mut parts = text.splitn(2, |byte| *byte == b'\t');
@@ -139,7 +139,7 @@ fn cell(text: &[u8]) -> Result<(Vec<u8>, Option<&[u8]>), String> {
             }
             [b'\t', more @ ..] => return Ok((cell, Some(more))),
             [] => return Ok((cell, None)),
-            _ => return Err("text behind a quoted cell".to_owned()),
+            _ => return Err("text after a quoted cell".to_owned()),
         }
     }
 }

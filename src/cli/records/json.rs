@@ -1,4 +1,4 @@
-//! A record as a JSON object: ours, or one of another store's.
+//! Parses a JSON object from Quorate, etcd or Consul as a record.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,9 +9,10 @@ use super::Record;
 use super::origin::Origin;
 use crate::cli::meant::meant;
 
-/// What a record has.
+/// The fields that hold a record's data.
 const FIELDS: [&str; 4] = ["key", "value", "key_base64", "value_base64"];
-/// What `get`, `range` and `watch` tell beside that, as JSON: their lines are records, too.
+/// Extra fields in the JSON output of `get`, `range` and `watch`, accepted so that it can be
+/// imported.
 const METADATA_FIELDS: [&str; 8] = [
     "create_revision",
     "mod_revision",
@@ -23,17 +24,18 @@ const METADATA_FIELDS: [&str; 8] = [
     "previous_base64",
 ];
 
-/// JSON is always UTF-8 (RFC 8259, 8.1); what is not comes from an editor with another habit.
+/// JSON must be UTF-8 (RFC 8259, 8.1). Anything else usually comes from an editor's default
+/// encoding.
 const NOT_UTF8: &str =
-    "is no UTF-8. If it is Windows' own: iconv -f WINDOWS-1252 -t UTF-8 FILE | quorate import";
+    "is not valid UTF-8. For Windows text: iconv -f WINDOWS-1252 -t UTF-8 FILE | quorate import";
 
-/// Said of a configuration that somebody has as one object.
+/// The error for a plain object that maps keys to values, such as a configuration file.
 const NO_RECORD: &str = "an object without \"key\" and \"value\". If its members are the keys: \
                          jq -c 'to_entries[]' FILE | quorate import";
 
 type Object = Map<String, Value>;
 
-/// The record, and whether it had a lease where it comes from.
+/// Parses a record. Also returns whether the key had a lease in the store it came from.
 pub(super) fn record(text: &[u8], origin: &mut Origin) -> Result<(Record, bool), String> {
     let text = std::str::from_utf8(text).map_err(|_| NOT_UTF8)?;
     let value: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
@@ -47,7 +49,7 @@ pub(super) fn record(text: &[u8], origin: &mut Origin) -> Result<(Record, bool),
     for (key, value, flags) in [("key", "value", "flags"), ("Key", "Value", "Flags")] {
         if object.contains_key(flags) {
             let name = object.get(key).and_then(Value::as_str);
-            let name = name.ok_or_else(|| format!("`{key}` is to be a string"))?;
+            let name = name.ok_or_else(|| format!("`{key}` must be a string"))?;
             let key = Bytes::copy_from_slice(name.as_bytes());
             return Ok((Record { key, value: decoded(object, value)? }, false));
         }
@@ -56,18 +58,18 @@ pub(super) fn record(text: &[u8], origin: &mut Origin) -> Result<(Record, bool),
     Ok((Record { key: field(object, "key")?, value: field(object, "value")? }, has_lease))
 }
 
-/// A field in base64; what is empty is left out or null.
+/// Decodes a base64 field. A missing or null field is empty.
 fn decoded(object: &Object, name: &str) -> Result<Bytes, String> {
     match object.get(name) {
         None | Some(Value::Null) => Ok(Bytes::new()),
         Some(Value::String(text)) => {
             STANDARD.decode(text).map(Bytes::from).map_err(|error| format!("`{name}`: {error}"))
         }
-        Some(_) => Err(format!("`{name}` is to be a string")),
+        Some(_) => Err(format!("`{name}` must be a string")),
     }
 }
 
-/// Whoever writes another field means something by it, which would not be done.
+/// Rejects unknown fields, since ignoring one would silently drop part of what the user asked for.
 fn check_fields(record: &Object) -> Result<(), String> {
     let is_known = |name: &str| FIELDS.contains(&name) || METADATA_FIELDS.contains(&name);
     if !record.keys().any(|name| is_known(name)) && !record.is_empty() {
@@ -85,7 +87,7 @@ fn field(record: &Object, name: &str) -> Result<Bytes, String> {
     }
     let encoded = format!("{name}_base64");
     let Some(text) = record.get(&encoded).and_then(Value::as_str) else {
-        return Err(format!("`{name}` (or `{encoded}`) is to be a string"));
+        return Err(format!("`{name}` (or `{encoded}`) must be a string"));
     };
     STANDARD.decode(text).map(Bytes::from).map_err(|error| error.to_string())
 }

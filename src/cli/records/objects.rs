@@ -1,21 +1,21 @@
-//! JSON objects out of a text of any length, one after the other: in an array, over several lines, or in the
-//! `kvs` of etcd's answer. Only one is held at a time.
+//! Streams JSON objects from input of any size, keeping only one in memory. The objects may be in
+//! an array, span several lines, or be in the `kvs` field of an etcd response.
 
 use std::io::BufRead;
 
 use super::{LONGEST_BYTES, Source};
 
-/// Reads objects.
+/// A streaming reader of JSON objects.
 pub(super) struct Objects {
     source: Source,
-    /// How many lines were begun.
+    /// The current line number.
     lines: u64,
-    /// In which the newest object began.
+    /// The line on which the latest object began.
     line: u64,
     read: u64,
-    /// Arrays that are open.
+    /// The number of open arrays.
     open: u32,
-    /// The array is a part of etcd's answer, of which more follows.
+    /// Whether the reader is inside an etcd response.
     in_answer: bool,
 }
 
@@ -31,7 +31,7 @@ impl Objects {
         self.line
     }
 
-    /// Whether the newest object is one of the `kvs` of etcd's answer.
+    /// Whether the latest object is in the `kvs` of an etcd response.
     pub(super) fn in_answer(&self) -> bool {
         self.in_answer
     }
@@ -41,7 +41,7 @@ impl Objects {
         self.read
     }
 
-    /// The next object's text; `None` behind the last one.
+    /// Returns the next object's text, or `None` at the end of the input.
     pub(super) fn next(&mut self) -> Result<Option<Vec<u8>>, String> {
         loop {
             let next = self.next_byte()?;
@@ -63,13 +63,17 @@ impl Objects {
                     }
                 }
                 Some(other) => {
-                    return Err(format!("\"{}\" where an object is to be", other.escape_ascii()));
+                    return Err(format!(
+                        "\"{}\" where an object was expected",
+                        other.escape_ascii()
+                    ));
                 }
             }
         }
     }
 
-    /// An object of which the first byte is read; `None` where it is etcd's answer, whose `kvs` follow.
+    /// Reads an object after its opening brace. Returns `None` for an etcd response, whose `kvs`
+    /// are read next.
     fn object(&mut self) -> Result<Option<Vec<u8>>, String> {
         let mut text = vec![b'{'];
         if self.open == 0 {
@@ -77,7 +81,7 @@ impl Objects {
                 match &name[..] {
                     b"\"header\"" => {
                         self.value(&mut Vec::new())?;
-                        // Else the name of what is skipped would stay in the text.
+                        // Drop the name of the skipped field.
                         text.truncate(1);
                         self.in_answer = true;
                     }
@@ -85,8 +89,8 @@ impl Objects {
                         self.in_answer = true;
                         return Ok(None);
                     }
-                    // The first field where they are sorted. Its name stays, for the message about
-                    // an object that is not etcd's.
+                    // This comes first if etcd's fields are sorted. Keep the name for the error
+                    // message, in case the object is not from etcd.
                     b"\"count\"" if !self.in_answer => {
                         self.value(&mut Vec::new())?;
                         text.push(b'0');
@@ -101,20 +105,21 @@ impl Objects {
                     }
                 }
             }
-            // An answer without `kvs` has found nothing.
+            // An etcd response without `kvs` has no records.
             return Ok((!std::mem::take(&mut self.in_answer)).then_some(text));
         }
         self.rest(&mut text, 1)?;
         Ok(Some(text))
     }
 
-    /// What comes behind the `kvs`: how many there are.
+    /// Skips the fields after `kvs`, such as `count`.
     fn end_answer(&mut self) -> Result<(), String> {
         self.in_answer = false;
         self.rest(&mut Vec::new(), 1)
     }
 
-    /// The next field's name with its quotes, which is copied with its colon; `None` at the object's end.
+    /// Returns the next field's quoted name, and appends it and its colon to `text`. Returns `None`
+    /// at the end of the object.
     fn name(&mut self, text: &mut Vec<u8>) -> Result<Option<Vec<u8>>, String> {
         loop {
             match self.next_byte()? {
@@ -124,21 +129,21 @@ impl Objects {
                     return Ok(None);
                 }
                 Some(b'"') => break,
-                Some(_) => return Err("a field's name is to be in quotes".to_owned()),
+                Some(_) => return Err("a field's name must be in quotes".to_owned()),
                 None => return Err(CUT_SHORT.to_owned()),
             }
         }
         let mut name = vec![b'"'];
         self.string(&mut name)?;
         if self.next_byte()? != Some(b':') {
-            return Err("a colon is missing behind a field's name".to_owned());
+            return Err("a colon is missing after a field's name".to_owned());
         }
         text.extend_from_slice(&name);
         text.push(b':');
         Ok(Some(name))
     }
 
-    /// A whole value of a field.
+    /// Reads past a field's value.
     fn value(&mut self, text: &mut Vec<u8>) -> Result<(), String> {
         match self.next_byte()? {
             Some(open @ (b'{' | b'[')) => {
@@ -146,7 +151,7 @@ impl Objects {
                 self.rest(text, 1)
             }
             Some(b'"') => self.string(text),
-            // A number or a word: the comma or bracket behind it is left to whoever asks next.
+            // A number or literal. Leave the comma or bracket after it unread.
             Some(_) => {
                 while self.peek()?.is_some_and(|byte| !b",}] \t\r\n".contains(&byte)) {
                     self.take();
@@ -157,7 +162,7 @@ impl Objects {
         }
     }
 
-    /// Everything up to the bracket that closes the outermost of those that are open.
+    /// Copies the input to `text` until all `open` brackets are closed.
     fn rest(&mut self, text: &mut Vec<u8>, mut open: u32) -> Result<(), String> {
         while open > 0 {
             let byte = self.next_byte()?.ok_or(CUT_SHORT)?;
@@ -168,7 +173,7 @@ impl Objects {
                 b'"' => self.string(text)?,
                 _ => {}
             }
-            // What stands apart stays apart: two words must not become one.
+            // Keep a space, so that two tokens do not merge into one.
             if open > 0 && self.peek()?.is_some_and(|byte| byte.is_ascii_whitespace()) {
                 text.push(b' ');
             }
@@ -179,7 +184,7 @@ impl Objects {
         Ok(())
     }
 
-    /// The rest of a string, with its last quote.
+    /// Copies the rest of a string to `text`, including the closing quote.
     fn string(&mut self, text: &mut Vec<u8>) -> Result<(), String> {
         loop {
             let there = self.source.fill_buf().map_err(|error| error.to_string())?;
@@ -214,7 +219,7 @@ impl Objects {
         self.read += 1;
     }
 
-    /// The next byte that is no white space.
+    /// Reads the next byte that is not white space.
     fn next_byte(&mut self) -> Result<Option<u8>, String> {
         loop {
             let Some(byte) = self.peek()? else { return Ok(None) };

@@ -1,22 +1,23 @@
-//! Tells etcd's records, whose keys and values are base64, from Quorate's, which are text.
+//! Distinguishes etcd's records, whose keys and values are base64, from Quorate's, which are text.
 //!
-//! Both have the same field names. Without a lease etcd leaves `lease` out and Quorate writes null.
-//! With a lease, the other records, the lease's number and the order of the fields decide.
+//! Both have the same field names. For a key without a lease, etcd omits `lease` and Quorate writes
+//! null. For a key with a lease, the origin is inferred from the lease's number, the order of the
+//! fields and the earlier records.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 
-/// Quorate's leases are below 2^53. etcd puts a member's id in the top bits of its own.
+/// Quorate's lease numbers are below 2^53. etcd's have a member id in their top bits.
 const OUR_LEASES: std::ops::Range<f64> = 1.0..9_007_199_254_740_992.0;
 const NUMBERS: [&str; 3] = ["create_revision", "mod_revision", "version"];
 
 /// What the records so far show about the store that wrote the file.
 #[derive(Default)]
 pub(super) struct Origin {
-    /// The next record is in the `kvs` of an answer of etcd.
+    /// Whether the next record is in the `kvs` of an etcd response.
     pub(super) in_etcd_answer: bool,
-    /// Whether the last record that left no doubt was etcd's.
+    /// Whether the last unambiguous record came from etcd.
     last_was_etcd: Option<bool>,
 }
 

@@ -1,22 +1,22 @@
-//! What a file begins with, and so what it is.
+//! Detects a file's format from its first bytes.
 
 use std::io::{self, BufRead};
 
-/// Enough to know, and never more than a first line is waited for: a pipe may be slow.
+/// The most bytes to read for detection. Reading also stops at a newline, since a pipe may be slow.
 const HEAD_BYTES: usize = 64;
 
 /// How the text is divided into records.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Form {
-    /// One a line.
+    /// One record per line.
     Lines,
-    /// JSON objects, however they are set: in an array, over several lines, or in the answer of etcd.
+    /// JSON objects in an array, over several lines, or in an etcd response.
     Objects,
 }
 
 const ZIP: &str = "a ZIP archive";
 
-/// Kinds of files that hold no text, by their first bytes, and what makes text of them.
+/// Compressed formats: their magic bytes, their name and the command that unpacks them.
 const PACKED: [(&[u8], &str, &str); 5] = [
     (b"\x1f\x8b", "gzip", "zcat"),
     (b"\x28\xb5\x2f\xfd", "zstd", "zstdcat"),
@@ -25,7 +25,7 @@ const PACKED: [(&[u8], &str, &str); 5] = [
     (b"PK\x03\x04", ZIP, "unzip -p"),
 ];
 
-/// The beginning of a source: up to its first line's end.
+/// Reads the start of the input, at most to the end of its first line.
 pub(super) fn head(source: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut head = Vec::new();
     while head.len() < HEAD_BYTES && head.last() != Some(&b'\n') {
@@ -42,8 +42,8 @@ pub(super) fn head(source: &mut impl BufRead) -> io::Result<Vec<u8>> {
     Ok(head)
 }
 
-/// The form, and how many bytes of a mark lie before the text; or what is in the way, to be said behind
-/// the file's name.
+/// Returns the input's form and the length of its byte order mark. The error text is worded to
+/// follow the file's name.
 pub(super) fn detect_form(head: &[u8]) -> Result<(Form, usize), String> {
     const SAVE: &str = "save it as tab-separated text, and import that with --quoted";
     if head.starts_with(b"\xd0\xcf\x11\xe0") {
@@ -79,7 +79,7 @@ pub(crate) fn packer(head: &[u8]) -> Option<(&'static str, &'static str)> {
     found.map(|(_, kind, command)| (*kind, *command))
 }
 
-/// Half of all bytes are zero where letters are ASCII.
+/// Detects UTF-16 by its byte order mark, or by the zero in every second byte of ASCII text.
 pub(crate) fn is_utf16(head: &[u8]) -> bool {
     let zeros = |first: usize| head.iter().skip(first).step_by(2).all(|byte| *byte == 0);
     let marked = head.starts_with(b"\xff\xfe") || head.starts_with(b"\xfe\xff");

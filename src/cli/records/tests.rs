@@ -53,7 +53,7 @@ fn what_etcd_and_consul_export_is_decoded() {
     assert_eq!(read(consul), pairs(&[("a", "1")]));
     let api = r#"[{"LockIndex":0,"Key":"a","Flags":0,"Value":"MQ==","ModifyIndex":7}]"#;
     assert_eq!(read(api), pairs(&[("a", "1")]));
-    // A line of ours has the same numbers, and says that there is no lease.
+    // Quorate's output has the same numeric fields, plus an explicit null lease.
     let ours = kv.replace("}", r#","lease":null}"#);
     assert_eq!(read(&ours), pairs(&[("YQ==", "MQ==")]));
 }

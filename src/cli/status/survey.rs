@@ -1,5 +1,5 @@
-//! Collects the nodes' reports for `status`, `members` and `doctor`. The endpoints only say where to
-//! ask first: the members' list names the rest.
+//! Collects the nodes' reports for `status`, `members` and `doctor`. It queries the endpoints
+//! first, then any other nodes in the member list.
 
 use std::time::{Duration, Instant};
 
@@ -15,11 +15,11 @@ use crate::cli::output::{Failed, exit};
 /// The pause before nodes are asked again.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// What the nodes answered, and what follows from it.
+/// The nodes' answers, and the cluster health derived from them.
 pub struct Survey {
-    /// In order of the nodes' ids, then the addresses that do not answer.
+    /// The answers, sorted by node id, with unreachable addresses last.
     pub answers: Vec<Answer>,
-    /// How the cluster is.
+    /// The cluster's health.
     pub health: Health,
 }
 
@@ -27,7 +27,7 @@ impl Survey {
     /// Asks the endpoints, and all members that they name.
     ///
     /// # Errors
-    /// Where the endpoints cannot be read.
+    /// If the endpoints cannot be read.
     pub async fn take(common: &Common) -> Result<Self, Failed> {
         let timeout = Duration::from_millis(common.timeout_ms.min(2_000));
         let mut survey = Self { answers: vec![], health: assess(&[]) };
@@ -53,29 +53,30 @@ impl Survey {
         self.answers.iter().filter_map(|answer| answer.status.as_deref().ok())
     }
 
-    /// What that node reported.
+    /// The report of node `id`, if it answered.
     #[must_use]
     pub fn report_of(&self, id: NodeId) -> Option<&Status> {
         self.reports().find(|report| report.node == id.0)
     }
 
-    /// The leader's own report, where there is one cluster.
+    /// The leader's own report, unless the nodes belong to different clusters.
     #[must_use]
     pub fn leader(&self) -> Option<&Status> {
         let id = self.health.leader.filter(|_| self.health.split.is_none())?;
         self.report_of(id).filter(|report| report.role == "leader")
     }
 
-    /// Whether the nodes are one cluster.
+    /// Checks that all nodes belong to the same cluster.
     ///
     /// # Errors
-    /// Exit code 1 where they are not.
+    /// Exit code 1 if they do not.
     pub fn one_cluster(&self) -> Result<(), Failed> {
         let split = self.health.split.as_ref();
         split.map_or(Ok(()), |split| Err(Failed::new(exit::NO, "two_clusters", split)))
     }
 
-    /// A sentence for each endpoint that is not a member's, and so does not count.
+    /// A note for each endpoint that is not a member, and so does not count toward the cluster's
+    /// health.
     #[must_use]
     pub fn outsiders(&self) -> Vec<String> {
         let members = &self.health.members;
@@ -99,7 +100,8 @@ impl Survey {
     async fn ask(&mut self, mut addresses: Vec<String>, timeout: Duration) {
         while !addresses.is_empty() {
             let new = ask_all(&addresses, timeout).await;
-            // A balancer leads to another node each time: the leader's report is worth keeping.
+            // A load balancer may pick a different node each time. Keep the earlier report, which
+            // may be the leader's.
             let is_balanced = |old: &Answer| {
                 let node = |answer: &Answer| answer.status.as_ref().ok().map(|it| it.node);
                 let now = new.iter().find(|it| it.address == old.address).and_then(node);
@@ -141,8 +143,8 @@ impl Survey {
         }
     }
 
-    /// A leader of an older version does not report which followers keep up. Those do that have by
-    /// now what its log held at the first look. Says whether any has not.
+    /// Marks followers as lagging if they still lack entries that the leader had in its `first`
+    /// report, and returns whether there are any. Leaders of older versions do not report this.
     fn mark_laggards(&mut self, first: &Status) -> bool {
         let reports = self.answers.iter_mut().filter_map(|it| it.status.as_deref_mut().ok());
         let same_term = reports.filter(|report| report.term == first.term);

@@ -1,5 +1,5 @@
-//! Reads a transaction's JSON, and knows for each name in it whether it may stand there: a misspelt
-//! `end` must not make a deletion go on to the last key.
+//! Parses a transaction's JSON and rejects unknown fields. Otherwise a misspelt `end` would extend
+//! a deletion to the last key.
 
 use std::fmt;
 
@@ -11,13 +11,13 @@ use serde_json::{Map, Value};
 use crate::cli::meant::meant;
 use crate::cli::output::Failed;
 
-/// The values that a comparison may compare with: all its fields behind the first three.
+/// The position in a comparison's list of fields at which the operands begin.
 const OPERANDS: usize = 3;
 
-/// The JSON in a text, of which every name is known.
+/// Parses the JSON and checks every field name.
 ///
 /// # Errors
-/// The line of what is no JSON or not known, and what it may have been meant to be.
+/// For invalid JSON or an unknown field. The message has the line number and a suggestion.
 pub(super) fn read(text: &str) -> Result<Value, Failed> {
     let mut reader = serde_json::Deserializer::from_str(text);
     let read = Part::Arguments("transaction").deserialize(&mut reader);
@@ -30,30 +30,30 @@ pub(super) fn read(text: &str) -> Result<Value, Failed> {
     })
 }
 
-/// What a value of the transaction is, by its place.
+/// The role of a JSON value, determined by its position in the transaction.
 #[derive(Clone, Copy)]
 enum Part {
-    /// A list of parts of a kind.
+    /// A list whose elements all have the given role.
     List(&'static Part),
     /// `{"put": ..}`.
     Operation,
-    /// What an operation has, or the transaction itself.
+    /// The arguments of an operation, or of the transaction itself.
     Arguments(&'static str),
-    /// One of `compare`.
+    /// An element of `compare`.
     Comparison,
-    /// A key, a value, a number, a truth.
+    /// A key, a value, a number or a boolean.
     Plain,
 }
 
 impl Part {
-    /// What is under that name here, if it may be there.
+    /// Returns the role of the field `name`, or an error if the field is not allowed here.
     fn under(self, name: &str) -> Result<Part, String> {
         let bytes = name.strip_suffix("_base64").filter(|name| is_bytes(name));
         let (what, known) = match self {
             Part::Operation => return operation(name),
             Part::Arguments(op) => (op, arguments_of(op).unwrap_or_default()),
             Part::Comparison => ("a comparison", &COMPARE[..]),
-            // What should be no map is refused by its type.
+            // An object is invalid here, and the request decoder rejects it later.
             Part::List(_) | Part::Plain => return Ok(Part::Plain),
         };
         if !known.contains(&bytes.unwrap_or(name)) {
@@ -66,7 +66,7 @@ impl Part {
         })
     }
 
-    /// A comparison compares one thing: of two, one would be left out.
+    /// Rejects a comparison with two operands, since one of them would be ignored.
     fn check_operands(self, map: &Map<String, Value>) -> Result<(), String> {
         let is_there = |name: &str| map.get(name).is_some_and(|value| !value.is_null());
         let operands = COMPARE.iter().skip(OPERANDS);
@@ -82,14 +82,14 @@ impl Part {
     }
 }
 
-/// What is under the name of an operation.
+/// Returns the role of the value under an operation's name.
 fn operation(name: &str) -> Result<Part, String> {
     let mut known = Op::NAMES.iter().copied();
     let Some(op) = known.find(|known| *known == name) else {
         let known: Vec<&str> = known_in_transactions().collect();
         return Err(format!("there is no operation \"{name}\"{}", meant(name, &known)));
     };
-    // Those that no transaction has are refused by what reads it then.
+    // The request decoder later rejects operations that a transaction may not contain.
     Ok(arguments_of(op).map_or(Part::Plain, |_| Part::Arguments(op)))
 }
 
@@ -134,7 +134,7 @@ impl<'de> Visitor<'de> for Part {
     }
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<Value, E> {
-        Err(E::custom(format!("{number} is no integer")))
+        Err(E::custom(format!("{number} is not an integer")))
     }
 
     fn visit_str<E>(self, text: &str) -> Result<Value, E> {
@@ -156,7 +156,7 @@ impl<'de> Visitor<'de> for Part {
             let part = self.under(&name).map_err(A::Error::custom)?;
             let plain = name.strip_suffix("_base64").unwrap_or(&name);
             if map.contains_key(plain) || map.contains_key(&format!("{plain}_base64")) {
-                return Err(A::Error::custom(format!("\"{plain}\" is there twice")));
+                return Err(A::Error::custom(format!("\"{plain}\" appears twice")));
             }
             let value = fields.next_value_seed(part)?;
             map.insert(name, value);

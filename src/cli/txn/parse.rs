@@ -1,5 +1,5 @@
-//! What a file says that holds a transaction: JSON in the words of the protocol, or three
-//! paragraphs as `etcdctl txn` reads them.
+//! Parses a transaction: either JSON with the protocol's field names, or three paragraphs as in
+//! `etcdctl txn`.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,20 +13,21 @@ use crate::cli::meant::meant;
 use crate::cli::output::{Failed, unescape};
 use crate::cli::records::start::is_utf16;
 
-/// The transaction in a text.
+/// Parses a transaction in either format.
 pub(super) fn transaction(text: &[u8]) -> Result<Transaction, Failed> {
     if is_utf16(text) {
         return Err(Failed::usage("the transaction is UTF-16: save it as UTF-8"));
     }
-    let text = std::str::from_utf8(text)
-        .map_err(|_| Failed::usage("the transaction is no UTF-8: use key_base64, value_base64"))?;
-    // Some editors put a mark before the first letter.
+    let text = std::str::from_utf8(text).map_err(|_| {
+        Failed::usage("the transaction is not valid UTF-8: use key_base64, value_base64")
+    })?;
+    // Some editors add a byte order mark.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     if text.trim_start().starts_with('{') { json(text) } else { paragraphs(text) }
 }
 
-/// JSON is written as a request and read as a node reads it: the node itself would say the same of
-/// what is wrong. How long what may be, is the node's to say.
+/// Encodes the JSON as a request and runs the node's decoder on it, so that errors match those of a
+/// node. Size limits are left for the node to check.
 fn json(text: &str) -> Result<Transaction, Failed> {
     let value = super::json::read(text)?;
     let mut out = BytesMut::new();
@@ -43,7 +44,7 @@ fn json(text: &str) -> Result<Transaction, Failed> {
     match Requests::new(&out.freeze(), &limits).next() {
         Some(Ok(Decoded::Request(request))) => match request.op {
             Op::Transaction(transaction) => Ok(transaction),
-            other => Err(Failed::usage(format!("this is `{}`, no transaction", other.name()))),
+            other => Err(Failed::usage(format!("this is `{}`, not a transaction", other.name()))),
         },
         Some(Ok(Decoded::Refused { failure, .. })) => Err(Failed::usage(failure.message)),
         Some(Err(malformed)) => Err(Failed::usage(malformed.reason)),
@@ -51,7 +52,7 @@ fn json(text: &str) -> Result<Transaction, Failed> {
     }
 }
 
-/// `NAME_base64` stands for `NAME` with the bytes that it encodes.
+/// Encodes JSON as MessagePack. A field `NAME_base64` becomes `NAME` with the decoded bytes.
 fn write(out: &mut BytesMut, value: &Value) -> Result<(), Failed> {
     match value {
         Value::Null => pack::nil(out),
@@ -60,7 +61,7 @@ fn write(out: &mut BytesMut, value: &Value) -> Result<(), Failed> {
         Value::Number(number) => match (number.as_u64(), number.as_i64()) {
             (Some(number), _) => pack::uint(out, number),
             (None, Some(number)) => pack::int(out, number),
-            (None, None) => return Err(Failed::usage(format!("{number} is no integer"))),
+            (None, None) => return Err(Failed::usage(format!("{number} is not an integer"))),
         },
         Value::Array(elements) => {
             pack::array(out, elements.len());
@@ -86,7 +87,7 @@ fn write(out: &mut BytesMut, value: &Value) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Conditions, what is done if all of them hold, what is done if not; an empty line between them.
+/// Parses the conditions, the success branch and the failure branch, separated by empty lines.
 fn paragraphs(text: &str) -> Result<Transaction, Failed> {
     let mut txn = Txn::new();
     let mut paragraph = 0;
@@ -103,7 +104,11 @@ fn paragraphs(text: &str) -> Result<Transaction, Failed> {
         let known = match paragraph {
             0 => condition(txn, &words),
             1 | 2 => operation(txn, &words),
-            _ => return Err(wrong("there are three paragraphs, and this is behind them")),
+            _ => {
+                return Err(wrong(
+                    "a transaction has three paragraphs; this line comes after the third",
+                ));
+            }
         };
         txn = known.ok_or_else(|| {
             let (what, names): (_, &[&str]) = match paragraph {
@@ -124,11 +129,11 @@ fn paragraphs(text: &str) -> Result<Transaction, Failed> {
     Ok(txn.into())
 }
 
-/// The first words of a condition and of an operation, and the flag of the latter.
+/// The keywords of conditions and of operations, for "did you mean" hints.
 const TARGETS: [&str; 9] = ["value", "val", "version", "ver", "create", "c", "mod", "m", "lease"];
 const WORDS: [&str; 6] = ["put", "append", "get", "del", "incr", "--prefix"];
 
-/// `mod("key") > "5"`, of which the parts are words.
+/// Adds a condition such as `mod("key") > "5"`, already split into words.
 fn condition(txn: Txn, words: &[Bytes]) -> Option<Txn> {
     let [target, key, relation, operand] = words else { return None };
     let relation = Relation::ALL.into_iter().find(|known| known.as_str() == relation)?;
@@ -152,7 +157,7 @@ fn operation(txn: Txn, words: &[Bytes]) -> Option<Txn> {
         (b"get", [flag, prefix]) if flag == "--prefix" => {
             txn.range(KeyRange::Prefix(prefix.clone()))
         }
-        // A prefix that a shell's variable should have held.
+        // The prefix is missing, probably because a shell variable was empty.
         (b"get" | b"del", [flag]) if flag == "--prefix" => return None,
         (b"get", [key]) => txn.get(key.clone()),
         (b"del", [flag, prefix]) if flag == "--prefix" => {
@@ -167,13 +172,14 @@ fn operation(txn: Txn, words: &[Bytes]) -> Option<Txn> {
     })
 }
 
-/// Words end at spaces, and those of a condition at the parentheses around its key, except in quotes: in
-/// double ones `\xNN`, `\n`, `\r`, `\t`, `\\` and `\"` stand for bytes, in single ones all is as it stands.
+/// Splits a line at spaces and at the parentheses around a condition's key, except inside quotes.
+/// Double quotes allow the escapes `\xNN`, `\n`, `\r`, `\t`, `\\` and `\"`. Text in single quotes
+/// is literal.
 fn words(line: &str, is_condition: bool) -> Result<Vec<Bytes>, Failed> {
     let mut words = Vec::new();
     let mut rest = line;
     loop {
-        // The target and the key: what is compared may have parentheses itself.
+        // Parentheses only separate the target from the key; the operand may contain its own.
         let in_target = is_condition && words.len() < 2;
         let is_border = |letter: char| {
             letter.is_whitespace() || (in_target && (letter == '(' || letter == ')'))
