@@ -4,20 +4,20 @@
 //! a [`StateMachineActor`](state_machine::StateMachineActor), a [`PeerActor`](peer::PeerActor)
 //! for each other member and a [`ClientSessionActor`](client_session::ClientSessionActor) for
 //! each connection of a client. [`node::run`] starts them and keeps them until the process is
-//! told to stop.
+//! asked to stop.
 //!
-//! Commands go down to an `Addr` that the sender owns; events come up through a `Recipient`
-//! that the receiver gave. A handler only absorbs; the first one asks for one drain, which
-//! runs when the mailbox is empty and acts on everything at once. No actor awaits another.
+//! Commands go down to an `Addr` that the sender owns. Events come up through a `Recipient`
+//! that the receiver provided. Handlers only record their input and schedule one drain, which
+//! runs when the mailbox is empty and acts on all input at once. No actor awaits another.
 //!
 //! ```text
-//! server ──► client_session ──► raft ──┬─► log_store          what is proposed, on disk
+//! server ──► client_session ──► raft ──┬─► log_store          the log on disk
 //!    │       http ──────────────┘      ├─► peer ─── network ─► server of another node
 //!    │                                 ├─► state_machine ──► checkpoint
-//!    └─────────────────────────────────┴─► snapshot            for who is too far behind
+//!    └─────────────────────────────────┴─► snapshot            for followers far behind
 //! ```
 //!
-//! `messages` has all that they say to each other, `shared` what all may look at, and `node` starts them.
+//! `messages` defines the actors' messages, `shared` their common state, and `node` starts them.
 //!
 //! actix is used here and nowhere else.
 

@@ -1,8 +1,8 @@
-//! LogStoreActor: the log on disk, alone on a thread that may block.
+//! LogStoreActor writes the log to disk, on its own thread, which may block.
 //!
-//! Handlers stage; the drain makes everything staged durable with one sync, and only then
-//! sends what waited for it: acknowledgements and votes to the peers, `Persisted` to raft. So
-//! many proposals share one sync, and nothing is promised before it.
+//! Handlers stage writes, and the drain makes them all durable with one sync. Only then does it
+//! send acknowledgements and votes to the peers, and `Persisted` to RaftActor. Many proposals
+//! therefore share one sync, and nothing is promised before it is durable.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::shared::metrics::Metrics;
 use crate::shared::trace::trace;
 use crate::shared::view::View;
 
-/// The actor of the disk.
+/// The actor that owns the log on disk.
 pub struct LogStoreActor {
     store: Box<dyn LogStore>,
     raft: Recipient<Persisted>,
@@ -34,38 +34,39 @@ pub struct LogStoreActor {
     metrics: Metrics,
     batch: usize,
     slow_sync: Duration,
-    /// Staged, and not yet synced: the newest number, and what may leave afterwards.
+    /// How many writes await the next sync. `seq` numbers the latest, and `then` holds the messages
+    /// to send after the sync.
     staged: usize,
     seq: u64,
     then: Vec<(NodeId, raft::Message)>,
-    /// The space of what was trimmed is being freed.
+    /// Whether the space of trimmed entries is being freed.
     reclaims: bool,
-    /// `Vouch` is on its way.
+    /// Whether a `Vouch` message is scheduled.
     vouches: bool,
 }
 
-/// The bytes of what was trimmed that are freed at a time, which takes about a millisecond; then
-/// whatever waits to be synced has its turn.
+/// How many trimmed bytes are freed in one step. A step takes about a millisecond, and pending
+/// syncs run between steps.
 const RECLAIM_BYTES: u64 = 4 << 20;
 const RECLAIM_PAUSE: Duration = Duration::from_millis(10);
-/// So long after a sync it is noted on the disk that it was done, unless another one has said so
-/// meanwhile: at once it would be a further write for each sync.
+/// The delay before a completed sync is recorded on disk, unless a later sync records it first.
+/// Recording it at once would cost an extra write for each sync.
 const VOUCH_AFTER: Duration = Duration::from_millis(100);
-/// How often it is asked whether the disk is short of space.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How often to check whether the disk is short of space.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Whom a LogStoreActor tells.
+/// The recipients of a LogStoreActor's events.
 pub struct Above {
-    /// Who hears that something is durable.
+    /// Notified when writes are durable.
     pub raft: Recipient<Persisted>,
-    /// Who hears what was read back.
+    /// Receives the entries that were read from disk.
     pub fetched: Recipient<Fetched>,
-    /// Who carries messages to the peers.
+    /// The actors that send messages to the peers.
     pub peers: BTreeMap<NodeId, Recipient<Transmit>>,
 }
 
 impl LogStoreActor {
-    /// An actor around an opened log.
+    /// Creates the actor for an open log.
     pub fn new(
         store: Box<dyn LogStore>,
         above: Above,
@@ -103,7 +104,7 @@ impl LogStoreActor {
         Ok(())
     }
 
-    /// One sync for everything staged, then everything that waited for it.
+    /// Syncs all staged writes, then sends the messages that waited for them.
     fn sync(&mut self, ctx: &mut Context<Self>) {
         if self.staged == 0 {
             return;
@@ -150,7 +151,7 @@ impl LogStoreActor {
     }
 }
 
-/// The disk failed: the process ends. A second sync could succeed without the data.
+/// Ends the process after a disk error. A retried sync could succeed although the data is lost.
 fn fail(error: &StoreError) -> ! {
     fatal(
         exit::DISK,
@@ -165,8 +166,8 @@ impl Actor for LogStoreActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        // Trimmed segments that are kept to be used again are better let go of then.
-        ctx.run_interval(LOOK_EVERY, |actor, ctx| {
+        // When space is short, free the trimmed segments that were kept for reuse.
+        ctx.run_interval(POLL_INTERVAL, |actor, ctx| {
             if actor.view.space.is_low(actor.store.bytes()) {
                 actor.begin_to_reclaim(ctx);
             }
@@ -222,8 +223,8 @@ impl Handler<Trim> for LogStoreActor {
     }
 }
 
-/// It is on this thread, because only here is it known where the log's entries are. A batch takes a
-/// fraction of a sync.
+/// Reads run on this thread because only the log store knows where the entries are. One batch takes
+/// a fraction of the time of a sync.
 impl Handler<Fetch> for LogStoreActor {
     type Result = ();
     fn handle(&mut self, Fetch(fetch): Fetch, _: &mut Self::Context) {

@@ -1,4 +1,4 @@
-// The linter of the page that nodes serve. It has no build: browsers run these files as they are.
+// Lint rules for the web UI. There is no build step: browsers run the files as they are.
 
 import js from "@eslint/js";
 import globals from "globals";
@@ -10,11 +10,18 @@ export default [
     rules: {
       complexity: ["error", 16],
       eqeqeq: "error",
-      "max-lines": ["error", 260],
+      "max-len": ["error", 100],
+      "max-lines": ["error", { max: 300, skipComments: true }],
+      "max-statements-per-line": "error",
       "no-eval": "error",
       "no-implied-eval": "error",
-      "no-restricted-properties": ["error",
-        ...["innerHTML", "outerHTML", "insertAdjacentHTML"].map((property) => ({ property, message: "What users write is text: see draw.js." }))],
+      "no-restricted-properties": [
+        "error",
+        ...["innerHTML", "outerHTML", "insertAdjacentHTML"].map((property) => ({
+          property,
+          message: "Insert user data as text: see draw.js.",
+        })),
+      ],
       "no-var": "error",
       "prefer-const": "error",
     },

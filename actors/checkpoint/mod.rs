@@ -1,5 +1,5 @@
-//! CheckpointActor: the state on disk, alone on a thread that may block for seconds. What it is
-//! given is a point in time, so nobody waits for it.
+//! CheckpointActor writes the state to disk, on its own thread, which may block for seconds. It
+//! works on a point-in-time copy, so no other actor waits for it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,33 +16,33 @@ use crate::shared::fatal::{exit, fatal};
 use crate::shared::metrics::Metrics;
 use crate::shared::view::View;
 
-/// How often the disk's space is looked at, while there is too little for a checkpoint.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+/// How often free space is measured while there is too little for a checkpoint.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How many times as long as a checkpoint took the next one waits, so that at most a twentieth of the
-/// time goes into them where they take long.
+/// The pause after a checkpoint, as a multiple of its duration. Slow checkpoints then take at most
+/// a twentieth of the time.
 const RESTS: u32 = 19;
 
-/// The actor of the checkpoint.
+/// The actor that saves checkpoints.
 pub struct CheckpointActor {
     store: Box<dyn CheckpointStore>,
     above: Above,
     view: Arc<View>,
     metrics: Metrics,
-    /// The newest snapshot that was installed holds everything up to here.
+    /// The last index of the most recently installed snapshot.
     installed: Index,
 }
 
-/// Whom a CheckpointActor tells.
+/// The recipients of a CheckpointActor's events.
 pub struct Above {
-    /// Who hears that a checkpoint is durable.
+    /// Notified when a checkpoint is durable.
     pub captured: Recipient<Captured>,
-    /// Who hears that a snapshot that came in is durable.
+    /// Notified when a received snapshot is durable.
     pub saved: Recipient<Saved>,
 }
 
 impl CheckpointActor {
-    /// An actor around an opened store.
+    /// Creates the actor for an open checkpoint store.
     pub fn new(
         store: Box<dyn CheckpointStore>,
         above: Above,
@@ -53,31 +53,32 @@ impl CheckpointActor {
         Self { store, above, view, metrics, installed: Index(0) }
     }
 
-    /// Waits until the disk has room for it: better a long log than a disk that is full. What
-    /// comes behind it waits, too: a follower that needs a snapshot cannot store that, either.
+    /// Waits until the disk has room for a checkpoint: a long log is better than a full disk. Later
+    /// messages wait too, which does no harm, since a received snapshot would not fit either.
     fn await_room(&self, needed: u64) {
-        let mut told = false;
+        let mut warned = false;
         while !self.is_ending() && !self.has_room_for(needed) {
-            if !std::mem::replace(&mut told, true) {
+            if !std::mem::replace(&mut warned, true) {
                 log::warn!(
                     "checkpoint: put off until there is more space on the disk, it needs about {} MiB",
                     needed >> 20
                 );
             }
-            std::thread::sleep(LOOK_AGAIN);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// How long the next checkpoint may wait after one that took so long, and so much room. None
-    /// where space is short, as the log grows and the next checkpoint with it.
+    /// How long the next checkpoint may be delayed, given the duration and size of the last one.
+    /// Zero if space is short, because a delay makes both the log and the next checkpoint grow.
     fn rest(&self, took: Duration, room: u64) -> Duration {
         let log_bytes = self.view.log_bytes.load(Ordering::Relaxed);
-        self.view.look_at_disk();
+        self.view.measure_disk();
         let growth = room.saturating_add(log_bytes).saturating_mul(4);
         if self.view.space.has_plenty_for(growth) { took * RESTS } else { Duration::ZERO }
     }
 
-    /// Makes a state the checkpoint, durably, and tells how long the next one may wait.
+    /// Durably saves a state as the checkpoint. Returns how long the next checkpoint may be
+    /// delayed.
     fn save(&mut self, state: StateMachine, changes: Option<Changes>, room: u64) -> Duration {
         let started = Instant::now();
         let position = state.position();
@@ -91,7 +92,7 @@ impl CheckpointActor {
     }
 
     fn has_room_for(&self, bytes: u64) -> bool {
-        self.view.look_at_disk();
+        self.view.measure_disk();
         self.view.space.has_room_for(bytes)
     }
 
@@ -100,7 +101,7 @@ impl CheckpointActor {
     }
 }
 
-/// The disk failed: the process ends.
+/// Ends the process after a disk error.
 fn fail(error: &StoreError) -> ! {
     fatal(
         exit::DISK,
@@ -115,7 +116,7 @@ impl Actor for CheckpointActor {
     type Context = Context<Self>;
 
     fn started(&mut self, _: &mut Self::Context) {
-        background::give_way(background::CHECKPOINTS);
+        background::lower_priority(background::CHECKPOINTS);
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
@@ -132,7 +133,7 @@ impl Handler<Save> for CheckpointActor {
         let state_bytes = state.summary().state_bytes;
         let room = self.store.room(&state, changes.as_ref());
         self.await_room(room);
-        // Nothing hangs on one more checkpoint when the node stops.
+        // A stopping node does not need another checkpoint.
         if self.is_ending() && !install {
             return;
         }
@@ -141,7 +142,7 @@ impl Handler<Save> for CheckpointActor {
             let rest = self.save(state, changes, room);
             return self.above.saved.do_send(Saved { rest });
         }
-        // One that was captured before a snapshot came would be written over it.
+        // A state captured before a snapshot was installed must not overwrite that snapshot.
         let is_newer = position.index > self.installed;
         let rest = if is_newer { self.save(state, changes, room) } else { Duration::ZERO };
         self.above.captured.do_send(Captured { position, rest, state_bytes });

@@ -1,4 +1,4 @@
-//! What reaches the disk, and in which order.
+//! Tests of which checkpoints reach the disk, and in which order.
 
 use std::sync::Mutex;
 
@@ -10,9 +10,9 @@ use quorate_core::types::{Entry, Index, Moment, Payload, Position, Term};
 use super::*;
 use crate::shared::space::{FreeSpace, Space};
 
-type Written = Arc<Mutex<Vec<Position>>>;
+type SavedPositions = Arc<Mutex<Vec<Position>>>;
 
-struct Recording(Written);
+struct Recording(SavedPositions);
 
 impl CheckpointStore for Recording {
     fn save(&mut self, state: StateMachine, _: Option<Changes>) -> Result<(), StoreError> {
@@ -43,13 +43,13 @@ impl FreeSpace for Free {
 }
 
 #[derive(Default)]
-struct Told(Vec<Position>, usize, Vec<Duration>);
+struct Observer(Vec<Position>, usize, Vec<Duration>);
 
-impl Actor for Told {
+impl Actor for Observer {
     type Context = Context<Self>;
 }
 
-impl Handler<Captured> for Told {
+impl Handler<Captured> for Observer {
     type Result = ();
     fn handle(&mut self, Captured { position, rest, .. }: Captured, _: &mut Self::Context) {
         self.0.push(position);
@@ -57,7 +57,7 @@ impl Handler<Captured> for Told {
     }
 }
 
-impl Handler<Saved> for Told {
+impl Handler<Saved> for Observer {
     type Result = ();
     fn handle(&mut self, Saved { rest }: Saved, _: &mut Self::Context) {
         self.1 += 1;
@@ -67,11 +67,11 @@ impl Handler<Saved> for Told {
 
 #[derive(Message)]
 #[rtype(result = "(Vec<Position>, usize, Vec<Duration>)")]
-struct WhatWasTold;
+struct GetObserved;
 
-impl Handler<WhatWasTold> for Told {
-    type Result = MessageResult<WhatWasTold>;
-    fn handle(&mut self, _: WhatWasTold, _: &mut Self::Context) -> Self::Result {
+impl Handler<GetObserved> for Observer {
+    type Result = MessageResult<GetObserved>;
+    fn handle(&mut self, _: GetObserved, _: &mut Self::Context) -> Self::Result {
         MessageResult((self.0.clone(), self.1, self.2.clone()))
     }
 }
@@ -84,9 +84,10 @@ fn state_at(index: u64) -> StateMachine {
     state
 }
 
-/// An actor that tells `told`, on a disk with so much free of which 200 bytes are to be kept.
-fn actor(written: &Written, told: &Addr<Told>, free: u64) -> Addr<CheckpointActor> {
-    let above = Above { captured: told.clone().recipient(), saved: told.clone().recipient() };
+/// Starts an actor that reports to `observer`. Its disk has `free` bytes and must keep 200 free.
+fn actor(written: &SavedPositions, observer: &Addr<Observer>, free: u64) -> Addr<CheckpointActor> {
+    let above =
+        Above { captured: observer.clone().recipient(), saved: observer.clone().recipient() };
     let settings = crate::peer::handshake::tests::settings(1, None);
     let node = raft::Node::new(settings.raft.clone(), raft::Boot::default(), Moment(0));
     let space = Space::new(Box::new(Free(free)), 200);
@@ -98,18 +99,18 @@ fn actor(written: &Written, told: &Addr<Told>, free: u64) -> Addr<CheckpointActo
 
 #[actix_rt::test]
 async fn there_is_no_rest_after_a_checkpoint_where_space_is_short() {
-    // One that ended while its node runs would end the node.
+    // Keep the actors alive: an actor that stops ends the whole process.
     let mut actors = vec![];
     for (free, rests) in [(u64::MAX, true), (200, true), (199, false)] {
-        let told = Told::default().start();
-        let actor = actor(&Written::default(), &told, free);
+        let observer = Observer::default().start();
+        let actor = actor(&SavedPositions::default(), &observer, free);
         for (index, install) in [(3, false), (4, true)] {
             let state = state_at(index);
             let changes = None;
             actor.send(Save { state, changes, install }).await.unwrap();
         }
         actors.push(actor);
-        let (_, _, given) = told.send(WhatWasTold).await.unwrap();
+        let (_, _, given) = observer.send(GetObserved).await.unwrap();
         let given: Vec<bool> = given.iter().map(|rest| !rest.is_zero()).collect();
         assert_eq!(given, [rests; 2], "{free} bytes, its own and one that came as a snapshot");
     }
@@ -117,15 +118,15 @@ async fn there_is_no_rest_after_a_checkpoint_where_space_is_short() {
 
 #[actix_rt::test]
 async fn a_checkpoint_that_was_captured_before_a_snapshot_is_not_written_over_it() {
-    let written = Written::default();
-    let told = Told::default().start();
-    let actor = actor(&written, &told, u64::MAX);
+    let written = SavedPositions::default();
+    let observer = Observer::default().start();
+    let actor = actor(&written, &observer, u64::MAX);
     for (index, install) in [(3, false), (9, true), (5, false), (9, false), (12, false)] {
         let changes = None;
         actor.send(Save { state: state_at(index), changes, install }).await.unwrap();
     }
     let at = |index| Position { term: Term(1), index: Index(index) };
     assert_eq!(*written.lock().unwrap(), [at(3), at(9), at(12)]);
-    let (captured, saved, _) = told.send(WhatWasTold).await.unwrap();
+    let (captured, saved, _) = observer.send(GetObserved).await.unwrap();
     assert_eq!((captured, saved), (vec![at(3), at(5), at(9), at(12)], 1), "all are answered");
 }

@@ -1,4 +1,4 @@
-//! The requests of a client that came in together: what they share, and where they go.
+//! Groups the requests that arrive together on a connection, and sends them to the actors.
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::kv::Command;
@@ -9,16 +9,16 @@ use crate::client_session::Shared;
 use crate::messages::reply::Reply;
 use crate::messages::{LeaseRead, Proposal, Propose, Query, Question, Read, Renew};
 
-/// Requests on their way, one message for each receiver.
+/// Collects requests so that each receiving actor gets one message.
 #[derive(Default)]
 pub(crate) struct Batch {
-    /// The token of whoever asks; 0 for none.
+    /// The number of the caller's token; 0 for none.
     pub(crate) token: u64,
-    /// When its first request was looked at.
+    /// When the first request was handled.
     at: Option<Moment>,
-    /// The commands, one behind the other.
+    /// The encoded commands, concatenated.
     commands: BytesMut,
-    /// Who waits for each of them, its place where it is a write, and where it ends.
+    /// For each command: its reply handle, its place in the order of writes, and its end offset.
     proposals: Vec<(Reply, Option<Place>, usize)>,
     pub(crate) reads: Vec<Question>,
     pub(crate) leased: Vec<Question>,
@@ -28,23 +28,23 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// Requests of the holder of that token.
+    /// Creates an empty batch for the holder of `token`.
     pub(crate) fn by(token: u64) -> Self {
         Self { token, ..Self::default() }
     }
 
-    /// The time, which is the same for all requests of a batch: looking at a clock for each one
-    /// costs more than decoding it.
+    /// The time, read once for the whole batch: reading the clock costs more than decoding a
+    /// request.
     pub(crate) fn now(&mut self, shared: &Shared) -> Moment {
         *self.at.get_or_insert_with(|| shared.view.clock.now())
     }
 
-    /// A command for the log.
+    /// Adds a command for the log.
     pub(crate) fn propose(&mut self, command: &Command, reply: Reply) {
         self.add(command, reply, None);
     }
 
-    /// A write, which takes effect in the order of its connection.
+    /// Adds a write, which must take effect in the order in which its connection sent it.
     pub(crate) fn write(&mut self, command: &Command, reply: Reply) {
         let Command::Write { session, id, acked, .. } = command else { return };
         let place = Place { id: *id, acked: *acked, in_session: *session != 0 };
@@ -56,8 +56,8 @@ impl Batch {
         self.proposals.push((reply, place, self.commands.len()));
     }
 
-    /// The commands in one allocation of just their length: the log keeps them together and lets
-    /// them go together, and a small one must not keep anything else in memory.
+    /// Copies the commands into one allocation of the exact size. The log keeps and frees them
+    /// together, and a small command must not pin a larger buffer.
     fn take_proposals(&mut self) -> Vec<Proposal> {
         let all = Bytes::copy_from_slice(&self.commands);
         let mut start = 0;
@@ -69,7 +69,7 @@ impl Batch {
         self.proposals.drain(..).map(proposal).collect()
     }
 
-    /// Sends them off.
+    /// Sends the requests to the actors.
     pub(crate) fn send(mut self, shared: &Shared) {
         if !self.proposals.is_empty() {
             shared.raft.do_send(Propose(self.take_proposals()));

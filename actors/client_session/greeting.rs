@@ -1,4 +1,4 @@
-//! `hello`: a session is made, or taken up again, or done without.
+//! Handles `hello`, which opens a session, resumes one, or asks for none.
 
 use std::sync::atomic::Ordering;
 
@@ -7,7 +7,7 @@ use quorate_core::kv::Command;
 use quorate_core::types::Index;
 use quorate_core::wire::client::{Hello, OpResult, Success, Welcome};
 
-use super::{ClientSessionActor, Greeting, Standing};
+use super::{ClientSessionActor, Greeting, Phase};
 use crate::client_session::batch::Batch;
 use crate::messages::reply::Outcome;
 use crate::messages::{Query, Question};
@@ -18,26 +18,26 @@ impl ClientSessionActor {
         if let Some(client) = &hello.client {
             log::debug!("client: connection {} is {client}", self.connection);
         }
-        self.caller = Caller::showing(hello.token.as_deref());
-        if self.caller.look(&self.shared.view).is_ok() {
+        self.caller = Caller::with_token(hello.token.as_deref());
+        if self.caller.authenticate(&self.shared.view).is_ok() {
             return self.greet_known(hello.session, batch, ctx);
         }
         if let Err(failure) = self.shared.strangers.admit(self.from, batch.now(&self.shared)) {
-            self.unwelcome = Some(failure.clone());
+            self.hello_failure = Some(failure.clone());
             return self.answer(0, Err(failure), ctx);
         }
         // The token may be newer than this node's state.
-        self.standing = Standing::Greeting(Greeting::Proves(hello.session));
+        self.phase = Phase::Greeting(Greeting::Proves(hello.session));
         let reply = self.reply(0, ctx);
         batch.reads.push(Question::Status { reply });
     }
 
-    /// Greets somebody whose token is worth something.
+    /// Continues `hello` for an authenticated caller.
     fn greet_known(&mut self, session: Option<u64>, batch: &mut Batch, ctx: &mut Context<Self>) {
         batch.token = self.caller.token();
         let (command, greeting) = match session {
             Some(0) => {
-                self.standing = Standing::Open(0);
+                self.phase = Phase::Open(0);
                 return self.answer(0, Ok(Success::Hello(self.welcome(0, 0))), ctx);
             }
             None => {
@@ -46,7 +46,7 @@ impl ClientSessionActor {
             }
             Some(session) => (Command::KeepAlive { session }, Greeting::Resumes(session)),
         };
-        self.standing = Standing::Greeting(greeting);
+        self.phase = Phase::Greeting(greeting);
         let reply = self.reply(0, ctx);
         batch.propose(&command, reply);
     }
@@ -65,7 +65,8 @@ impl ClientSessionActor {
         }
     }
 
-    /// What comes of the log's part of a `hello`, or of the state's; `None` where that follows.
+    /// Handles the outcome of one step of `hello`. Returns the answer for the client, or `None` if
+    /// another step follows.
     pub(super) fn greeted(
         &mut self,
         greeting: Greeting,
@@ -74,14 +75,14 @@ impl ClientSessionActor {
     ) -> Option<OpResult> {
         let mut result = outcome.result;
         if let (Greeting::Proves(_), Ok(_)) = (greeting, &result) {
-            let looked = self.caller.look(&self.shared.view);
-            result = looked.map(|()| Success::Empty).inspect_err(|_| {
+            let checked = self.caller.authenticate(&self.shared.view);
+            result = checked.map(|()| Success::Empty).inspect_err(|_| {
                 self.shared.strangers.failed(self.from, self.shared.view.clock.now());
             });
         }
         if let Err(failure) = result {
-            self.standing = Standing::New;
-            self.unwelcome = Some(failure.clone());
+            self.phase = Phase::New;
+            self.hello_failure = Some(failure.clone());
             return Some(Err(failure));
         }
         let (session, next_id) = match greeting {
@@ -94,14 +95,14 @@ impl ClientSessionActor {
             Greeting::Opens(0) => (outcome.index.0, 0),
             Greeting::Opens(number) => (number, 0),
             Greeting::Resumes(session) => {
-                self.standing = Standing::Greeting(Greeting::Recalls(session));
+                self.phase = Phase::Greeting(Greeting::Recalls(session));
                 let question = Question::NextId { session, reply: self.reply(0, ctx) };
                 self.shared.state_machine.do_send(Query(vec![(Index(0), question)]));
                 return None;
             }
             Greeting::Recalls(session) => (session, outcome.index.0),
         };
-        self.standing = Standing::Open(session);
+        self.phase = Phase::Open(session);
         self.kept_alive = self.shared.view.clock.now();
         Some(Ok(Success::Hello(self.welcome(session, next_id))))
     }

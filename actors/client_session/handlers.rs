@@ -1,17 +1,17 @@
-//! The session's mailbox: frames in, answers back, the socket's news.
+//! The session's message handlers: incoming frames, answers and socket events.
 
 use std::time::Duration;
 
 use actix::prelude::*;
 use quorate_core::wire::client::{Mode, Requests};
 
-use super::{ClientSessionActor, Standing};
+use super::{ClientSessionActor, Phase};
 use crate::client_session::socket::Outgoing;
 use crate::messages::{Answered, Attention, Close, Drain, Frame, SocketClosed, Written};
 
 /// How often a silent client is pinged.
 const PING_EVERY: Duration = Duration::from_secs(15);
-/// How long somebody may say nothing where tokens are asked for.
+/// How long a client has to send `hello` if tokens are required.
 const SPEAK_WITHIN: Duration = Duration::from_secs(10);
 
 impl Actor for ClientSessionActor {
@@ -26,15 +26,15 @@ impl Actor for ClientSessionActor {
         ctx.run_later(SPEAK_WITHIN, |session, ctx| {
             let access = session.shared.view.access.get();
             let asks = access.is_none_or(|(access, _)| access.mode() == Mode::Require);
-            if asks && session.standing == Standing::New {
-                session.close(1008, "nobody has said hello with a token");
+            if asks && session.phase == Phase::New {
+                session.close(1008, "no hello with a token arrived in time");
                 ctx.stop();
             }
         });
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
-        // It may be shut, and the task that waits at it holds the socket.
+        // The reading task may be waiting at a closed gate, and would keep the socket open.
         self.gate.end();
         if self.notices.used {
             self.attend(Attention::Ended);
@@ -54,17 +54,18 @@ impl Handler<Frame> for ClientSessionActor {
 impl Handler<Answered> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Answered(outcomes): Answered, ctx: &mut Self::Context) {
-        let turned_out = self.turned_out();
+        let token_refusal = self.token_refusal();
         for (id, outcome) in outcomes {
             self.unanswered -= 1;
-            let result = match self.standing {
-                Standing::Greeting(greeting) if id == 0 => {
+            let result = match self.phase {
+                Phase::Greeting(greeting) if id == 0 => {
                     let Some(result) = self.greeted(greeting, outcome, ctx) else { continue };
                     result
                 }
-                Standing::New | Standing::Greeting(_) | Standing::Open(_) | Standing::Leaving => {
-                    let told = self.told(id, outcome, turned_out.as_ref(), ctx);
-                    let Some(result) = told else { continue };
+                Phase::New | Phase::Greeting(_) | Phase::Open(_) | Phase::Leaving => {
+                    let client_result =
+                        self.client_result(id, outcome, token_refusal.as_ref(), ctx);
+                    let Some(result) = client_result else { continue };
                     result
                 }
             };

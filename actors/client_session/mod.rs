@@ -1,12 +1,12 @@
-//! ClientSessionActor: one connection of a client. Decodes its requests, hands them on in
-//! batches, and packs the answers into as few messages as there are moments to send.
+//! ClientSessionActor serves one client connection. It decodes requests, forwards them in batches,
+//! and packs the answers into as few messages as possible.
 //!
-//! Its bounds: at most `window` requests are unanswered, and no more than `reply_bytes` of
-//! replies wait for the socket; beyond either, the rest of what has arrived stays undecoded
-//! and the socket is not read.
+//! At most `window` requests may be unanswered, and at most `reply_bytes` of replies may wait for
+//! the socket. At either limit the actor stops decoding, and the socket is not read.
 //!
-//! A request goes through `socket`, `handlers`, `requests` (`hello`: `greeting`) and `batch`. Its answer
-//! comes back to `handlers` and leaves, with others, through `socket`; `notices` of watches follow.
+//! A request passes through `socket`, `handlers`, `requests` (`greeting` for `hello`) and `batch`.
+//! Its answer returns to `handlers` and leaves through `socket`. Watch events leave through
+//! `notices`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -36,25 +36,26 @@ mod rights;
 mod shared;
 pub mod socket;
 
-/// The most ranges that a connection reads at a time: each may be long.
+/// The most range reads that a connection may have in flight, since each can be large.
 const RANGES: usize = 8;
 
-/// How far the answer to a `hello` is.
+/// The current step in answering `hello`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Greeting {
-    /// A token is not known here, and may be newer than this node's state: then this is asked for.
+    /// The token is unknown, so the node catches up before it checks again. Holds the requested
+    /// session.
     Proves(Option<u64>),
-    /// A session of that number is being made; 0: of its entry's index.
+    /// A session with this number is being opened. With 0, its log index becomes its number.
     Opens(u64),
-    /// A session is being kept alive, if it is there.
+    /// An existing session is being renewed through the log.
     Resumes(u64),
-    /// It was there, and the state is asked which ids were used in it.
+    /// The session exists, and the state machine is asked for its next unused request id.
     Recalls(u64),
 }
 
-/// Where a connection stands.
+/// The phase of a connection's life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum Phase {
     /// No `hello` yet.
     New,
     /// `hello` is being answered.
@@ -70,33 +71,34 @@ pub struct ClientSessionActor {
     pub(crate) connection: u64,
     pub(crate) from: Option<IpAddr>,
     pub(crate) caller: Caller,
-    /// By the request's id: what an operator asks for, and leases that are renewed once it is seen whose they are.
+    /// Operator actions that await their audit line, by request id. Likewise, `renewing` holds the
+    /// lease renewals that await their ownership check.
     pub(crate) acts: BTreeMap<u64, Act>,
     pub(crate) renewing: BTreeMap<u64, u64>,
     pub(crate) shared: Shared,
     gate: Gate,
     outgoing: mpsc::UnboundedSender<Outgoing>,
-    pub(crate) standing: Standing,
-    /// Arrived, and not decoded yet.
+    pub(crate) phase: Phase,
+    /// Received frames that are not decoded yet.
     frames: VecDeque<Requests>,
     unanswered: u64,
-    /// The requests among them that read a range.
+    /// The ids of the unanswered range reads.
     pub(crate) ranges: BTreeSet<u64>,
     answers: VecDeque<(u64, OpResult)>,
     notices: Notices,
     draining: bool,
     /// Bytes handed to the socket's task and not yet written.
     unsent: usize,
-    /// The length of the last message, which the next one will be of as a rule.
+    /// The length of the last message, used to size the next buffer.
     usual: usize,
     /// When the session was last kept alive through the log.
     pub(crate) kept_alive: Moment,
     pub(crate) bye: Option<u64>,
-    /// Why `hello` failed: the answer to what was sent behind it.
-    pub(crate) unwelcome: Option<Failure>,
-    /// Why the connection is to be closed, once everyone is answered.
+    /// Why `hello` failed. Requests sent after it get the same error.
+    pub(crate) hello_failure: Option<Failure>,
+    /// The close code and reason to send once all requests are answered.
     closing: Option<(u16, String)>,
-    /// What its requests carry to be answered.
+    /// The return address that this connection's requests share.
     replies_to: Option<Arc<Connection>>,
 }
 
@@ -104,7 +106,7 @@ pub struct ClientSessionActor {
 const MESSAGE_BYTES: usize = 64 << 10;
 
 impl ClientSessionActor {
-    /// An actor for a connection of that number, from there.
+    /// Creates the actor for a connection, given its number and the client's address.
     pub fn new(
         connection: u64,
         from: Option<IpAddr>,
@@ -116,13 +118,13 @@ impl ClientSessionActor {
         Self {
             connection,
             from,
-            caller: Caller::showing(None),
+            caller: Caller::with_token(None),
             acts: BTreeMap::new(),
             renewing: BTreeMap::new(),
             shared,
             gate,
             outgoing,
-            standing: Standing::New,
+            phase: Phase::New,
             frames: VecDeque::new(),
             unanswered: 0,
             ranges: BTreeSet::new(),
@@ -133,7 +135,7 @@ impl ClientSessionActor {
             usual: 0,
             kept_alive,
             bye: None,
-            unwelcome: None,
+            hello_failure: None,
             closing: None,
             replies_to: None,
         }
@@ -147,14 +149,13 @@ impl ClientSessionActor {
             || self.unsent >= self.shared.reply_bytes
     }
 
-    /// Whether further requests are looked at: not while `hello` is being answered, and not once
-    /// the connection is to end.
+    /// Whether to handle more requests. False while `hello` is pending or the connection is
+    /// closing.
     fn listens(&self) -> bool {
-        self.closing.is_none()
-            && !matches!(self.standing, Standing::Greeting(_) | Standing::Leaving)
+        self.closing.is_none() && !matches!(self.phase, Phase::Greeting(_) | Phase::Leaving)
     }
 
-    /// Decodes and hands on as much as the bounds allow.
+    /// Decodes and forwards as many requests as the limits allow.
     fn take_requests(&mut self, ctx: &mut Context<Self>) {
         let mut batch = Batch::by(self.caller.token());
         while !self.full() && self.listens() {
@@ -168,7 +169,7 @@ impl ClientSessionActor {
         }
         batch.send(&self.shared);
         if self.frames.is_empty()
-            && let Some(failure) = self.turned_out()
+            && let Some(failure) = self.token_refusal()
         {
             self.end(1008, failure.message);
         }
@@ -176,8 +177,7 @@ impl ClientSessionActor {
         self.close_when_answered(ctx);
     }
 
-    /// No further request is looked at; what was asked before is answered, then the connection
-    /// is closed.
+    /// Stops handling requests, and closes the connection once the earlier ones are answered.
     fn end(&mut self, code: u16, reason: String) {
         self.frames.clear();
         self.closing.get_or_insert((code, reason));
@@ -220,19 +220,19 @@ impl ClientSessionActor {
         }
     }
 
-    /// Packs answers while the socket keeps up.
+    /// Packs answers into messages until too many bytes wait for the socket.
     fn flush(&mut self) {
         while self.unsent < self.shared.reply_bytes && !self.answers.is_empty() {
             let mut message = BytesMut::with_capacity(self.usual.min(512 * self.answers.len()));
             while message.len() < MESSAGE_BYTES
                 && let Some((id, result)) = self.answers.pop_front()
             {
-                if let Standing::Open(session) = self.standing {
+                if let Phase::Open(session) = self.phase {
                     log::trace!("request {session}:{id} answered, ok: {}", result.is_ok());
                 }
                 encode_answer(&mut message, id, &result);
                 if self.bye == Some(id) && result.is_ok() {
-                    self.standing = Standing::Leaving;
+                    self.phase = Phase::Leaving;
                 }
             }
             self.unsent += message.len();
@@ -240,7 +240,7 @@ impl ClientSessionActor {
             drop(self.outgoing.send(Outgoing::Replies(message.freeze())));
         }
         self.flush_notices();
-        if self.standing == Standing::Leaving && self.bye.take().is_some() {
+        if self.phase == Phase::Leaving && self.bye.take().is_some() {
             self.end(1000, "bye".to_owned());
         }
     }
@@ -249,7 +249,7 @@ impl ClientSessionActor {
         if code != 1000 {
             log::debug!("client: connection {} closed: {code} {reason}", self.connection);
         }
-        self.standing = Standing::Leaving;
+        self.phase = Phase::Leaving;
         self.frames.clear();
         // A close frame's reason has at most 123 bytes (RFC 6455 §5.5).
         let end = (0..=reason.len().min(123)).rev().find(|end| reason.is_char_boundary(*end));

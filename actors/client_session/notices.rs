@@ -1,8 +1,8 @@
-//! What a connection's watches have to say, on its way to the socket.
+//! Sends the events of a connection's watches to its socket.
 //!
-//! It goes out only while little else waits for the socket: so a client that reads slowly still
-//! gets its replies, and what it has not taken is counted where the watches are
-//! ([`quorate_core::watch`]), which then pass this connection over.
+//! Events are sent only while little else waits for the socket, so a slow client still gets its
+//! replies. [`quorate_core::watch`] counts the unsent events, and skips a connection that has too
+//! many.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -16,10 +16,10 @@ use super::{ClientSessionActor, MESSAGE_BYTES};
 use crate::client_session::socket::Outgoing;
 use crate::messages::{Attention, Noticed, Watching};
 
-/// Events go out while less than this waits for the socket.
+/// Events are sent while fewer than this many bytes wait for the socket.
 const UNSENT_BYTES: usize = 4 * MESSAGE_BYTES;
 
-/// Notices in their order, and what of them has gone out without the watches knowing.
+/// The queue of notices, and counts of the sent events not yet reported to the watches.
 #[derive(Default)]
 pub(super) struct Notices {
     queue: VecDeque<(u64, Notice)>,
@@ -30,13 +30,13 @@ pub(super) struct Notices {
 }
 
 impl Notices {
-    /// What went out, once it is a good part of what may wait: to tell of each event would cost as
-    /// much as the event.
+    /// Reports the sent events once they reach a quarter of the limit. A report for every event
+    /// would cost as much as the event.
     fn taken(&mut self, bounds: &Bounds) -> Option<Attention> {
-        let told = self.events >= bounds.lag_events / 4 || self.bytes >= bounds.lag_bytes / 4;
+        let is_due = self.events >= bounds.lag_events / 4 || self.bytes >= bounds.lag_bytes / 4;
         let events = self.events;
         let bytes = self.bytes;
-        (told && events > 0).then(|| {
+        (is_due && events > 0).then(|| {
             self.events = 0;
             self.bytes = 0;
             Attention::Taken { events, bytes }
@@ -45,7 +45,7 @@ impl Notices {
 }
 
 impl ClientSessionActor {
-    /// A request about watches; its answer comes with what they say, in order.
+    /// Forwards a watch request. Its answer arrives in order with the watch events.
     pub(crate) fn watch(&mut self, id: u64, op: WatchOp, ctx: &mut Context<Self>) {
         self.unanswered += 1;
         self.notices.used = true;
@@ -56,7 +56,7 @@ impl ClientSessionActor {
         self.shared.state_machine.do_send(Watching { connection: self.connection, what });
     }
 
-    /// Packs notices while the socket keeps up.
+    /// Packs notices into messages until too many bytes wait for the socket.
     pub(super) fn flush_notices(&mut self) {
         while self.unsent < UNSENT_BYTES && !self.notices.queue.is_empty() {
             let mut message = BytesMut::with_capacity(self.usual);
@@ -93,7 +93,7 @@ impl ClientSessionActor {
 impl Handler<Noticed> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Noticed(notices): Noticed, ctx: &mut Self::Context) {
-        if self.turned_out().is_some() {
+        if self.token_refusal().is_some() {
             self.notices.queue.clear();
             return self.take_requests(ctx);
         }

@@ -1,7 +1,8 @@
-//! What waits between a session and its socket. The web server takes a websocket's messages as
-//! the body of a response, out of a channel that counts messages and not bytes; here bytes are
-//! counted as they go in and as they are taken out, so that the task that writes waits in time,
-//! and sees a client that takes nothing.
+//! Counts the bytes that wait between a session and its socket.
+//!
+//! The web server reads websocket messages as a response body, from a channel that counts messages
+//! but not bytes. Counting bytes lets the writing task pause in time, and detect a client that has
+//! stopped reading.
 
 use std::cell::Cell;
 use std::error::Error;
@@ -16,37 +17,37 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-/// The bytes in the channel from which on no further message goes in.
+/// No message is added while the channel holds this many bytes or more.
 const WAITING_BYTES: usize = 64 << 10;
 
-/// Counts what waits for one socket; shared by the task that writes and the body that is read.
+/// The byte count of one socket, shared by the writing task and the response body.
 #[derive(Clone, Debug, Default)]
 pub struct Outbox(Rc<Waiting>);
 
 #[derive(Debug, Default)]
 struct Waiting {
     bytes: Cell<usize>,
-    /// Since when something waits.
+    /// When the oldest waiting message was added.
     since: Cell<Option<Instant>>,
     taken: Notify,
 }
 
 impl Outbox {
-    /// The response, whose body tells this outbox what is taken out of it.
+    /// Wraps the response so that reading its body resets the count.
     #[must_use]
     pub fn watch(&self, response: HttpResponse) -> HttpResponse {
         let outbox = self.clone();
         response.map_body(|_, body| BoxBody::new(Watched { body, outbox }))
     }
 
-    /// Waits until a further message may go in.
+    /// Waits until there is room for another message.
     pub async fn room(&self) {
         while self.0.bytes.get() >= WAITING_BYTES {
             self.0.taken.notified().await;
         }
     }
 
-    /// A message went in.
+    /// Counts a message that was added to the channel.
     pub fn put(&self, bytes: usize) {
         self.0.bytes.set(self.0.bytes.get() + bytes);
         if self.0.since.get().is_none() {
@@ -54,15 +55,15 @@ impl Outbox {
         }
     }
 
-    /// The body was read, which takes all that waits; or there is no body any more.
+    /// Resets the count. Called when the body is read, which empties the channel, or dropped.
     fn take(&self) {
         self.0.bytes.set(0);
         self.0.since.set(None);
         self.0.taken.notify_one();
     }
 
-    /// Ends when what waits has waited for so long; never where nothing waits. To be asked anew
-    /// after each [`put`](Self::put).
+    /// Completes when a message has waited for `time`; never completes if the channel is empty.
+    /// Call it again after each [`put`](Self::put).
     pub async fn stalled(&self, time: Duration) {
         while let Some(since) = self.0.since.get() {
             if timeout_at(since + time, self.0.taken.notified()).await.is_err() {

@@ -1,4 +1,4 @@
-//! What a client's session does with each request: which actor it goes to, and as what.
+//! Routes each client request to the actor that handles it.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -8,7 +8,7 @@ use quorate_core::types::{Index, Moment};
 use quorate_core::wire::client::{Consistency, ErrorCode, Failure, LeaseOp, Op, Request, Success};
 
 use crate::client_session::batch::Batch;
-use crate::client_session::{ClientSessionActor, Standing};
+use crate::client_session::{ClientSessionActor, Phase};
 use crate::messages::reply::Reply;
 use crate::messages::{self, Operation, Question};
 use crate::shared::age::Way;
@@ -20,30 +20,30 @@ impl ClientSessionActor {
     pub(crate) fn take(&mut self, request: Request, batch: &mut Batch, ctx: &mut Context<Self>) {
         let Request { id, op, acked } = request;
         self.shared.metrics.requested(op.name());
-        if let Standing::Open(session) = self.standing {
+        if let Phase::Open(session) = self.phase {
             log::trace!(
                 "request {session}:{id} {} came in on connection {}",
                 op.name(),
                 self.connection
             );
         }
-        let session = match (self.standing, &op) {
-            (Standing::New, Op::Hello(hello)) => return self.greet(hello, batch, ctx),
-            (Standing::Open(session), op) if !matches!(op, Op::Hello(_)) => session,
-            (Standing::Greeting(_) | Standing::New | Standing::Open(_) | Standing::Leaving, _) => {
+        let session = match (self.phase, &op) {
+            (Phase::New, Op::Hello(hello)) => return self.greet(hello, batch, ctx),
+            (Phase::Open(session), op) if !matches!(op, Op::Hello(_)) => session,
+            (Phase::Greeting(_) | Phase::New | Phase::Open(_) | Phase::Leaving, _) => {
                 let text = "`hello` is the first request on a connection, and comes once";
                 let failure = Failure::new(ErrorCode::BadRequest, text);
-                let failure = self.unwelcome.clone().unwrap_or(failure);
+                let failure = self.hello_failure.clone().unwrap_or(failure);
                 return self.answer(id, Err(failure), ctx);
             }
         };
         if let Some(failure) = levels::too_new(&op, &self.shared.view) {
             return self.answer(id, Err(failure), ctx);
         }
-        if let Some(failure) = self.turned_out() {
+        if let Some(failure) = self.token_refusal() {
             return self.answer(id, Err(failure), ctx);
         }
-        // Tokens may have changed since the request before.
+        // Tokens may have changed since the previous request.
         batch.token = self.caller.token();
         let act = Act::of(&op, &self.caller, self.from);
         if let Err(failure) = self.caller.may(&op) {
@@ -112,7 +112,8 @@ impl ClientSessionActor {
         }
     }
 
-    /// Reads and pings keep a session alive, but only now and then through the log.
+    /// Returns a keep-alive command if one is due. Reads and pings keep a session alive, but only
+    /// occasionally write to the log.
     fn keep_alive(&mut self, session: u64, now: Moment) -> Option<Command> {
         if session == 0 || now.since(self.kept_alive) < self.shared.limits.keep_alive_interval() {
             return None;
@@ -184,7 +185,7 @@ impl ClientSessionActor {
     }
 }
 
-/// A lease that is to be made has a number, before the log bears it.
+/// Gives a new lease its number before the grant enters the log.
 fn numbered(op: WriteOp) -> WriteOp {
     let WriteOp::GrantLease { lease: 0, ttl_ms } = op else { return op };
     WriteOp::GrantLease { lease: draw(), ttl_ms }

@@ -1,4 +1,4 @@
-//! What a connection's token is worth: looked at with each request, and again before an answer goes out.
+//! Checks a connection's token for each request, and again before each answer is sent.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -6,30 +6,30 @@ use actix::prelude::*;
 use quorate_core::kv::ReadOp;
 use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success};
 
-use super::{ClientSessionActor, Standing};
+use super::{ClientSessionActor, Phase};
 use crate::messages::reply::Outcome;
 use crate::messages::{Question, Renew};
 
 impl ClientSessionActor {
-    /// Why nothing more is done for the client: its token is worth nothing any more.
-    pub(crate) fn turned_out(&mut self) -> Option<Failure> {
-        let is_open = matches!(self.standing, Standing::Open(_));
-        is_open.then(|| self.caller.look(&self.shared.view).err()).flatten()
+    /// The error for a client whose token is no longer valid.
+    pub(crate) fn token_refusal(&mut self) -> Option<Failure> {
+        let is_open = matches!(self.phase, Phase::Open(_));
+        is_open.then(|| self.caller.authenticate(&self.shared.view).err()).flatten()
     }
 
-    /// What the client is told of an outcome; `None` where something else comes first.
-    pub(super) fn told(
+    /// Turns an outcome into the client's result. Returns `None` if a lease renewal must run first.
+    pub(super) fn client_result(
         &mut self,
         id: u64,
         outcome: Outcome,
-        turned_out: Option<&Failure>,
+        token_refusal: Option<&Failure>,
         ctx: &mut Context<Self>,
     ) -> Option<OpResult> {
         let Outcome { index, mut result } = outcome;
         if let Some(act) = self.acts.remove(&id) {
             act.ended(index, result.as_ref().map(|_| ()));
         }
-        if let (Some(failure), Ok(success)) = (turned_out, &result)
+        if let (Some(failure), Ok(success)) = (token_refusal, &result)
             && is_read(success)
         {
             return Some(Err(failure.clone()));
@@ -45,7 +45,7 @@ impl ClientSessionActor {
         Some(result)
     }
 
-    /// Renews a lease if no others' keys hang on it.
+    /// Renews a lease, unless it has keys outside the caller's rights.
     fn renew(
         &mut self,
         id: u64,
@@ -54,7 +54,7 @@ impl ClientSessionActor {
         ctx: &mut Context<Self>,
     ) -> Option<OpResult> {
         if !is_theirs {
-            let text = format!("keys hang on lease {lease} that are not your token's");
+            let text = format!("lease {lease} has keys that are not your token's");
             return Some(Err(Failure::new(ErrorCode::PermissionDenied, text)));
         }
         let op = ReadOp::Lease(lease, false);
@@ -65,7 +65,7 @@ impl ClientSessionActor {
     }
 }
 
-/// Whether it was read for whoever asks. What a write gave it gave when it was executed.
+/// Whether this is the result of a read. A write's rights were checked when it was executed.
 fn is_read(success: &Success) -> bool {
     match success {
         Success::Get { .. }

@@ -1,4 +1,4 @@
-//! What the sessions of a node have in common, also those over HTTP.
+//! The addresses and limits that all websocket sessions and HTTP handlers of a node share.
 
 use std::sync::Arc;
 
@@ -14,12 +14,12 @@ use crate::shared::strangers::Strangers;
 use crate::shared::view::View;
 use crate::state_machine::StateMachineActor;
 
-/// What every session of a node shares.
+/// The context shared by all sessions of a node.
 #[derive(Clone)]
 pub struct Shared {
-    /// Who takes writes and linearizable reads.
+    /// Handles writes and linearizable reads.
     pub raft: Addr<RaftActor>,
-    /// Who takes stale reads and status.
+    /// Handles stale reads and status requests.
     pub state_machine: Addr<StateMachineActor>,
     /// The node's newest state.
     pub view: Arc<View>,
@@ -29,19 +29,19 @@ pub struct Shared {
     pub limits: Limits,
     /// How many sessions the state may have.
     pub max_sessions: u64,
-    /// How much of a range is read at a time.
+    /// The size of one page of a range.
     pub page: Page,
     /// How many bytes of replies may wait for a socket.
     pub reply_bytes: usize,
-    /// How much of what watches say may wait.
+    /// The limits on unsent watch events.
     pub watches: Bounds,
-    /// Who has shown wrong tokens lately.
+    /// The addresses that recently sent wrong tokens.
     pub strangers: Strangers,
 }
 
 impl Shared {
-    /// The command that makes a session, and the session's number: 0 where it gets the index of its
-    /// entry, which it does as long as members are there that read nothing else.
+    /// Returns the command that opens a session, and the session's number. While a member is too
+    /// old for random numbers, the number is 0 and the session is named by its log index.
     pub(crate) fn new_session(&self) -> (Command, u64) {
         let number = if numbers_sessions(&self.view) { draw() } else { 0 };
         let command = Command::OpenSession {

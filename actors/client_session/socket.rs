@@ -1,5 +1,5 @@
-//! The two tasks at a client's socket: one reads while the session's gate is open, one writes
-//! what the session hands it. All waiting is here, so that the actor never waits.
+//! The reading and writing tasks of a client's socket. They do all the waiting, so the session's
+//! actor never has to.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -19,9 +19,8 @@ use crate::client_session::outbox::Outbox;
 use crate::messages::{Frame, SocketClosed, Written};
 use crate::shared::guard::FrameLimit;
 
-/// Whether the socket is read: closed while the session's window or its replies are full, and
-/// then the client's own sends wait (TCP's back-pressure). Open for good once the session has
-/// ended, so that nothing waits at it any more.
+/// Controls whether the socket is read. The gate closes while the session is at a limit, and TCP
+/// back-pressure then slows the client. It stays open once the session has ended.
 #[derive(Clone, Debug, Default)]
 pub struct Gate(Rc<GateState>);
 
@@ -33,7 +32,7 @@ struct GateState {
 }
 
 impl Gate {
-    /// Opens or shuts it.
+    /// Opens or closes the gate.
     pub fn set(&self, open: bool) {
         self.0.shut.set(!open);
         if open {
@@ -41,7 +40,7 @@ impl Gate {
         }
     }
 
-    /// The session has ended.
+    /// Opens the gate permanently, because the session has ended.
     pub fn end(&self) {
         self.0.ended.set(true);
         self.set(true);
@@ -60,27 +59,27 @@ impl Gate {
     }
 }
 
-/// What goes out on the socket.
+/// A message for the socket.
 #[derive(Debug)]
 pub enum Outgoing {
     /// A binary message.
     Replies(Bytes),
-    /// A ping of ours.
+    /// A ping to the client.
     Ping,
     /// The answer to a ping.
     Pong(Bytes),
-    /// The end, with its code and reason; without a code there is no reason either.
+    /// A close frame with its code and reason. Without a code, the reason is not sent.
     Close(Option<u16>, String),
 }
 
 /// How many answers to pings may wait for the socket.
 pub(crate) const PONGS: usize = 4;
-/// A client that sends nothing at all, not even the answer to a ping, for this long is gone.
+/// A client that sends nothing for this long, not even a pong, is disconnected.
 const SILENCE: Duration = Duration::from_secs(45);
-/// How long a client whose session has ended may still send, and read the close frame.
+/// How long the socket stays open after the session ends, so the client can read the close frame.
 const LINGER: Duration = Duration::from_secs(3);
 
-/// Reads until the socket ends, and tells the session why.
+/// Reads until the socket closes, then reports the reason to the session.
 pub async fn read(
     mut stream: AggregatedMessageStream,
     gate: Gate,
@@ -95,7 +94,7 @@ pub async fn read(
             () = gate.ended() => return linger(stream).await,
         };
         let Ok(next) = next else {
-            let text = "nothing was heard from you, not even a pong";
+            let text = "the client sent nothing, not even a pong";
             break SocketClosed::Refused(1001, text.to_owned());
         };
         match next {
@@ -117,8 +116,8 @@ pub async fn read(
     session.do_send(closed);
 }
 
-/// The code that answers a close frame: the same one (RFC 6455 §5.5.1), unless it is none that may
-/// be sent (§7.4).
+/// The code for the reply to a close frame: the client's own code (RFC 6455 §5.5.1), unless that
+/// code must not be sent (§7.4).
 fn answered(code: u16) -> u16 {
     match code {
         1000..=1003 | 1007..=1014 | 3000..=4999 => code,
@@ -126,14 +125,14 @@ fn answered(code: u16) -> u16 {
     }
 }
 
-/// Reads on for a moment and drops what comes: a socket that is closed over unread bytes takes
-/// the close frame back.
+/// Reads and discards input for a moment. Closing a socket with unread bytes resets the connection,
+/// and the client would lose the close frame.
 async fn linger(mut stream: AggregatedMessageStream) {
     let rest = async { while let Some(Ok(_)) = stream.next().await {} };
     drop(timeout(LINGER, rest).await);
 }
 
-/// Why a socket ended without a word: by its limits, or because it is gone.
+/// Explains a stream that ended without a close frame: it exceeded a limit, or the client is gone.
 fn oversized(limit: &FrameLimit) -> SocketClosed {
     if limit.crowded() {
         let text =
@@ -145,7 +144,7 @@ fn oversized(limit: &FrameLimit) -> SocketClosed {
     SocketClosed::Refused(1009, format!("a message of {bytes} bytes; the limit is {most}"))
 }
 
-/// Writes until the session ends, or the client takes nothing for `patience`.
+/// Writes until the session ends, or the client reads nothing for `patience`.
 pub async fn write(
     mut socket: Session,
     mut outgoing: mpsc::UnboundedReceiver<Outgoing>,
@@ -169,8 +168,7 @@ pub async fn write(
     session.do_send(SocketClosed::Gone);
 }
 
-/// Hands something to the socket once what went before is on its way; how many bytes of replies
-/// it was.
+/// Writes one message once the outbox has room. Returns how many bytes of replies it contained.
 async fn hand_over(socket: &mut Session, next: Outgoing, outbox: &Outbox) -> Result<usize, Closed> {
     outbox.room().await;
     let bytes = match next {

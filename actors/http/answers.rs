@@ -1,4 +1,4 @@
-//! What comes of a request, as HTTP says it.
+//! Converts results and failures to HTTP responses.
 
 use actix_web::http::header::{ALLOW, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE};
 use actix_web::http::uri::PathAndQuery;
@@ -10,7 +10,7 @@ use serde_json::json;
 use super::Answer;
 use crate::server::connections::Scheme;
 
-/// A failure as HTTP says it. A redirect keeps the request's path and query.
+/// The response for a failure. A redirect keeps the request's path and query.
 fn failed(request: &HttpRequest, failure: &Failure) -> HttpResponse {
     let status = match failure.code {
         ErrorCode::NotLeader if failure.leader.is_some() => StatusCode::TEMPORARY_REDIRECT,
@@ -54,23 +54,23 @@ pub(crate) fn respond(request: &HttpRequest, answer: Answer) -> HttpResponse {
     answer.unwrap_or_else(|failure| failed(request, &failure))
 }
 
-/// The answer to a method that a path has not (RFC 9110 §15.5.6), and to who asks which it has.
+/// Answers OPTIONS, and refuses a method that the path does not support (RFC 9110 §15.5.6).
 pub(super) fn no_method(request: &HttpRequest, allowed: &'static str) -> HttpResponse {
     if request.method() == Method::OPTIONS {
         return HttpResponse::NoContent().insert_header((ALLOW, allowed)).finish();
     }
-    let text = format!("{} is no method of this path: it has {allowed}", request.method());
+    let text = format!("{} is not a method of this path: it allows {allowed}", request.method());
     HttpResponse::MethodNotAllowed()
         .insert_header((ALLOW, allowed))
         .json(json!({"code": "bad_request", "message": text}))
 }
 
-/// The answer where the routes for keys are switched off.
+/// The response if the routes for keys are disabled.
 pub(super) async fn no_keys(request: HttpRequest) -> HttpResponse {
     failed(&request, &Failure::new(ErrorCode::NotFound, "no such path: http.enabled is false"))
 }
 
-/// The answer where there is no such path.
+/// The response for an unknown path.
 pub(super) async fn no_path() -> HttpResponse {
     HttpResponse::NotFound().json(json!({"code": "not_found", "message": "no such path"}))
 }

@@ -1,5 +1,5 @@
-//! The whole state over HTTP. A download holds its permits, and the state as it was, until its
-//! last byte is out; one that is not taken ends, because its connection does.
+//! Serves the whole state as a backup. A download holds its permits and its copy of the state until
+//! the last byte is sent. If the client stops reading, the connection times out and frees both.
 
 use std::sync::Arc;
 
@@ -13,15 +13,15 @@ use tokio::time::timeout;
 use super::{ANSWER_TIME, Guest, Web, respond};
 use crate::messages::{Question, Read};
 
-/// How many downloads may go on at a time: each keeps a state of its own in memory.
+/// The most concurrent downloads. Each keeps its own copy of the state in memory.
 pub(super) const MOST: usize = 2;
 
-/// Who may take all there is, and their place among few.
+/// Checks that the caller may take a backup, and reserves a download slot.
 async fn admitted(web: &Web, request: &HttpRequest) -> Result<(Guest, Place), Failure> {
     let guest = web.guest(request).await?;
     let needed = [Op::Range(Range::of(KeyRange::all())), Op::Admin(Admin::Snapshot)];
     let refused = needed.iter().find_map(|op| guest.permit(op).err());
-    guest.tell("backup", refused.as_ref());
+    guest.audit("backup", refused.as_ref());
     refused.map_or(Ok(()), Err)?;
     match Arc::clone(&web.backups).try_acquire_owned() {
         Ok(download) => Ok((guest, download)),
@@ -40,7 +40,7 @@ pub(super) async fn backup(request: HttpRequest, web: web::Data<Web>) -> HttpRes
         Err(failure) => return respond(&request, Err(failure)),
     };
     let (sender, state) = oneshot::channel();
-    // A read like any other: whatever was acknowledged before is in it, on a follower, too.
+    // A linearizable read: the backup has every acknowledged write, even on a follower.
     web.shared.raft.do_send(Read(vec![Question::State { reply: sender }]));
     let state = match timeout(ANSWER_TIME, state).await {
         Ok(Ok(Ok(state))) => state,

@@ -1,5 +1,5 @@
-//! `If-Match` and `If-None-Match` (RFC 9110 §13), and the tags that they name. A read is judged by
-//! its answer; a write takes its condition along through the log, see [`Revisions`].
+//! `If-Match`, `If-None-Match` (RFC 9110 §13) and entity tags. A read's condition is checked
+//! against its response. A write's condition goes through the log; see [`Revisions`].
 
 use actix_web::http::StatusCode;
 use actix_web::http::header::{HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
@@ -8,45 +8,45 @@ use quorate_core::wire::client::Failure;
 use super::params::bad_request;
 use super::revisions::Revisions;
 
-/// Which tags a request wants its entity to have, and not to have.
+/// The tags that the resource must have, and those that it must not have.
 #[derive(Debug)]
 pub(super) struct Conditions {
     wanted: Option<Tags>,
     unwanted: Option<Tags>,
 }
 
-/// The value of one of the headers.
+/// The value of `If-Match` or `If-None-Match`.
 #[derive(Debug, PartialEq, Eq)]
 enum Tags {
-    /// `*`: whatever is there.
+    /// `*`, which matches any existing resource.
     Any,
     Named(Vec<Tag>),
 }
 
-/// An entity tag: what is in its quotes.
+/// An entity tag, without its quotes.
 #[derive(Debug, PartialEq, Eq)]
 struct Tag {
     weak: bool,
     text: String,
 }
 
-/// The tag of a key's entry, from when it was last written until it is written again. The number of
-/// its store is in it, because another one has the same revisions.
+/// A key's tag, which changes with every write. It includes the store's number, because different
+/// stores use the same revisions.
 pub(super) fn entry_tag(store: u64, mod_revision: u64) -> String {
     format!("\"{store:x}-{mod_revision}\"")
 }
 
-/// The name of one of the two headers as people write it.
+/// The header's name in its usual capitalization.
 fn shown(name: &HeaderName) -> &'static str {
     if *name == IF_MATCH { "If-Match" } else { "If-None-Match" }
 }
 
-/// Refuses conditions where there is no entity that could have them.
+/// Refuses conditional headers on a request that has no resource to compare them with.
 pub(super) fn unconditional(headers: &HeaderMap) -> Result<(), Failure> {
     for name in [IF_MATCH, IF_NONE_MATCH] {
         if headers.contains_key(&name) {
             return Err(bad_request(format!(
-                "this request has nothing that `{name}` could be about"
+                "this request has no resource that `{name}` could apply to"
             )));
         }
     }
@@ -59,8 +59,8 @@ impl Conditions {
         Ok(Self { wanted: tags(headers, &IF_MATCH)?, unwanted: tags(headers, &IF_NONE_MATCH)? })
     }
 
-    /// The status that takes the place of a read's success, if its condition is false. `current` is
-    /// the answer's tag (RFC 9110 §13.2.2).
+    /// The status that replaces a successful read if its condition is false. `current` is the
+    /// response's tag (RFC 9110 §13.2.2).
     pub(super) fn verdict(&self, current: Option<&str>) -> Option<StatusCode> {
         let current = current.and_then(|text| Tag::first(text)).map(|(tag, _)| tag);
         let named = |tags: &Tags, weakly: bool| match (tags, &current) {
@@ -77,8 +77,8 @@ impl Conditions {
         is_unwanted.then_some(StatusCode::NOT_MODIFIED)
     }
 
-    /// At which revisions of its key a write may happen. A weak tag is none of those that are
-    /// wanted (RFC 9110 §8.8.3.2).
+    /// The revisions of the key at which a write is allowed. A weak tag never satisfies `If-Match`
+    /// (RFC 9110 §8.8.3.2).
     pub(super) fn revisions(&self, store: u64) -> Revisions {
         let wanted = match &self.wanted {
             None => Revisions::any(),
@@ -99,22 +99,21 @@ impl Conditions {
 }
 
 impl Tag {
-    /// The first tag of a list, and what follows it.
+    /// Parses the first tag of a list, and returns it with the remaining text.
     fn first(text: &str) -> Option<(Self, &str)> {
         let opaque = text.strip_prefix("W/");
         let (tag, rest) = opaque.unwrap_or(text).strip_prefix('"')?.split_once('"')?;
         Some((Self { weak: opaque.is_some(), text: tag.to_owned() }, rest))
     }
 
-    /// The revision of which [`entry_tag`] made it; `None` where it is of something else.
+    /// The revision in a tag that [`entry_tag`] made for this store; `None` for any other tag.
     fn revision(&self, store: u64) -> Option<u64> {
         let revision = self.text.rsplit_once('-')?.1.parse().ok()?;
         (entry_tag(store, revision).trim_matches('"') == self.text).then_some(revision)
     }
 }
 
-/// Reads a header, which may be there several times. What is no list of tags cannot be obeyed, and
-/// is not skipped.
+/// Parses a header, which may occur several times. A malformed value is refused, not ignored.
 fn tags(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Tags>, Failure> {
     if !headers.contains_key(name) {
         return Ok(None);
@@ -124,7 +123,7 @@ fn tags(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Tags>, Failure>
     let parsed = if line.trim() == "*" { Some(Tags::Any) } else { list(&line) };
     parsed.map(Some).ok_or_else(|| {
         let name = shown(name);
-        bad_request(format!("`{name}` is `*` or a list of tags in quotes, as `ETag` tells them"))
+        bad_request(format!("`{name}` must be `*` or a list of tags in quotes, as in `ETag`"))
     })
 }
 
@@ -135,8 +134,8 @@ fn list(mut rest: &str) -> Option<Tags> {
         if rest.is_empty() {
             return (!tags.is_empty()).then_some(Tags::Named(tags));
         }
-        let (tag, behind) = Tag::first(rest)?;
-        rest = behind.trim_start_matches([' ', '\t']);
+        let (tag, after) = Tag::first(rest)?;
+        rest = after.trim_start_matches([' ', '\t']);
         if !rest.is_empty() && !rest.starts_with(',') {
             return None;
         }
@@ -180,7 +179,7 @@ mod tests {
         let revisions = |name, value| conditions(&[(name, value)]).unwrap().revisions(STORE);
         assert_eq!(revisions(IF_MATCH, "*"), Revisions::all_but([0]));
         assert_eq!(revisions(IF_MATCH, r#""abc-7", W/"abc-8", "abc-9""#), Revisions::only([7, 9]));
-        // Of another store, of something else, spelt otherwise.
+        // A tag of another store, a foreign tag, and a tag with a different spelling.
         assert_eq!(revisions(IF_MATCH, r#""abd-7", "7", "abc-07""#), Revisions::only([]));
         assert_eq!(revisions(IF_NONE_MATCH, "*"), Revisions::only([0]));
         assert_eq!(revisions(IF_NONE_MATCH, r#"W/"abc-7""#), Revisions::all_but([7]));
@@ -191,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_tag_is_refused() {
+    fn a_malformed_tag_is_refused() {
         for wrong in ["7", "", "\"7", "\"7\" \"8\"", "*, \"7\"", "w/\"7\"", "'7'"] {
             assert!(conditions(&[(IF_MATCH, wrong)]).is_err(), "{wrong}");
             assert!(conditions(&[(IF_NONE_MATCH, wrong)]).is_err(), "{wrong}");

@@ -1,10 +1,10 @@
-//! The two forms of `/metrics`: OpenMetrics for who asks for it, as Prometheus does, and the older
-//! text for all others.
+//! The two formats of `/metrics`: OpenMetrics for clients that ask for it, such as Prometheus, and
+//! the older text format for all others.
 
 use actix_web::HttpRequest;
 use actix_web::http::header::{Accept, Header, Quality};
 
-/// The type and text of the answer, of metrics in OpenMetrics' text.
+/// Returns the content type and body in the client's preferred format. `text` is OpenMetrics.
 pub(super) fn negotiated(request: &HttpRequest, text: String) -> (&'static str, String) {
     if wants_open_metrics(request) {
         return ("application/openmetrics-text; version=1.0.0; charset=utf-8", text);
@@ -27,8 +27,8 @@ fn wants_open_metrics(request: &HttpRequest) -> bool {
     known.next().unwrap_or(false)
 }
 
-/// The same in Prometheus' text, version 0.0.4. There a counter has one name, with its `_total`;
-/// what else differs is a comment to it.
+/// Converts OpenMetrics to Prometheus text 0.0.4, in which a counter's name always ends in
+/// `_total`. The formats otherwise differ only in comment lines.
 fn plain(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + text.len() / 32);
     let mut lines = text.lines().peekable();
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn open_metrics_is_for_who_prefers_it() {
+    fn open_metrics_is_served_to_clients_that_prefer_it() {
         let wants = |accept| {
             let request = TestRequest::default().insert_header(("Accept", accept));
             wants_open_metrics(&request.to_http_request())

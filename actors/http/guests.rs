@@ -1,4 +1,5 @@
-//! Who asks over HTTP, and what they may: `Authorization: Bearer TOKEN` (RFC 6750 §2.1).
+//! Authenticates HTTP requests by `Authorization: Bearer TOKEN` (RFC 6750 §2.1), and checks their
+//! rights. The rules are in [`quorate_core::wire::client::rights`].
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,24 +15,24 @@ use crate::messages::{Question, Read};
 use crate::shared::audit::Act;
 use crate::shared::caller::Caller;
 
-/// Somebody who is let in: one of few at a time, until the request is answered.
+/// An authenticated caller. It holds one of the node's request slots until it is dropped.
 pub(super) struct Guest {
     caller: Caller,
     from: Option<IpAddr>,
     _place: OwnedSemaphorePermit,
 }
 
-/// The right to ask an actor for something.
+/// Proof that the caller's rights were checked. Only [`Guest::permit`] creates one.
 pub(super) struct Permit<'guest>(&'guest Guest);
 
 impl Web {
-    /// Lets somebody in, before anything of the request is held.
+    /// Authenticates a request and takes a slot for it. Call this before reading the body.
     pub(super) async fn guest(&self, request: &HttpRequest) -> Result<Guest, Failure> {
-        self.guest_showing(request, bearer(request)).await
+        self.guest_with_token(request, bearer(request)).await
     }
 
-    /// Lets somebody in who shows a token otherwise than in the request's head.
-    pub(super) async fn guest_showing(
+    /// Like [`Self::guest`], for a token that does not come from the request's headers.
+    pub(super) async fn guest_with_token(
         &self,
         request: &HttpRequest,
         token: Option<&str>,
@@ -41,21 +42,21 @@ impl Web {
             Failure::new(ErrorCode::Overloaded, text)
         })?;
         let from = request.peer_addr().map(|address| address.ip());
-        let mut caller = Caller::showing(token);
+        let mut caller = Caller::with_token(token);
         let view = &self.shared.view;
         let strangers = &self.shared.strangers;
-        if caller.look(view).is_err() {
+        if caller.authenticate(view).is_err() {
             strangers.admit(from, view.clock.now())?;
             // The token may be newer than this node's state.
             let newest = |reply| self.shared.raft.do_send(Read(vec![Question::Status { reply }]));
             self.outcome(newest).await?.result?;
-            caller.look(view).inspect_err(|_| strangers.failed(from, view.clock.now()))?;
+            caller.authenticate(view).inspect_err(|_| strangers.failed(from, view.clock.now()))?;
         }
         Ok(Guest { caller, from, _place: place })
     }
 }
 
-/// The token that a request shows. Other schemes are for whoever stands before the node.
+/// The request's bearer token. Other schemes are meant for a proxy in front of the node.
 fn bearer(request: &HttpRequest) -> Option<&str> {
     let shown = request.headers().get(AUTHORIZATION)?.to_str().ok()?;
     let (scheme, token) = shown.trim().split_once(' ')?;
@@ -63,13 +64,13 @@ fn bearer(request: &HttpRequest) -> Option<&str> {
 }
 
 impl Guest {
-    /// The right to do that.
+    /// Checks that the caller may perform `op`.
     pub(super) fn permit(&self, op: &Op) -> Result<Permit<'_>, Failure> {
         self.caller.may(op).map(|()| Permit(self))
     }
 
-    /// Tells the log of an act.
-    pub(super) fn tell(&self, act: &str, refused: Option<&Failure>) {
+    /// Writes an action to the audit log.
+    pub(super) fn audit(&self, act: &str, refused: Option<&Failure>) {
         let act = Act::named(act, &self.caller, self.from);
         act.ended(Index(0), refused.map_or(Ok(()), Err));
     }
@@ -81,8 +82,8 @@ impl Permit<'_> {
         self.0.caller.token()
     }
 
-    /// Whether the token counts still, now that there is an answer: this node may have been behind.
+    /// Checks the token again once the answer is ready: this node may have been behind at first.
     pub(super) fn holds(&self, web: &Web) -> Result<(), Failure> {
-        self.0.caller.clone().look(&web.shared.view)
+        self.0.caller.clone().authenticate(&web.shared.view)
     }
 }

@@ -38,7 +38,7 @@ async fn get_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
     no_body(body).await?;
     let key = key_of(request)?;
     if key.is_empty() {
-        return Err(bad_request("the key is empty: /v1/kv without a slash behind it lists keys"));
+        return Err(bad_request("the key is empty: /v1/kv without a trailing slash lists keys"));
     }
     let params = Params::of(request, &[&FRESHNESS[..], &["revision"]].concat())?;
     let consistency = params.consistency()?;
@@ -56,7 +56,7 @@ async fn get_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
         .await?;
     permit.holds(web)?;
     let Success::Get { revision, index, entry } = outcome.result? else {
-        return Err(Failure::new(ErrorCode::Internal, "get gave something else"));
+        return Err(Failure::new(ErrorCode::Internal, "get returned an unexpected result"));
     };
     let mut response = match &entry {
         Some(_) => HttpResponse::Ok(),
@@ -78,8 +78,8 @@ async fn get_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
     Ok(response.body(entry.value))
 }
 
-/// Where a read is answered that is asked for so. Scripts follow a redirect to the leader; a
-/// session may read here through it.
+/// Decides where a read is answered. A follower redirects linearizable HTTP reads to the leader,
+/// although it answers them itself over a websocket.
 fn way(params: &Params, web: &Web) -> Result<Way, Failure> {
     let view = &web.shared.view;
     let max_age_ms = params.number("max_age_ms")?;
@@ -150,7 +150,7 @@ async fn list_keys(request: &HttpRequest, web: &Web, body: web::Payload) -> Answ
         return Err(too_old(web, listing.revision, min_revision));
     }
     let entries: Vec<Value> = listing.entries.iter().map(entry_json).collect();
-    // Weak, because the index may differ, and where the page ends, by the node's settings.
+    // The tag is weak because the index and the page size can differ between nodes.
     let tag = format!("W/{}", entry_tag(web.store(), listing.revision));
     Ok(HttpResponse::Ok().insert_header((ETAG, tag)).json(json!({
         "revision": listing.revision, "index": listing.index, "entries": entries,
@@ -158,7 +158,8 @@ async fn list_keys(request: &HttpRequest, web: &Web, body: web::Payload) -> Answ
     })))
 }
 
-/// As of a single key that is read so: the leader has what there is.
+/// The error if this node has not reached `min_revision`, as for a single key. A follower
+/// redirects; on the leader the revision does not exist yet.
 fn too_old(web: &Web, here: u64, wanted: u64) -> Failure {
     if web.shared.view.leads() {
         return bad_request(format!("min_revision is {wanted}, and the store is only at {here}"));

@@ -1,7 +1,8 @@
-//! The HTTP interface, for curl and scripts, on the clients' address.
+//! The HTTP interface for curl and scripts, served on the client address.
 //!
-//! Whatever is asked of an actor wants a `Permit`, and there is none without a look at the token and at what is
-//! asked for: a route that forgets it does not compile.
+//! Every route that returns or changes data must check rights with `Guest::permit`, in `guests.rs`.
+//! `Web::ask` and `Web::propose` enforce this by requiring the resulting `Permit`. The compiler
+//! does not check a route that sends to an actor directly, as `backup.rs` does.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use crate::client_session::Shared;
 use crate::messages::reply::{Outcome, Reply};
 use crate::messages::{Proposal, Propose, Query, Question};
 use crate::shared::settings::{ProcessUse, Settings};
-use crate::ui::Gallery;
+use crate::ui::Collector;
 
 mod answers;
 mod backup;
@@ -27,7 +28,7 @@ mod conditions;
 mod exposition;
 mod guests;
 mod keys;
-mod manners;
+mod middleware;
 mod params;
 mod probes;
 mod revisions;
@@ -38,34 +39,34 @@ mod writes;
 pub(crate) use answers::respond;
 use conditions::unconditional;
 use guests::{Guest, Permit};
-pub use manners::manners;
+pub use middleware::middleware;
 pub(crate) use params::no_params;
 use params::{bad_request, nothing};
 
-/// What the handlers share.
+/// The context shared by all HTTP handlers.
 #[derive(Clone)]
 pub struct Web {
     /// The actors and limits.
     pub shared: Shared,
-    /// Portraits of all nodes.
-    pub gallery: Gallery,
+    /// Collects the nodes' reports for the web UI.
+    pub collector: Collector,
     /// Permits for requests that wait for an answer.
     pub permits: Arc<Semaphore>,
     /// Permits for downloads of the whole state.
     pub backups: Arc<Semaphore>,
     /// Whether `/metrics` answers.
     pub metrics: bool,
-    /// Tells what the process has used.
+    /// Returns the resource usage of the process.
     pub process: fn() -> ProcessUse,
 }
 
-/// A request that is not answered within this time is unknown.
+/// After this time without an answer, a request's outcome is reported as unknown.
 const ANSWER_TIME: Duration = Duration::from_secs(10);
 
 type Answer = Result<HttpResponse, Failure>;
 
-/// What tells how a node is. It answers also where too many connections stand, since a crowd is no
-/// reason to restart a node, and to monitors that speak HTTP/1.0 and name no host.
+/// The health and status routes. They answer even above the connection limit, so that a busy node
+/// is not restarted. They also accept HTTP/1.0 monitors that send no `Host`.
 pub fn health() -> [Resource; 5] {
     [
         at("/healthz", READ).get(probes::healthz),
@@ -76,8 +77,8 @@ pub fn health() -> [Resource; 5] {
     ]
 }
 
-/// The other routes for clients: those for keys where `http.enabled` says so, the page where `http.ui` does.
-/// `session` takes the websockets.
+/// The other client routes. `keys` is `http.enabled`, `page` is `http.ui`, and `session` handles
+/// websocket upgrades.
 pub fn others(keys: bool, page: bool, session: Route) -> Scope {
     let sessions = at(SESSION_PATH, "GET, HEAD, POST, OPTIONS").route(session).post(open_session);
     let scope = web::scope("").service(sessions).service(at("/v1/backup", READ).get(backup));
@@ -93,22 +94,22 @@ pub fn others(keys: bool, page: bool, session: Route) -> Scope {
     scope.service(at("/v1/kv", READ).get(keys::list)).service(key)
 }
 
-/// The methods of what is only read. HEAD comes as GET, see [`manners()`].
+/// The methods of a read-only path. [`middleware()`] turns HEAD into GET.
 const READ: &str = "GET, HEAD, OPTIONS";
 
-/// A path, whose other methods are refused by name.
+/// Creates a resource that refuses unsupported methods and lists the allowed ones.
 fn at(path: &str, methods: &'static str) -> Resource {
     let refuse = move |request: HttpRequest| async move { answers::no_method(&request, methods) };
     web::resource(path).default_service(web::to(refuse))
 }
 
 impl Web {
-    /// What the handlers of a node share.
+    /// Creates the handlers' context.
     #[must_use]
-    pub fn new(shared: Shared, settings: &Settings, gallery: Gallery) -> Self {
+    pub fn new(shared: Shared, settings: &Settings, collector: Collector) -> Self {
         Self {
             shared,
-            gallery,
+            collector,
             permits: Arc::new(Semaphore::new(settings.queues.http_requests)),
             backups: Arc::new(Semaphore::new(backup::MOST)),
             metrics: settings.metrics,
@@ -116,7 +117,7 @@ impl Web {
         }
     }
 
-    /// Asks, and waits for the outcome within a time.
+    /// Sends a request to an actor and waits for the outcome, with a timeout.
     async fn ask(&self, _: &Permit<'_>, send: impl FnOnce(Reply)) -> Result<Outcome, Failure> {
         self.outcome(send).await
     }
@@ -143,14 +144,14 @@ impl Web {
         .await
     }
 
-    /// The number of the store, which no other one has.
+    /// The store's unique number.
     fn store(&self) -> u64 {
         self.shared.view.cluster_id()
     }
 
     fn check_sizes(&self, key: &Bytes, value: usize) -> Result<(), Failure> {
         if key.is_empty() {
-            return Err(bad_request("the key is empty; it has at least 1 byte"));
+            return Err(bad_request("the key is empty; it must have at least 1 byte"));
         }
         let limits = &self.shared.limits;
         for (what, size, limit) in
@@ -175,7 +176,7 @@ impl Web {
             .await?;
         match outcome.result? {
             Success::Status(status) => Ok(*status),
-            _ => Err(Failure::new(ErrorCode::Internal, "status gave something else")),
+            _ => Err(Failure::new(ErrorCode::Internal, "status returned an unexpected result")),
         }
     }
 }

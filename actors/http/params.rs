@@ -1,5 +1,5 @@
-//! What a request says beside its body: percent-encoded keys and parameters, as bytes. What is not
-//! understood is refused: a condition that is misspelt, and skipped, would cost data.
+//! Parses percent-encoded keys and query parameters into bytes. Unknown parameters are refused,
+//! because ignoring a misspelt condition could lose data.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use tokio::time::timeout;
 pub(super) struct Params(Vec<(String, Vec<u8>)>);
 
 impl Params {
-    /// The parameters of a request, of which it knows these and no others, and each once.
+    /// Parses the query. Refuses a parameter that is repeated or not in `known`.
     pub(super) fn of(request: &HttpRequest, known: &[&str]) -> Result<Self, Failure> {
         let mut params = Self(Vec::new());
         for pair in request.query_string().split('&').filter(|pair| !pair.is_empty()) {
@@ -37,7 +37,8 @@ impl Params {
         found.map(|(_, value)| Bytes::copy_from_slice(value))
     }
 
-    /// The parameter as text; bytes that are none are shown so, and are no right value of any.
+    /// The parameter as text. Invalid UTF-8 becomes replacement characters, which no valid value
+    /// has.
     pub(super) fn text(&self, name: &str) -> Option<String> {
         self.bytes(name).map(|value| String::from_utf8_lossy(&value).into_owned())
     }
@@ -45,7 +46,7 @@ impl Params {
     pub(super) fn number(&self, name: &str) -> Result<Option<u64>, Failure> {
         let Some(text) = self.text(name) else { return Ok(None) };
         text.parse().map(Some).map_err(|_| {
-            bad_request(format!("`{name}` is to be an unsigned integer, not \"{text}\""))
+            bad_request(format!("`{name}` must be an unsigned integer, not \"{text}\""))
         })
     }
 
@@ -73,24 +74,24 @@ fn unknown(name: &str, known: &[&str]) -> Failure {
     bad_request(format!("this request has no parameter `{name}`: {remark}"))
 }
 
-/// Refuses a request that has parameters, as it knows none.
+/// Refuses any query parameter.
 pub(crate) fn no_params(request: &HttpRequest) -> Result<(), Failure> {
     Params::of(request, &[]).map(|_| ())
 }
 
-/// The most bytes that are read of a body that is to say nothing.
+/// The most bytes read from a body that should be empty.
 const NOTHING_BYTES: usize = 16;
-/// How long it may take to arrive.
+/// How long such a body may take to arrive.
 const BODY_TIME: Duration = Duration::from_secs(10);
 
-/// Refuses a request that says anything with its query or its body, as it can ask for nothing.
+/// Refuses any query parameter or body.
 pub(super) async fn nothing(request: &HttpRequest, body: web::Payload) -> Result<(), Failure> {
     no_params(request)?;
     no_body(body).await
 }
 
-/// Refuses a body that says something, where it would not be looked at: `curl -X DELETE -d
-/// if_mod_revision=3` wants a condition. What many programs send for nothing is taken.
+/// Refuses a body that would be ignored: `curl -X DELETE -d if_mod_revision=3` intends a condition.
+/// Accepts `{}` and `null`, which many programs send as an empty body.
 pub(super) async fn no_body(body: web::Payload) -> Result<(), Failure> {
     let read = timeout(BODY_TIME, body.to_bytes_limited(NOTHING_BYTES)).await;
     match read {
@@ -103,17 +104,17 @@ pub(super) async fn no_body(body: web::Payload) -> Result<(), Failure> {
     }
 }
 
-/// The key in the path, as it was sent: percent-encoded, any bytes. It is what follows the third
-/// slash, however `/v1/kv/` is spelt: the router matches the path decoded, but for its slashes.
+/// Decodes the key, which follows the third slash of the path. The prefix cannot simply be
+/// stripped, because the router also matches percent-encoded spellings of `/v1/kv/`.
 pub(super) fn key_of(request: &HttpRequest) -> Result<Bytes, Failure> {
     let encoded = request.uri().path().splitn(4, '/').nth(3).unwrap_or_default();
     percent_decode(encoded).map(Bytes::from)
 }
 
-/// What makes a write happen once.
+/// The header that makes a retried write execute only once.
 const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
-/// `Idempotency-Key: SESSION/ID`; without one, sessionless.
+/// Parses `Idempotency-Key: SESSION/ID`. Without the header, the write has no session.
 pub(super) fn idempotency(request: &HttpRequest) -> Result<(u64, u64), Failure> {
     let mut headers = request.headers().get_all(IDEMPOTENCY_KEY);
     let Some(header) = headers.next() else { return Ok((0, 0)) };
@@ -130,7 +131,7 @@ pub(super) fn idempotency(request: &HttpRequest) -> Result<(u64, u64), Failure> 
     }
 }
 
-/// `NAME_base64` always, and `NAME` where the bytes are UTF-8.
+/// Inserts the field `NAME_base64`, and also `NAME` if the bytes are UTF-8.
 pub(super) fn text_or_base64(row: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
     if let Ok(text) = std::str::from_utf8(bytes) {
         row.insert(name.to_owned(), text.into());
@@ -155,7 +156,7 @@ fn percent_decode(text: &str) -> Result<Vec<u8>, Failure> {
         let digit = |at: usize| char::from(*rest.get(at)?).to_digit(16);
         let Some((high, low)) = digit(0).zip(digit(1)) else {
             return Err(bad_request(format!(
-                "a `%` is followed by two hexadecimal digits: \"{text}\""
+                "a `%` must be followed by two hexadecimal digits: \"{text}\""
             )));
         };
         out.extend(u8::try_from(high << 4 | low));

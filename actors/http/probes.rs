@@ -1,4 +1,4 @@
-//! What supervisors and load balancers ask. The answers hold no data, so they need no token.
+//! Health checks for supervisors and load balancers. They reveal no data, so they need no token.
 
 use actix_web::http::header::RETRY_AFTER;
 use actix_web::{HttpRequest, HttpResponse, web};
@@ -20,7 +20,7 @@ pub(super) async fn readyz(
     respond(&request, asked.map(|()| ready_unless(web.shared.view.not_ready())))
 }
 
-/// Ready on the leader only: a balancer that goes by it sends no request that would be redirected.
+/// Succeeds only on the leader, so a load balancer that uses it avoids redirects.
 pub(super) async fn leaderz(
     request: HttpRequest,
     web: web::Data<Web>,

@@ -1,5 +1,5 @@
-//! A write's condition on its key, as one command of the log: so nothing comes between looking and
-//! writing, and a retry of a write that was executed gets the first reply, whatever the key is by then.
+//! Combines a write and its condition into one log command. The check and the write are then
+//! atomic, and a retry of an executed write gets the first reply even if the key has changed.
 
 use std::collections::BTreeSet;
 
@@ -9,21 +9,21 @@ use quorate_core::wire::client::{
     Transaction,
 };
 
-/// The `mod_revision`s at which a write may find its key; that of a key that is not there is 0.
+/// The `mod_revision` values at which a write is allowed. A missing key has revision 0.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Revisions {
     Only(BTreeSet<u64>),
     AllBut(BTreeSet<u64>),
 }
 
-/// No store reaches it.
+/// A revision that no store reaches.
 const NEVER: u64 = u64::MAX;
 
-/// What came of a write with a condition.
+/// The outcome of a conditional write.
 pub(super) enum Guarded {
-    /// It was executed.
+    /// The write was executed.
     Done(Success),
-    /// Its condition was false: the store's revision, the index, and that of the key's entry.
+    /// The condition was false. `found` is the key's `mod_revision`, and `revision` is the store's.
     Refused { revision: u64, index: u64, found: u64 },
 }
 
@@ -40,7 +40,7 @@ impl Revisions {
         Self::AllBut(revisions.into_iter().collect())
     }
 
-    /// Those that both allow.
+    /// The revisions that both conditions allow.
     pub(super) fn and(self, other: Self) -> Self {
         match (self, other) {
             (Self::Only(a), Self::Only(b)) => Self::Only(&a & &b),
@@ -51,13 +51,13 @@ impl Revisions {
         }
     }
 
-    /// How many there are to compare with.
+    /// How many revisions the condition lists.
     pub(super) fn len(&self) -> usize {
         let (Self::Only(revisions) | Self::AllBut(revisions)) = self;
         revisions.len()
     }
 
-    /// The write of that key, executed at these revisions only.
+    /// Wraps a write so that it executes only if `key` is at an allowed revision.
     pub(super) fn guard(self, key: &Bytes, op: Op) -> Op {
         let (mut revisions, only) = match self {
             Self::AllBut(revisions) if revisions.is_empty() => return op,
@@ -78,23 +78,24 @@ impl Revisions {
     }
 }
 
-/// Comparisons must hold all together, so it is asked whether the key is at none of the revisions.
-/// Where the write does not happen, its entry is read without the value: the session keeps the reply.
+/// Builds the transaction. Comparisons are joined by AND, so it tests that the key is at none of
+/// the revisions. The branch that does not write reads the key without its value, because the
+/// session stores the reply.
 fn within(key: &Bytes, revisions: BTreeSet<u64>, only: bool, op: Op) -> Transaction {
     let not_at = |revision| Compare {
         key: key.clone(),
         relation: Relation::NotEqual,
         target: Target::ModRevision(revision),
     };
-    let behind = [key, &b"\0"[..]].concat();
-    let this = KeyRange::between(key.clone(), behind);
+    let after = [key, &b"\0"[..]].concat();
+    let this = KeyRange::between(key.clone(), after);
     let look = Op::Range(Range { limit: 1, keys_only: true, ..Range::of(this) });
     let (success, failure) = if only { (look, op) } else { (op, look) };
     let compare = revisions.into_iter().map(not_at).collect();
     Transaction { compare, success: vec![success], failure: vec![failure] }
 }
 
-/// The outcome of what [`Revisions::guard`] made of a write.
+/// Extracts the outcome of a write that [`Revisions::guard`] wrapped.
 pub(super) fn unwrap(success: Success) -> Guarded {
     let refused = |revision, index, entry: Option<&KeyValue>| {
         let found = entry.map_or(0, |entry| entry.mod_revision);

@@ -30,7 +30,7 @@ pub(super) async fn open(request: HttpRequest, web: web::Data<Web>) -> HttpRespo
     respond(&request, answer.await)
 }
 
-/// Ends a session. One that is gone already is no error, so the request can be repeated.
+/// Closes a session. Closing a missing session succeeds, so the request can be repeated.
 pub(super) async fn close(
     request: HttpRequest,
     web: web::Data<Web>,

@@ -16,7 +16,7 @@ use super::revisions::{Guarded, Revisions, unwrap};
 use super::{ANSWER_TIME, Answer, Guest, Permit, Web, respond};
 use crate::shared::levels;
 
-/// The parameter of all writes.
+/// The query parameter that makes a write conditional.
 const IF_MOD_REVISION: &str = "if_mod_revision";
 
 pub(super) async fn put(
@@ -70,7 +70,7 @@ async fn post_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Answe
     let value = web.body(&guest, body).await?;
     let params = Params::of(request, &["op", IF_MOD_REVISION])?;
     if params.text("op").as_deref() != Some("append") {
-        return Err(bad_request("POST wants ?op=append; use PUT to set a key"));
+        return Err(bad_request("POST needs ?op=append; use PUT to set a key"));
     }
     if let Some(refused) = encoded(request) {
         return Ok(refused);
@@ -110,8 +110,8 @@ async fn delete_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Ans
     }
 }
 
-/// The answer to a write that was not executed; or that it has the reply to another one, because
-/// that had its `Idempotency-Key`.
+/// The response for a write that was not executed: either its condition was false, or another
+/// request had already used its `Idempotency-Key`.
 fn refused(request: &HttpRequest, outcome: &Guarded) -> Answer {
     let Guarded::Refused { revision, index, found } = outcome else {
         let (session, id) = idempotency(request)?;
@@ -127,8 +127,8 @@ fn refused(request: &HttpRequest, outcome: &Guarded) -> Answer {
     })))
 }
 
-/// Refuses a value that is encoded: it would be kept as it is, and read as if it were not
-/// (RFC 9110 §12.5.3, §15.5.16).
+/// Refuses a `Content-Encoding`. The value would be stored encoded and later served as if it were
+/// plain (RFC 9110 §12.5.3, §15.5.16).
 fn encoded(request: &HttpRequest) -> Option<HttpResponse> {
     let mut encodings = request.headers().get_all(CONTENT_ENCODING);
     let coding = encodings.find(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"identity"))?;
@@ -141,7 +141,7 @@ fn encoded(request: &HttpRequest) -> Option<HttpResponse> {
 }
 
 impl Web {
-    /// Executes a write of that key, on the conditions that the request has.
+    /// Executes a write to `key` if the request's conditions hold.
     async fn write(
         &self,
         permit: &Permit<'_>,
@@ -163,11 +163,13 @@ impl Web {
         self.propose(permit, &command).await?.result.map(unwrap)
     }
 
-    /// Makes a lease for one key. Where the write is not executed nothing hangs on it, and it ends.
+    /// Grants a lease for one key. If the write then fails, the unused lease simply expires.
     async fn grant(&self, permit: &Permit<'_>, ttl_ms: u64) -> Result<u64, Failure> {
         let shortest = LeaseOp::SHORTEST_MS;
         if !(shortest..=LeaseOp::LONGEST_MS).contains(&ttl_ms) {
-            return Err(bad_request(format!("`ttl_ms` is {ttl_ms}, and is at least {shortest}")));
+            return Err(bad_request(format!(
+                "`ttl_ms` is {ttl_ms}, but must be at least {shortest}"
+            )));
         }
         let lease = levels::draw();
         let op = Op::Lease(LeaseOp::Grant { lease, ttl_ms });
@@ -178,7 +180,7 @@ impl Web {
         self.propose(permit, &command).await?.result.map(|_| lease)
     }
 
-    /// At which revisions of its key a request wants to write.
+    /// The revisions of the key at which the request allows the write.
     fn revisions(&self, request: &HttpRequest, params: &Params) -> Result<Revisions, Failure> {
         let headers = request.headers();
         if headers.contains_key(CONTENT_RANGE) {
@@ -187,7 +189,7 @@ impl Web {
             ));
         }
         if headers.contains_key(IF_UNMODIFIED_SINCE) {
-            let text = "entries bear no dates: use `If-Match` or `if_mod_revision` instead of \
+            let text = "entries have no dates: use `If-Match` or `if_mod_revision` instead of \
                         `If-Unmodified-Since`";
             return Err(bad_request(text));
         }
@@ -197,12 +199,12 @@ impl Web {
         let revisions = all.and(named);
         let most = self.shared.limits.txn_ops;
         if revisions.len() as u64 > most {
-            return Err(bad_request(format!("a condition names {most} tags at most")));
+            return Err(bad_request(format!("a condition may name {most} tags at most")));
         }
         Ok(revisions)
     }
 
-    /// Reads a request's body, within a bound and a time.
+    /// Reads the request's body, with limits on its size and time.
     pub(super) async fn body(&self, _: &Guest, body: web::Payload) -> Result<Bytes, Failure> {
         let most = self.shared.limits.value_bytes;
         let limit = usize::try_from(most).unwrap_or(usize::MAX);

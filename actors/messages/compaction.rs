@@ -10,16 +10,16 @@ use quorate_core::types::{Index, Membership, NodeId, Position};
 use quorate_core::wire::peer::SnapshotMessage;
 use tokio::sync::oneshot;
 
-/// The log may let go of everything up to that index.
+/// Discard the log's entries up to this index.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Trim(pub Index);
 
-/// Take the state as it is now, behind everything that was handed over to be applied.
+/// Copy the state, after applying all entries that were sent before this message.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Capture {
-    /// For whom.
+    /// What the copy is for.
     pub purpose: Purpose,
 }
 
@@ -32,19 +32,19 @@ pub enum Purpose {
     Snapshot,
 }
 
-/// Make this the checkpoint.
+/// Save this state as the checkpoint.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Save {
-    /// The state, as of now.
+    /// A point-in-time copy of the state.
     pub state: StateMachine,
-    /// All that changed since the last one; `None`: everything.
+    /// The changes since the last checkpoint; `None` saves everything.
     pub changes: Option<Changes>,
-    /// It is a snapshot that came in.
+    /// Whether the state is a received snapshot.
     pub install: bool,
 }
 
-/// Nobody needs this state any more. To let go of a large one takes a while.
+/// Drop this state on a background thread, because freeing a large state is slow.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Discard(pub StateMachine);
@@ -53,32 +53,32 @@ pub struct Discard(pub StateMachine);
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Captured {
-    /// Its last entry.
+    /// The checkpoint's last entry.
     pub position: Position,
-    /// How long the next one may wait, if it is not urgent.
+    /// How long the next checkpoint may wait, unless it is urgent.
     pub rest: Duration,
-    /// The bytes of the whole state there.
+    /// The size of the whole state at that entry.
     pub state_bytes: u64,
 }
 
-/// Read back what a follower lacks.
+/// Read the entries that a follower lacks from disk.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Fetch(pub raft::Fetch);
 
-/// What a follower lacks was read, or is not there.
+/// The result of a [`Fetch`].
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Fetched {
     /// The follower.
     pub peer: NodeId,
-    /// The entry behind which it was to be read.
+    /// The index just before the requested entries.
     pub after: Index,
-    /// What was read.
+    /// The entries; `None` if the log no longer has them.
     pub found: Option<quorate_core::store::Fetched>,
 }
 
-/// The snapshot that came in is durable.
+/// The received snapshot is durable.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Saved {
@@ -86,12 +86,12 @@ pub struct Saved {
     pub rest: Duration,
 }
 
-/// These followers need a snapshot, and no others.
+/// Send snapshots to exactly these followers.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Serve(pub Vec<(NodeId, String)>);
 
-/// The verdict on a snapshot that came in.
+/// Raft's decision whether to install a received snapshot.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Install(pub raft::Install);
@@ -105,15 +105,15 @@ pub struct Taken(pub StateMachine);
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Offered {
-    /// Who.
+    /// The sender.
     pub from: NodeId,
-    /// Its last entry.
+    /// The snapshot's last entry.
     pub position: Position,
-    /// How many records it has.
+    /// The number of records in the snapshot.
     pub records: u64,
-    /// The number of the connection, on which its pieces come.
+    /// The number of the connection that carries the pieces.
     pub lane: u64,
-    /// Who waits for the answer.
+    /// Receives the answer.
     pub reply: oneshot::Sender<SnapshotMessage>,
 }
 
@@ -121,13 +121,13 @@ pub struct Offered {
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct PieceCame {
-    /// Who sent it.
+    /// The sender.
     pub from: NodeId,
-    /// The number of the connection on which it came.
+    /// The number of the connection that carried the piece.
     pub lane: u64,
     /// The piece.
     pub bytes: Bytes,
-    /// Who waits for the answer.
+    /// Receives the answer.
     pub reply: oneshot::Sender<SnapshotMessage>,
 }
 
@@ -135,9 +135,9 @@ pub struct PieceCame {
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct SnapshotStarted {
-    /// To whom.
+    /// The receiving follower.
     pub peer: NodeId,
-    /// Its last index.
+    /// The snapshot's last index.
     pub index: Index,
 }
 
@@ -145,13 +145,13 @@ pub struct SnapshotStarted {
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct SnapshotSent {
-    /// Who.
+    /// The follower.
     pub peer: NodeId,
-    /// Its last index.
+    /// The snapshot's last index.
     pub index: Index,
 }
 
-/// A follower does not take the snapshot that was to be sent there.
+/// Sending a snapshot to a follower has failed.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct SnapshotFailed {
@@ -159,22 +159,22 @@ pub struct SnapshotFailed {
     pub peer: NodeId,
 }
 
-/// A part of a snapshot has come in.
+/// A piece of a snapshot has arrived.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct SnapshotComes;
 
-/// A snapshot has come in whole.
+/// A complete snapshot has arrived.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct SnapshotReceived {
-    /// Its last entry.
+    /// The snapshot's last entry.
     pub position: Position,
-    /// The membership in effect there.
+    /// The membership at that entry.
     pub membership: Membership,
 }
 
-/// The state is this from now on.
+/// Replace the state with a received snapshot.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Replace {
@@ -188,9 +188,9 @@ pub struct Replace {
 #[derive(Clone, Message)]
 #[rtype(result = "()")]
 pub struct Installed {
-    /// Its last entry.
+    /// The snapshot's last entry.
     pub position: Position,
-    /// What depends on the cluster's clock now.
+    /// A summary of the sessions and leases that can expire.
     pub timed: Timed,
     /// How long the next checkpoint may wait.
     pub rest: Duration,
@@ -200,13 +200,13 @@ pub struct Installed {
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct SendingEnded {
-    /// To whom it went.
+    /// The receiving follower.
     pub peer: NodeId,
-    /// Whether it arrived; else it is given up.
+    /// True if the snapshot arrived, false if the task gave up.
     pub sent: bool,
 }
 
-/// Free some more of what was trimmed.
+/// Free the next part of the trimmed log.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct Reclaim;

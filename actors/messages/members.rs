@@ -9,7 +9,7 @@ use quorate_core::wire::client::Admin;
 use super::Transmit;
 use crate::messages::reply::Reply;
 
-/// The outgoing connection to a peer stands.
+/// The outgoing connection to a peer is established.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Connected {
@@ -25,7 +25,7 @@ pub struct Disconnected {
     pub peer: NodeId,
 }
 
-/// A connection on which a peer's messages came in is gone.
+/// An incoming connection from a peer has closed.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Silenced {
@@ -33,7 +33,7 @@ pub struct Silenced {
     pub peer: NodeId,
 }
 
-/// Hand leadership over, if this node has it; done when it has it no more.
+/// Start a leadership transfer if this node leads.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct HandOver;
@@ -44,30 +44,30 @@ pub struct HandOver;
 pub struct Command {
     /// What to do.
     pub what: Operation,
-    /// Who waits until it is done.
+    /// Answered when the command is done.
     pub reply: Reply,
 }
 
-/// What operators ask for.
+/// An operation that an operator can request.
 #[derive(Clone, Debug)]
 pub enum Operation {
     /// Change the members.
     ChangeMembers {
-        /// As one change.
+        /// The changes, which are applied together.
         changes: Vec<Change>,
-        /// Also where a quorum may not be reachable afterwards.
+        /// Proceed even if a quorum may be unreachable afterwards.
         force: bool,
     },
     /// Hand leadership over.
     TransferLeadership {
-        /// To whom; `None`: to whoever lacks least.
+        /// The new leader; `None` picks the most up-to-date voter.
         to: Option<NodeId>,
     },
     /// Make a checkpoint.
     Checkpoint,
 }
 
-/// A peer has connected, and is reached at that address.
+/// A peer has connected and announced its address.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Introduced {
@@ -77,17 +77,17 @@ pub struct Introduced {
     pub address: String,
 }
 
-/// Whoever messages go to, from now on.
+/// Replace the set of peers that messages are sent to.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Peers(pub BTreeMap<NodeId, Recipient<Transmit>>);
 
-/// The peer is no member any more: end the connection.
+/// Close the connection to this peer and stop its actor.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Retire;
 
-/// What an operator's request means for raft.
+/// Translates an operator's request for RaftActor.
 impl From<Admin> for Operation {
     fn from(admin: Admin) -> Self {
         let (changes, force) = match admin {

@@ -18,7 +18,7 @@
 //! | [`Close`] | node → client session |
 //! | [`Stop`], [`CountWaiting`], [`HandOver`] | node → raft |
 //! | [`Flush`] | node → log store |
-//! | [`TellProgress`] | node → state machine |
+//! | [`SendProgress`] | node → state machine |
 //! | [`Command`] | client session, HTTP → raft |
 //! | [`Introduced`] | accepted peer connection → raft |
 //! | [`Peers`], [`Trim`] | raft → log store |
@@ -67,24 +67,23 @@ pub use watches::*;
 #[rtype(result = "()")]
 pub struct Tick;
 
-/// Act on everything absorbed so far.
+/// Act on all input received since the last drain.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Drain;
 
-/// Append these commands to the log. Those of one message are taken in their order, up to the first
-/// one that is refused.
+/// Append these commands to the log in order, stopping at the first one that is refused.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Propose(pub Vec<Proposal>);
 
-/// A command and who waits for its result.
+/// A command with its reply handle.
 pub struct Proposal {
     /// The encoded command.
     pub command: Bytes,
-    /// Who waits.
+    /// Receives the result.
     pub reply: Reply,
-    /// Of a write of a client's connection: its place there.
+    /// For a write from a websocket client, its place in that connection's order.
     pub place: Option<Place>,
 }
 
@@ -93,7 +92,7 @@ pub struct Proposal {
 #[rtype(result = "()")]
 pub struct Read(pub Vec<Question>);
 
-/// Answer these reads under a lease, where there is one; else linearizably.
+/// Answer these reads under the read lease if the leader has one, otherwise linearizably.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct LeaseRead(pub Vec<Question>);
@@ -103,11 +102,11 @@ pub struct LeaseRead(pub Vec<Question>);
 #[rtype(result = "()")]
 pub struct Renew(pub Vec<(u64, Question)>);
 
-/// Messages of Raft came in.
+/// Raft messages have arrived from a peer.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Received {
-    /// Who sent them; its identity is proven by the handshake.
+    /// The sender, as authenticated by the handshake.
     pub from: NodeId,
     /// The messages.
     pub messages: Vec<raft::Message>,
@@ -118,40 +117,40 @@ pub struct Received {
 #[rtype(result = "()")]
 pub struct Persist(pub raft::Persist);
 
-/// Everything up to that number is durable.
+/// All writes up to this sequence number are durable.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Persisted {
-    /// The number.
+    /// The sequence number of the last durable [`Persist`].
     pub seq: u64,
 }
 
-/// Send these messages to the peer; each is an encoded message of Raft.
+/// Send these encoded Raft messages to the peer.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Transmit(pub Vec<Bytes>);
 
-/// A connection to the peer stands, and takes messages here.
+/// The connection to the peer is established, and sends what is put into this channel.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct LinkUp(pub mpsc::UnboundedSender<Bytes>);
 
-/// The connection to the peer is gone, or none came about.
+/// The connection to the peer has closed, or could not be established.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct LinkDown;
 
-/// Apply these entries and answer who waits.
+/// Apply these entries and answer the waiting requests.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Apply {
     /// Committed entries, in order.
     pub entries: Vec<Entry>,
-    /// Who waits for which, in order.
+    /// The waiting requests, in the order of their indexes.
     pub waiting: Vec<(Index, Reply)>,
 }
 
-/// Answer each once everything up to its index is applied.
+/// Answer each question once its index is applied.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Query(pub Vec<(Index, Question)>);
@@ -162,18 +161,18 @@ pub struct Query(pub Vec<(Index, Question)>);
 pub struct Applied {
     /// The applied index.
     pub index: Index,
-    /// What depends on the cluster's clock now.
+    /// A summary of the sessions and leases that can expire.
     pub timed: Timed,
-    /// Whether a `Clock` command was among it.
+    /// Whether the entries advanced the cluster's clock.
     pub clock: bool,
 }
 
-/// Requests of one connection have their outcomes.
+/// The outcomes of some requests of one connection, by request id.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Answered(pub Vec<(u64, Outcome)>);
 
-/// A websocket message of a client came in.
+/// A websocket message has arrived from a client.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Frame(pub Bytes);
@@ -182,11 +181,11 @@ pub struct Frame(pub Bytes);
 #[derive(Message)]
 #[rtype(result = "()")]
 pub enum SocketClosed {
-    /// It is gone.
+    /// The connection was lost.
     Gone,
-    /// The client said goodbye, with that code or none.
+    /// The client sent a close frame, with an optional code.
     Goodbye(Option<u16>),
-    /// It is to be closed with that code and reason.
+    /// The node must close the connection with this code and reason.
     Refused(u16, String),
 }
 
@@ -195,16 +194,16 @@ pub enum SocketClosed {
 #[rtype(result = "()")]
 pub struct Written(pub usize);
 
-/// End the connection: the node stops.
+/// Close the connection, because the node is stopping.
 #[derive(Clone, Message)]
 #[rtype(result = "()")]
 pub struct Close;
 
-/// Take no more requests; lead no longer once `waiting` is answered.
+/// Stop accepting requests.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Stop {
-    /// Fail what still waits, too.
+    /// Also step down, which fails the requests that still wait.
     pub now: bool,
 }
 
@@ -213,12 +212,12 @@ pub struct Stop {
 #[rtype(result = "usize")]
 pub struct CountWaiting;
 
-/// Note on the disk what was synced last.
+/// Record on disk that the last sync has completed.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct Vouch;
 
-/// Sync what is staged.
+/// Sync all staged writes.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Flush;

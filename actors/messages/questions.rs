@@ -1,4 +1,4 @@
-//! What the state is asked.
+//! The queries that the state machine answers.
 
 use bytes::Bytes;
 use quorate_core::kv::{Holder, Listing, Page, ReadOp, StateMachine};
@@ -8,12 +8,12 @@ use tokio::sync::oneshot;
 
 use crate::messages::reply::Reply;
 
-/// Watches: the number of each connection, and the keys in words.
+/// For each watch, its connection's number and a description of its keys.
 pub type Watches = Vec<(u64, String)>;
 
-/// Who holds what: the first of each, for people.
+/// The first sessions, leases and watches, for display in the web UI.
 #[derive(Debug)]
-pub struct Held {
+pub struct Holdings {
     /// The sessions.
     pub sessions: Vec<Holder>,
     /// The leases, with their keys.
@@ -22,11 +22,11 @@ pub struct Held {
     pub watches: Watches,
 }
 
-impl Held {
-    /// So many of each are told.
+impl Holdings {
+    /// The most items in each list.
     const MOST: usize = 200;
 
-    /// As it is now.
+    /// Collects the lists from the current state.
     pub(crate) fn of(state: &StateMachine, watches: impl FnOnce(usize) -> Watches) -> Self {
         Self {
             sessions: state.holders(Self::MOST),
@@ -36,56 +36,56 @@ impl Held {
     }
 }
 
-/// A read and who waits for its answer.
+/// A query with its reply handle.
 pub enum Question {
-    /// What a client asks for.
+    /// A client's read.
     Read {
-        /// Which keys, and how.
+        /// The keys and options of the read.
         op: ReadOp,
-        /// When it was asked, where its answer is to be linearizable.
+        /// When the read arrived; set only for linearizable reads.
         asked: Option<Moment>,
-        /// Who waits.
+        /// Receives the answer.
         reply: Reply,
     },
     /// A page of keys.
     List {
-        /// Keys that begin so.
+        /// List only keys with this prefix.
         prefix: Bytes,
-        /// Keys behind this one.
+        /// List only keys after this one.
         after: Option<Bytes>,
-        /// How many.
+        /// The size of the page.
         page: Page,
-        /// The revision to read at; 0 is now.
+        /// The revision to read at; 0 for the latest.
         revision: u64,
-        /// Who waits.
+        /// Receives the answer.
         reply: oneshot::Sender<Result<Listing, Failure>>,
     },
     /// The whole state, for a backup.
     State {
-        /// Who waits.
+        /// Receives the answer.
         reply: oneshot::Sender<Result<StateMachine, Failure>>,
     },
-    /// This node's state in numbers.
+    /// This node's status.
     Status {
-        /// Who waits.
+        /// Receives the answer.
         reply: Reply,
     },
-    /// Who holds what.
-    Held {
-        /// Who waits.
-        reply: oneshot::Sender<Held>,
+    /// The sessions, leases and watches.
+    Holdings {
+        /// Receives the answer.
+        reply: oneshot::Sender<Holdings>,
     },
-    /// An id behind those that were executed in a session, given as the outcome's index.
+    /// A request id above all that a session has executed. It is returned as the outcome's index.
     NextId {
-        /// Which.
+        /// The session's number.
         session: u64,
-        /// Who waits.
+        /// Receives the answer.
         reply: Reply,
     },
 }
 
 impl Question {
-    /// The one key that is read.
+    /// The key, if the question reads exactly one.
     #[must_use]
     pub fn key(&self) -> Option<&Bytes> {
         match self {
@@ -93,12 +93,12 @@ impl Question {
             Question::List { .. }
             | Question::State { .. }
             | Question::Status { .. }
-            | Question::Held { .. }
+            | Question::Holdings { .. }
             | Question::NextId { .. } => None,
         }
     }
 
-    /// Ends it without an answer.
+    /// Answers the question with a failure.
     pub fn refuse(self, failure: Failure) {
         match self {
             Question::Read { reply, .. }
@@ -106,8 +106,8 @@ impl Question {
             | Question::NextId { reply, .. } => reply.fail(failure),
             Question::List { reply, .. } => drop(reply.send(Err(failure))),
             Question::State { reply } => drop(reply.send(Err(failure))),
-            // Whoever waits sees that nobody answers.
-            Question::Held { reply } => drop(reply),
+            // The receiver sees the channel close.
+            Question::Holdings { reply } => drop(reply),
         }
     }
 }

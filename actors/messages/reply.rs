@@ -1,6 +1,5 @@
-//! The handle of who waits for an answer. It rides with its request through every mailbox and
-//! is used up by the one answer; dropped unused, it answers "unknown" itself, so that nobody
-//! waits for ever.
+//! Reply handles. A handle travels with its request through every mailbox, and answering consumes
+//! it. A handle that is dropped answers "unknown outcome", so no client waits forever.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::messages::Answered;
 
-/// What a request ends with, and the log index at which it took effect (0: none).
+/// A request's result, and the log index at which it took effect (0 for none).
 #[derive(Clone, Debug)]
 pub struct Outcome {
     /// The index of the entry, or of the read point.
@@ -21,18 +20,18 @@ pub struct Outcome {
     pub result: OpResult,
 }
 
-/// A client's connection, as its requests know it.
+/// The return address of a client's connection.
 #[derive(Debug)]
 pub struct Connection {
-    /// Its number on this node.
+    /// The connection's number on this node.
     pub number: u64,
-    /// How many writes its client may leave unanswered.
+    /// The most unanswered writes that the client may have.
     pub window: u64,
-    /// Who takes its answers.
+    /// Receives the answers.
     pub answers: Recipient<Answered>,
 }
 
-/// Who waits for one answer.
+/// The handle through which one request is answered.
 #[derive(Debug)]
 pub struct Reply(Option<Waiter>);
 
@@ -44,25 +43,25 @@ enum Waiter {
 }
 
 impl Reply {
-    /// A request of a client's connection.
+    /// A handle for a request on a websocket connection.
     #[must_use]
     pub fn session(to: &Arc<Connection>, id: u64) -> Self {
         Self(Some(Waiter::Session { to: Arc::clone(to), id }))
     }
 
-    /// A single waiter, such as an HTTP request.
+    /// A handle for a single waiter, such as an HTTP request.
     #[must_use]
     pub fn once(to: oneshot::Sender<Outcome>) -> Self {
         Self(Some(Waiter::Once(to)))
     }
 
-    /// The node itself, which does not look at the answer.
+    /// A handle that discards the answer, for the node's own proposals.
     #[must_use]
     pub fn nobody() -> Self {
         Self(Some(Waiter::Nobody))
     }
 
-    /// The client's connection that waits, if one does.
+    /// The websocket connection that waits for the answer, if any.
     #[must_use]
     pub fn connection(&self) -> Option<&Arc<Connection>> {
         match &self.0 {
@@ -71,7 +70,7 @@ impl Reply {
         }
     }
 
-    /// Answers at once, by itself. Many answers go better through [`Answers`].
+    /// Sends a failure at once. Use [`Answers`] to send many answers together.
     pub fn fail(self, failure: Failure) {
         let mut answers = Answers::default();
         answers.add(self, Outcome { index: Index(0), result: Err(failure) });
@@ -91,7 +90,7 @@ impl Drop for Reply {
 /// A connection, and its answers by id.
 type Addressed = (Arc<Connection>, Vec<(u64, Outcome)>);
 
-/// Answers on their way, one message for each connection.
+/// Collects answers so that each connection gets one message.
 #[derive(Debug, Default)]
 pub struct Answers {
     sessions: BTreeMap<u64, Addressed>,
@@ -110,7 +109,7 @@ impl Answers {
         }
     }
 
-    /// Sends them off.
+    /// Sends the collected answers.
     pub fn send(self) {
         for (to, list) in self.sessions.into_values() {
             to.answers.do_send(Answered(list));

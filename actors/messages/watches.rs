@@ -4,50 +4,50 @@ use actix::{Message, Recipient};
 use quorate_core::watch::Notice;
 use quorate_core::wire::client::WatchOp;
 
-/// What a connection has to do with watches.
+/// A message from a connection about its watches.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Watching {
-    /// Which connection.
+    /// The connection's number.
     pub connection: u64,
-    /// What about it.
+    /// The request or event.
     pub what: Attention,
 }
 
-/// What is asked or told about a connection's watches.
+/// A request or event that concerns a connection's watches.
 pub enum Attention {
     /// A request.
     Asked {
-        /// Its id.
+        /// The request's id.
         id: u64,
         /// Whether a watch begins or ends.
         op: WatchOp,
-        /// Who takes the answer and what there is to tell.
+        /// Receives the answer and the watch's events.
         to: Recipient<Noticed>,
     },
-    /// What was told has left for the socket.
+    /// Events have been handed to the socket.
     Taken {
-        /// How many replies with events.
+        /// The number of replies that carried events.
         events: usize,
-        /// Their bytes.
+        /// The total size of those replies.
         bytes: usize,
     },
     /// The connection has ended.
     Ended,
 }
 
-/// Something for a connection, by id and in order.
+/// Watch notices for a connection, in order, each with its request id.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Noticed(pub Vec<(u64, Notice)>);
 
-/// The node stops: tell those who watch how far they have been told, so that they go on elsewhere from
-/// there.
+/// Send each watch its current revision, so that its client can resume on another node. Used when
+/// the node stops.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct TellProgress;
+pub struct SendProgress;
 
-/// Tell more of the history to the watches that are behind.
+/// Send the next part of the history to the watches that are behind.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct CatchUp;

@@ -5,11 +5,11 @@
 //! | main | signals, start and stop | yes |
 //! | node (the web server's one worker) | RaftActor, PeerActors, ClientSessionActors, HTTP, and StateMachineActor unless it has a thread of its own | never |
 //! | log | LogStoreActor | yes: the sync |
-//! | state (by choice) | StateMachineActor | briefly |
+//! | state (optional) | StateMachineActor | briefly |
 //! | checkpoint | CheckpointActor | yes: for seconds |
 //! | snapshot | SnapshotActor, the tasks that send snapshots | briefly |
-//! | space | the gauge of the disk; looks every 200 ms | yes |
-//! | clock | nothing; sends a tick every 10 ms, or when the next thing is due | yes: sleeps |
+//! | space | nothing; measures free disk space every 200 ms | yes |
+//! | clock | nothing; sends a tick every 10 ms, or when the next deadline is due | yes: sleeps |
 
 use std::future::Future;
 use std::io;
@@ -26,7 +26,7 @@ use quorate_core::store::LogStore;
 use tokio::time::{sleep, timeout};
 
 use crate::log_store::LogStoreActor;
-use crate::messages::{CountWaiting, Flush, HandOver, Stop, TellProgress};
+use crate::messages::{CountWaiting, Flush, HandOver, SendProgress, Stop};
 use crate::peer::handshake::Incarnations;
 use crate::raft::RaftActor;
 use crate::server::{Parts, listening};
@@ -40,17 +40,17 @@ mod starting;
 pub struct Start {
     /// The node's settings.
     pub settings: Settings,
-    /// Its hard state and log.
+    /// The node's hard state and log entries.
     pub boot: raft::Boot,
-    /// Where they are kept.
+    /// The store for the hard state and the log.
     pub log_store: Box<dyn LogStore>,
-    /// Its state, as of its checkpoint.
+    /// The state loaded from the checkpoint.
     pub state: StateMachine,
-    /// Where that is kept.
+    /// The store for checkpoints.
     pub checkpoints: Box<dyn CheckpointStore>,
-    /// What it knows of the other members' disks.
+    /// The recorded identities of the other members' disks.
     pub incarnations: Box<dyn Incarnations>,
-    /// How much space its disk has left.
+    /// Measures the free disk space.
     pub disk: Box<dyn FreeSpace>,
 }
 
@@ -64,7 +64,7 @@ pub enum NodeError {
         what: &'static str,
         /// The address.
         address: String,
-        /// The operating system's answer.
+        /// The operating system's error.
         error: io::Error,
     },
     /// The server ended by itself.
@@ -72,9 +72,9 @@ pub enum NodeError {
     Server(io::Error),
 }
 
-/// So often a node that stops looks whether it may.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
-/// How long a stopping node waits for what is in flight.
+/// How often a stopping node checks whether it can proceed.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a stopping node waits for requests in flight.
 const STOP_TIME: Duration = Duration::from_millis(1_500);
 
 /// The actors of a running node.
@@ -85,15 +85,15 @@ struct Running {
     parts: Parts,
 }
 
-/// Runs a node until `stop` is ready, then ends it in order: answers or fails what is in
-/// flight, syncs, closes the connections. To be called inside an actix system. `first_start` is what
-/// a node without data must ask the others before it takes part.
+/// Runs a node until `stop` completes. It then answers or fails the requests in flight, syncs the
+/// log and closes the connections. Call it inside an actix system. Pass `first_start` for a node
+/// without data, which must ask the others before it takes part.
 ///
 /// # Errors
-/// When an address is taken, or the server fails. Failures of the disk end the process.
+/// If an address is in use or the server fails. Disk errors end the process instead.
 ///
 /// # Panics
-/// Never by itself: its one worker starts the actors once. A panic inside an actor ends the
+/// Only if the server's single worker started the actors twice. A panic in an actor ends the
 /// process.
 pub async fn run(
     start: Start,
@@ -167,7 +167,7 @@ async fn end(running: &OnceLock<Running>, server: &ServerHandle) {
         running.raft.do_send(Stop { now: false });
         let answered = async {
             while running.raft.send(CountWaiting).await.is_ok_and(|waiting| waiting > 0) {
-                sleep(LOOK_AGAIN).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         if timeout(STOP_TIME, answered).await.is_err() {
@@ -175,15 +175,15 @@ async fn end(running: &OnceLock<Running>, server: &ServerHandle) {
         }
         let _ = running.raft.send(Stop { now: true }).await;
         let _ = running.log_store.send(Flush).await;
-        // It reaches the connections before they are closed.
-        let _ = running.parts.shared.state_machine.send(TellProgress).await;
+        // Awaited, so that the progress reaches the connections before they close.
+        let _ = running.parts.shared.state_machine.send(SendProgress).await;
         running.parts.clients.close_all();
     }
     server.stop(true).await;
     log::info!("node: stopped");
 }
 
-/// A leader that stops hands leadership over first, so that nobody waits for an election.
+/// Transfers leadership before stopping, so that clients do not wait for an election.
 async fn hand_over(running: &Running) {
     let view = &running.parts.shared.view;
     let time = running.parts.settings.transfer_on_stop;
@@ -194,7 +194,7 @@ async fn hand_over(running: &Running) {
     let handing = async {
         while view.leads() {
             running.raft.do_send(HandOver);
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     if timeout(time, handing).await.is_err() {

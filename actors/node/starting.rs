@@ -19,7 +19,7 @@ use crate::messages::Tick;
 use crate::peer::PeerActor;
 use crate::peer::dial::Dialler;
 use crate::peer::handshake::Incarnations;
-use crate::raft::{Below, RaftActor, Roads};
+use crate::raft::{Below, PeerFactory, RaftActor};
 use crate::server::Parts;
 use crate::server::clients::Clients;
 use crate::server::peers::Acceptor;
@@ -35,9 +35,9 @@ use crate::shared::tls;
 use crate::shared::view::{Clock, View};
 use crate::snapshot::{self, SnapshotActor};
 use crate::state_machine::{self, StateMachineActor};
-use crate::ui::{Artist, Gallery};
+use crate::ui::{Collector, Reporter};
 
-/// Starts every actor on the thread that calls, those that may block on threads of their own.
+/// Starts all actors. Those that may block get their own threads; the rest use the calling thread.
 pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Running {
     let settings = Arc::new(start.settings);
     let clock = Clock::start();
@@ -49,18 +49,18 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
     let space = Space::new(start.disk, settings.min_free_bytes);
     let view = Arc::new(View::new(clock, &settings, status, space));
     let metrics = Metrics::default();
-    // The gauge counts what the log grows from here on.
+    // From here on, growth of the log counts against the free space.
     view.log_bytes.store(start.log_store.bytes(), Ordering::Relaxed);
     view.access.wait_for(awaited);
     let has_met = |node| start.incarnations.known(node, Index(0)).is_some();
     view.levels.start(settings.id, &node.status().membership, has_met);
     view.watch_disk();
-    tls::look_after(&settings.tls);
+    tls::watch_files(&settings.tls);
     if let Some(first_start) = first_start {
         view.first_start.close(now, first_start);
     }
     let incarnations: Arc<Mutex<dyn Incarnations>> =
-        Arc::new(Mutex::new(Shelf(start.incarnations, Arc::clone(&view))));
+        Arc::new(Mutex::new(GatedIncarnations(start.incarnations, Arc::clone(&view))));
     let pace = Arc::new(Pace::default());
     let context = Context::<RaftActor>::new();
     let raft = context.address();
@@ -69,12 +69,12 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
         incarnations: Arc::clone(&incarnations),
         view: Arc::clone(&view),
     };
-    let for_pictures = dialler.clone();
+    let for_collector = dialler.clone();
     let queue_bytes = settings.queues.peer_queue_bytes;
-    let roads = Roads { dialler: dialler.clone(), raft: raft.clone(), queue_bytes };
+    let peer_factory = PeerFactory { dialler: dialler.clone(), raft: raft.clone(), queue_bytes };
     let others = members.into_iter().filter(|member| member.id != settings.id);
     let peers: BTreeMap<NodeId, (String, Addr<PeerActor>)> =
-        others.map(|m| (m.id, (m.peer.clone(), roads.to(m.id, m.peer)))).collect();
+        others.map(|m| (m.id, (m.peer.clone(), peer_factory.to(m.id, m.peer)))).collect();
     let log_store = start_log(start.log_store, &settings, &raft, &peers, &view, &metrics);
     let states = States { store: start.checkpoints, state: start.state };
     let (state_machine, snapshots) =
@@ -84,7 +84,7 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
         state_machine: state_machine.clone(),
         snapshots: snapshots.clone(),
         peers,
-        roads,
+        peer_factory,
     };
     let queues = &settings.queues;
     let paced = Arc::clone(&pace);
@@ -102,10 +102,10 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
         reply_bytes: settings.queues.reply_bytes,
         watches: settings.queues.watches,
     };
-    let artist = Artist { shared: shared.clone(), process: settings.process };
-    let gallery = Gallery::new(artist.clone(), for_pictures);
+    let reporter = Reporter { shared: shared.clone(), process: settings.process };
+    let collector = Collector::new(reporter.clone(), for_collector);
     let acceptor = Acceptor {
-        artist,
+        reporter,
         settings: Arc::clone(&settings),
         view,
         incarnations,
@@ -115,14 +115,14 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
     };
     let arriving = Arriving::new(settings.queues.arriving_bytes);
     let parts =
-        Parts { settings, shared, acceptor, gallery, clients: Clients::default(), arriving };
+        Parts { settings, shared, acceptor, collector, clients: Clients::default(), arriving };
     Running { raft, log_store, parts }
 }
 
-/// A boxed `Incarnations` behind a mutex.
-struct Shelf(Box<dyn Incarnations>, Arc<View>);
+/// An `Incarnations` store that records nothing while a first start is pending.
+struct GatedIncarnations(Box<dyn Incarnations>, Arc<View>);
 
-impl Incarnations for Shelf {
+impl Incarnations for GatedIncarnations {
     fn known(&self, node: NodeId, added: Index) -> Option<u64> {
         self.0.known(node, added)
     }
@@ -130,7 +130,7 @@ impl Incarnations for Shelf {
         self.0.met(node, incarnation)
     }
     fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()> {
-        // A node that takes no part relies on no disk, and must not refuse the real one later.
+        // A waiting node relies on no peer's disk yet, and must not refuse the real disk later.
         if self.1.first_start.is_closed() {
             return Ok(());
         }
@@ -160,13 +160,13 @@ fn start_log(
     })
 }
 
-/// The state, and where it is kept.
+/// The recovered state and its checkpoint store.
 struct States {
     store: Box<dyn CheckpointStore>,
     state: StateMachine,
 }
 
-/// The state machine, its checkpoints and snapshots, which tell each other.
+/// Starts and connects the state machine, checkpoint and snapshot actors.
 fn start_states(
     States { store, state }: States,
     settings: &Settings,
@@ -214,12 +214,12 @@ fn start_states(
     (state_machine, snapshots)
 }
 
-/// A clock of its own, because an actor's interval starves when the actor is busy.
+/// Starts the thread that sends ticks. An actor's own timer would starve while the actor is busy.
 fn start_clock(raft: Addr<RaftActor>, clock: Clock, pace: Arc<Pace>) {
     let ticking = move || {
         while raft.connected() {
             pace.wait(&clock);
-            if pace.is_heard() {
+            if pace.claim_tick() {
                 raft.do_send(Tick);
             }
         }

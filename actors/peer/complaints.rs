@@ -1,4 +1,4 @@
-//! What a node says of a peer that it cannot reach.
+//! Classifies and logs failures to connect to a peer.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -13,9 +13,9 @@ use crate::shared::repeated::Repeated;
 /// Why there is no connection.
 pub(crate) struct NoConnection {
     pub(crate) why: String,
-    /// What it means for a first start.
+    /// How the failure counts during a first start.
     pub(super) answer: Answer,
-    /// Nothing came in time; more time might have helped.
+    /// Whether the attempt timed out, so that a longer timeout might help.
     pub(super) is_late: bool,
 }
 
@@ -29,15 +29,15 @@ impl NoConnection {
     }
 }
 
-/// What was said about a peer that cannot be reached: each sentence once a minute.
+/// Limits the warnings about an unreachable peer to one a minute for each reason.
 #[derive(Default)]
 pub(super) struct Complaints {
     said: Repeated,
-    /// Since when it cannot be reached.
+    /// When the peer became unreachable.
     since: Option<Instant>,
 }
 
-/// Nodes that are started together find each other within this time; until then, silence.
+/// Nothing is logged for this long, so that nodes started together can find each other quietly.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 impl Complaints {
@@ -49,8 +49,8 @@ impl Complaints {
     }
 }
 
-/// Why a connection ended, for the log. Where the other process has ended, which is all in a day's work, the
-/// libraries speak of errors in the protocol.
+/// Rewords why a connection ended, for the log. The libraries report a protocol error when the
+/// other process has simply exited.
 pub(crate) fn plain_end(why: &str) -> &str {
     let signs = ["without closing handshake", "reached EOF", "without sending TLS close_notify"];
     let is_gone = signs.iter().any(|sign| why.contains(sign));
@@ -75,7 +75,7 @@ pub(super) fn not_upgraded(error: tungstenite::Error) -> NoConnection {
     }
 }
 
-/// Why a connection did not come about.
+/// Classifies an I/O error from connecting.
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 pub(super) fn plain(error: io::Error) -> NoConnection {
     match error.kind() {

@@ -1,4 +1,4 @@
-//! Who is dialled, where, and as what.
+//! Chooses the address and path at which a peer is dialled.
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,32 +12,31 @@ use crate::peer::handshake::{Disk, Incarnations, judge_member};
 use crate::shared::settings::Settings;
 use crate::shared::view::View;
 
-/// Makes ways to other members.
+/// Prepares connections to other members.
 #[derive(Clone)]
 pub struct Dialler {
     /// This node's settings.
     pub settings: Arc<Settings>,
-    /// Which disks the others had when they were first met.
+    /// The disk identity that each peer had on first contact.
     pub incarnations: Arc<Mutex<dyn Incarnations>>,
-    /// Who the members are.
+    /// Provides the current membership.
     pub view: Arc<View>,
 }
 
 impl Dialler {
-    /// A way for messages of Raft to a member, which is reached at that address unless the
-    /// configuration says otherwise.
+    /// Prepares a connection for Raft messages. The `dial` setting overrides `address`.
     #[must_use]
     pub fn raft(&self, peer: NodeId, address: String) -> Dial {
         self.dial(peer, address, RAFT_PATH)
     }
 
-    /// A way for a snapshot.
+    /// Prepares a connection for a snapshot.
     #[must_use]
     pub fn snapshot(&self, peer: NodeId, address: String) -> Dial {
         self.dial(peer, address, SNAPSHOT_PATH)
     }
 
-    /// A way for what a picture needs.
+    /// Prepares a connection for the web UI's reports.
     #[must_use]
     pub fn picture(&self, peer: NodeId, address: String) -> Dial {
         self.dial(peer, address, PICTURE_PATH)
@@ -66,19 +65,19 @@ impl Dialler {
 
 /// Where a peer is dialled.
 pub struct Way {
-    /// Now.
+    /// The address of the current attempt.
     pub address: String,
-    /// As the members' list has it, or `dial` of the configuration.
+    /// The address from the membership, or from the `dial` setting.
     listed: String,
-    /// Counts the attempts, so that each begins with another address of the name.
+    /// Counts the attempts, so that each starts with a different IP address of the host name.
     pub turn: usize,
-    /// Whether the last one was in vain.
+    /// Whether the last attempt failed.
     missed: bool,
 }
 
-/// A leader that was heard within this time is one.
+/// A leader counts as alive if it was heard within this time.
 const HEARD: Duration = Duration::from_secs(2);
-/// A node that joins is called on within this time, by a leader that knows it.
+/// How long a joining node waits for the leader to contact it.
 const WELCOME: Duration = Duration::from_secs(10);
 
 impl Dial {
@@ -94,14 +93,14 @@ impl Dial {
         }
     }
 
-    /// Whether no leader takes this node for a member.
+    /// Whether no leader seems to treat this node as a member.
     pub(crate) fn stands_alone(&self) -> bool {
         let hears = self.view.contact_age().is_some_and(|age| age < HEARD);
         let waits = self.settings.joined && self.since.elapsed() < WELCOME;
         !hears && !waits
     }
 
-    /// Goes by the address that the members' list has now.
+    /// Switches to the peer's address in the current membership.
     pub(crate) fn follow_address(&mut self) {
         let (_, membership) = self.view.membership();
         if let Some(member) = membership.member(self.peer)
@@ -113,7 +112,8 @@ impl Dial {
         }
     }
 
-    /// Another attempt begins. Who was not there may have moved.
+    /// Starts another attempt. After a failure it tries another address, as the peer may have
+    /// moved.
     pub(crate) fn begin(&mut self) {
         if !std::mem::replace(&mut self.way.missed, true) {
             return;
@@ -128,18 +128,19 @@ impl Dial {
         self.way.turn += 1;
     }
 
-    /// The peer was reached where it was dialled.
+    /// Records that the attempt succeeded.
     pub(crate) fn reached(&mut self) {
         self.way.missed = false;
         self.view.conflicts.clear(self.peer);
     }
 
-    /// Where the peer may be after a move of the whole cluster. The members' list changes through the
-    /// log, which takes a quorum that finds each other: when all have got new addresses, only the
-    /// configuration knows them. It is believed by a node that hears no leader, and only where a majority
-    /// of the members has moved by it: a file that was not kept up has old addresses of a few, where a
-    /// copy of a node's old disk might still answer. Who answers has to be that node with its own disk
-    /// anyway, as the handshake finds.
+    /// The peer's configured address, if the whole cluster seems to have moved.
+    ///
+    /// Addresses normally change through the log, which needs a quorum. If all nodes have moved,
+    /// only the configuration has the new addresses. It is trusted only if this node hears no
+    /// leader and no majority of the voters kept its address. An outdated file may list a few old
+    /// addresses, at which a copy of an old disk could still answer. The handshake verifies the
+    /// peer's id and disk in any case.
     fn moved_to(&self) -> Option<String> {
         let configured = self.settings.configured.get(&self.peer)?;
         let hears = self.view.contact_age().is_some_and(|age| age < HEARD);
@@ -157,23 +158,23 @@ impl Dial {
     }
 }
 
-/// What a dialling task needs.
+/// The state of a dialling task.
 pub struct Dial {
     /// This node's settings.
     pub settings: Arc<Settings>,
-    /// Who the members are, as this node knows.
+    /// Provides the current membership.
     pub view: Arc<View>,
     /// The peer.
     pub peer: NodeId,
-    /// The path that is asked for: what goes over the connection.
+    /// The URL path, which selects what the connection carries.
     pub path: &'static str,
-    /// Where it is dialled.
+    /// The peer's address.
     pub way: Way,
     /// Bytes handed to the connection and not yet written.
     pub queued: Arc<AtomicUsize>,
-    /// Says whether a peer's disk is the one known; see `judge_member`.
+    /// Checks that the peer has the expected disk; see `judge_member`.
     pub disk_known: Box<dyn FnMut(Disk) -> Result<(), String> + Send>,
-    /// The seed of the pauses.
+    /// The seed for the random pauses between attempts.
     pub seed: u64,
     /// When dialling began.
     pub since: Instant,

@@ -1,4 +1,4 @@
-//! The dialling side of the peers' handshake, and what follows from a refusal.
+//! The dialling side of the peer handshake, including the reaction to a refusal.
 
 use std::sync::Arc;
 
@@ -33,9 +33,9 @@ pub(super) async fn shake_hands(dial: &mut Dial, socket: &mut Socket) -> Result<
     }
 }
 
-/// A peer that knows this node with another disk has the last word: with its log and votes lost,
-/// this node must not take part. So has a peer that knows it as removed. But a node that hears a
-/// leader is a member, and the refusing peer is out of date.
+/// Handles a refusal. The process exits if the peer knows this node with another disk, since its
+/// log and votes are then lost, or knows that it was removed. The exception is a node that hears a
+/// leader: it is a member, and the refusing peer is out of date.
 fn turned_away(dial: &Dial, answer: Handshake) -> NoConnection {
     let Handshake::Refused(refused) = answer else {
         return NoConnection::unverified("an answer out of turn".to_owned());
@@ -63,7 +63,7 @@ fn turned_away(dial: &Dial, answer: Handshake) -> NoConnection {
     NoConnection::unverified(format!("refused: {}", refused.reason))
 }
 
-/// The last line of a node without data, if this refusal ends its first start.
+/// The final error message for a node without data, if this refusal ends its first start.
 fn advice_without_data(dial: &Dial, Refused { why, reason }: &Refused) -> Option<String> {
     let id = dial.settings.id;
     let peer = dial.peer;

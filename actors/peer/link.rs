@@ -1,5 +1,5 @@
-//! The task behind a PeerActor: dials the peer, proves who it is, and carries frames; for
-//! ever, with a pause between attempts.
+//! The task of a PeerActor. It dials the peer, performs the handshake and sends frames. When the
+//! connection fails, it pauses and dials again.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -29,11 +29,11 @@ use crate::shared::tls::to_peers;
 
 pub(crate) type Socket = WebSocketStream<BufWriter<Stream>>;
 
-/// The most bytes that are read at a time: what comes back is short. All of it is filled with zeros
-/// before each look at whether something has come, and there is one after each frame that is sent.
+/// The size of the read buffer. It is small because replies are short, and because the whole buffer
+/// is zeroed before each poll, which happens after every sent frame.
 const READ_BYTES: usize = 1 << 10;
-/// A frame that is not longer is on its way once it is in here. The websocket moves all that is
-/// left of a frame for each part of it that the connection takes: of a megabyte, many.
+/// The size of the write buffer, which accepts most frames in one piece. After each partial write
+/// the websocket library moves the rest of the frame, which is slow for large frames.
 const WRITE_BYTES: usize = 2 << 20;
 
 /// No message is packed together with others beyond this size.
@@ -42,12 +42,12 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// The longest pause at a first start, when the whole cluster waits for this connection.
 const FIRST_START_PAUSE: Duration = Duration::from_millis(80);
-/// A handshake that takes longer is begun anew: a message may be lost for good on a path through
-/// others. The next ones may take longer, on slow paths.
+/// The first handshake timeout. A proxy can lose a message, so the handshake is then restarted.
+/// Later attempts get more time, for slow links.
 const SHORTEST_HANDSHAKE: Duration = Duration::from_secs(1);
 pub(crate) const LONGEST_HANDSHAKE: Duration = Duration::from_secs(4);
 
-/// Dials, carries, pauses, and dials again.
+/// Keeps a connection to the peer open, dialling again after each failure.
 pub(crate) async fn keep_connected(
     mut dial: Dial,
     up: Recipient<LinkUp>,
@@ -95,7 +95,7 @@ pub(crate) async fn keep_connected(
     }
 }
 
-/// A connection whose handshake is done in time; or why there is none.
+/// Connects and completes the handshake within `patience`.
 pub(crate) async fn connect(dial: &mut Dial, patience: Duration) -> Result<Socket, NoConnection> {
     dial.begin();
     match timeout(patience, connect_now(dial)).await {
@@ -116,7 +116,7 @@ async fn connect_now(dial: &mut Dial) -> Result<Socket, NoConnection> {
         judge_member(certificate, &dial.settings.cluster, dial.peer.0)
             .map_err(NoConnection::unverified)?;
     }
-    // The answers to a snapshot's pieces name records, by keys as long as they may be.
+    // Acknowledgements of snapshot pieces contain a key, which may have the maximum length.
     let keys = usize::try_from(dial.settings.limits.key_bytes).unwrap_or(usize::MAX / 2);
     let most = 4 * HANDSHAKE_BYTES + keys;
     let config = WebSocketConfig::default()
@@ -135,11 +135,11 @@ async fn connect_now(dial: &mut Dial) -> Result<Socket, NoConnection> {
     let (mut socket, response) = upgraded.map_err(no_peer)?;
     shake_hands(dial, &mut socket).await?;
     dial.reached();
-    dial.view.levels.learn(dial.peer, levels::told(&response));
+    dial.view.levels.learn(dial.peer, levels::level_header(&response));
     Ok(socket)
 }
 
-/// Writes frames until either side ends; says why it ended.
+/// Writes frames until either side closes the connection. Returns the reason.
 async fn carry(
     mut socket: Socket,
     mut frames: mpsc::UnboundedReceiver<Bytes>,
@@ -174,7 +174,7 @@ async fn carry(
     }
 }
 
-/// Everything that waits, as one websocket message, up to a size.
+/// Joins the queued frames into one websocket message, up to a size limit.
 fn pack(first: Bytes, frames: &mut mpsc::UnboundedReceiver<Bytes>) -> Bytes {
     if first.len() >= PACK_BYTES {
         return first;

@@ -1,7 +1,6 @@
-//! PeerActor: the way to one other member. It owns the outgoing connection, which a task of
-//! its own dials (`link.rs`), and keeps the bytes that wait for it within a bound; it holds no
-//! messages while there is no connection, because Raft sends again what matters. What a peer sends
-//! comes in over a connection that it has dialled itself, at the server.
+//! PeerActor owns the outgoing connection to one other member, which a task dials (`link.rs`). It
+//! limits the queued bytes, and drops messages while disconnected, because Raft resends them.
+//! Messages from the peer arrive at the server, on a connection that the peer dials.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,7 +20,7 @@ mod greeting;
 pub mod handshake;
 pub mod link;
 
-/// The actor of one follower.
+/// The actor that sends to one peer.
 pub struct PeerActor {
     peer: NodeId,
     above: Above,
@@ -34,16 +33,16 @@ pub struct PeerActor {
     dialling: Option<JoinHandle<()>>,
 }
 
-/// Whom a PeerActor tells.
+/// The recipients of a PeerActor's events.
 pub struct Above {
-    /// Who hears that the connection stands.
+    /// Notified when the connection is established.
     pub connected: Recipient<Connected>,
-    /// Who hears that it is gone.
+    /// Notified when the connection is lost.
     pub disconnected: Recipient<Disconnected>,
 }
 
 impl PeerActor {
-    /// An actor that dials as `dial` says once it starts.
+    /// Creates the actor, which begins dialling when it is started.
     pub fn new(peer: NodeId, above: Above, dial: Dial, queue_bytes: usize) -> Self {
         let queued = Arc::clone(&dial.queued);
         Self { peer, above, dial: Some(dial), link: None, queued, queue_bytes, dialling: None }
@@ -77,7 +76,7 @@ impl Handler<Transmit> for PeerActor {
             let bytes = frame.len();
             let queued = self.queued.fetch_add(bytes, Ordering::Relaxed) + bytes;
             if queued > self.queue_bytes || link.send(frame).is_err() {
-                // The task sees its channel closed and dials anew.
+                // The task sees its channel close, and dials again.
                 self.link = None;
                 return;
             }

@@ -1,4 +1,4 @@
-//! RaftActor's mailbox: each message becomes an input of the core. `Propose`, the way in for writes, is
+//! RaftActor's handlers, which turn each message into an input for the core. `Propose` is handled
 //! in `writes.rs`, and `Renew` in `upkeep.rs`.
 
 use actix::prelude::*;
@@ -11,14 +11,15 @@ use crate::messages::{
     Installed, Introduced, LeaseRead, Operation, Persisted, Read, Received, Silenced,
     SnapshotComes, SnapshotFailed, SnapshotReceived, SnapshotSent, SnapshotStarted, Stop, Tick,
 };
-use crate::shared::chronicle::Event;
+use crate::shared::event_kind::EventKind;
+use crate::shared::events::Event;
 use crate::shared::refusals::leaving;
 
 impl Handler<Drain> for RaftActor {
     type Result = ();
     fn handle(&mut self, _: Drain, ctx: &mut Self::Context) {
-        if self.is_look_near() {
-            self.look(ctx);
+        if self.should_tick_now() {
+            self.tick(ctx);
         }
         self.absorbed = 0;
         self.act();
@@ -29,7 +30,7 @@ impl Handler<Tick> for RaftActor {
     type Result = ();
     fn handle(&mut self, _: Tick, ctx: &mut Self::Context) {
         self.pace.taken();
-        self.look(ctx);
+        self.tick(ctx);
     }
 }
 
@@ -207,9 +208,9 @@ impl Handler<Installed> for RaftActor {
     type Result = ();
     fn handle(&mut self, installed: Installed, ctx: &mut Self::Context) {
         self.timed = installed.timed;
-        // The clock that it brings has counted what this node has not seen pass.
+        // The snapshot's clock already includes time that this node has not counted.
         self.pacemaker.applied_clock(self.view.clock.now());
-        // It is a checkpoint, too.
+        // An installed snapshot also counts as a checkpoint.
         self.answer_checkpoints();
         let Installed { position, rest, .. } = installed;
         self.absorb(Input::Installed { position, rest }, ctx);
@@ -220,7 +221,7 @@ impl Handler<Silenced> for RaftActor {
     type Result = ();
     fn handle(&mut self, Silenced { peer }: Silenced, ctx: &mut Self::Context) {
         self.silenced(peer);
-        self.view.chronicle.add(self.view.clock.now(), Event::about("lost", peer));
+        self.view.events.add(self.view.clock.now(), Event::about(EventKind::Lost, peer));
         self.absorb(Input::Silenced { peer }, ctx);
     }
 }

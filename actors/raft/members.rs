@@ -1,5 +1,5 @@
-//! RaftActor's part in changing members and in keeping the log short: ways to whoever comes, no
-//! way to whoever goes, and the core's orders to the actors below.
+//! Opens and closes peer connections as the membership changes, and forwards the core's checkpoint
+//! and snapshot orders to the other actors.
 
 use actix::prelude::*;
 use quorate_core::raft::{Effects, Input};
@@ -12,21 +12,21 @@ use crate::messages::{Capture, Fetch, Install, Peers, Purpose, Retire, Serve, Tr
 use crate::peer::dial::Dialler;
 use crate::peer::{self, PeerActor};
 
-/// How many nodes that are no members have a way at a time.
+/// The most non-members that this node dials at a time.
 const MOST_GUESTS: usize = 16;
 
-/// Makes the ways to other members.
-pub struct Roads {
-    /// How they are dialled.
+/// Creates PeerActors.
+pub struct PeerFactory {
+    /// Prepares the connections.
     pub dialler: Dialler,
-    /// Whom they tell.
+    /// Receives the connection events.
     pub raft: Addr<RaftActor>,
-    /// How many bytes may wait for each.
+    /// The most bytes that may be queued for one peer.
     pub queue_bytes: usize,
 }
 
-impl Roads {
-    /// A way to a member, from now on.
+impl PeerFactory {
+    /// Starts the PeerActor for a member.
     #[must_use]
     pub fn to(&self, id: NodeId, address: String) -> Addr<PeerActor> {
         let above = peer::Above {
@@ -39,7 +39,7 @@ impl Roads {
 }
 
 impl RaftActor {
-    /// Another membership is in effect: who is new gets a way.
+    /// Adopts a new membership and connects to the new members.
     pub(super) fn follow_members(&mut self, new: Membership) {
         let own = self.view.node();
         let gone = self.members.ids().filter(|id| new.member(*id).is_none());
@@ -49,13 +49,13 @@ impl RaftActor {
             self.reach(member.id, &member.peer);
         }
         self.members = new;
-        self.tell_peers();
+        self.share_peers();
         self.view.update(self.node.status());
     }
 
-    /// Who is no member any more has no way any more, once that is settled. Until then it may
-    /// lead, and must hear that its own removal is stored here.
-    pub(super) fn part_from_members(&mut self) {
+    /// Closes the connections to former members once their removal is committed. Until then a
+    /// removed node may be the leader, and needs this node's acknowledgement of the removal.
+    pub(super) fn disconnect_former_members(&mut self) {
         if self.leaving.is_empty() || !self.node.status().membership_committed {
             return;
         }
@@ -64,64 +64,65 @@ impl RaftActor {
                 peer.do_send(Retire);
             }
         }
-        self.tell_peers();
+        self.share_peers();
     }
 
-    /// Sees to it that there is a way to that address.
+    /// Makes sure that a PeerActor dials the node at this address.
     fn reach(&mut self, id: NodeId, address: &str) {
         match self.below.peers.get(&id) {
             Some((known, _)) if known == address => return,
             Some((_, peer)) => peer.do_send(Retire),
             None => {}
         }
-        let peer = self.below.roads.to(id, address.to_owned());
+        let peer = self.below.peer_factory.to(id, address.to_owned());
         self.below.peers.insert(id, (address.to_owned(), peer));
     }
 
-    /// Who dials this node is to be answered, though it may be no member that it knows. Of such
-    /// guests only so many are: whoever reaches the peer address can claim to be one.
+    /// Dials back a peer that has connected, even if it is not a known member. The number of such
+    /// guests is limited, because any program that reaches the peer address can claim to be one.
     pub(super) fn introduced(&mut self, id: NodeId, address: &str) {
-        *self.speaking.entry(id).or_default() += 1;
+        *self.incoming.entry(id).or_default() += 1;
         if id == self.view.node() || self.members.member(id).is_some() {
             return;
         }
         let guests = self.below.peers.keys().filter(|other| self.is_guest(**other)).count();
         if guests >= MOST_GUESTS && !self.below.peers.contains_key(&id) {
-            log::debug!("peer: node {id} is no member, and as many others are answered already");
+            log::debug!("peer: node {id} is not a member, and the limit on guests is reached");
             return;
         }
         self.reach(id, address);
-        self.tell_peers();
+        self.share_peers();
     }
 
-    /// One connection of a peer is gone. A guest has a way for as long as it has one.
+    /// Handles a closed incoming connection. A guest is no longer dialled after its last one
+    /// closes.
     pub(super) fn silenced(&mut self, id: NodeId) {
-        let left = self.speaking.get(&id).map_or(0, |open| open.saturating_sub(1));
+        let left = self.incoming.get(&id).map_or(0, |open| open.saturating_sub(1));
         if left > 0 {
-            self.speaking.insert(id, left);
+            self.incoming.insert(id, left);
             return;
         }
-        self.speaking.remove(&id);
+        self.incoming.remove(&id);
         if self.is_guest(id)
             && let Some((_, peer)) = self.below.peers.remove(&id)
         {
             peer.do_send(Retire);
-            self.tell_peers();
+            self.share_peers();
         }
     }
 
-    /// Whether a node is no member, and none that is being parted from.
+    /// Whether the node is neither a member nor in the process of being removed.
     fn is_guest(&self, id: NodeId) -> bool {
         self.members.member(id).is_none() && !self.leaving.contains(&id)
     }
 
-    fn tell_peers(&self) {
+    fn share_peers(&self) {
         let peers = self.below.peers.iter();
         let peers = peers.map(|(id, (_, peer))| (*id, peer.clone().recipient())).collect();
         self.below.log_store.do_send(Peers(peers));
     }
 
-    /// The core's orders about checkpoints and snapshots.
+    /// Forwards the core's orders about checkpoints and snapshots.
     pub(super) fn compact(&self, effects: &mut Effects) {
         if effects.capture {
             self.below.state_machine.do_send(Capture { purpose: Purpose::Checkpoint });
@@ -145,7 +146,7 @@ impl RaftActor {
         }
     }
 
-    /// Operators' requests that are done.
+    /// Answers the operator requests that have completed.
     pub(super) fn finish(&mut self, done: Vec<Ticket>) {
         let replies = done.into_iter().filter_map(|ticket| match self.tickets.remove(&ticket) {
             Some(Waiting::Write(reply) | Waiting::Turn(reply, _)) => Some(reply),
@@ -154,7 +155,7 @@ impl RaftActor {
         answer_all(replies.collect());
     }
 
-    /// Asks for a checkpoint, unless there is one of all that is applied.
+    /// Requests a checkpoint, unless the current one covers all applied entries.
     pub(super) fn checkpoint(&mut self, reply: Reply, ctx: &mut Context<Self>) {
         self.checkpoint_asked.push(reply);
         let status = self.node.status();

@@ -1,8 +1,8 @@
-//! RaftActor: the mailbox around [`raft::Node`]. It owns the table of who waits, and nothing
-//! that decides.
+//! RaftActor wraps [`raft::Node`] in a mailbox. It tracks the waiting requests, and leaves all
+//! decisions to the core.
 //!
-//! Handlers absorb; one drain acts on everything: messages to the peers, one `Persist` to the
-//! log store, one `Apply` to the state machine, refusals to whoever waits.
+//! Handlers feed inputs to the core. One drain then carries out all effects: messages to the peers,
+//! one `Persist` to the log store, one `Apply` to the state machine, and refusals to clients.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::log_store::LogStoreActor;
 use crate::messages::reply::{Answers, Outcome, Reply};
 use crate::messages::{Apply, Drain, Persist, Query, Question};
 use crate::peer::PeerActor;
-use crate::raft::outbound::{tell, transmit};
+use crate::raft::outbound::{log_note, transmit};
 use crate::shared::fatal::{exit, fatal};
 use crate::shared::metrics::Metrics;
 use crate::shared::pace::Pace;
@@ -34,33 +34,33 @@ mod outbound;
 mod upkeep;
 mod writes;
 
-pub use members::Roads;
+pub use members::PeerFactory;
 use upkeep::Renewals;
 use writes::Awaited;
 
-/// Whom a RaftActor commands.
+/// The actors that RaftActor sends commands to.
 pub struct Below {
-    /// The log.
+    /// Writes the log.
     pub log_store: Addr<LogStoreActor>,
-    /// The state.
+    /// Applies entries and answers reads.
     pub state_machine: Addr<StateMachineActor>,
-    /// Snapshots.
+    /// Sends and receives snapshots.
     pub snapshots: Addr<SnapshotActor>,
     /// The other members, and where they are dialled.
     pub peers: BTreeMap<NodeId, (String, Addr<PeerActor>)>,
-    /// Makes ways to further members.
-    pub roads: Roads,
+    /// Creates the actors for new members.
+    pub peer_factory: PeerFactory,
 }
 
 enum Waiting {
     Write(Reply),
-    /// A write of a client's connection, which comes again where it is refused.
+    /// A write from a websocket client, which resends it if it is refused.
     Turn(Reply, Place),
-    /// What came in one message.
+    /// The reads that arrived in one message.
     Reads(Vec<Question>),
 }
 
-/// The actor of consensus.
+/// The actor that runs Raft.
 pub struct RaftActor {
     node: raft::Node,
     below: Below,
@@ -70,37 +70,37 @@ pub struct RaftActor {
     next_ticket: u64,
     awaited: Awaited,
     pacemaker: Pacemaker,
-    /// What depends on the cluster's clock.
+    /// A summary of the sessions and leases that can expire.
     timed: Timed,
     renewals: Renewals,
-    /// How much history the store is to keep, if this node leads.
+    /// The history size that this node proposes when it leads.
     history_bytes: u64,
     batch: usize,
     absorbed: usize,
     pace: Arc<Pace>,
-    /// What comes with the time was looked at since the last drain; and when it was.
+    /// Whether a tick was handled since the last drain.
     ticked: bool,
-    looked: Moment,
-    /// The clock was told that nothing is due for a while.
+    last_tick: Moment,
+    /// Whether ticks are slowed down because nothing is due.
     rests: bool,
-    /// Requests are no longer taken.
+    /// Whether new requests are refused.
     stopping: bool,
-    /// The members that were in effect last.
+    /// The most recently adopted membership.
     members: Membership,
-    /// Who was a member before, and is to have no way any more.
+    /// Former members whose connections have yet to be closed.
     leaving: BTreeSet<NodeId>,
-    /// How many connections each peer speaks over.
-    speaking: BTreeMap<NodeId, usize>,
-    /// As the core was told last.
+    /// The number of incoming connections from each peer.
+    incoming: BTreeMap<NodeId, usize>,
+    /// The value last reported to the core.
     short_of_space: bool,
-    /// The write that is timed, and since when.
+    /// The write whose latency is being sampled, and its start time.
     timed_write: Option<(Ticket, Moment)>,
     /// Operators who wait for the next checkpoint.
     checkpoint_asked: Vec<Reply>,
 }
 
 impl RaftActor {
-    /// An actor around a booted node.
+    /// Creates the actor for a recovered node.
     pub fn new(
         node: raft::Node,
         below: Below,
@@ -126,12 +126,12 @@ impl RaftActor {
             absorbed: 0,
             pace,
             ticked: false,
-            looked: Moment(0),
+            last_tick: Moment(0),
             rests: false,
             stopping: false,
             members,
             leaving: BTreeSet::new(),
-            speaking: BTreeMap::new(),
+            incoming: BTreeMap::new(),
             short_of_space: false,
             timed_write: None,
             checkpoint_asked: Vec::new(),
@@ -161,10 +161,10 @@ impl RaftActor {
         let now = self.view.clock.now();
         let mut effects = self.node.drain(now);
         if self.ticked || self.rests {
-            self.set_pace(now);
+            self.schedule_tick(now);
         }
         self.awaited.note(&effects.refused, &self.tickets);
-        // First, so that there is a way to whoever is sent something below.
+        // This comes first, because the messages below may be for new members.
         if let Some(membership) = effects.membership.take() {
             self.follow_members(membership);
         }
@@ -172,9 +172,9 @@ impl RaftActor {
             self.view.update(self.node.status());
         }
         for note in &effects.notes {
-            tell(note);
+            log_note(note);
             self.metrics.noted(note);
-            self.view.chronicle.note(self.view.clock.now(), note);
+            self.view.events.note(self.view.clock.now(), note);
         }
         transmit(std::mem::take(&mut effects.messages), &self.below.peers);
         if let Some(persist) = effects.persist.take() {

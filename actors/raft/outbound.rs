@@ -1,4 +1,4 @@
-//! What RaftActor says to others: frames for the peers, lines for the log.
+//! RaftActor's output: frames for the peers, and log lines.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,7 @@ use quorate_core::wire::peer::encode_message;
 use crate::messages::Transmit;
 use crate::peer::PeerActor;
 
-/// Sends messages off. Followers that are level get the same bytes: a message is encoded once
-/// where the next one says the same.
+/// Sends messages to the peers. Identical messages, as up-to-date followers get, are encoded once.
 pub(crate) fn transmit(
     messages: Vec<(NodeId, raft::Message)>,
     peers: &BTreeMap<NodeId, (String, Addr<PeerActor>)>,
@@ -40,8 +39,8 @@ pub(crate) fn transmit(
     }
 }
 
-/// Whether two messages have one encoding, told without comparing entries: those of one
-/// leader, between the same places, are the same.
+/// Whether two messages have the same encoding. The entries need not be compared: one leader's
+/// entries between the same indexes are identical.
 fn same_content(a: &raft::Message, b: &raft::Message) -> bool {
     use raft::Message::AppendEntries;
     match (a, b) {
@@ -53,8 +52,8 @@ fn same_content(a: &raft::Message, b: &raft::Message) -> bool {
     }
 }
 
-/// A note's line in the log.
-pub(crate) fn tell(note: &Note) {
+/// Logs a note from the core at the appropriate level.
+pub(crate) fn log_note(note: &Note) {
     match note {
         Note::Dropped { .. } | Note::NeedsSnapshot { .. } => log::warn!("raft: {note}"),
         Note::Voted { .. }

@@ -1,5 +1,5 @@
-//! What comes with the time: a leader proposes by itself what the store begins with, and the advances of the cluster's
-//! clock, which bear the leases that were renewed. Where nothing is due, ticks are rare.
+//! RaftActor's periodic work. A leader initializes the store and advances the cluster's clock; each
+//! advance carries the pending lease renewals. Ticks slow down while nothing is due.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -19,18 +19,19 @@ use crate::shared::{levels, refusals};
 /// The most leases that one advance of the clock renews: others wait for the next one.
 const MOST_RENEWED: usize = 20_000;
 
-/// Not all that ticks bring is the core's: alarms and leases wait for them, too, however rare heartbeats are.
+/// The longest time between ticks. Alarms and leases need ticks even if heartbeats are rare.
 const LONGEST_REST: Duration = Duration::from_millis(125);
 
-/// Leases that were renewed since the clock last advanced, and who waits to hear of it.
+/// The leases to renew with the next clock advance, each with its waiting request.
 #[derive(Default)]
 pub(super) struct Renewals(Vec<(u64, Question)>);
 
 impl RaftActor {
-    /// What is due with each tick.
-    pub(super) fn look(&mut self, ctx: &mut Context<Self>) {
-        (self.ticked, self.looked) = (true, self.view.clock.now());
-        self.found_store(ctx);
+    /// Does the periodic work.
+    pub(super) fn tick(&mut self, ctx: &mut Context<Self>) {
+        self.ticked = true;
+        self.last_tick = self.view.clock.now();
+        self.initialize_store(ctx);
         self.propose_clock(ctx);
         let short = self.view.space.is_short(self.view.log_bytes.load(Ordering::Relaxed));
         if std::mem::replace(&mut self.short_of_space, short) != short {
@@ -38,17 +39,18 @@ impl RaftActor {
         }
         self.absorb(Input::Tick, ctx);
         self.awaited.forget();
-        self.part_from_members();
+        self.disconnect_former_members();
         self.view.update(self.node.status());
     }
 
-    /// Whether a node that rests, and was woken by a heartbeat, does well to look now instead of soon.
-    pub(super) fn is_look_near(&self) -> bool {
-        self.rests && !self.ticked && self.view.clock.now().since(self.looked) > LONGEST_REST / 2
+    /// Whether an idle node that a heartbeat has woken should tick now, to save a wake-up soon
+    /// after.
+    pub(super) fn should_tick_now(&self) -> bool {
+        self.rests && !self.ticked && self.view.clock.now().since(self.last_tick) > LONGEST_REST / 2
     }
 
-    /// Ticks come as late as the core lets them, until something comes in.
-    pub(super) fn set_pace(&mut self, now: Moment) {
+    /// Delays the next tick for as long as the core allows.
+    pub(super) fn schedule_tick(&mut self, now: Moment) {
         let ticked = std::mem::take(&mut self.ticked);
         match self.node.rests_until(now) {
             Some(until) if ticked && self.renewals.0.is_empty() => {
@@ -56,19 +58,19 @@ impl RaftActor {
                 self.pace.rest(until.min(now + LONGEST_REST));
             }
             Some(_) => {}
-            None => self.end_rest(),
+            None => self.resume_ticks(),
         }
     }
 
-    /// Ticks come as often as ever.
-    pub(super) fn end_rest(&mut self) {
+    /// Returns to the normal tick rate.
+    pub(super) fn resume_ticks(&mut self) {
         if std::mem::take(&mut self.rests) {
             self.pace.wake();
         }
     }
 
-    /// A leader sees to it that the store has a number and a history, once all members can read that.
-    pub(super) fn found_store(&mut self, ctx: &mut Context<Self>) {
+    /// On the leader, proposes the store's number and history size once all members support them.
+    pub(super) fn initialize_store(&mut self, ctx: &mut Context<Self>) {
         let store = self.view.store.load(Ordering::Relaxed);
         let history = self.view.history_bytes.load(Ordering::Relaxed);
         self.view.levels.follow(store, self.node.has_applied_what_was_before());
@@ -98,7 +100,7 @@ impl RaftActor {
         tickets
     }
 
-    /// A leader advances the cluster's clock while something depends on it.
+    /// On the leader, advances the cluster's clock while sessions or leases depend on it.
     pub(super) fn propose_clock(&mut self, ctx: &mut Context<Self>) {
         let timed = Timed { has_renewals: !self.renewals.0.is_empty(), ..self.timed };
         let leads = self.node.has_applied_what_was_before();
@@ -118,7 +120,7 @@ impl RaftActor {
         }
     }
 
-    /// Who does not lead renews nothing.
+    /// Refuses the pending renewals if this node is not the leader.
     fn refuse_renewals(&mut self) {
         if !self.renewals.0.is_empty() && !self.view.leads() {
             let failure = not_leader(&self.view);
@@ -142,6 +144,6 @@ impl Handler<Renew> for RaftActor {
             return renewals.into_iter().for_each(|(_, question)| question.refuse(failure.clone()));
         }
         self.renewals.0.extend(renewals);
-        self.end_rest();
+        self.resume_ticks();
     }
 }

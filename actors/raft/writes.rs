@@ -1,5 +1,5 @@
-//! RaftActor's way in for commands. Where writes of a client's connection are refused, those behind
-//! them are as well, until they have come again ([`quorate_core::order`]).
+//! Proposes commands to the core. If a connection's write is refused, its later writes are refused
+//! too, until the client resends the first ([`quorate_core::order`]).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,28 +16,28 @@ use crate::messages::{Proposal, Propose};
 use crate::shared::levels;
 use crate::shared::refusals::{held_up, leaving};
 
-/// The writes that are awaited again, of the connections that have any.
+/// The refused writes that each connection still has to resend.
 #[derive(Default)]
 pub(super) struct Awaited {
-    /// By the connection's number.
-    known: HashMap<u64, Known>,
-    /// How many of the core's refusals since its last drain are in them.
+    /// The connections with such writes, by number.
+    known: HashMap<u64, ConnectionOrder>,
+    /// How many of the core's refusals since the last drain are already recorded.
     noted: usize,
-    /// Refused here, and answered behind what the core has refused: a client hears refusals in the
-    /// order of its writes.
+    /// Writes that the actor itself refused. They are answered after the core's refusals, so that a
+    /// client receives refusals in the order of its writes.
     refused: Vec<(Reply, Failure)>,
 }
 
-/// A connection that has some.
-struct Known {
+/// A connection that has writes to resend.
+struct ConnectionOrder {
     connection: Arc<Connection>,
     order: Order,
-    /// It had ended when the last tick came.
+    /// Whether the connection was already closed at the last tick.
     ended: bool,
 }
 
 impl Awaited {
-    /// Takes in what the core has refused. Due before anything else is proposed.
+    /// Records the core's new refusals. Call it before proposing anything else.
     pub(super) fn note(
         &mut self,
         refused: &[(Ticket, Refusal)],
@@ -53,7 +53,7 @@ impl Awaited {
         self.noted = refused.len();
     }
 
-    /// The core has handed out its refusals, which are answered now.
+    /// Adds the actor's own refusals to `answers`. Call it after adding the core's refusals.
     pub(super) fn answer(&mut self, answers: &mut Answers) {
         self.noted = 0;
         for (reply, failure) in self.refused.drain(..) {
@@ -61,8 +61,8 @@ impl Awaited {
         }
     }
 
-    /// Due with each tick. Forgets who has sent everything again, and who has gone: at the second
-    /// tick, as what it had sent may be in the mailbox behind the first one.
+    /// Called on each tick. Forgets connections that have resent everything or have closed. A
+    /// closed connection is kept for one more tick, because its writes may still be in the mailbox.
     pub(super) fn forget(&mut self) {
         self.known.retain(|_, known| {
             let ended = !known.connection.answers.connected();
@@ -74,12 +74,13 @@ impl Awaited {
     fn order(&mut self, connection: &Arc<Connection>) -> &mut Order {
         let known = self.known.entry(connection.number).or_insert_with(|| {
             let order = Order::new(connection.window);
-            Known { connection: Arc::clone(connection), order, ended: false }
+            ConnectionOrder { connection: Arc::clone(connection), order, ended: false }
         });
         &mut known.order
     }
 
-    /// Why a command is refused before it is proposed. `low`: why it is, whatever its order.
+    /// The reason to refuse a command before proposing it, if any. `low` is a reason that applies
+    /// regardless of the order of writes.
     fn refusal(
         &mut self,
         proposal: &Proposal,
@@ -101,12 +102,12 @@ impl Awaited {
 }
 
 impl RaftActor {
-    /// What of it may be proposed; the rest is refused.
+    /// Returns the proposals that may go to the core, and refuses the rest.
     fn admitted(&mut self, proposals: Vec<Proposal>) -> Vec<Proposal> {
         let low = self.view.write_refusal();
         let nothing =
             low.is_none() && self.awaited.known.is_empty() && self.view.levels.allows_everything();
-        // Who does not lead refuses everything, and says who does.
+        // On a follower, the core refuses everything and names the leader.
         if nothing || self.node.status().role != RoleKind::Leader {
             return proposals;
         }
@@ -130,7 +131,7 @@ impl Handler<Propose> for RaftActor {
         if self.stopping {
             return proposals.into_iter().for_each(|proposal| proposal.reply.fail(leaving()));
         }
-        self.found_store(ctx);
+        self.initialize_store(ctx);
         let ticketed = self.admitted(proposals).into_iter().map(|proposal| {
             let Proposal { command, reply, place } = proposal;
             let waiting = match place {

@@ -1,5 +1,4 @@
-//! The clients' side of the server: a websocket becomes a ClientSessionActor, and two tasks that read
-//! and write it.
+//! Accepts client websockets. Each gets a ClientSessionActor, a reading task and a writing task.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -24,7 +23,7 @@ use crate::shared::settings::Settings;
 /// The longest reason that is logged: it may quote a header.
 const LOGGED_CHARS: usize = 400;
 
-/// The connections of clients that stand.
+/// The open client websockets.
 #[derive(Clone, Default)]
 pub struct Clients(Arc<Mutex<Open>>);
 
@@ -40,7 +39,7 @@ impl Clients {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts the session of a connection, which counts until its slot is dropped.
+    /// Starts a connection's actor. The connection counts towards the limits until its slot drops.
     fn add(
         &self,
         from: Option<IpAddr>,
@@ -55,7 +54,7 @@ impl Clients {
         (Rc::new(Slot { clients: self.clone(), number }), session)
     }
 
-    /// Why no further connection is taken from there; `None` where one is.
+    /// The reason to refuse another connection from this address, if a limit is reached.
     fn refusal(&self, from: Option<IpAddr>, settings: &Settings) -> Option<String> {
         let open = self.open();
         let total = open.sessions.len();
@@ -70,7 +69,7 @@ impl Clients {
         (here >= most).then(|| format!("{here} connections from your address, the limit is {most} (limits.connections_per_address)"))
     }
 
-    /// One line a minute for each address and reason.
+    /// Logs a refusal, at most once a minute for each address and reason.
     pub(super) fn log_refusal(&self, request: &HttpRequest, why: &str) {
         let from = request.peer_addr().map(|from| from.ip().to_string()).unwrap_or_default();
         let why: String = why.chars().take(LOGGED_CHARS).collect();
@@ -81,7 +80,7 @@ impl Clients {
         }
     }
 
-    /// Ends them all.
+    /// Closes all client websockets.
     pub fn close_all(&self) {
         for (_, session) in self.open().sessions.values() {
             session.do_send(Close);
@@ -89,8 +88,8 @@ impl Clients {
     }
 }
 
-/// A connection's place among those that count: held by the tasks at its socket, because the
-/// socket and its buffers last as long as they do.
+/// Counts a connection towards the limits. The socket's tasks hold the slot, because the socket and
+/// its buffers live as long as they do.
 struct Slot {
     clients: Clients,
     number: u64,

@@ -1,6 +1,7 @@
-//! The TCP connections of both listeners, counted as they come and until they are gone, whatever is
-//! asked over them. A few more than allowed are let in to be told so, or how the node is; beyond
-//! these, and for peers at once, a connection is cut. So neither listener can take from the other what it needs.
+//! Counts the TCP connections of both listeners separately, so that neither can starve the other.
+//!
+//! A few clients over the limit are accepted, to get an error message or the health routes. Any
+//! further clients, and all peers over their limit, are closed at once.
 
 use std::io;
 use std::net::{Shutdown, SocketAddr};
@@ -17,9 +18,9 @@ use socket2::SockRef;
 use crate::shared::keepalive;
 use crate::shared::settings::Queues;
 
-/// How many connections of peers may stand: a few for each member.
+/// The most open peer connections. Each member needs a few.
 const PEERS: usize = 128;
-/// How many clients over the limit are told so.
+/// How many clients over the limit still get an error message.
 const SPARE: usize = 16;
 
 /// The TCP connections of a node.
@@ -35,15 +36,15 @@ struct Bounds {
     patience: Duration,
 }
 
-/// What a connection's addresses begin with.
+/// A connection's URL scheme: `http` or `https`.
 #[derive(Clone, Copy, Debug)]
 pub struct Scheme(pub &'static str);
 
-/// The certificate of whoever is at the other end.
+/// The certificate that the other side presented.
 #[derive(Clone, Debug)]
-pub struct Shown(pub CertificateDer<'static>);
+pub struct PeerCertificate(pub CertificateDer<'static>);
 
-/// One connection; counts until it is dropped, with its socket.
+/// Counts one connection until it is dropped along with the socket.
 #[derive(Debug)]
 pub struct Counted {
     bounds: Arc<Bounds>,
@@ -52,7 +53,7 @@ pub struct Counted {
 }
 
 impl Connections {
-    /// No connections yet, at a listener for clients and one for peers.
+    /// Creates the counters for the client listener and the peer listener.
     #[must_use]
     pub fn new(peer_address: SocketAddr, queues: &Queues) -> Self {
         Self(Arc::new(Bounds {
@@ -64,32 +65,33 @@ impl Connections {
         }))
     }
 
-    /// How many may stand in all: more than are kept, so that accepting never stops.
+    /// The server's overall limit. It exceeds the sum of both limits, so accepting never stops.
     #[must_use]
     pub fn most(&self) -> usize {
         self.0.most_clients + 2 * SPARE + 2 * PEERS
     }
 
-    /// A place for a connection that has yet to be encrypted, among the others.
+    /// Counts a connection during its TLS handshake.
     ///
     /// # Errors
-    /// When there is none.
+    /// If the connection is over the limit.
     pub(super) fn enter(&self, stream: &TcpStream) -> io::Result<Counted> {
         let counted = self.count(stream.local_addr().is_ok_and(|own| self.is_for_peers(own)));
-        let surplus = || io::Error::new(io::ErrorKind::ConnectionReset, "more than are let in");
+        let surplus =
+            || io::Error::new(io::ErrorKind::ConnectionReset, "over the connection limit");
         if counted.is_cut() { Err(surplus()) } else { Ok(counted) }
     }
 
-    /// A connection was accepted; its place is kept with it, and the certificate that it has shown.
+    /// Counts an accepted connection, and attaches its slot, scheme and certificate to it.
     pub fn accepted(&self, stream: &Stream, kept: &mut Extensions) {
         kept.insert(Scheme(if stream.is_encrypted() { "https" } else { "http" }));
         if let Some(certificate) = stream.certificate() {
-            kept.insert(Shown(certificate.clone()));
+            kept.insert(PeerCertificate(certificate.clone()));
         }
         let stream = stream.tcp();
         let counted = self.count(stream.local_addr().is_ok_and(|own| self.is_for_peers(own)));
         if counted.is_cut() {
-            log::debug!("node: cut connection {}, more than are let in", counted.number);
+            log::debug!("node: cut connection {}, over the connection limit", counted.number);
             let _ = SockRef::from(stream).shutdown(Shutdown::Both);
         } else {
             keepalive::watch(stream, (!counted.of_peer).then_some(self.0.patience));
@@ -118,7 +120,7 @@ impl Bounds {
 }
 
 impl Counted {
-    /// Why nothing is answered over this connection; `None` where all is.
+    /// The error message if this client connection is over the limit.
     #[must_use]
     pub fn surplus(&self) -> Option<String> {
         let most = self.bounds.most_clients;
@@ -152,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_over_the_limit_are_told_so_and_beyond_a_few_cut() {
+    fn a_few_clients_over_the_limit_get_an_error_and_the_rest_are_closed() {
         let all = connections(2);
         let mut open: Vec<Counted> = (0..2 + SPARE).map(|_| all.count(false)).collect();
         assert!(open[..2].iter().all(|one| one.surplus().is_none()));

@@ -1,4 +1,5 @@
-//! Where a connection comes in: over TLS or in the clear, as `tls.mode` says. Its first byte tells which.
+//! Accepts a connection over TLS or in the clear, as `tls.mode` allows. The first byte shows which
+//! of the two the other side uses.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,12 +16,12 @@ use crate::server::connections::Connections;
 use crate::shared::repeated::Repeated;
 use crate::shared::tls::{Tls, complain};
 
-/// How long a connection may take until it is encrypted: as long as for the head of a first request.
+/// The timeout of the TLS handshake, equal to the timeout for the first request's headers.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// What a TLS connection begins with: a record of the handshake (RFC 8446 §5.1). No method of HTTP does.
+/// The first byte of a TLS handshake (RFC 8446 §5.1). No HTTP method begins with it.
 const HANDSHAKE: u8 = 0x16;
 
-/// One listener's way in.
+/// The TLS settings of one listener.
 #[derive(Clone, Debug)]
 pub(super) struct Door {
     keyring: Option<Arc<Keyring>>,
@@ -44,17 +45,17 @@ impl Door {
         }
     }
 
-    /// A connection that was accepted, once it is encrypted if it is to be.
+    /// Prepares an accepted connection, performing the TLS handshake if needed.
     pub(super) async fn open(self, tcp: TcpStream) -> io::Result<(Stream, Option<SocketAddr>)> {
         let from = tcp.peer_addr().ok();
         tcp.set_nodelay(true)?;
         let Some(keyring) = &self.keyring else { return Ok((Stream::Clear(tcp), from)) };
-        // Those that have not said anything yet are bounded together with those that have.
+        // Connections count towards the limit even before they send anything.
         let _place = self.connections.enter(&tcp)?;
         let opened = timeout(PATIENCE, self.encrypted(tcp, keyring)).await;
         let opened = opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         if let Err(error) = &opened {
-            self.tell(from, error);
+            self.log_failure(from, error);
         }
         opened.map(|stream| (stream, from))
     }
@@ -74,8 +75,8 @@ impl Door {
         Err(io::Error::other("it is not encrypted, and tls.mode is \"require\""))
     }
 
-    /// Who only looks whether somebody listens has done nothing wrong.
-    fn tell(&self, from: Option<SocketAddr>, error: &io::Error) {
+    /// Logs a failed connection. A mere port check is harmless, and is logged at debug level.
+    fn log_failure(&self, from: Option<SocketAddr>, error: &io::Error) {
         let from = from.map(|from| from.ip().to_string()).unwrap_or_default();
         let who = if self.for_peers { "peer" } else { "client" };
         let why = tls::plain(error);
@@ -83,15 +84,15 @@ impl Door {
             io::ErrorKind::UnexpectedEof
             | io::ErrorKind::ConnectionReset
             | io::ErrorKind::TimedOut => {
-                log::debug!("{who}: a connection from {from} came to nothing: {why}");
+                log::debug!("{who}: a connection from {from} was not established: {why}");
             }
             _ => complain(&self.said, &format!("{who}: refused a connection from {from}: {why}")),
         }
     }
 }
 
-/// Says in HTTP that only TLS is spoken here (RFC 2817 §4.2). What came is read before: a socket that is closed
-/// with something unread in it takes the answer back.
+/// Replies in plain HTTP that TLS is required (RFC 2817 §4.2). The request is read first, because
+/// closing a socket with unread bytes would discard the reply.
 async fn refuse(tcp: &mut TcpStream) -> io::Result<()> {
     let mut request = [0; 4_096];
     let _ = tcp.read(&mut request).await?;

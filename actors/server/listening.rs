@@ -1,5 +1,5 @@
-//! What answers at a listener. It is what `actix_web::HttpServer::listen` makes (4.18, `server.rs`), behind a
-//! `Door`: that takes TCP streams alone, or TLS alone and HTTP/2 with it.
+//! Builds each listener's service like `actix_web::HttpServer::listen` (4.18, `server.rs`), with a
+//! `Door` in front. `HttpServer` itself accepts either only plain TCP, or only TLS with HTTP/2.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -19,19 +19,20 @@ use quorate_net::Stream;
 
 use super::door::Door;
 use super::{Parts, Routes, configure};
-use crate::http::manners;
+use crate::http::middleware;
 use crate::server::connections::Connections;
 use crate::shared::settings::Settings;
 
-/// How long an answer may wait for a client that goes.
+/// How long a connection may take to shut down.
 const DISCONNECT: Duration = Duration::from_secs(1);
-/// How long the head of a first request may take.
+/// The timeout for the headers of a connection's first request.
 const REQUEST: Duration = Duration::from_secs(5);
 
-/// The server of both listeners, with one worker, where `start` makes the actors when it is first called.
+/// Builds the server for both listeners, with one worker. The first call of `start` creates the
+/// actors.
 ///
 /// # Errors
-/// When a listener cannot be used.
+/// If a listener cannot be used.
 pub fn server(
     clients: TcpListener,
     peers: TcpListener,
@@ -92,7 +93,7 @@ fn http(
     let web = &parts.settings.web;
     let routes = Routes { for_peers, keys: web.http, page: web.page };
     let app = App::new()
-        .wrap(from_fn(manners))
+        .wrap(from_fn(middleware))
         .configure(|config| configure(config, parts))
         .service(routes)
         .into_factory()

@@ -1,5 +1,5 @@
-//! The web server: the clients' address and the peers' address, on the node's one thread. A client's
-//! websocket goes to `clients`, that of a peer to `peers`, and a plain request to [`http`].
+//! The web server for the client and peer addresses, on the node thread. Client websockets go to
+//! `clients`, peer websockets to `peers`, and plain requests to [`http`].
 
 use std::sync::Arc;
 
@@ -17,43 +17,43 @@ use crate::server::connections::Counted;
 use crate::server::peers::{Acceptor, Lane};
 use crate::shared::guard::Arriving;
 use crate::shared::settings::Settings;
-use crate::ui::Gallery;
+use crate::ui::Collector;
 
 pub mod clients;
 pub mod connections;
+mod cors;
 mod door;
+mod handshake;
 pub mod listening;
 pub mod origin;
-mod pages;
 pub mod peers;
-mod shaking;
 mod snapshots;
 
-/// What the server's handlers are made from.
+/// The state that the server's handlers need.
 #[derive(Clone)]
 pub struct Parts {
     /// The node's settings.
     pub settings: Arc<Settings>,
-    /// For clients.
+    /// The context for client connections.
     pub shared: Shared,
-    /// For peers.
+    /// The context for peer connections.
     pub acceptor: Acceptor,
-    /// Portraits of all nodes.
-    pub gallery: Gallery,
+    /// Collects the nodes' reports for the web UI.
+    pub collector: Collector,
     /// The connections of clients.
     pub clients: Clients,
-    /// What they may have begun to send, all together.
+    /// The shared limit on partly received client messages.
     pub arriving: Arriving,
 }
 
-/// The routes of a listener: its own and no others, however a path is spelt.
+/// The routes of one listener. No spelling of a path can reach the other listener's routes.
 #[derive(Clone, Copy, Debug)]
 pub struct Routes {
     /// Whether peers are served here, or clients.
     pub for_peers: bool,
-    /// Whether clients have the routes for keys.
+    /// Whether the routes for keys are served.
     pub keys: bool,
-    /// Whether clients have the live picture.
+    /// Whether the web UI is served.
     pub page: bool,
 }
 
@@ -82,16 +82,16 @@ impl HttpServiceFactory for Routes {
     }
 }
 
-/// What the handlers share.
+/// Registers the handlers' shared state.
 pub fn configure(config: &mut web::ServiceConfig, parts: &Parts) {
-    let web = Web::new(parts.shared.clone(), &parts.settings, parts.gallery.clone());
+    let web = Web::new(parts.shared.clone(), &parts.settings, parts.collector.clone());
     config
         .app_data(web::Data::new(parts.acceptor.clone()))
         .app_data(web::Data::new(web))
         .app_data(web::Data::new(parts.clone()));
 }
 
-/// Peers have no business with browsers' pages at all.
+/// Refuses requests from web pages on the peer address.
 async fn no_pages(request: ServiceRequest, next: Next<BoxBody>) -> Result<ServiceResponse, Error> {
     if request.headers().contains_key(ORIGIN) {
         return Ok(request.into_response(origin::forbidden("peers are not web pages")));
@@ -99,19 +99,19 @@ async fn no_pages(request: ServiceRequest, next: Next<BoxBody>) -> Result<Servic
     next.call(request).await
 }
 
-/// Before anything else: whether a browser's page of elsewhere sent the request.
+/// Middleware for the health routes: refuses requests from foreign web pages.
 async fn health(
     parts: web::Data<Parts>,
     request: ServiceRequest,
     next: Next<BoxBody>,
 ) -> Result<ServiceResponse, Error> {
-    match strange(&parts, &request, true) {
+    match origin_refusal(&parts, &request, true) {
         Some(refused) => Ok(request.into_response(refused)),
-        None => pages::answered(request, next).await,
+        None => cors::answered(request, next).await,
     }
 }
 
-/// The same, and whether there is room for the connection.
+/// Middleware for the other routes: enforces the connection limit and refuses foreign web pages.
 async fn admitted(
     parts: web::Data<Parts>,
     request: ServiceRequest,
@@ -119,14 +119,15 @@ async fn admitted(
 ) -> Result<ServiceResponse, Error> {
     let surplus = request.conn_data::<Counted>().and_then(Counted::surplus);
     let surplus = surplus.inspect(|why| parts.clients.log_refusal(request.request(), why));
-    let refused = surplus.map(|why| overloaded(&why)).or_else(|| strange(&parts, &request, false));
+    let refused =
+        surplus.map(|why| overloaded(&why)).or_else(|| origin_refusal(&parts, &request, false));
     match refused {
         Some(refused) => Ok(request.into_response(refused)),
-        None => pages::answered(request, next).await,
+        None => cors::answered(request, next).await,
     }
 }
 
-fn strange(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<HttpResponse> {
+fn origin_refusal(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<HttpResponse> {
     let clients = || parts.shared.view.members().into_iter().map(|member| member.client).collect();
     let uri = request.uri();
     let headers = request.headers();
@@ -136,7 +137,7 @@ fn strange(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<Ht
     why.map(|why| origin::forbidden(&why))
 }
 
-/// The answer where too many connections stand; it ends this one.
+/// The response if too many connections are open. It closes the connection.
 fn overloaded(why: &str) -> HttpResponse {
     let body = serde_json::json!({"code": "overloaded", "message": why});
     let mut response = HttpResponse::ServiceUnavailable();

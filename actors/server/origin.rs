@@ -1,9 +1,10 @@
-//! Keeps browsers' pages of elsewhere out. A page that a user of this machine visits can send
-//! requests here; what it cannot do is choose the `Host` and `Origin` headers. So: the host
-//! named must be a loopback name, an IP address or allowed (against DNS rebinding), and an
-//! origin, where there is one, must be the same as the host, a member's clients' address (its page
-//! goes on here when that node is down) or allowed (websockets are not
-//! bound by the same-origin policy). This comes before anything else that a request can do.
+//! Refuses requests from foreign web pages, before any handler runs.
+//!
+//! Any page that a user visits can send requests here, but it cannot choose the `Host` and `Origin`
+//! headers. To prevent DNS rebinding, the host must be a loopback name, an IP address, a member's
+//! name or explicitly allowed. Websockets ignore the same-origin policy, so an origin must be the
+//! host itself, explicitly allowed, or a member's client address (the web UI fails over between
+//! members).
 
 use std::net::IpAddr;
 
@@ -13,9 +14,8 @@ use actix_web::http::header::{HOST, HeaderMap, HeaderValue, ORIGIN};
 
 use crate::shared::settings::Web;
 
-/// Why a request is not let in; `None` where it is. `clients` gives the clients' addresses of
-/// the members, by whose names they are dialled. Where `nameless`, one that names no host comes in
-/// as well: no browser sends it.
+/// The reason to refuse a request, if any. `clients` returns the members' client addresses. With
+/// `nameless`, a request without a host is accepted; browsers never send one.
 #[must_use]
 pub fn refusal(
     uri: &Uri,
@@ -43,8 +43,8 @@ pub fn refusal(
         .map(|origin| format!("Origin \"{origin}\" is not allowed: add it to http.allowed_origins"))
 }
 
-/// The host that a request is for, with its port: that of its URI where this has one, whatever
-/// the header says (RFC 9112 §3.2.2); empty where neither names one.
+/// The request's host and port, or an empty string. An absolute URI overrides the `Host` header
+/// (RFC 9112 §3.2.2).
 fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
     if let Some(authority) = uri.authority() {
         let text = authority.as_str();
@@ -54,7 +54,7 @@ fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
     String::from_utf8_lossy(named).into_owned()
 }
 
-/// The answer to a request that is not let in.
+/// The response to a refused request.
 #[must_use]
 pub fn forbidden(why: &str) -> HttpResponse {
     HttpResponse::Forbidden().json(serde_json::json!({"code": "permission_denied", "message": why}))
@@ -88,7 +88,7 @@ fn without_port(host: &str) -> &str {
     }
 }
 
-/// Whether a page comes from there.
+/// Whether the origin has this host and port.
 fn is_at(origin: &str, authority: &str) -> bool {
     let same = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
     same.is_some_and(|of_page| of_page.eq_ignore_ascii_case(authority))
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_may_be_nameless_may_name_no_host() {
+    fn only_health_routes_accept_a_request_without_a_host() {
         assert!(check_at("/healthz", true, "", None));
         assert!(!check_at("/healthz", true, "evil.example", None));
         assert!(!check_at("/healthz", true, "", Some("http://evil.example")));

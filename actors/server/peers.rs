@@ -1,5 +1,5 @@
-//! The accepting side of a peer's connection: proves who dials, then hands its messages to
-//! raft. One task for each connection; it ends with its socket.
+//! The accepting side of a peer connection. One task for each connection authenticates the peer,
+//! then forwards its messages to RaftActor.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::peer::complaints::plain_end;
 use crate::peer::handshake::Incarnations;
 use crate::peer::link::LONGEST_HANDSHAKE;
 use crate::raft::RaftActor;
-use crate::server::connections::Shown;
+use crate::server::connections::PeerCertificate;
 use crate::server::snapshots;
 use crate::shared::first_start;
 use crate::shared::guard::{FrameLimit, guarded};
@@ -27,34 +27,34 @@ use crate::shared::repeated::Repeated;
 use crate::shared::settings::{Settings, peer_frame_bytes};
 use crate::shared::view::View;
 use crate::snapshot::SnapshotActor;
-use crate::ui::Artist;
+use crate::ui::Reporter;
 
-/// What the accepting side shares.
+/// The context shared by all incoming peer connections.
 #[derive(Clone)]
 pub struct Acceptor {
     /// The node's settings.
     pub settings: Arc<Settings>,
-    /// Who the members are.
+    /// Provides the current membership.
     pub view: Arc<View>,
-    /// Whose disks are known.
+    /// The recorded identities of the peers' disks.
     pub incarnations: Arc<Mutex<dyn Incarnations>>,
-    /// Who gets the messages.
+    /// Receives Raft messages.
     pub raft: Addr<RaftActor>,
-    /// Who gets the snapshots.
+    /// Receives snapshots.
     pub snapshots: Addr<SnapshotActor>,
-    /// Who draws this node.
-    pub artist: Artist,
-    /// What was last said about a refusal.
+    /// Reports this node's state for the web UI.
+    pub reporter: Reporter,
+    /// The recently logged refusals.
     pub complained: Arc<Mutex<Repeated>>,
 }
 
-/// How often a silent peer's membership is looked at.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// How often to check that a silent peer is still a member.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The same during a first start, so that the peer's disk is remembered as soon as that is over.
-const LOOK_SOON: Duration = Duration::from_millis(10);
+/// The interval during a first start, so that the peer's disk is recorded as soon as it is over.
+const FIRST_START_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// What comes in over a connection.
+/// The kind of traffic that a connection carries.
 #[derive(Clone, Copy)]
 pub(super) enum Lane {
     Raft,
@@ -62,7 +62,7 @@ pub(super) enum Lane {
     Picture,
 }
 
-/// The peers' websocket for one of these.
+/// The websocket route for one kind of peer traffic.
 pub(super) fn lane(lane: Lane) -> Route {
     let upgrade = move |request, body, acceptor: web::Data<Acceptor>| async move {
         open(request, body, &acceptor, lane).await
@@ -86,18 +86,18 @@ async fn open(
     let stream = stream.max_frame_size(most).aggregate_continuations().max_continuation_size(most);
     let from = request.peer_addr().map(|address| address.to_string()).unwrap_or_default();
     let is_empty = request.headers().contains_key(first_start::HEADER);
-    let shown = request.conn_data::<Shown>().cloned();
+    let shown = request.conn_data::<PeerCertificate>().cloned();
     let from = From { address: from, level, shown, is_empty };
     actix_rt::spawn(serve(acceptor.clone(), session, stream, limit, from, lane));
     Ok(response)
 }
 
-/// Who dials, as far as that is known before he says anything.
+/// The facts known about a peer before its handshake.
 struct From {
     address: String,
     level: Option<HeaderValue>,
-    shown: Option<Shown>,
-    /// Whether it says that this is its first start.
+    shown: Option<PeerCertificate>,
+    /// Whether the peer declares that this is its first start.
     is_empty: bool,
 }
 
@@ -138,7 +138,7 @@ async fn serve(
         Lane::Snapshot => {
             snapshots::receive(peer, &acceptor.snapshots, &mut session, &mut stream).await
         }
-        Lane::Picture => acceptor.artist.sit_for(&mut session, &mut stream).await,
+        Lane::Picture => acceptor.reporter.answer_peer(&mut session, &mut stream).await,
     };
     let ended = limit.exceeded().map_or(ended, |bytes| format!("a frame of {bytes} bytes"));
     log::info!("peer: node {peer} disconnected: {}", plain_end(&ended));
@@ -147,7 +147,7 @@ async fn serve(
 }
 
 impl Acceptor {
-    /// Hands over what comes in until the connection ends; says why it ended.
+    /// Forwards Raft messages until the connection closes. Returns the reason.
     async fn receive(
         &self,
         hello: &PeerHello,
@@ -156,18 +156,18 @@ impl Acceptor {
     ) -> String {
         let peer = hello.from;
         let gate = &self.view.first_start;
-        // No disk is remembered while the gate is closed, which it may have been in the handshake.
+        // Check the disk again: it was not recorded if the gate was closed during the handshake.
         let mut judged = None;
         loop {
-            let pause = if judged.is_none() { LOOK_SOON } else { LOOK_AGAIN };
+            let pause = if judged.is_none() { FIRST_START_POLL_INTERVAL } else { POLL_INTERVAL };
             let next = tokio::time::timeout(pause, stream.next()).await;
             if gate.is_closed()
                 && let Ok(Some(Ok(AggregatedMessage::Binary(frame)))) = &next
             {
                 gate.overheard(self.view.clock.now(), &decode_messages(frame).unwrap_or_default());
             }
-            // Who was removed meanwhile, and may have nothing to say, is told so when it dials
-            // again. Nothing of it is heard any more: it may have been added again since then.
+            // Disconnect a removed peer, even a silent one; it learns why when it dials again. Its
+            // messages must be ignored, because its id may have been added again since.
             let changed = (!gate.is_closed()).then(|| self.view.members_changed());
             if changed != judged && self.judge_disk(hello).is_err() {
                 return "it was removed, or came back with another disk".to_owned();
@@ -177,7 +177,7 @@ impl Acceptor {
             let Some(message) = next else { return "connection lost".to_owned() };
             match message {
                 Ok(AggregatedMessage::Binary(frame)) => match decode_messages(&frame) {
-                    // Raft sends again what is dropped.
+                    // Raft resends dropped messages.
                     Ok(_) if gate.is_closed() => {}
                     Ok(messages) => self.raft.do_send(Received { from: peer, messages }),
                     Err(error) => return format!("a frame that does not decode: {error}"),
@@ -191,7 +191,7 @@ impl Acceptor {
         }
     }
 
-    /// One line a minute for each host and reason.
+    /// Logs a refusal, at most once a minute for each host and reason.
     fn complain(&self, address: &str, reason: &str) {
         let mut said = self.complained.lock().unwrap_or_else(PoisonError::into_inner);
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);

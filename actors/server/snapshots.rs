@@ -1,4 +1,4 @@
-//! The connections that snapshots come in over: hands their pieces to the SnapshotActor, and its answers back.
+//! Incoming snapshot connections.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -13,8 +13,8 @@ use crate::messages::{Offered, PieceCame};
 use crate::shared::frames::next_frame;
 use crate::snapshot::SnapshotActor;
 
-/// The accepting side, once the handshake is done: hands over what comes in, and sends back
-/// what is answered. Says why it ended.
+/// Forwards messages to the SnapshotActor and sends back its answers. Returns why the connection
+/// ended.
 pub(crate) async fn receive(
     from: NodeId,
     snapshots: &Addr<SnapshotActor>,
@@ -39,7 +39,7 @@ pub(crate) async fn receive(
     }
 }
 
-/// Numbers the connections that come in, so that a piece of one is not taken for another's.
+/// Numbers the incoming connections, so that pieces of different transfers are never mixed.
 static LANES: AtomicU64 = AtomicU64::new(1);
 
 fn hand_over(

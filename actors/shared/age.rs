@@ -1,8 +1,9 @@
-//! How old what this node has applied is. That it hears its leader says nothing of that: a
-//! follower that lags hears it as often as any other, and is not told how far the leader has
-//! committed. What does is a linearizable read that was answered here: at that moment everything
-//! was applied that was committed when it was asked. So a read that may be no older than some
-//! time is answered here where such a read is recent enough, and is such a read otherwise.
+//! Tracks how stale this node's state may be.
+//!
+//! Hearing the leader proves nothing: a lagging follower gets heartbeats too, and they do not carry
+//! the leader's full commit index. A linearizable read answered here does prove that everything
+//! committed before it is applied. So a read with a maximum age is answered locally if such a read
+//! is recent enough, and is made linearizable otherwise.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -10,32 +11,32 @@ use std::time::Duration;
 use quorate_core::raft::Status;
 use quorate_core::types::Moment;
 
-/// As of when this node's state is known to be complete.
+/// The latest time at which this node's state is known to have been current.
 #[derive(Debug, Default)]
 pub struct Age(AtomicU64);
 
-/// Who answers a stale read.
+/// Where a stale read is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// This node, from what it has applied.
+    /// On this node, from its applied state.
     Here,
-    /// This node, once its leader has said how far it must have applied.
+    /// On this node, after it has applied up to an index that the leader confirms.
     Confirmed,
-    /// Another node.
+    /// On another node.
     Elsewhere,
 }
 
 impl Age {
-    /// Everything is applied here that was committed at that moment.
+    /// Records that everything committed before `asked` is applied here.
     pub fn complete_as_of(&self, asked: Moment) {
         self.0.fetch_max(asked.0, Ordering::AcqRel);
     }
 
-    /// Who answers a stale read that may be so old; `None`: of any age.
+    /// Decides where to answer a stale read with the maximum age `most`; `None` allows any age.
     #[must_use]
     pub fn way(&self, now: Moment, most: Option<Duration>, raft: &Status) -> Way {
         if raft.lacks_state {
-            // It would say of every key that there never was one.
+            // A node without its state would report every key as missing.
             return Way::Elsewhere;
         }
         let Some(most) = most else { return Way::Here };

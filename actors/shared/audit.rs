@@ -1,4 +1,4 @@
-//! A line in the log for each act of an operator: who, from where, what, and how it ended.
+//! The audit log: one line for each operator action, with the token, address, action and result.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -10,12 +10,12 @@ use quorate_core::wire::client::{Failure, LeaseOp, Op};
 
 use crate::shared::caller::Caller;
 
-/// An act that is under way.
+/// An operator action whose result is not logged yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Act(String);
 
 impl Act {
-    /// What is to be told of an operation; `None` of what programs do all day.
+    /// Describes an operation for the audit log. Returns `None` for ordinary client operations.
     pub(crate) fn of(op: &Op, by: &Caller, from: Option<IpAddr>) -> Option<Self> {
         let what = match op {
             Op::Admin(admin) => format!("{} {admin:?}", op.name()),
@@ -44,18 +44,18 @@ impl Act {
         Some(Self::named(&what, by, from))
     }
 
-    /// An act by its name.
+    /// Describes an action by its name.
     pub(crate) fn named(what: &str, by: &Caller, from: Option<IpAddr>) -> Self {
         let from = from.map_or("?".to_owned(), |from| from.to_string());
         Self(format!("\"{}\" from {from}: {what}", by.name()))
     }
 
-    /// It has ended, at that index of the log where it has one.
+    /// Logs the action's result, with its log index if it has one.
     pub(crate) fn ended(self, index: Index, result: Result<(), &Failure>) {
         match result {
             Ok(()) if index.0 != 0 => log::info!("audit: {}: done, at log index {index}", self.0),
             Ok(()) => log::info!("audit: {}: done", self.0),
-            // It is asked for again elsewhere.
+            // The client retries, and that attempt is logged.
             Err(failure) if failure.code.is_refusal() => {}
             Err(failure) => log::info!("audit: {}: refused, {}", self.0, failure.code),
         }

@@ -1,16 +1,16 @@
-//! Threads that give way: what they do is long, and no client waits for it.
+//! Low priorities for threads that do long work which no client waits for.
 
-/// For the thread of snapshots. A share of a processor is left to it where others want all of it.
+/// The nice value of the snapshot thread. It still gets a share of a busy processor.
 pub(crate) const SNAPSHOTS: i32 = 10;
-/// For the thread of checkpoints: the log grows until they are done.
+/// The nice value of the checkpoint thread. It must not starve, or the log keeps growing.
 pub(crate) const CHECKPOINTS: i32 = 10;
 
-/// Lowers the priority of the calling thread. Elsewhere than on Linux it is the process that has
-/// one, and nothing is done.
-pub(crate) fn give_way(nice: i32) {
+/// Lowers the calling thread's priority. Does nothing outside Linux, because other systems have one
+/// priority for the whole process.
+pub(crate) fn lower_priority(nice: i32) {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::process::setpriority_process(None, nice) {
-        log::debug!("node: a thread keeps its priority: {error}");
+        log::debug!("node: cannot lower a thread's priority: {error}");
     }
     #[cfg(not(target_os = "linux"))]
     let _ = nice;

@@ -1,4 +1,4 @@
-//! Who speaks to this node: what the token that was shown is worth, and whether it still is.
+//! Authenticates a caller's token, and notices when it is revoked or expires.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -8,26 +8,26 @@ use subtle::ConstantTimeEq;
 
 use crate::shared::view::View;
 
-/// What those are called in messages and logs who show no token.
+/// The name in messages and logs for a caller without a token.
 const ANYBODY: &str = "anybody";
 
-/// Somebody who has shown a token, or none.
+/// A client, with the token that it presented, if any.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     shown: Option<TokenHash>,
-    /// The token's number; 0 without one that counts.
+    /// The token's number; 0 without a valid token.
     token: u64,
     name: String,
-    /// Nothing before it was looked at.
+    /// The caller's rights; `None` until it is authenticated.
     grant: Option<Grant>,
     ends_at: u64,
-    /// How often the tokens had changed when it was looked at.
+    /// The tokens' change counter at the last successful check.
     seen: Option<u64>,
 }
 
 impl Caller {
-    /// Who shows this; not looked at yet.
-    pub(crate) fn showing(token: Option<&str>) -> Self {
+    /// Creates a caller whose token is not checked yet.
+    pub(crate) fn with_token(token: Option<&str>) -> Self {
         let shown = token.map(|token| Sha256::digest(token.as_bytes()).into());
         let name = ANYBODY.to_owned();
         let grant = None;
@@ -39,26 +39,26 @@ impl Caller {
         self.token
     }
 
-    /// What the log calls them.
+    /// The caller's name for the log.
     pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
-    /// Looks at the token where that is due: the first time, when tokens have changed, and at its end.
+    /// Checks the token. The result is cached until the tokens change or this token expires.
     ///
     /// # Errors
-    /// When it is worth nothing here, or none was shown and one is asked for.
-    pub(crate) fn look(&mut self, view: &View) -> Result<(), Failure> {
+    /// If the token is not valid, or a token is required and none was presented.
+    pub(crate) fn authenticate(&mut self, view: &View) -> Result<(), Failure> {
         let is_over = self.ends_at != 0 && now() >= self.ends_at;
         if self.seen == Some(view.access.changes()) && !is_over {
             return Ok(());
         }
         self.grant = None;
         let Some((access, changes)) = view.access.get() else {
-            return Err(unknown("this node does not know yet who may do what"));
+            return Err(unknown("this node has not loaded the tokens yet"));
         };
         let shown = self.shown.filter(|_| access.mode() != Mode::Off);
-        // Each is compared, and to its end: how long it takes tells nothing.
+        // Compare with every token in constant time, so that the timing reveals nothing.
         let found = shown.and_then(|shown| {
             access.tokens().fold(None, |found, (number, known)| {
                 let is_it = bool::from(known.hash[..].ct_eq(&shown[..]));
@@ -89,18 +89,18 @@ impl Caller {
         Ok(())
     }
 
-    /// Whether they may do that.
+    /// Checks that the caller may perform `op`.
     ///
     /// # Errors
-    /// What they lack.
+    /// A failure that names the missing right.
     pub(crate) fn may(&self, op: &Op) -> Result<(), Failure> {
         match &self.grant {
             Some(grant) => grant.permits(&self.name, op),
-            None => Err(unknown("nobody has looked at the token")),
+            None => Err(unknown("the token has not been checked")),
         }
     }
 
-    /// Whether there are keys that are not theirs.
+    /// Whether the caller's rights cover only some keys.
     pub(crate) fn is_limited(&self) -> bool {
         self.grant.as_ref().is_none_or(|grant| !grant.is_for_all_keys())
     }

@@ -1,18 +1,18 @@
-//! The one clock of a node, which measures how long ago things were and nothing else.
+//! The node's clock, which measures only elapsed time.
 //!
-//! It goes on while the machine is suspended: the other nodes do, too. What was recent before a
-//! nap of theirs is not, and neither is a promise of theirs. `std::time::Instant` leaves that open,
-//! and stands still meanwhile on Linux (clock_gettime(2), `CLOCK_MONOTONIC`).
+//! It keeps running while the machine is suspended, because the other nodes do too: a heartbeat or
+//! read lease from before the suspension is out of date. `std::time::Instant` does not guarantee
+//! this, and on Linux it stops (clock_gettime(2), `CLOCK_MONOTONIC`).
 
 use std::time::Duration;
 
 use quorate_core::types::Moment;
 use rustix::time::{ClockId, clock_gettime};
 
-/// Of the kernel's clocks the one that only ever goes on, also in a suspended machine.
+/// The kernel's monotonic clock that includes suspended time.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const EVEN: ClockId = ClockId::Boottime;
-/// On macOS this one does (its clock_gettime(3)).
+/// On macOS the monotonic clock includes suspended time (clock_gettime(3)).
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
 const EVEN: ClockId = ClockId::Monotonic;
 
@@ -21,26 +21,26 @@ const EVEN: ClockId = ClockId::Monotonic;
 pub struct Clock(Duration);
 
 impl Clock {
-    /// A clock whose origin is now. Moments start at an hour, so that "a while ago" exists.
+    /// Starts a clock. It begins at one hour, so that earlier moments can be represented.
     #[must_use]
     pub fn start() -> Self {
         Self(since_boot())
     }
 
-    /// The moment it is.
+    /// The current time.
     #[must_use]
     pub fn now(&self) -> Moment {
         Moment(3_600_000_000) + self.elapsed()
     }
 
-    /// How long it has run.
+    /// The time since the clock was started.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         since_boot().saturating_sub(self.0)
     }
 }
 
-/// The kernel's reading.
+/// Reads the kernel's clock.
 fn since_boot() -> Duration {
     let now = clock_gettime(EVEN);
     let seconds = u64::try_from(now.tv_sec);
@@ -55,14 +55,14 @@ mod tests {
 
     use super::*;
 
-    /// Runs as a child of the test below; by itself it says nothing.
+    /// The child process of the test below. It checks nothing by itself.
     #[test]
     fn child_that_tells_the_time() {
         println!("since boot: {}", since_boot().as_secs());
     }
 
-    /// A machine cannot be suspended for a test, but a namespace of time has the hour that it would
-    /// have slept: only the clock that counts naps is told to be ahead.
+    /// A test cannot suspend the machine. A time namespace simulates that, by advancing only the
+    /// clock that includes suspended time.
     #[test]
     fn the_time_in_which_the_machine_was_suspended_counts() {
         const NAP: u64 = 1_000_000;

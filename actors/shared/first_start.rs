@@ -1,5 +1,5 @@
-//! Keeps a node without data out of Raft until [`Founding`] lets it begin, and says why it waits.
-//! The tasks that dial report each attempt here; the server asks before it hands a message on.
+//! Keeps a node without data out of Raft until [`Founding`] lets it begin. Dialling tasks report
+//! each attempt here, and the server checks the gate before it forwards a message.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -19,29 +19,29 @@ use crate::shared::repeated::Repeated;
 pub(crate) const HEADER: &str = "x-quorate-first-start";
 /// Nodes that are started together find each other within this time, and log nothing about it.
 const QUIET: Duration = Duration::from_secs(1);
-/// How long a refused node goes on answering, so that the other empty nodes learn of the conflict
-/// too. They would otherwise take it for silent, and begin without it.
+/// How long a refused node keeps answering, so that the other empty nodes learn of the conflict
+/// too. Otherwise they would consider it down and begin without it.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// What the data directory keeps of a first start.
+/// The record of a first start in the data directory.
 pub trait Record: Debug + Send {
-    /// Stores durably which nodes have refused this one.
+    /// Durably stores which nodes have refused this one.
     ///
     /// # Errors
-    /// The disk's; fatal.
+    /// On a disk error, which is fatal.
     fn refused(&mut self, by: &BTreeSet<NodeId>) -> io::Result<()>;
 
-    /// Notes that the node takes part in its cluster.
+    /// Records that the node now takes part in its cluster.
     ///
     /// # Errors
-    /// The disk's; fatal.
+    /// On a disk error, which is fatal.
     fn begun(&mut self) -> io::Result<()>;
 }
 
-/// The start of a node that has no data and other nodes in its list.
+/// The start of an empty node whose configuration lists other nodes.
 #[derive(Debug)]
 pub struct FirstStart {
-    /// What decides.
+    /// Decides when the node may begin.
     pub founding: Founding,
     /// Where refusals are stored.
     pub record: Box<dyn Record>,
@@ -51,11 +51,11 @@ pub struct FirstStart {
 #[derive(Debug, Default)]
 pub struct Gate {
     closed: AtomicBool,
-    state: Mutex<Option<State>>,
+    state: Mutex<Option<Progress>>,
 }
 
 #[derive(Debug)]
-struct State {
+struct Progress {
     start: FirstStart,
     since: Moment,
     verdict: Verdict,
@@ -66,7 +66,7 @@ impl Gate {
     /// Closes the gate; called before any connection is made.
     pub(crate) fn close(&self, now: Moment, start: FirstStart) {
         let verdict = start.founding.verdict(now);
-        *self.lock() = Some(State { start, since: now, verdict, said: Repeated::default() });
+        *self.lock() = Some(Progress { start, since: now, verdict, said: Repeated::default() });
         self.closed.store(true, Ordering::SeqCst);
     }
 
@@ -85,7 +85,7 @@ impl Gate {
         if !self.is_closed() {
             return None;
         }
-        self.lock().as_ref().map(State::sentence)
+        self.lock().as_ref().map(Progress::sentence)
     }
 
     /// Notes how an attempt to connect has ended; `why` is the reason of a failure.
@@ -115,7 +115,7 @@ impl Gate {
         }
     }
 
-    fn reconsider(&self, now: Moment, state: &mut State) {
+    fn reconsider(&self, now: Moment, state: &mut Progress) {
         if !matches!(state.verdict, Verdict::Wait(_)) {
             return;
         }
@@ -131,12 +131,12 @@ impl Gate {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<State>> {
+    fn lock(&self) -> MutexGuard<'_, Option<Progress>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
+impl Progress {
     fn sentence(&self) -> String {
         let what = match &self.verdict {
             Verdict::Begin { without } if without.is_empty() => "all listed nodes agree".to_owned(),

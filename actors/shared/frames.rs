@@ -1,10 +1,10 @@
-//! What another node says over a websocket that it has opened.
+//! Reads messages from an incoming peer websocket.
 
 use actix_ws::{AggregatedMessage, AggregatedMessageStream, Session};
 use bytes::Bytes;
 use futures_util::StreamExt;
 
-/// The next binary message. Says why there is none any more.
+/// Returns the next binary message, or the reason why the connection ended.
 pub(crate) async fn next_frame(
     session: &mut Session,
     stream: &mut AggregatedMessageStream,

@@ -1,4 +1,4 @@
-//! The cluster's health in `/metrics`. A node that does not lead leaves out what only a leader knows.
+//! The cluster's health in `/metrics`. Some gauges exist only on the leader.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use quorate_core::health::{Condition, Health};
 
-/// Health by one node's own report.
+/// The cluster's health according to this node alone.
 #[derive(Debug)]
 pub(super) struct HealthGauges(pub(super) Health);
 
@@ -20,12 +20,16 @@ impl Collector for HealthGauges {
             ConstGauge::new(value as u64).encode(described)
         };
         let split = usize::from(health.split.is_some());
-        gauge("cluster_split", "1 where a peer is of another cluster, or life of it", split)?;
+        gauge(
+            "cluster_split",
+            "1 if a peer is in another cluster, or in another life of this one",
+            split,
+        )?;
         gauge("cluster_voters", "Members with a vote", health.voters)?;
         let Some(may_lose) = health.may_lose else { return Ok(()) };
-        gauge("cluster_voters_up", "Voters that are well, on the leader", health.voters_up)?;
+        gauge("cluster_voters_up", "Healthy voters, on the leader", health.voters_up)?;
         gauge("cluster_may_lose", "How many more voters may fail, on the leader", may_lose)?;
-        let help = "1 for a member that is well, on the leader";
+        let help = "1 for a healthy member, on the leader";
         let mut family =
             encoder.encode_descriptor("cluster_member_up", help, None, MetricType::Gauge)?;
         for it in &health.members {

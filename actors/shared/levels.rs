@@ -25,7 +25,7 @@ pub const HEADER: &str = "x-quorate-level";
 #[derive(Debug, Default)]
 pub struct Levels {
     known: Mutex<Known>,
-    /// Spares requests the lock when no upgrade is under way.
+    /// Lets requests skip the lock when no upgrade is in progress.
     allows_everything: AtomicBool,
 }
 
@@ -35,12 +35,12 @@ impl Levels {
         self.change(|known| *known = Known::at_start(own, members, met));
     }
 
-    /// A node has proven who it is, and sent this header or none.
+    /// Records the level from an authenticated peer's header.
     pub(crate) fn learn(&self, node: NodeId, header: Option<&[u8]>) {
         let text = header.and_then(|value| std::str::from_utf8(value).ok());
         let level = text.and_then(|text| text.parse().ok()).unwrap_or(V0_1);
         if self.change(|known| known.learn(node, level)) && level < LEVEL {
-            log::info!("peer: node {node} is of an older version: it is given only what it reads");
+            log::info!("peer: node {node} is of an older version: newer features are held back");
         }
     }
 
@@ -51,12 +51,12 @@ impl Levels {
         }
     }
 
-    /// Whether nothing is held back.
+    /// Whether all features are allowed.
     pub(crate) fn allows_everything(&self) -> bool {
         self.allows_everything.load(Ordering::Relaxed)
     }
 
-    /// Whether all members read that level.
+    /// Whether all members support this level.
     pub(crate) fn reach(&self, level: u64, members: &Membership) -> bool {
         self.lock().reach(level, members)
     }
@@ -73,7 +73,7 @@ impl Levels {
     }
 }
 
-/// Asks about the present members; `None` when nothing is held back.
+/// Evaluates `question` for the current members. Returns `None` if all features are allowed.
 fn ask<T>(view: &View, question: impl FnOnce(&Known, &Membership) -> T) -> Option<T> {
     if view.levels.allows_everything() {
         return None;
@@ -102,27 +102,27 @@ pub(crate) fn numbers_sessions(view: &View) -> bool {
     ask(view, Known::numbers_sessions).unwrap_or(true)
 }
 
-/// Whether all members read a command that the leader wants to propose by itself.
+/// Whether all members can read a command that the leader itself wants to propose.
 pub(crate) fn all_read(command: &Command, view: &View) -> bool {
     view.members_reach(of_command(command))
 }
 
-/// A request to speak to another node, which tells it this one's level.
+/// Builds a websocket request to a peer, with this node's level in a header.
 pub(crate) fn upgrade(address: &str, path: &str) -> tungstenite::Result<http::Request<()>> {
     let mut request = format!("ws://{address}{path}").into_client_request()?;
     request.headers_mut().insert(HEADER, LEVEL.into());
     Ok(request)
 }
 
-/// What another node's answer to that tells of its level.
-pub(crate) fn told<T>(response: &http::Response<T>) -> Option<&[u8]> {
+/// The level header of a peer's response.
+pub(crate) fn level_header<T>(response: &http::Response<T>) -> Option<&[u8]> {
     response.headers().get(HEADER).map(http::HeaderValue::as_bytes)
 }
 
-/// A number for a session or a store, which fits no other.
+/// Draws a random number for a session, lease or store.
 ///
 /// # Panics
-/// When the operating system has no randomness.
+/// If the operating system cannot provide random bytes.
 pub(crate) fn draw() -> u64 {
     drawn(getrandom::u64().expect("the operating system gives random bytes"))
 }

@@ -1,5 +1,8 @@
-//! The numbers that `GET /metrics` shows, named as Prometheus asks: base units, `_total` for
-//! counters.
+//! The metrics of `GET /metrics`. Names follow the Prometheus conventions: base units, and `_total`
+//! for counters.
+//!
+//! A metric added here does not appear in the web UI. A figure for the page goes through
+//! `ui/report.rs`, `node` in `ui/live.rs`, `Member` in `ui/page/main.js`, and `ui/page/tables.js`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -22,17 +25,17 @@ use crate::shared::tls::{Ends, Tls};
 /// Labels and their values.
 type Labels = Vec<(&'static str, &'static str)>;
 
-/// Handles to a node's counters. Cloning shares them. One that is not in `register` counts for nobody;
-/// what the node's status tells anyway is a row in `Now` instead.
+/// Handles to a node's counters, which clones share. A counter is exported only if `register` lists
+/// it. A value that the node's status already has belongs in `Now` instead.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     /// Syncs of the log.
     pub log_syncs: Counter,
-    /// How long they took.
+    /// The durations of log syncs.
     pub log_sync_seconds: Histogram,
     /// Checkpoints saved.
     pub checkpoints: Counter,
-    /// How long they took.
+    /// The durations of checkpoints.
     pub checkpoint_seconds: Histogram,
     /// Entries applied.
     pub applied_entries: Counter,
@@ -40,7 +43,7 @@ pub struct Metrics {
     pub elections_won: Counter,
     /// Times this node stopped leading.
     pub step_downs: Counter,
-    /// Connections of clients that stand.
+    /// Open client connections.
     pub connections: Gauge<i64, AtomicI64>,
     /// Watches of clients.
     pub watches: Gauge<i64, AtomicI64>,
@@ -109,7 +112,7 @@ impl Metrics {
         registry.register("client_errors", "Requests that failed, by code", errors);
     }
 
-    /// Counts what a note tells.
+    /// Counts elections won and step-downs.
     pub fn noted(&self, note: &Note) {
         match note {
             Note::Leads { .. } => drop(self.elections_won.inc()),
@@ -144,7 +147,7 @@ impl Metrics {
         self.errors.get_or_create(&vec![("code", code)]).inc();
     }
 
-    /// Everything as Prometheus text.
+    /// Encodes all metrics as OpenMetrics text.
     ///
     /// # Panics
     /// Never: writing into memory cannot fail.
@@ -164,14 +167,14 @@ impl Metrics {
         out
     }
 
-    /// How many connections of clients stand.
+    /// The number of open client connections.
     #[must_use]
     pub fn open_connections(&self) -> usize {
         usize::try_from(self.connections.inner().load(Ordering::Relaxed)).unwrap_or(0)
     }
 }
 
-/// Named as Prometheus asks of every process.
+/// Uses the standard Prometheus names for process metrics.
 impl Collector for ProcessUse {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
         let cpu = ConstCounter::new(self.cpu_seconds);
@@ -194,7 +197,7 @@ impl Collector for ProcessUse {
     }
 }
 
-/// The gauges that are read off the node's status when they are asked for.
+/// The gauges that are read from the node's status on each scrape.
 #[derive(Debug)]
 struct Now(Status);
 
@@ -207,14 +210,14 @@ impl Collector for Now {
         let gauges = [
             ("raft_term", "The term", status.term),
             ("raft_is_leader", "1 on the leader", leads),
-            ("raft_has_leader", "1 where a leader is known", known),
+            ("raft_has_leader", "1 if a leader is known", known),
             ("raft_commit_index", "The commit index", status.commit_index),
             ("raft_applied_index", "The applied index", status.applied_index),
             ("raft_last_index", "The index of the last entry", status.last_index),
             ("raft_connected_followers", "Followers connected, on the leader", connected),
             ("log_size_bytes", "Bytes of the log on disk", status.log_bytes),
             ("disk_free_bytes", "Bytes left on the disk of the data", status.free_bytes),
-            ("alarms", "What is wrong, 0 where nothing is", status.alarms.len() as u64),
+            ("alarms", "Number of active alarms", status.alarms.len() as u64),
             ("state_size_bytes", "Bytes of the state in memory", status.state_bytes),
             ("store_revision", "The store's revision", status.revision),
             ("store_keys", "Keys", status.keys),

@@ -1,12 +1,13 @@
-//! What all of a node may look at: what it shows of itself, its settings, and the sentences and bounds that
-//! several parts need. Nothing here knows an actor.
+//! The state, settings, error messages and limits that several parts of a node use. Nothing here
+//! depends on an actor.
 
 pub mod age;
 pub(crate) mod audit;
 pub(crate) mod background;
 pub(crate) mod caller;
-pub mod chronicle;
 mod clock;
+pub mod event_kind;
+pub mod events;
 pub mod fatal;
 pub mod first_start;
 pub(crate) mod frames;

@@ -1,5 +1,5 @@
-//! When a node looks at its deadlines: every few milliseconds while something is under way, else when the next one
-//! is due, so that an idle node costs nearly nothing.
+//! Schedules ticks. A busy node ticks every few milliseconds. An idle node ticks only at its next
+//! deadline, so it uses almost no processor time.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,21 +10,21 @@ use quorate_core::types::Moment;
 
 use super::view::Clock;
 
-/// So often while something is under way.
+/// The tick interval of a busy node.
 const TICK: Duration = Duration::from_millis(10);
 
-/// What the clock's thread and RaftActor tell each other.
+/// The state that the clock thread and RaftActor share.
 #[derive(Debug, Default)]
 pub struct Pace {
-    /// A tick is in the actor's mailbox: there is never a second one.
+    /// Whether a tick is in the actor's mailbox. There is at most one.
     tick_waits: AtomicBool,
-    /// Nothing is due before that moment.
+    /// No tick is needed before this moment.
     rests_until: AtomicU64,
     clock: OnceLock<Thread>,
 }
 
 impl Pace {
-    /// Blocks the clock's thread until a look is due.
+    /// Blocks the clock thread until a tick is due.
     pub(crate) fn wait(&self, clock: &Clock) {
         self.clock.get_or_init(thread::current);
         thread::sleep(TICK);
@@ -38,22 +38,22 @@ impl Pace {
         }
     }
 
-    /// Whether the clock is to send a tick, as there is none on its way.
-    pub(crate) fn is_heard(&self) -> bool {
+    /// Marks a tick as pending. Returns false if one already was, so no other should be sent.
+    pub(crate) fn claim_tick(&self) -> bool {
         !self.tick_waits.swap(true, Ordering::AcqRel)
     }
 
-    /// The actor has taken the tick.
+    /// Records that the actor has received the tick.
     pub(crate) fn taken(&self) {
         self.tick_waits.store(false, Ordering::Release);
     }
 
-    /// Nothing is due before then, unless something comes in.
+    /// Suspends ticks until that moment, or until [`Self::wake`] is called.
     pub(crate) fn rest(&self, until: Moment) {
         self.rests_until.store(until.0, Ordering::Release);
     }
 
-    /// Something has come in.
+    /// Resumes ticks at once.
     pub(crate) fn wake(&self) {
         self.rests_until.store(0, Ordering::Release);
         if let Some(clock) = self.clock.get() {

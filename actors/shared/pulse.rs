@@ -1,5 +1,4 @@
-//! How long something took lately: the newest times, for the live picture. Whoever wants all of them over
-//! years has the histograms of `GET /metrics`.
+//! Recent latencies, for the web UI. The histograms of `GET /metrics` cover the long term.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -7,26 +6,27 @@ use std::time::Duration;
 
 use quorate_core::types::Moment;
 
-/// So many times are kept.
+/// The most samples that are kept.
 const KEPT: usize = 512;
-/// Older ones do not count.
+/// Samples older than this are ignored.
 const LATELY: Duration = Duration::from_secs(5);
 
-/// What is timed.
+/// The latencies that a node samples.
 #[derive(Debug, Default)]
 pub struct Pulses {
-    /// From a command's arrival at the leader until it is committed; of one at a time.
+    /// The time from a command's arrival at the leader to its commit, sampled one command at a
+    /// time.
     pub writes: Pulse,
     /// Syncs of the log.
     pub syncs: Pulse,
 }
 
-/// The newest times of one thing.
+/// The latest samples of one latency.
 #[derive(Debug, Default)]
 pub struct Pulse(Mutex<VecDeque<(Moment, Duration)>>);
 
 impl Pulse {
-    /// It took so long once more.
+    /// Adds a sample.
     pub fn beat(&self, now: Moment, took: Duration) {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if kept.len() == KEPT {
@@ -35,8 +35,8 @@ impl Pulse {
         kept.push_back((now, took));
     }
 
-    /// The time in the middle, and the one that 99 of 100 stay below, of the last five seconds, in
-    /// microseconds; `None` where nothing happened.
+    /// The median and 99th percentile of the last five seconds, in microseconds; `None` without
+    /// samples.
     #[must_use]
     pub fn lately(&self, now: Moment) -> Option<[u64; 2]> {
         let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,4 @@
-//! Why a request was not done, in sentences for its client.
+//! The error messages for refused requests.
 
 use quorate_core::raft::Refusal;
 use quorate_core::types::ChangeRefusal;
@@ -6,7 +6,7 @@ use quorate_core::wire::client::{ErrorCode, Failure};
 
 use crate::shared::view::View;
 
-/// Why a request ends, for its client.
+/// Converts the core's refusal into an error for the client.
 pub(crate) fn failure(refusal: Refusal, view: &View) -> Failure {
     let own = view.node();
     let (code, message) = match refusal {
@@ -49,14 +49,15 @@ pub(crate) fn failure(refusal: Refusal, view: &View) -> Failure {
         ),
         Refusal::TransferFailed => (
             ErrorCode::Overloaded,
-            format!("leadership was not taken over in time, node {own} leads on: try again"),
+            format!("leadership was not taken over in time, node {own} still leads: try again"),
         ),
     };
     let leader = view.leader();
     Failure { code, message, leader, revision: None }
 }
 
-/// Clients ask a leader that is new again by themselves; all else is for whoever asked to see to.
+/// Clients retry `Overloaded`, which suits a newly elected leader. Other refusals need the
+/// operator.
 fn change_code(why: ChangeRefusal) -> ErrorCode {
     match why {
         ChangeRefusal::NotSettled => ErrorCode::Overloaded,
@@ -64,7 +65,7 @@ fn change_code(why: ChangeRefusal) -> ErrorCode {
     }
 }
 
-/// The answer to a write that came behind one that was refused.
+/// The error for a write that follows a refused write on the same connection.
 pub(crate) fn held_up(id: u64) -> Failure {
     let text = format!(
         "a write of this connection with a lower id than {id} was refused and has not come again: nothing was \
@@ -73,13 +74,13 @@ pub(crate) fn held_up(id: u64) -> Failure {
     Failure::new(ErrorCode::Overloaded, text)
 }
 
-/// The answer to what only a leader answers.
+/// The error for a request that only the leader can answer.
 pub(crate) fn not_leader(view: &View) -> Failure {
     let leader = view.leader().map(|leader| leader.id);
     failure(leader.map_or(Refusal::NoLeader, Refusal::NotLeader), view)
 }
 
-/// The answer to a request that comes while the node stops.
+/// The error for a request that arrives while the node is stopping.
 pub(crate) fn leaving() -> Failure {
     Failure::new(ErrorCode::NoLeader, "this node is stopping: nothing was done, go to another one")
 }
@@ -89,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_of_the_members_right_behind_an_election_is_asked_for_again() {
+    fn a_membership_change_right_after_an_election_is_retried() {
         assert_eq!(change_code(ChangeRefusal::NotSettled), ErrorCode::Overloaded);
         assert_eq!(change_code(ChangeRefusal::NoVoterLeft), ErrorCode::BadRequest);
     }

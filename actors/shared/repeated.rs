@@ -8,13 +8,13 @@ const EVERY: Duration = Duration::from_secs(60);
 /// The most different sentences in that time. It bounds the log and the memory.
 const MOST: usize = 100;
 
-/// The sentences of the last minute.
+/// The lines logged in the last minute.
 #[derive(Debug, Default)]
 pub struct Repeated(BTreeMap<String, Instant>);
 
 impl Repeated {
-    /// Whether a sentence is to be logged now; it then counts as logged. It must not contain what
-    /// changes with each attempt, such as a client's port.
+    /// Whether to log a line now; if so, it counts as logged. The line must not contain details
+    /// that change with each attempt, such as a client's port.
     pub fn is_due(&mut self, sentence: &str) -> bool {
         self.is_due_at(Instant::now(), sentence)
     }

@@ -1,4 +1,4 @@
-//! What a node is told at its start: config.toml, as `src/cli/node/settings.rs` translates it.
+//! A node's settings, which `src/cli/node/settings.rs` builds from config.toml.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use crate::shared::tls::Tls;
 /// A node's settings.
 #[derive(Clone)]
 pub struct Settings {
-    /// This node.
+    /// This node's id.
     pub id: NodeId,
     /// The cluster's name.
     pub cluster: String,
@@ -23,7 +23,7 @@ pub struct Settings {
     pub cluster_id: u64,
     /// The incarnation of this node's disk.
     pub incarnation: u64,
-    /// Whether it joined a cluster that was there.
+    /// Whether the node joined an existing cluster.
     pub joined: bool,
     /// The version of the binary.
     pub version: String,
@@ -31,13 +31,13 @@ pub struct Settings {
     pub client_address: String,
     /// Where peers are served, `host:port`.
     pub peer_address: String,
-    /// What peers dial to reach this node.
+    /// The address that peers dial to reach this node.
     pub peer_advertise: String,
-    /// Where this node dials a peer, where that differs from the peer's own address.
+    /// Addresses to dial instead of the peers' own, such as proxies.
     pub dial: BTreeMap<NodeId, String>,
-    /// Where this node's configuration has the other nodes, whatever the members' list says.
+    /// The peers' addresses in the configuration, which may differ from the membership.
     pub configured: BTreeMap<NodeId, String>,
-    /// What encrypts connections.
+    /// The TLS certificates and mode.
     pub tls: Tls,
     /// The secret that peers share.
     pub secret: Option<Vec<u8>>,
@@ -47,21 +47,21 @@ pub struct Settings {
     pub limits: Limits,
     /// The bounds of the queues.
     pub queues: Queues,
-    /// Which browsers may come in.
+    /// The HTTP routes, and the allowed hosts and origins.
     pub web: Web,
     /// Whether `GET /metrics` answers.
     pub metrics: bool,
     /// Whether the state machine has a thread of its own.
     pub own_state_thread: bool,
-    /// How long a leader that is told to stop tries to hand leadership over; zero: it does not.
+    /// How long a stopping leader tries to transfer leadership; zero disables the transfer.
     pub transfer_on_stop: Duration,
     /// A leader with less space left than this on its disk refuses writes; 0: never.
     pub min_free_bytes: u64,
-    /// A sync that takes longer is worth a line.
+    /// A sync that takes longer than this is logged.
     pub slow_sync: Duration,
     /// The playground's folder, if this node is a part of one.
     pub playground: Option<PathBuf>,
-    /// Tells what the process has used, for the metrics.
+    /// Returns the resource usage of the process, for the metrics.
     pub process: fn() -> ProcessUse,
 }
 
@@ -79,14 +79,14 @@ impl std::fmt::Debug for Settings {
     }
 }
 
-/// What a process has used since its start.
+/// The resource usage of a process.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct ProcessUse {
-    /// Seconds of processor time, its own and the kernel's on its behalf.
+    /// User and system processor time, in seconds.
     pub cpu_seconds: f64,
-    /// Bytes of memory that are resident now, where the system says.
+    /// Resident memory in bytes, if the system reports it.
     pub resident_bytes: Option<u64>,
-    /// Files and sockets that are open now, where the system says.
+    /// Open files and sockets, if the system reports them.
     pub open_files: Option<u64>,
 }
 
@@ -95,29 +95,29 @@ pub struct ProcessUse {
 pub struct Queues {
     /// Sessions in the state.
     pub sessions: u64,
-    /// Sockets in all, whoever has them; beyond it none is accepted until one closes.
+    /// Open sockets in total. At the limit, none is accepted until one closes.
     pub sockets: usize,
     /// Connections of clients.
     pub connections: usize,
     /// Connections of clients from one address.
     pub connections_per_address: usize,
-    /// Bytes of clients' messages that have not arrived whole, on all connections together.
+    /// Bytes of partly received client messages, over all connections.
     pub arriving_bytes: u64,
     /// Bytes of replies that wait for a client's socket before its requests are no longer read.
     pub reply_bytes: usize,
-    /// How long a client may take nothing of what is sent to it.
+    /// How long a client may go without reading its replies.
     pub client_patience: Duration,
-    /// Messages absorbed before a busy mailbox acts anyway.
+    /// Messages that a busy actor handles before it acts, even if its mailbox is not empty.
     pub batch: usize,
     /// Bytes that wait for a peer's socket before the connection is given up.
     pub peer_queue_bytes: usize,
     /// HTTP requests that wait for an answer.
     pub http_requests: usize,
-    /// Entries, and bytes of keys and values, of a page of a range.
+    /// The most entries and bytes in one page of a range.
     pub range_page: Page,
-    /// Watches, and what waits for them.
+    /// The limits on watches and their unsent events.
     pub watches: Bounds,
-    /// Bytes of the newest events that are kept for watches; 0 keeps none, and there are no watches.
+    /// Bytes of recent events kept for watches; 0 disables watches.
     pub history_bytes: usize,
 }
 
@@ -141,21 +141,21 @@ impl Default for Queues {
     }
 }
 
-/// Which browsers may come in.
+/// The HTTP routes, and the allowed hosts and origins.
 #[derive(Clone, Debug, Default)]
 pub struct Web {
     /// Whether the HTTP interface for keys is served.
     pub http: bool,
-    /// Whether the live picture is served.
+    /// Whether the web UI is served.
     pub page: bool,
-    /// Host names, beside loopback names and IP addresses, that a request may name.
+    /// Allowed host names, in addition to loopback names and IP addresses.
     pub allowed_hosts: Vec<String>,
-    /// Origins, beside the same one, that a browser's page may have.
+    /// Allowed origins, in addition to the node's own.
     pub allowed_origins: Vec<String>,
 }
 
-/// The longest websocket message of a peer: one batch and what it is wrapped in, several
-/// times over, because messages that wait are sent together.
+/// The size limit of a peer's websocket message. It fits several batches with their framing,
+/// because queued messages are sent together.
 #[must_use]
 pub fn peer_frame_bytes(settings: &Settings) -> usize {
     let entry = usize::try_from(settings.limits.request_bytes).unwrap_or(usize::MAX / 4);

@@ -1,66 +1,64 @@
-//! The gauge of the disk: how much space the data directory has left, and whether that is
-//! enough to take writes.
+//! Tracks the data directory's free space, and whether it is enough to accept writes.
 //!
-//! A disk that is full ends a node, because nothing may be promised that cannot be stored. So a
-//! leader refuses writes before that, while there is still room for what was accepted, for a
-//! vote, and for a checkpoint; reads, replication and elections go on. A follower stores what its
-//! leader took: it is the leader's own gauge that refuses.
+//! A full disk stops a node, because it must not acknowledge what it cannot store. So a leader
+//! refuses writes earlier, while there is still room for accepted entries, a vote and a checkpoint.
+//! Reads, replication and elections continue. Followers never refuse entries for lack of space.
 //!
-//! A thread of its own looks (`view/disk.rs`), because a file system that is far away may hang.
-//! Between two looks the growth of the log counts as used, so that no burst slips through.
+//! A separate thread measures the space (`view/disk.rs`), because a network file system may hang.
+//! Between measurements the log's growth counts as used, so a burst of writes cannot slip through.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::{fmt, io};
 
-/// Tells how much space is left for a node's data.
+/// Measures the space left for a node's data.
 pub trait FreeSpace: fmt::Debug + Send + Sync {
     /// The bytes that can still be written.
     ///
     /// # Errors
-    /// The operating system's.
+    /// If the operating system cannot report them.
     fn free_bytes(&self) -> io::Result<u64>;
 
-    /// Sets something aside for a start on a disk that is full, once: as long as nothing is, and
-    /// if no more than `spare` bytes are needed for it.
+    /// Reserves space so that the node can start on a full disk. Does nothing if the reserve exists
+    /// already, or would need more than `spare` bytes.
     fn keep_reserve(&self, _spare: u64) {}
 
-    /// Where, in words for a person.
+    /// The data's location, for messages.
     fn place(&self) -> String;
 }
 
-/// The word in `status` for a node that refuses writes.
+/// The alarm in `status` of a node that refuses writes for lack of space.
 pub const LOW_SPACE: &str = "low_space";
 
-/// What is known of the disk's space.
+/// The latest measurement of free space, and the alarm's state.
 #[derive(Debug)]
 pub struct Space {
     disk: Box<dyn FreeSpace>,
-    /// Below it writes are refused; 0: never.
+    /// Writes are refused below this many free bytes; 0 disables the check.
     least: u64,
-    /// As of the last look; nothing before the first one.
+    /// The free bytes at the last measurement; `u64::MAX` before the first.
     free: AtomicU64,
-    /// Bytes of the log right before it.
+    /// The log's size just before the last measurement.
     log_bytes: AtomicU64,
     low: AtomicBool,
-    /// It was said that the disk cannot be looked at.
-    told: AtomicBool,
+    /// Whether a failed measurement has been logged.
+    warned: AtomicBool,
 }
 
 impl Space {
-    /// A gauge that alarms below `least` bytes.
+    /// Creates a gauge that raises the alarm below `least` bytes.
     #[must_use]
     pub fn new(disk: Box<dyn FreeSpace>, least: u64) -> Self {
         let free = AtomicU64::new(u64::MAX);
         let log_bytes = AtomicU64::new(0);
         let low = AtomicBool::new(false);
-        let told = AtomicBool::new(false);
-        Self { disk, least, free, log_bytes, low, told }
+        let warned = AtomicBool::new(false);
+        Self { disk, least, free, log_bytes, low, warned }
     }
 
-    /// Looks at the disk, which may block. `log_bytes` was read before: what the log grows
-    /// meanwhile counts twice rather than not at all. An error is no alarm: it is said once, and
-    /// the last look counts on.
-    pub(crate) fn look(&self, log_bytes: u64) {
+    /// Measures the free space, which may block. Read `log_bytes` first, so that concurrent growth
+    /// counts twice rather than not at all. On an error, which is logged once, the previous
+    /// measurement is kept.
+    pub(crate) fn measure(&self, log_bytes: u64) {
         match self.disk.free_bytes() {
             Ok(free) => {
                 self.found(free, log_bytes);
@@ -69,15 +67,15 @@ impl Space {
                 }
             }
             Err(error) => {
-                if !self.told.swap(true, Ordering::Relaxed) {
+                if !self.warned.swap(true, Ordering::Relaxed) {
                     let place = self.disk.place();
-                    log::warn!("disk: it cannot be told how much space {place} has left: {error}");
+                    log::warn!("disk: cannot measure how much space {place} has left: {error}");
                 }
             }
         }
     }
 
-    /// The bytes left, less what the log has grown since the last look.
+    /// The free bytes, minus the log's growth since the last measurement.
     pub fn free_bytes(&self, log_bytes: u64) -> u64 {
         let grown = log_bytes.saturating_sub(self.log_bytes.load(Ordering::Relaxed));
         self.free.load(Ordering::Relaxed).saturating_sub(grown)
@@ -88,7 +86,7 @@ impl Space {
         self.judge(self.free_bytes(log_bytes))
     }
 
-    /// A look's result.
+    /// Stores a measurement, and clears the alarm if there is enough space.
     fn found(&self, free: u64, log_bytes: u64) {
         self.log_bytes.store(log_bytes, Ordering::Relaxed);
         self.free.store(free, Ordering::Relaxed);
@@ -98,12 +96,12 @@ impl Space {
         }
     }
 
-    /// What ends an alarm: an eighth more than what begins it, so that it does not flicker.
+    /// The free space that clears the alarm: an eighth above the threshold, to avoid flapping.
     fn enough(&self) -> u64 {
         self.least.saturating_add(self.least / 8)
     }
 
-    /// Only a look ends an alarm; whoever asks may begin one.
+    /// Raises the alarm if space is low, and returns its state. Only a measurement clears it.
     fn judge(&self, free: u64) -> bool {
         if free < self.least && !self.low.swap(true, Ordering::Relaxed) {
             log::warn!(
@@ -116,26 +114,25 @@ impl Space {
         self.low.load(Ordering::Relaxed)
     }
 
-    /// How little is left, and how much is to be, in words for a person.
+    /// Describes the free space and the threshold, for an error message.
     pub(crate) fn shortage(&self, log_bytes: u64) -> String {
         let free = mib(self.free_bytes(log_bytes));
         let least = mib(self.least);
         format!("{free} of disk left and keeps {least} free (storage.min_free_bytes)")
     }
 
-    /// Whether something of so many bytes may be written beside the log, as of the last look. It
-    /// may take half of what is kept free.
+    /// Whether a checkpoint of this size fits. It may use half of the space that is kept free.
     pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
         let free = self.free.load(Ordering::Relaxed);
         self.least == 0 || free >= bytes.saturating_add(self.least / 2)
     }
 
-    /// Whether little is missing to an alarm: half as much again as begins one is left.
+    /// Whether free space is below one and a half times the alarm's threshold.
     pub(crate) fn is_short(&self, log_bytes: u64) -> bool {
         self.free_bytes(log_bytes) < self.least.saturating_add(self.least / 2)
     }
 
-    /// Whether so many bytes more would not even begin an alarm, as of the last look.
+    /// Whether this many more bytes fit without raising the alarm.
     pub(crate) fn has_plenty_for(&self, bytes: u64) -> bool {
         self.free.load(Ordering::Relaxed) >= bytes.saturating_add(self.least)
     }
@@ -166,13 +163,13 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_cannot_be_looked_at_is_no_alarm() {
+    fn a_failed_measurement_raises_no_alarm() {
         let space = gauge(800);
-        space.look(0);
+        space.measure(0);
         assert!(!space.is_low(0) && space.has_room_for(1 << 40));
         space.found(700, 0);
         space.judge(700);
-        space.look(0);
+        space.measure(0);
         assert!(space.is_low(0), "the last look counts on");
     }
 

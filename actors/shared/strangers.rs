@@ -1,4 +1,4 @@
-//! Bounds for those who show wrong tokens: each costs a node a look at the newest state.
+//! Rate-limits addresses that send wrong tokens, since each attempt costs a linearizable read.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,13 +11,13 @@ use quorate_core::wire::client::{ErrorCode, Failure};
 use crate::shared::repeated::Repeated;
 use crate::shared::tls::complain;
 
-/// How many wrong tokens an address may show in a second.
+/// How many wrong tokens an address may send in a second.
 const MOST: u32 = 20;
 const SPAN: Duration = Duration::from_secs(1);
-/// Beyond so many addresses those of earlier seconds are forgotten.
+/// Above this many addresses, expired counts are removed.
 const KNOWN: usize = 1_000;
 
-/// Who has shown wrong tokens lately.
+/// The addresses that recently sent wrong tokens.
 #[derive(Clone, Debug, Default)]
 pub struct Strangers {
     lately: Arc<Mutex<BTreeMap<Option<IpAddr>, Lately>>>,
@@ -31,7 +31,7 @@ struct Lately {
 }
 
 impl Strangers {
-    /// A wrong token was shown.
+    /// Counts a wrong token.
     pub(crate) fn failed(&self, from: Option<IpAddr>, now: Moment) {
         let mut all = self.lately.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= KNOWN {
@@ -48,17 +48,17 @@ impl Strangers {
         }
     }
 
-    /// Whether tokens from there are looked at for now.
+    /// Checks that this address may try another unknown token.
     ///
     /// # Errors
-    /// When there were too many wrong ones.
+    /// If it has sent too many wrong tokens in the last second.
     pub(crate) fn admit(&self, from: Option<IpAddr>, now: Moment) -> Result<(), Failure> {
         let all = self.lately.lock().unwrap_or_else(PoisonError::into_inner);
         let is_over = |lately: &Lately| lately.count >= MOST && now.since(lately.since) < SPAN;
         if !all.get(&from).is_some_and(is_over) {
             return Ok(());
         }
-        let text = format!("{MOST} wrong tokens came from your address in a second: wait for one");
+        let text = format!("{MOST} wrong tokens came from your address in a second: wait a second");
         Err(Failure::new(ErrorCode::Overloaded, text))
     }
 }
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_waits_behind_too_many_wrong_tokens_and_others_do_not() {
+    fn only_the_address_that_sends_wrong_tokens_is_throttled() {
         let strangers = Strangers::default();
         let at = |ms: u64| Moment(ms * 1_000);
         let [one, other] = [1, 2].map(|last| Some(IpAddr::from([10, 0, 0, last])));

@@ -1,4 +1,4 @@
-//! How a node's connections are encrypted, and who looks after its certificates.
+//! A node's TLS settings, and the thread that reloads its certificates.
 
 use std::sync::{Arc, PoisonError, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -12,23 +12,23 @@ use quorate_net::tls::{End, Keyring, Security};
 use crate::shared::fatal::{exit, fatal};
 use crate::shared::repeated::Repeated;
 
-/// How often the files are looked at.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long before its end a certificate is an alarm.
+/// How often the certificate files are checked for changes.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How many seconds before a certificate expires the alarm is raised.
 const SOON: u64 = 30 * 86_400;
 
-/// What a node shows and trusts.
+/// The certificates that a node presents and trusts.
 #[derive(Clone, Debug)]
 pub struct Keyrings {
-    /// At the clients' address.
+    /// The keyring for client connections.
     pub clients: Arc<Keyring>,
-    /// Between nodes.
+    /// The keyring for peer connections.
     pub peers: Arc<Keyring>,
-    /// Whether connections in the clear are served too, and made where a node takes no others.
+    /// Whether unencrypted connections are accepted too, and made to peers that have no TLS.
     pub also_clear: bool,
 }
 
-/// `None` where nothing is encrypted.
+/// The TLS settings; `None` if TLS is off.
 pub type Tls = Option<Keyrings>;
 
 /// How other nodes are dialled.
@@ -40,13 +40,13 @@ pub fn to_peers(tls: &Tls) -> Security {
     })
 }
 
-/// Whether a certificate ends within 30 days.
+/// Whether a certificate expires within 30 days.
 #[must_use]
 pub fn ends_soon(tls: &Tls) -> bool {
     ends(tls).iter().any(|(_, end)| end.at < now() + SOON)
 }
 
-/// What each certificate is for, and its end.
+/// Each certificate's purpose and expiry.
 fn ends(tls: &Tls) -> Vec<(&'static str, End)> {
     let Some(tls) = tls else { return vec![] };
     let mut all = Vec::new();
@@ -65,8 +65,8 @@ fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
-/// Reads the files again when they have changed, on a thread of its own, for as long as anyone uses them.
-pub(crate) fn look_after(tls: &Tls) {
+/// Starts a thread that reloads changed certificates for as long as the keyrings are in use.
+pub(crate) fn watch_files(tls: &Tls) {
     let Some(tls) = tls else { return };
     let keyrings = [Arc::downgrade(&tls.clients), Arc::downgrade(&tls.peers)];
     let ends = ends(&Some(tls.clone()));
@@ -77,8 +77,8 @@ pub(crate) fn look_after(tls: &Tls) {
     }
     let looking = move || {
         let mut said = [Repeated::default(), Repeated::default()];
-        while keyrings.iter().zip(&mut said).all(|(keyring, said)| look(keyring, said)) {
-            std::thread::sleep(LOOK_EVERY);
+        while keyrings.iter().zip(&mut said).all(|(keyring, said)| reload(keyring, said)) {
+            std::thread::sleep(POLL_INTERVAL);
         }
     };
     let thread = std::thread::Builder::new().name("certificates".into()).spawn(looking);
@@ -87,8 +87,8 @@ pub(crate) fn look_after(tls: &Tls) {
     });
 }
 
-/// Looks once; whether anybody still uses the keyring.
-fn look(keyring: &Weak<Keyring>, said: &mut Repeated) -> bool {
+/// Reloads the files if they have changed. Returns false once the keyring is dropped.
+fn reload(keyring: &Weak<Keyring>, said: &mut Repeated) -> bool {
     let Some(keyring) = keyring.upgrade() else { return false };
     match keyring.refresh() {
         Ok(false) => {}
@@ -100,7 +100,7 @@ fn look(keyring: &Weak<Keyring>, said: &mut Repeated) -> bool {
                 file.display()
             );
         }
-        // Half of the files may be replaced: then the next look finds the rest.
+        // Perhaps only some files are replaced yet. The next check tries again.
         Err(why) if said.is_due(&why) => {
             log::warn!(
                 "tls: the certificates have changed and cannot be used, the old ones stay: {why}"
@@ -111,7 +111,7 @@ fn look(keyring: &Weak<Keyring>, said: &mut Repeated) -> bool {
     true
 }
 
-/// When the certificates end, for `/metrics`.
+/// The certificates' expiry times, for `/metrics`.
 #[derive(Debug)]
 pub(crate) struct Ends(pub(crate) Tls);
 
@@ -121,7 +121,7 @@ impl Collector for Ends {
         let Some((_, first)) = ends.first() else { return Ok(()) };
         let kind = ConstGauge::new(first.at).metric_type();
         let name = "certificate_end_timestamp_seconds";
-        let help = "When a certificate ends";
+        let help = "When a certificate expires";
         let mut family = encoder.encode_descriptor(name, help, None, kind)?;
         for (what, end) in &ends {
             let labels = [("certificate", *what)];
@@ -131,7 +131,7 @@ impl Collector for Ends {
     }
 }
 
-/// Says a sentence about refused connections to the log, once a minute.
+/// Logs a warning about refused connections, at most once a minute.
 pub(crate) fn complain(said: &std::sync::Mutex<Repeated>, sentence: &str) {
     let mut said = said.lock().unwrap_or_else(PoisonError::into_inner);
     if said.is_due(sentence) {

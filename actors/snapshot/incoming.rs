@@ -1,4 +1,4 @@
-//! A snapshot that comes in: one at a time, piece by piece.
+//! Receives a snapshot piece by piece. Only one is received at a time.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -16,25 +16,25 @@ use crate::shared::view::NOT_RECEIVING;
 pub(super) struct Receiving {
     from: NodeId,
     lane: u64,
-    /// When something of it came last.
+    /// When the last piece arrived.
     touched: Instant,
     position: Position,
     records: u64,
     builder: Builder,
 }
 
-/// What a checkpoint takes beyond its state.
+/// The disk space that a checkpoint needs in addition to the state's size.
 const ROUNDED: u64 = 16 << 20;
 const NO_ROOM: &str = "too little space on the disk for the state";
 
-/// A snapshot of which nothing more came for so long does not come any more.
+/// A partial snapshot is discarded after this long without a new piece.
 const PATIENCE: Duration = Duration::from_secs(300);
 
 pub(super) struct Whole {
-    /// Until it becomes the node's own: itself and not a point in time, which would have to make
-    /// its index anew while the node stands still.
+    /// The state, until it is installed. It is the original: a point-in-time copy would block the
+    /// node while rebuilding its index.
     pub(super) state: Option<StateMachine>,
-    /// Who waits until it is installed.
+    /// Answered once the snapshot is installed.
     pub(super) reply: oneshot::Sender<SnapshotMessage>,
 }
 
@@ -44,8 +44,8 @@ impl SnapshotActor {
         self.view.receiving.store(NOT_RECEIVING, Ordering::Relaxed);
     }
 
-    /// Lets go of what has come of a snapshot that is of no use any more, or does not go on.
-    pub(super) fn forget_the_late(&mut self) {
+    /// Discards a partial snapshot that is obsolete or has stalled.
+    pub(super) fn discard_stale(&mut self) {
         let floor = self.view.raft().snapshot_floor;
         let late = |it: &Receiving| it.position.index < floor || it.touched.elapsed() > PATIENCE;
         if self.receiving.as_ref().is_some_and(late) {
@@ -67,7 +67,7 @@ impl SnapshotActor {
         }
         let builder = match self.receiving.take() {
             Some(known) if known.position == position && known.from == from => {
-                log::info!("snapshot: {position} from node {from} goes on");
+                log::info!("snapshot: {position} from node {from} is resumed");
                 known.builder
             }
             _ => {
@@ -81,19 +81,19 @@ impl SnapshotActor {
         SnapshotMessage::Next(last)
     }
 
-    /// Whether the snapshot that is coming in comes over that connection. A piece of another one
-    /// is late, and must not spoil it.
+    /// Whether the current snapshot arrives on this connection. A late piece from another
+    /// connection must not be mixed in.
     pub(super) fn comes_over(&self, from: NodeId, lane: u64) -> bool {
         self.receiving.as_ref().is_some_and(|it| it.from == from && it.lane == lane)
     }
 
-    /// Takes a piece in; `None` where the snapshot is whole, and to be judged.
+    /// Adds a piece. Returns the last key received, or `None` if the snapshot is complete.
     pub(super) fn take_piece(&mut self, bytes: &Bytes) -> Result<Option<Bytes>, String> {
         let out_of_turn = || "a piece of a snapshot that was not offered".to_owned();
         let receiving = self.receiving.as_mut().ok_or_else(out_of_turn)?;
         receiving.builder.add_chunk(bytes).map_err(|error| error.to_string())?;
         if receiving.builder.position() != Some(receiving.position) {
-            return Err("another state than the one that was offered".to_owned());
+            return Err("the snapshot differs from the one that was offered".to_owned());
         }
         receiving.touched = Instant::now();
         let done = receiving.builder.count();
@@ -103,10 +103,11 @@ impl SnapshotActor {
         Ok((done < all).then(|| Bytes::copy_from_slice(receiving.builder.last())))
     }
 
-    /// Whether a state of so many bytes may become this node's checkpoint now. One that waits for room is
-    /// in the way of the log, which the sender may have, too; but without a state there is nothing else to wait for.
+    /// Whether a state of this size may be saved as the checkpoint now. Waiting for room would
+    /// block log replication, which may work instead. A node without any state has no such
+    /// alternative.
     fn may_store(&self, bytes: u64) -> bool {
-        self.view.look_at_disk();
+        self.view.measure_disk();
         self.view.raft().lacks_state || self.view.space.has_room_for(bytes + ROUNDED)
     }
 

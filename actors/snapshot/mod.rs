@@ -1,5 +1,5 @@
-//! SnapshotActor: snapshots on their way, out and in, on a thread of its own. It decides
-//! nothing: whom to serve and what to install, raft says.
+//! SnapshotActor sends and receives snapshots on its own thread. Raft decides which followers get a
+//! snapshot, and whether a received one is installed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,51 +29,51 @@ pub mod sending;
 
 use incoming::{Receiving, Whole};
 
-/// How often a snapshot that comes in is looked at.
-const LOOK_AGAIN: Duration = Duration::from_secs(10);
+/// How often to check whether a partial snapshot should be discarded.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The actor of snapshots.
+/// The actor that transfers snapshots.
 pub struct SnapshotActor {
     above: Above,
     below: Option<Below>,
     dialler: Dialler,
     view: Arc<View>,
-    /// Followers to be served, with their addresses; a task for each once there is a state.
+    /// The followers that need a snapshot: the address, and the task once the state is captured.
     serving: BTreeMap<NodeId, (String, Option<JoinHandle<()>>)>,
     receiving: Option<Receiving>,
-    /// Whole, and being judged or installed.
+    /// A complete snapshot that awaits Raft's decision or is being installed.
     whole: Option<Whole>,
-    /// The bytes for which the disk had no room when a snapshot was whole last.
+    /// The size of the last complete snapshot, if the disk had no room for it.
     lacks_room_for: Option<u64>,
 }
 
-/// Whom a SnapshotActor tells.
+/// The recipients of a SnapshotActor's events.
 #[derive(Clone)]
 pub struct Above {
-    /// Who hears that a snapshot has begun to be sent.
+    /// Notified when sending begins.
     pub started: Recipient<SnapshotStarted>,
-    /// Who hears that a follower has one.
+    /// Notified when a follower has the snapshot.
     pub sent: Recipient<SnapshotSent>,
-    /// Who hears that a follower does not take one.
+    /// Notified when sending has failed.
     pub failed: Recipient<SnapshotFailed>,
-    /// Who hears that one is coming in.
+    /// Notified when a piece has arrived.
     pub comes: Recipient<SnapshotComes>,
-    /// Who hears that one has come in.
+    /// Notified when a complete snapshot has arrived.
     pub received: Recipient<SnapshotReceived>,
 }
 
-/// Whom a SnapshotActor commands.
+/// The actors that SnapshotActor sends commands to.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Below {
-    /// The state.
+    /// Captures and replaces the state.
     pub state_machine: Addr<StateMachineActor>,
-    /// The checkpoint.
+    /// Saves received snapshots.
     pub checkpoint: Addr<CheckpointActor>,
 }
 
 impl SnapshotActor {
-    /// An actor that dials as `dialler` does.
+    /// Creates the actor, which connects to followers through `dialler`.
     pub fn new(above: Above, dialler: Dialler, view: Arc<View>) -> Self {
         let serving = BTreeMap::new();
         Self {
@@ -88,14 +88,14 @@ impl SnapshotActor {
         }
     }
 
-    /// Asks for the state as it is now, to send it.
+    /// Asks the state machine for a copy of the state to send.
     fn capture(&self) {
         if let Some(below) = &self.below {
             below.state_machine.do_send(Capture { purpose: Purpose::Snapshot });
         }
     }
 
-    /// Ends what is on its way to others than these.
+    /// Aborts the transfers to followers that are not in `wanted`.
     fn serve_only(&mut self, wanted: &BTreeMap<NodeId, String>) {
         let gone = self.serving.keys().filter(|id| !wanted.contains_key(id)).copied();
         for id in gone.collect::<Vec<_>>() {
@@ -115,8 +115,8 @@ impl Actor for SnapshotActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        background::give_way(background::SNAPSHOTS);
-        ctx.run_interval(LOOK_AGAIN, |actor, _| actor.forget_the_late());
+        background::lower_priority(background::SNAPSHOTS);
+        ctx.run_interval(POLL_INTERVAL, |actor, _| actor.discard_stale());
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {
@@ -155,20 +155,20 @@ impl Handler<Taken> for SnapshotActor {
         let waiting = self.serving.iter_mut().filter(|(_, (_, task))| task.is_none());
         for (id, (address, task)) in waiting {
             let dial = self.dialler.snapshot(*id, address.clone());
-            let told = sending::Told {
+            let recipients = sending::Recipients {
                 started: self.above.started.clone(),
                 sent: self.above.sent.clone(),
                 failed: self.above.failed.clone(),
                 ended: ctx.address().recipient(),
                 view: Arc::clone(&self.view),
             };
-            let sending = sending::send(dial, Arc::clone(&state), told);
+            let sending = sending::send(dial, Arc::clone(&state), recipients);
             *task = Some(actix_rt::spawn(sending));
         }
     }
 }
 
-/// A task that gave up is followed by another, with a newer state.
+/// A failed transfer is started again with a newer state.
 impl Handler<SendingEnded> for SnapshotActor {
     type Result = ();
     fn handle(&mut self, ended: SendingEnded, _: &mut Self::Context) {
@@ -223,7 +223,8 @@ impl Handler<Install> for SnapshotActor {
             let state = state.point_in_time();
             below.checkpoint.do_send(Save { state, changes: None, install: true });
         } else if let Some(whole) = self.whole.take() {
-            // Either this node holds all of it, or it campaigns now and needs it later.
+            // Either this node already has these entries, or it is campaigning and needs them
+            // later.
             let has = position.index < self.view.raft().snapshot_floor;
             let why = || SnapshotMessage::Refused("not now: this node campaigns".to_owned());
             drop(whole.reply.send(if has { SnapshotMessage::Done } else { why() }));

@@ -1,5 +1,5 @@
-//! The connections that snapshots go over: one for each transfer, dialled by the sender. A few
-//! pieces are ahead of the answers, so that the wire is never idle and little is in memory.
+//! Sends a snapshot over a separate connection. A few pieces are sent ahead of the
+//! acknowledgements, which keeps the link busy with little memory.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -17,33 +17,32 @@ use crate::peer::dial::Dial;
 use crate::peer::link::{LONGEST_HANDSHAKE, Socket, connect};
 use crate::shared::view::View;
 
-/// About the size of a piece.
+/// The approximate size of a piece.
 pub const PIECE_BYTES: usize = 256 << 10;
-/// The most pieces on their way, unanswered.
+/// The most unacknowledged pieces.
 const AHEAD: usize = 4;
-/// An answer that takes longer does not come: it is asked for over another connection, which goes
-/// on where this one ended. Twice as long after each attempt but the first in which nothing came,
-/// for slow links.
+/// The timeout for an answer, after which the transfer resumes on a new connection. For slow links,
+/// it doubles with each attempt without progress after the first.
 const ANSWER_TIME: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(200);
-/// The attempts without a piece taken after which a newer state is sent.
+/// After this many attempts without progress, the transfer restarts with a newer state.
 const ATTEMPTS: u32 = 8;
 
-/// Whom a sending task tells.
-pub struct Told {
-    /// That it has begun.
+/// The recipients of a sending task's events.
+pub struct Recipients {
+    /// Notified when the transfer begins.
     pub started: Recipient<SnapshotStarted>,
-    /// That the follower has it.
+    /// Notified when the follower has the snapshot.
     pub sent: Recipient<SnapshotSent>,
-    /// That the follower does not take it.
+    /// Notified when the task gives up.
     pub failed: Recipient<SnapshotFailed>,
-    /// That it has ended.
+    /// Notified when the task ends, in either case.
     pub ended: Recipient<SendingEnded>,
-    /// Where its progress shows.
+    /// Publishes the transfer's progress.
     pub view: Arc<View>,
 }
 
-impl Told {
+impl Recipients {
     fn show(&self, peer: NodeId, percent: u64) {
         let mut shown = self.view.sending.lock().unwrap_or_else(PoisonError::into_inner);
         shown.insert(peer, percent.min(100));
@@ -51,23 +50,24 @@ impl Told {
 }
 
 /// Sends a state to a follower, over as many connections as it takes.
-pub async fn send(mut dial: Dial, state: Arc<StateMachine>, told: Told) {
+pub async fn send(mut dial: Dial, state: Arc<StateMachine>, recipients: Recipients) {
     let peer = dial.peer;
     let index = state.applied();
-    told.started.do_send(SnapshotStarted { peer, index });
+    recipients.started.do_send(SnapshotStarted { peer, index });
     let mut failed = 0_u32;
     let mut said = String::new();
     while failed < ATTEMPTS {
         dial.follow_address();
         let patience = ANSWER_TIME * (1 << failed.saturating_sub(1));
-        match attempt(&mut dial, &state, &told, patience).await {
+        match attempt(&mut dial, &state, &recipients, patience).await {
             Ok(()) => {
-                // First here, so that raft can ask for the next one.
-                told.ended.do_send(SendingEnded { peer, sent: true });
-                return told.sent.do_send(SnapshotSent { peer, index });
+                // Notify SnapshotActor first, so that it is ready if Raft asks for another
+                // snapshot.
+                recipients.ended.do_send(SendingEnded { peer, sent: true });
+                return recipients.sent.do_send(SnapshotSent { peer, index });
             }
             Err(Broken { why, progressed }) => {
-                // Once: while it is installed there, five times a second.
+                // Log each reason once: during an installation it repeats five times a second.
                 if why != said {
                     log::info!("snapshot: to node {peer} is interrupted: {why}");
                     said = why;
@@ -77,11 +77,11 @@ pub async fn send(mut dial: Dial, state: Arc<StateMachine>, told: Told) {
         }
         sleep(PAUSE).await;
     }
-    told.failed.do_send(SnapshotFailed { peer });
-    told.ended.do_send(SendingEnded { peer, sent: false });
+    recipients.failed.do_send(SnapshotFailed { peer });
+    recipients.ended.do_send(SendingEnded { peer, sent: false });
 }
 
-/// Why an attempt ended, and whether pieces were taken in it.
+/// Why an attempt ended, and whether the follower accepted any piece.
 struct Broken {
     why: String,
     progressed: bool,
@@ -90,18 +90,18 @@ struct Broken {
 async fn attempt(
     dial: &mut Dial,
     state: &StateMachine,
-    told: &Told,
+    recipients: &Recipients,
     patience: Duration,
 ) -> Result<(), Broken> {
     let broken = |why| Broken { why, progressed: false };
     let socket = connect(dial, patience.min(LONGEST_HANDSHAKE)).await;
     let socket = socket.map_err(|error| broken(error.why))?;
     let mut lane = Lane { socket, patience, progressed: false };
-    let sent = transfer(&mut lane, dial.peer, state, told).await;
+    let sent = transfer(&mut lane, dial.peer, state, recipients).await;
     sent.map_err(|why| Broken { why, progressed: lane.progressed })
 }
 
-/// A connection, and whether the other end takes what is sent over it.
+/// A snapshot connection, and whether it has made progress.
 struct Lane {
     socket: Socket,
     patience: Duration,
@@ -112,7 +112,7 @@ async fn transfer(
     lane: &mut Lane,
     peer: NodeId,
     state: &StateMachine,
-    told: &Told,
+    recipients: &Recipients,
 ) -> Result<(), String> {
     let position = state.position();
     let records = state.record_count();
@@ -136,7 +136,7 @@ async fn transfer(
             lane.say(&SnapshotMessage::Piece(chunk.bytes)).await?;
             ahead += 1;
         }
-        told.show(peer, sent_records * 100 / records.max(1));
+        recipients.show(peer, sent_records * 100 / records.max(1));
         match lane.hear().await? {
             SnapshotMessage::Next(_) => {
                 lane.progressed = true;
@@ -149,13 +149,14 @@ async fn transfer(
 }
 
 impl Lane {
-    /// It goes no further over this connection; why.
+    /// Describes an answer that ends this attempt.
     fn refused(&mut self, answer: SnapshotMessage) -> String {
-        // The end of that may take longer than any attempts. What is refused now may be refused for ever.
+        // An installation may outlast all attempts, so it counts as progress. A refusal may be
+        // permanent.
         self.progressed = answer == SnapshotMessage::Installing;
         match answer {
             SnapshotMessage::Refused(why) => why,
-            SnapshotMessage::Installing => "one is being installed there".to_owned(),
+            SnapshotMessage::Installing => "the follower is installing a snapshot".to_owned(),
             other => format!("an answer out of turn: {other:?}"),
         }
     }
@@ -164,7 +165,7 @@ impl Lane {
         let sent = self.socket.send(tungstenite::Message::Binary(encode_snapshot(message)));
         match timeout(self.patience, sent).await {
             Ok(sent) => sent.map_err(|error| error.to_string()),
-            Err(_) => Err("the connection takes nothing any more".to_owned()),
+            Err(_) => Err("the connection accepts no more data".to_owned()),
         }
     }
 

@@ -1,4 +1,4 @@
-//! StateMachineActor: applies what is committed and answers whoever waits, itself.
+//! StateMachineActor applies committed entries, and answers the waiting requests directly.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use quorate_core::wire::client::{Consistency, ErrorCode, Failure, OpResult, Succ
 use crate::checkpoint::CheckpointActor;
 use crate::messages::reply::{Answers, Outcome, Reply};
 use crate::messages::{
-    Applied, Apply, Capture, Discard, Held, Installed, Purpose, Query, Question, Replace, Save,
+    Applied, Apply, Capture, Discard, Holdings, Installed, Purpose, Query, Question, Replace, Save,
     Taken,
 };
 use crate::shared::fatal::{exit, fatal};
@@ -25,11 +25,11 @@ use crate::state_machine::watchers::Watchers;
 
 mod watchers;
 
-/// How long reads of ranges are answered at a time; then others have their turn.
+/// How long the actor works on range reads before it yields to other messages.
 const AT_ONCE: Duration = Duration::from_millis(5);
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// The actor of the state.
+/// The actor that owns the key-value state.
 pub struct StateMachineActor {
     pub(crate) state: StateMachine,
     above: Above,
@@ -41,18 +41,18 @@ pub struct StateMachineActor {
     pub(crate) watchers: Watchers,
 }
 
-/// Whom a StateMachineActor tells.
+/// The recipients of a StateMachineActor's events.
 pub struct Above {
-    /// Who hears that something is applied.
+    /// Notified when entries are applied.
     pub applied: Recipient<Applied>,
-    /// Who hears that a snapshot is the state now.
+    /// Notified when a snapshot has replaced the state.
     pub installed: Vec<Recipient<Installed>>,
-    /// Who gets a state that was captured for a snapshot.
+    /// Receives a state that was captured for a snapshot.
     pub taken: Recipient<Taken>,
 }
 
 impl StateMachineActor {
-    /// An actor around a recovered state, whose checkpoints that one saves.
+    /// Creates the actor for a recovered state.
     pub fn new(
         mut state: StateMachine,
         above: Above,
@@ -68,14 +68,14 @@ impl StateMachineActor {
         actor
     }
 
-    /// What depends on the cluster's clock.
+    /// Summarizes the sessions and leases that can expire.
     fn timed(&self) -> Timed {
         let summary = self.state.summary();
         let count = usize::try_from(summary.sessions + summary.leases).unwrap_or(usize::MAX);
         Timed { count, next_end: self.state.next_end(), has_renewals: false }
     }
 
-    /// What others look at without asking.
+    /// Publishes the tokens, the store's number and the history size in the view.
     fn show(&self) {
         self.view.access.show(self.state.access(), self.state.position());
         self.view.store.store(self.state.store(), Ordering::Relaxed);
@@ -100,8 +100,8 @@ impl StateMachineActor {
                 let result = next_id.map(|_| Success::Empty);
                 answers.add(reply, Outcome { index, result });
             }
-            Question::Held { reply } => {
-                drop(reply.send(Held::of(&self.state, |most| self.watchers.listed(most))));
+            Question::Holdings { reply } => {
+                drop(reply.send(Holdings::of(&self.state, |most| self.watchers.listed(most))));
             }
             Question::Status { reply } => {
                 let status = self.view.status(&self.state.summary());
@@ -130,8 +130,8 @@ impl StateMachineActor {
         Failure { code: ErrorCode::NotLeader, message, leader: self.view.leader(), revision: None }
     }
 
-    /// Answers questions, or keeps them until their index is applied. Gives back those for which the time
-    /// did not suffice; the clock is looked at behind what may take long, which the read of one key does not.
+    /// Answers questions, or queues them until their index is applied. Returns those left when the
+    /// time slice ends. The clock is not read after single-key reads, which are always fast.
     fn answer_for_a_while(&mut self, questions: Vec<(Index, Question)>) -> Vec<(Index, Question)> {
         let started = self.view.clock.now();
         let mut answers = Answers::default();
@@ -151,7 +151,7 @@ impl StateMachineActor {
         questions.collect()
     }
 
-    /// Applies entries, and answers whoever waits for one of them.
+    /// Applies entries and collects the answers to their requests.
     fn apply(&mut self, entries: &[Entry], waiting: Vec<(Index, Reply)>, answers: &mut Answers) {
         let mut waiting = waiting.into_iter().peekable();
         self.state.apply_all(entries, |entry, result| {
@@ -165,8 +165,8 @@ impl StateMachineActor {
         });
     }
 
-    /// The state is newer: all who wait for that are told, behind these answers.
-    fn tell(&mut self, mut answers: Answers) {
+    /// After the state has advanced, sends these answers, then the waiting reads and watch events.
+    fn publish(&mut self, mut answers: Answers) {
         self.show();
         let later = self.waiting.split_off(&self.state.applied().next());
         for question in std::mem::replace(&mut self.waiting, later).into_values().flatten() {
@@ -177,13 +177,13 @@ impl StateMachineActor {
     }
 }
 
-/// What whoever waits for an entry without a command is told.
+/// The result for a request that waits on an entry without a command.
 fn without_command(payload: &Payload) -> OpResult {
     match payload {
-        // Who waits for it changed the members.
+        // The request was a membership change.
         Payload::Membership(membership) => Ok(Success::Members(member_rows(membership))),
         Payload::Noop | Payload::Command(_) => {
-            Err(Failure::new(ErrorCode::Internal, "the entry bears no command"))
+            Err(Failure::new(ErrorCode::Internal, "the entry has no command"))
         }
     }
 }
@@ -207,7 +207,7 @@ impl Handler<Apply> for StateMachineActor {
         let timed = self.timed();
         let clock = self.state.summary().clock_ms != clock;
         self.above.applied.do_send(Applied { index: self.state.applied(), timed, clock });
-        self.tell(answers);
+        self.publish(answers);
     }
 }
 
@@ -225,8 +225,7 @@ impl Handler<Capture> for StateMachineActor {
     }
 }
 
-/// A snapshot that is durable becomes the state. Whoever waits for an index that it holds is
-/// answered from it.
+/// Replaces the state with a durable snapshot, and answers the waiting reads that it covers.
 impl Handler<Replace> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Replace { mut state, rest }: Replace, _: &mut Self::Context) {
@@ -234,11 +233,11 @@ impl Handler<Replace> for StateMachineActor {
         let position = state.position();
         assert!(position.index > old, "a snapshot at {position} would move {old} back");
         self.watchers.replaced(&mut state);
-        // Not here: the node would stand still meanwhile.
+        // Freeing the old state on this thread would block the node.
         self.checkpoint.do_send(Discard(std::mem::replace(&mut self.state, state)));
         let installed = Installed { position, timed: self.timed(), rest };
         self.above.installed.iter().for_each(|to| to.do_send(installed.clone()));
-        self.tell(Answers::default());
+        self.publish(Answers::default());
     }
 }
 
@@ -248,7 +247,7 @@ impl Handler<Query> for StateMachineActor {
         self.state.fetch(questions.iter().filter_map(|(_, question)| question.key()));
         let rest = self.answer_for_a_while(questions);
         if !rest.is_empty() {
-            // Not at once: others are to have their turn.
+            // Pause, so that other messages are handled in between.
             ctx.notify_later(Query(rest), PAUSE);
         }
     }

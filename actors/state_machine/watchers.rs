@@ -1,4 +1,4 @@
-//! The watches of a node, beside its state: who listens, and the way there.
+//! Connects the node's watches to the client sessions that receive their events.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,52 +8,52 @@ use quorate_core::kv::StateMachine;
 use quorate_core::types::Moment;
 use quorate_core::watch::{Bounds, Notices, Publisher};
 
-use crate::messages::{Attention, CatchUp, Noticed, TellProgress, Watching};
+use crate::messages::{Attention, CatchUp, Noticed, SendProgress, Watching};
 use crate::state_machine::StateMachineActor;
 
-/// How often it is looked whether progress is to be told.
+/// How often to check whether progress notices are due.
 const PROGRESS: Duration = Duration::from_millis(100);
 
-/// The watches, and who listens on each connection that has some.
+/// The watches, and the recipient for each connection that has any.
 pub(crate) struct Watchers {
     publisher: Publisher,
     listeners: BTreeMap<u64, Recipient<Noticed>>,
-    /// Whether a `CatchUp` is on its way.
+    /// Whether a `CatchUp` is scheduled.
     catching_up: bool,
-    /// Whether they are looked after in a moment.
+    /// Whether the periodic check is scheduled.
     tended: bool,
 }
 
 impl Watchers {
-    /// No watches yet, of a state that keeps so much of the newest events from now on.
+    /// Starts without watches, and makes the state keep `history_bytes` of recent events.
     pub(crate) fn of(state: &mut StateMachine, bounds: Bounds, history_bytes: usize) -> Self {
         let publisher = Publisher::of(state, bounds, history_bytes);
         Self { publisher, listeners: BTreeMap::new(), catching_up: false, tended: false }
     }
 
-    /// Another state takes the place of the one before.
+    /// Prepares a state that replaces the current one.
     pub(crate) fn replaced(&self, state: &mut StateMachine) {
         self.publisher.replaced(state);
     }
 
-    /// Tells what is new.
+    /// Sends new events to the watches.
     pub(crate) fn publish(&mut self, state: &mut StateMachine) {
         let notices = self.publisher.publish(state);
         self.send(notices);
     }
 
-    /// Tells the newest revision to those who asked for it.
+    /// Sends the current revision to the watches that asked for progress notices.
     fn progress(&mut self, now: Moment) {
         let notices = self.publisher.progress(now);
         self.send(notices);
     }
 
-    /// The first so many, for people.
+    /// Describes up to `most` watches for display.
     pub(crate) fn listed(&self, most: usize) -> Vec<(u64, String)> {
         self.publisher.listed(most)
     }
 
-    /// The node stops.
+    /// Sends the final progress notices before the node stops.
     fn leave(&mut self) {
         let notices = self.publisher.leave();
         self.send(notices);
@@ -85,7 +85,7 @@ impl Watchers {
 }
 
 impl StateMachineActor {
-    /// Looks after the watches at even times while there are any, and for a while longer.
+    /// Runs the periodic check while there are watches, and for a while after the last one ends.
     fn tend_watches(&mut self, ctx: &mut Context<Self>) {
         if self.watchers.publisher.is_at_rest()
             || std::mem::replace(&mut self.watchers.tended, true)
@@ -95,7 +95,7 @@ impl StateMachineActor {
         ctx.run_later(PROGRESS, |actor, ctx| {
             actor.watchers.tended = false;
             actor.watchers.publisher.rest(&mut actor.state);
-            // Others do not know how old their state is.
+            // A node that is cut off does not know how stale its state is.
             if actor.view.is_kept_up() {
                 actor.watchers.progress(actor.view.clock.now());
             }
@@ -117,14 +117,14 @@ impl Handler<Watching> for StateMachineActor {
     }
 }
 
-impl Handler<TellProgress> for StateMachineActor {
+impl Handler<SendProgress> for StateMachineActor {
     type Result = ();
-    fn handle(&mut self, _: TellProgress, _: &mut Self::Context) {
+    fn handle(&mut self, _: SendProgress, _: &mut Self::Context) {
         self.watchers.leave();
     }
 }
 
-/// One part at a time, so that others get their turn in between.
+/// Sends one part at a time, so that other messages are handled in between.
 impl Handler<CatchUp> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, _: CatchUp, ctx: &mut Self::Context) {

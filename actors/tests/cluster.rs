@@ -65,7 +65,7 @@ async fn three_nodes_execute_a_retried_request_once() {
 }
 
 #[tokio::test]
-async fn pipelined_requests_behind_hello_are_all_answered() {
+async fn pipelined_requests_after_hello_are_all_answered() {
     let nodes = cluster(3);
     let (_first, _) = at_leader(&nodes).await;
     for node in &nodes {
@@ -87,7 +87,7 @@ async fn pipelined_requests_behind_hello_are_all_answered() {
     }
 }
 
-/// Rule 2: not even a single node answers before its own sync; and many proposals share one.
+/// Even a single node must not answer before its own sync, and many proposals share one sync.
 #[tokio::test]
 async fn no_write_is_answered_before_its_sync_and_many_share_one() {
     let nodes = cluster(1);
@@ -122,7 +122,7 @@ async fn a_text_message_ends_the_connection_with_1003_and_a_huge_one_with_1009()
     assert_eq!(close_code(&mut socket).await, 1007);
 }
 
-/// What was asked before the mistake in the same message is answered before the end.
+/// Requests that precede the malformed one in a message are answered before the connection closes.
 #[tokio::test]
 async fn requests_before_a_malformed_one_are_answered() {
     let nodes = cluster(1);
@@ -165,11 +165,11 @@ async fn a_leader_that_is_low_on_space_refuses_writes_until_there_is_more() {
     };
     assert!(refused.starts_with("overloaded: node 1 has 0 MiB of disk left"), "{refused}");
     assert!(socket.ask(100_000, get("a", Consistency::Linearizable)).await.is_ok());
-    // A session can be resumed, and one can be made: whoever wants to read needs one.
+    // Sessions can still be resumed and opened, because readers need them.
     for session in [Some(session), None] {
         assert!(Socket::connect(&nodes[0].client).await.hello(session).await.is_ok());
     }
-    // Not before there is an eighth more.
+    // The alarm clears only an eighth above the threshold.
     nodes[0].free.store(1_100_000, Ordering::SeqCst);
     let mut asked = 200_000;
     loop {
@@ -188,7 +188,7 @@ async fn a_leader_that_is_low_on_space_refuses_writes_until_there_is_more() {
     }
 }
 
-/// A write is refused for want of space; when there is some again, those behind it come first.
+/// A write is refused for lack of space. Once space is back, later writes arrive before its retry.
 #[tokio::test]
 async fn a_write_does_not_pass_one_that_was_refused_before_it() {
     let nodes = cluster(1);
@@ -206,12 +206,12 @@ async fn a_write_does_not_pass_one_that_was_refused_before_it() {
     let refused = socket.ask(2_001, put("a", "last")).await.unwrap_err();
     assert!(refused.starts_with("overloaded: a write of this connection"), "{refused}");
     assert!(socket.ask(2_000, put("a", "second")).await.is_err());
-    // A read is not held up; and another connection is another order.
+    // Neither reads nor the writes of other connections are held up.
     let read = socket.ask(2_002, get("a", Consistency::Linearizable)).await.unwrap();
     assert_ne!(value(&read).as_deref(), Some("last"));
     let (mut other, _) = at_leader(&nodes).await;
     assert!(other.ask(1, put("b", "1")).await.is_ok());
-    // Together, and in the wrong order: only the lowest one is taken.
+    // Sent together in the wrong order, only the write with the lowest id is accepted.
     socket.send(&[(2_001, put("a", "last")), (first, put("a", "first"))]).await;
     assert!(socket.reply(2_001).await.result.is_err() && socket.reply(first).await.result.is_ok());
     socket.send(&[(2_000, put("a", "second")), (2_001, put("a", "last"))]).await;
@@ -220,7 +220,7 @@ async fn a_write_does_not_pass_one_that_was_refused_before_it() {
     assert_eq!(value(&read).as_deref(), Some("last"));
 }
 
-/// A follower that does not keep up hears its leader all the same.
+/// A lagging follower still hears its leader.
 #[tokio::test]
 async fn a_read_that_may_be_so_old_is_not_answered_from_an_older_state() {
     let nodes = cluster(3);
@@ -239,7 +239,7 @@ async fn a_read_that_may_be_so_old_is_not_answered_from_an_older_state() {
         follower.hello(Some(0)).await.unwrap();
         let read = follower.ask(1, recent.clone()).await.unwrap();
         assert_eq!(value(&read).as_deref(), Some("old"));
-        // It stores nothing more, so it applies nothing more.
+        // The follower can no longer store entries, so it stops applying them.
         node.disk.stuck.store(true, Ordering::SeqCst);
         leader.ask(2, put("a", "new")).await.unwrap();
         tokio::time::sleep(Duration::from_millis(300)).await;

@@ -1,36 +1,43 @@
-//! The last failover, step by step: the events of all nodes on one clock, each with a sentence.
+//! Builds the film, a step-by-step replay of the last failover from the events of all nodes.
 
 use std::collections::BTreeMap;
 
 use quorate_core::types::NodeId;
 use serde::Serialize;
 
-use super::gallery::Frame;
-use crate::shared::chronicle::Event;
+use super::collector::NodeState;
+use crate::shared::event_kind::EventKind;
+use crate::shared::events::Event;
 
-/// A pause of so many microseconds before an event belongs to another story.
+/// Events before a gap of this many microseconds are not part of the failover.
 const PAUSE: u64 = 10_000_000;
-/// A film has at most so many steps.
+/// The most steps in a film.
 const LONGEST: usize = 500;
 
-/// What several nodes do is one step, where nothing else comes between.
-const JOINT: [&str; 5] = ["lost", "would vote", "votes", "follows", "members"];
+/// Consecutive events of these kinds from several nodes are merged into one step.
+const MERGED: [EventKind; 5] = [
+    EventKind::Lost,
+    EventKind::WouldVote,
+    EventKind::Votes,
+    EventKind::Follows,
+    EventKind::Members,
+];
 
 /// A failover, or the first election.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Film {
-    /// When it began, in microseconds of this node's clock.
+    /// The start, in microseconds on this node's clock.
     #[serde(skip)]
     pub(crate) from: u64,
-    /// The same, in milliseconds since 1970.
+    /// The start, in milliseconds since 1970.
     pub(crate) began_ms: u64,
-    /// The node that led before; 0 for none.
+    /// The previous leader; 0 for none.
     old: u64,
-    /// The node that leads at its end.
+    /// The new leader.
     new: u64,
-    /// Its term.
+    /// The new leader's term.
     term: u64,
-    /// Those that have told something.
+    /// The nodes that were asked for events.
     nodes: Vec<u64>,
     steps: Vec<Step>,
 }
@@ -40,31 +47,31 @@ pub(crate) struct Film {
 struct Step {
     /// Microseconds since the beginning.
     at: u64,
-    /// Who did it: several, where they did the same one after the other.
+    /// The nodes that had this event.
     nodes: Vec<u64>,
-    what: String,
+    what: EventKind,
     other: u64,
     term: u64,
     text: String,
 }
 
-/// The film of the last time a leader was elected; `None` where none was since the nodes' start.
-pub(super) fn film(frames: &BTreeMap<NodeId, Frame>) -> Option<Film> {
+/// The film of the last election; `None` if there was none since the nodes started.
+pub(super) fn film(states: &BTreeMap<NodeId, NodeState>) -> Option<Film> {
     let mut all: Vec<(u64, u64, &Event)> = Vec::new();
-    for (node, frame) in frames {
-        all.extend(frame.events.iter().map(|event| (frame.here(event.at), node.0, event)));
+    for (node, state) in states {
+        all.extend(state.events.iter().map(|event| (state.local_time(event.at), node.0, event)));
     }
     all.sort_by_key(|(at, node, event)| (*at, *node, event.number));
     causes_come_first(&mut all);
-    let elected = all.iter().rposition(|(_, _, event)| event.what == "leads")?;
+    let elected = all.iter().rposition(|(_, _, event)| event.what == EventKind::Leads)?;
     let (_, new, leads) = all[elected];
     let serves = |(_, node, event): &(u64, u64, &Event)| {
-        *node == new && event.what == "serves" && event.term == leads.term
+        *node == new && event.what == EventKind::Serves && event.term == leads.term
     };
     let end = all.iter().rposition(serves).unwrap_or(elected).max(elected);
-    let led = |(_, node, event): &(u64, u64, &Event)| match &*event.what {
-        "leads" => Some(*node),
-        "follows" if event.other != 0 => Some(event.other),
+    let led = |(_, node, event): &(u64, u64, &Event)| match &event.what {
+        EventKind::Leads => Some(*node),
+        EventKind::Follows if event.other != 0 => Some(event.other),
         _ => None,
     };
     let before =
@@ -82,54 +89,60 @@ pub(super) fn film(frames: &BTreeMap<NodeId, Frame>) -> Option<Film> {
     }
     steps.reverse();
     let from = steps.first()?.0;
-    let mut told: Vec<Step> = Vec::new();
+    let mut merged: Vec<Step> = Vec::new();
     for (at, node, event) in steps {
         let same = |last: &&mut Step| {
-            JOINT.contains(&&*last.what)
+            MERGED.contains(&last.what)
                 && last.what == event.what
                 && (last.other, last.term) == (event.other, event.term)
         };
-        if let Some(last) = told.last_mut().filter(same) {
+        if let Some(last) = merged.last_mut().filter(same) {
             last.nodes.push(node);
             last.text = sentence(&last.nodes, event);
         } else {
-            let what = event.what.to_string();
+            let what = event.what.clone();
             let text = sentence(&[node], event);
             let other = event.other;
             let term = event.term;
-            told.push(Step { at: at - from, nodes: vec![node], what, other, term, text });
+            merged.push(Step { at: at - from, nodes: vec![node], what, other, term, text });
         }
     }
-    let nodes = frames.keys().map(|node| node.0).collect();
-    Some(Film { from, began_ms: 0, old, new, term: leads.term, nodes, steps: told })
+    let nodes = states.keys().map(|node| node.0).collect();
+    Some(Film { from, began_ms: 0, old, new, term: leads.term, nodes, steps: merged })
 }
 
-/// Whether an event has to do with the election of that term's leader, who follows another one.
+/// Whether an event is part of the election in `term` that replaced the leader `old`.
 fn belongs(event: &Event, old: u64, term: u64) -> bool {
-    match &*event.what {
-        "lost" => event.other == old,
-        "leads" | "serves" => event.term == term,
-        "follows" => event.other != 0 && event.term == term,
-        "asks" | "would vote" | "would not vote" | "no vote" | "campaigns" | "votes"
-        | "steps down" | "hands over" => true,
+    match &event.what {
+        EventKind::Lost => event.other == old,
+        EventKind::Leads | EventKind::Serves => event.term == term,
+        EventKind::Follows => event.other != 0 && event.term == term,
+        EventKind::AsksPreVotes
+        | EventKind::WouldVote
+        | EventKind::WouldNotVote
+        | EventKind::NoVote
+        | EventKind::Campaigns
+        | EventKind::Votes
+        | EventKind::StepsDown
+        | EventKind::HandsOver => true,
         _ => false,
     }
 }
 
-/// Clocks are known but for a fraction of a round trip: an answer is moved behind its question.
+/// Moves each vote after its request. Clock offsets are only accurate to part of a round trip.
 fn causes_come_first(all: &mut [(u64, u64, &Event)]) {
     let mut asked: BTreeMap<(u64, u64, bool), u64> = BTreeMap::new();
     for (at, node, event) in all.iter() {
-        match &*event.what {
-            "asks" => drop(asked.insert((*node, event.term, false), *at)),
-            "campaigns" => drop(asked.insert((*node, event.term, true), *at)),
+        match &event.what {
+            EventKind::AsksPreVotes => drop(asked.insert((*node, event.term, false), *at)),
+            EventKind::Campaigns => drop(asked.insert((*node, event.term, true), *at)),
             _ => {}
         }
     }
     for (at, _, event) in all.iter_mut() {
-        let key = match &*event.what {
-            "would vote" | "would not vote" => (event.other, event.term, false),
-            "votes" | "no vote" => (event.other, event.term, true),
+        let key = match &event.what {
+            EventKind::WouldVote | EventKind::WouldNotVote => (event.other, event.term, false),
+            EventKind::Votes | EventKind::NoVote => (event.other, event.term, true),
             _ => continue,
         };
         if let Some(cause) = asked.get(&key) {
@@ -139,33 +152,43 @@ fn causes_come_first(all: &mut [(u64, u64, &Event)]) {
     all.sort_by_key(|(at, node, event)| (*at, *node, event.number));
 }
 
-/// What has happened, to somebody who looks on.
+/// Describes an event in one sentence.
 pub(super) fn sentence(nodes: &[u64], event: &Event) -> String {
     let Event { term, other, why, .. } = event;
     let who = names(nodes);
-    let (has, goes, s) = if nodes.len() == 1 { ("has", "goes", "s") } else { ("have", "go", "") };
-    match &*event.what {
-        "lost" => format!("{who} {has} lost the connection from n{other}."),
-        "asks" => format!("{who} hears no leader, and asks who would vote for it."),
-        "would vote" => format!("{who} would vote for n{other}."),
-        "would not vote" => format!("{who} would not vote for n{other}: {why}."),
-        "no vote" => format!("{who} does not vote for n{other}: {why}."),
-        "campaigns" => format!("{who} campaigns in term {term}, and votes for itself."),
-        "votes" => format!("{who} vote{s} for n{other} in term {term}."),
-        "leads" => format!("{who} has a majority, and leads in term {term}."),
-        "serves" => format!("{who} has committed its first entry of term {term}: it serves."),
-        "follows" if *other == 0 => format!("{who} hear{s} of term {term}, and of no leader yet."),
-        "follows" => format!("{who} follow{s} n{other} in term {term}."),
-        "steps down" => format!("{who} leads no longer: {why}."),
-        "hands over" => format!("{who} hands leadership over to n{other}."),
-        "keeps leading" => format!("{who} leads on: n{other} did not take over in time."),
-        "truncates" => format!("{who} removes entries that were never committed: {why}."),
-        "sends a snapshot" => format!("n{other} lacks too much, and {who} sends it a snapshot."),
-        "sent a snapshot" => format!("n{other} has the snapshot of {who}, {why}."),
-        "installed a snapshot" => format!("{who} has installed a snapshot, {why}."),
-        "dropped" => format!("{who} ignores something that n{other} said: {why}."),
-        "members" => format!("{who} {goes} by these members: {why}."),
-        what => format!("{who}: {what} {why}"),
+    let (has, s) = if nodes.len() == 1 { ("has", "s") } else { ("have", "") };
+    match &event.what {
+        EventKind::Lost => format!("{who} {has} lost the connection from n{other}."),
+        EventKind::AsksPreVotes => {
+            format!("{who} hears no leader, and asks who would vote for it.")
+        }
+        EventKind::WouldVote => format!("{who} would vote for n{other}."),
+        EventKind::WouldNotVote => format!("{who} would not vote for n{other}: {why}."),
+        EventKind::NoVote => format!("{who} does not vote for n{other}: {why}."),
+        EventKind::Campaigns => format!("{who} campaigns in term {term}, and votes for itself."),
+        EventKind::Votes => format!("{who} vote{s} for n{other} in term {term}."),
+        EventKind::Leads => format!("{who} has a majority, and leads in term {term}."),
+        EventKind::Serves => {
+            format!("{who} has committed its first entry of term {term}: it serves.")
+        }
+        EventKind::Follows if *other == 0 => {
+            format!("{who} hear{s} of term {term}, and of no leader yet.")
+        }
+        EventKind::Follows => format!("{who} follow{s} n{other} in term {term}."),
+        EventKind::StepsDown => format!("{who} steps down: {why}."),
+        EventKind::HandsOver => format!("{who} hands leadership over to n{other}."),
+        EventKind::KeepsLeading => {
+            format!("{who} remains the leader: n{other} did not take over in time.")
+        }
+        EventKind::Truncates => format!("{who} removes entries that were never committed: {why}."),
+        EventKind::SendsSnapshot => {
+            format!("n{other} is too far behind, so {who} sends it a snapshot.")
+        }
+        EventKind::SentSnapshot => format!("n{other} has the snapshot of {who}, {why}."),
+        EventKind::InstalledSnapshot => format!("{who} has installed a snapshot, {why}."),
+        EventKind::Dropped => format!("{who} ignores a message from n{other}: {why}."),
+        EventKind::Members => format!("{who} {has} a new membership: {why}."),
+        EventKind::Unknown(what) => format!("{who}: {what} {why}"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The line at the top of the page: how the cluster is, as far as this node can see.
+//! The line at the top of the page: the cluster's health as this node sees it.
 
 use std::collections::BTreeMap;
 
@@ -7,17 +7,17 @@ use quorate_core::types::NodeId;
 use quorate_core::wire::client::Status;
 use serde_json::{Value, json};
 
-use super::gallery::Frame;
+use super::collector::NodeState;
 use crate::shared::space::LOW_SPACE;
 use crate::shared::view::View;
 
-type Frames = BTreeMap<NodeId, Frame>;
+type Nodes = BTreeMap<NodeId, NodeState>;
 
-/// A word, how bad that is, and a sentence.
-pub(super) fn headline(frames: &Frames, view: &View) -> Value {
-    let reports = reports(frames, view);
+/// Returns the verdict, its severity and an explanation.
+pub(super) fn headline(states: &Nodes, view: &View) -> Value {
+    let reports = reports(states, view);
     let health = assess(&reports.iter().collect::<Vec<_>>());
-    let is_asking = view.members().iter().any(|member| !frames.contains_key(&member.id));
+    let is_asking = view.members().iter().any(|member| !states.contains_key(&member.id));
     let is_full = |it: &Status| it.role == "leader" && it.alarms.iter().any(|it| it == LOW_SPACE);
     let sentence = sentence(health.clone());
     match health.verdict {
@@ -31,7 +31,7 @@ pub(super) fn headline(frames: &Frames, view: &View) -> Value {
         _ if is_asking => json!(["unknown", "warn", "the other nodes are being asked"]),
         Verdict::Unknown => json!(["unknown", "warn", health.summary()]),
         Verdict::NoLeader => json!(["no leader", "warn", "the voters are electing one"]),
-        Verdict::NoQuorum => without_quorum(&health, frames, view.node()),
+        Verdict::NoQuorum => without_quorum(&health, states, view.node()),
     }
 }
 
@@ -47,10 +47,10 @@ fn sentence(mut health: Health) -> String {
     parts.join("; ")
 }
 
-fn reports(frames: &Frames, view: &View) -> Vec<Status> {
-    let current = frames.values().filter(|frame| frame.away.is_none());
-    let portraits = current.filter_map(|frame| frame.portrait.as_ref());
-    let mut reports: Vec<Status> = portraits.map(|portrait| portrait.status.clone()).collect();
+fn reports(states: &Nodes, view: &View) -> Vec<Status> {
+    let current = states.values().filter(|state| state.away.is_none());
+    let latest = current.filter_map(|state| state.report.as_ref());
+    let mut reports: Vec<Status> = latest.map(|report| report.status.clone()).collect();
     // Older versions do not report the members.
     for report in reports.iter_mut().filter(|report| report.members.is_empty()) {
         report.members = view.members();
@@ -58,15 +58,16 @@ fn reports(frames: &Frames, view: &View) -> Vec<Status> {
     reports
 }
 
-/// Nodes are called down only where their machines say so. Silent ones may serve without this one.
-fn without_quorum(health: &Health, frames: &Frames, own: NodeId) -> Value {
+/// Nodes count as down only if they refuse connections. Silent nodes may have a quorum of their
+/// own.
+fn without_quorum(health: &Health, states: &Nodes, own: NodeId) -> Value {
     if health.members.is_empty() {
         return json!(["unknown", "warn", format!("n{own} has not joined a cluster yet")]);
     }
     let away =
         health.members.iter().filter(|it| it.votes && it.condition == Condition::Unreachable);
     let away: Vec<NodeId> = away.map(|it| it.member.id).collect();
-    let why = |id| frames.get(id).and_then(|frame| frame.away.as_deref());
+    let why = |id| states.get(id).and_then(|state| state.away.as_deref());
     let named = names(away.iter().copied());
     if away.iter().all(|id| why(id) == Some("connection refused")) {
         let needed = quorum(health.voters);

@@ -1,4 +1,4 @@
-//! What a browser draws: first all of it, then what has changed.
+//! Builds the updates for a browser: the full state first, then only changes.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -6,49 +6,51 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use quorate_core::types::NodeId;
 use serde_json::{Map, Value, json};
 
+use super::collector::{Collector, NodeState, Viewer};
 use super::film::{Film, film, sentence};
-use super::gallery::{Frame, Gallery, Visitor};
 use super::health::headline;
-use super::portrait::Portrait;
+use super::report::Report;
 use crate::shared::view::{View, millis};
 
-/// At most so many events are sent at first.
+/// The most events in one update.
 const NEWEST: usize = 50;
 
-/// The scene as one browser knows it.
-pub(crate) struct Scene {
-    gallery: Gallery,
+/// Tracks what has been sent to one browser.
+pub(crate) struct Feed {
+    collector: Collector,
     known: Value,
-    told: BTreeMap<NodeId, u64>,
-    _visitor: Visitor,
+    last_sent: BTreeMap<NodeId, u64>,
+    _viewer: Viewer,
 }
 
-impl Scene {
-    /// For somebody who has seen nothing yet; `None` where too many look already.
-    pub(crate) fn open(gallery: &Gallery) -> Option<Self> {
-        let visitor = gallery.enter()?;
-        let gallery = gallery.clone();
-        let told = BTreeMap::new();
-        Some(Self { gallery, known: json!({}), told, _visitor: visitor })
+impl Feed {
+    /// Opens a feed for a new page. Returns `None` if too many pages are open.
+    pub(crate) fn open(collector: &Collector) -> Option<Self> {
+        let viewer = collector.add_viewer()?;
+        let collector = collector.clone();
+        let last_sent = BTreeMap::new();
+        Some(Self { collector, known: json!({}), last_sent, _viewer: viewer })
     }
 
-    /// What has changed since the last time, if anything.
+    /// The changes since the last call, if any.
     pub(crate) fn changes(&mut self, view: &View) -> Option<Value> {
-        let frames = self.gallery.frames();
+        let states = self.collector.states();
         let nodes: Map<String, Value> =
-            frames.iter().map(|(id, frame)| (id.to_string(), node(frame))).collect();
+            states.iter().map(|(id, state)| (id.to_string(), node(state))).collect();
+        let proof = self.collector.proof();
         let now = json!({
             "cluster": view.cluster(),
             "here": view.node(),
-            "timeout": self.gallery.election_timeout(),
+            "timeout": self.collector.election_timeout(),
             "members": view.members(),
-            "health": headline(&frames, view),
+            "health": headline(&states, view),
             "nodes": nodes,
-            "proof": self.gallery.proof(),
+            "proof": proof.as_ref().map(|proof| &proof.said),
+            "holds": proof.as_ref().map(|proof| proof.ok),
         });
         let mut changed = difference(&self.known, &now).unwrap_or_else(|| json!({}));
         self.known = now;
-        let events = self.events(&frames, view);
+        let events = self.events(&states, view);
         if !events.is_empty()
             && let Some(changed) = changed.as_object_mut()
         {
@@ -59,27 +61,27 @@ impl Scene {
 
     /// The last failover, if there was one.
     pub(crate) fn film(&self, view: &View) -> Option<Film> {
-        let mut film = film(&self.gallery.frames())?;
+        let mut film = film(&self.collector.states())?;
         film.began_ms = since_1970(film.from, view);
         Some(film)
     }
 
-    fn events(&mut self, frames: &BTreeMap<NodeId, Frame>, view: &View) -> Vec<Value> {
+    fn events(&mut self, states: &BTreeMap<NodeId, NodeState>, view: &View) -> Vec<Value> {
         let mut new = Vec::new();
-        for (id, frame) in frames {
-            let told = self.told.entry(*id).or_default();
-            let last = frame.events.back().map_or(0, |event| event.number);
-            if last < *told {
-                *told = 0; // It was started anew, and counts anew.
+        for (id, state) in states {
+            let last_sent = self.last_sent.entry(*id).or_default();
+            let last = state.events.back().map_or(0, |event| event.number);
+            if last < *last_sent {
+                *last_sent = 0; // The node restarted, and numbers its events from 1 again.
             }
-            for event in frame.events.iter().filter(|event| event.number > *told) {
-                new.push((frame.here(event.at), id.0, event));
+            for event in state.events.iter().filter(|event| event.number > *last_sent) {
+                new.push((state.local_time(event.at), id.0, event));
             }
-            *told = last;
+            *last_sent = last;
         }
         new.sort_by_key(|(at, node, event)| (*at, *node, event.number));
         let surplus = new.len().saturating_sub(NEWEST);
-        let row = |(at, node, event): &(u64, u64, &crate::shared::chronicle::Event)| {
+        let row = |(at, node, event): &(u64, u64, &crate::shared::events::Event)| {
             let text = sentence(&[*node], event);
             json!([since_1970(*at, view), node, event.what, event.term, text, event.other])
         };
@@ -87,16 +89,16 @@ impl Scene {
     }
 }
 
-/// A moment of this node's clock, in milliseconds since 1970.
+/// Converts a time on this node's clock to milliseconds since 1970.
 fn since_1970(at: u64, view: &View) -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, millis);
     now.saturating_sub(view.clock.now().0.saturating_sub(at) / 1_000)
 }
 
-/// A node as the page draws it. What changes all the time and says little is rounded: it costs bytes.
-fn node(frame: &Frame) -> Value {
-    let Some(portrait) = &frame.portrait else { return json!({"away": frame.away}) };
-    let Portrait { status, terms, .. } = portrait;
+/// A node's fields for the page. Noisy values are rounded, so that they need fewer updates.
+fn node(state: &NodeState) -> Value {
+    let Some(report) = &state.report else { return json!({"away": state.away}) };
+    let Report { status, terms, .. } = report;
     let peers: Map<String, Value> = status
         .peers
         .iter()
@@ -106,7 +108,7 @@ fn node(frame: &Frame) -> Value {
         })
         .collect();
     json!({
-        "away": frame.away,
+        "away": state.away,
         "role": status.role,
         "term": status.term,
         "leader": status.leader.as_ref().map(|leader| leader.id),
@@ -114,19 +116,19 @@ fn node(frame: &Frame) -> Value {
         "applied": status.applied_index,
         "last": status.last_index,
         "terms": terms,
-        "heard": portrait.contact_ms.map(|ms| ms / 50 * 50),
-        "receiving": portrait.receiving,
-        "write": portrait.write_us.map(rounded),
-        "sync": portrait.sync_us.map(rounded),
+        "heard": report.contact_ms.map(|ms| ms / 50 * 50),
+        "receiving": report.receiving,
+        "write": report.write_us.map(rounded),
+        "sync": report.sync_us.map(rounded),
         "peers": peers,
-        "trip": frame.trip / 100 * 100,
+        "trip": state.trip / 100 * 100,
         "revision": status.revision,
         "keys": status.keys,
         "sessions": status.sessions,
-        "watches": portrait.watches,
-        "connections": portrait.connections,
-        "memory": portrait.memory >> 20,
-        "cpu": portrait.cpu_ms / 10 * 10,
+        "watches": report.watches,
+        "connections": report.connections,
+        "memory": report.memory >> 20,
+        "cpu": report.cpu_ms / 10 * 10,
         "state": status.state_bytes >> 10,
         "log": status.log_bytes >> 20,
         "free": status.free_bytes >> 30,
@@ -136,7 +138,7 @@ fn node(frame: &Frame) -> Value {
     })
 }
 
-/// Times with two digits that count.
+/// Rounds times down to two significant digits.
 fn rounded(times: [u64; 2]) -> [u64; 2] {
     times.map(|time| {
         let unit = 10_u64.pow(time.checked_ilog10().unwrap_or(0).saturating_sub(1));
@@ -144,7 +146,7 @@ fn rounded(times: [u64; 2]) -> [u64; 2] {
     })
 }
 
-/// The fields of `new` that are others than in `old`; those that are gone are null.
+/// The fields of `new` that differ from `old`. Removed fields are null.
 fn difference(old: &Value, new: &Value) -> Option<Value> {
     let (Value::Object(known), Value::Object(fields)) = (old, new) else {
         return (old != new).then(|| new.clone());

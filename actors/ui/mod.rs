@@ -1,17 +1,19 @@
-//! The live picture of the cluster, at `/ui/` of each node. `portrait` is what a node tells of itself,
-//! `gallery` has those of all nodes while somebody looks, `live` sends to a browser what has changed, and
-//! `film` tells a failover step by step.
+//! The web UI, which every node serves at `/ui/`.
+//!
+//! `report` describes one node, and `collector` gathers the reports of all nodes while a page is
+//! open. From them, `live` builds the updates for a browser, `health` the headline, and `film` the
+//! replay of a failover. The browser's files are in `page/`, and the routes in `http/ui/`.
 
+mod collector;
 mod film;
-mod gallery;
 mod health;
 mod live;
-mod portrait;
-mod stage;
+mod playground;
+mod report;
 #[cfg(test)]
 mod tests;
 
-pub use gallery::Gallery;
-pub(crate) use live::Scene;
-pub use portrait::{Artist, Portrait};
-pub use stage::{PROOF, SOCKET, Stage};
+pub use collector::Collector;
+pub(crate) use live::Feed;
+pub use playground::{PROOF, Playground, PlaygroundReply, SOCKET};
+pub use report::{Report, Reporter};

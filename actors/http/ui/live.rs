@@ -1,6 +1,6 @@
-//! The websocket of a page: all there is, then what has changed.
+//! The web UI's websocket. It sends the full state first, then only changes.
 //!
-//! A browser cannot send a token with a websocket's request, so its first message has it.
+//! A browser cannot add a token to a websocket request, so the first message carries the token.
 
 use std::time::Duration;
 
@@ -14,15 +14,16 @@ use tokio::time::{sleep, timeout};
 
 use super::crowded;
 use crate::http::{Web, respond};
-use crate::ui::Scene;
+use crate::ui::Feed;
 
 /// How often changes are sent.
 const PAUSE: Duration = Duration::from_millis(250);
-/// After so many of them without a change something is said all the same: a page leaves a node that is silent.
+/// After this many intervals without a change, an empty update is sent. Otherwise the page would
+/// switch to another node.
 const SILENCE: u32 = 4;
-/// For so long a page may take to show its token.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// A token and what is around it.
+/// How long a page has to send its token.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The size limit of the message that carries the token.
 const LONGEST: usize = 4_096;
 
 /// The first message of a page.
@@ -56,8 +57,9 @@ async fn show(
 ) {
     let ended = show_until(&request, &web, &mut session, &mut stream).await;
     if let Err(failure) = ended {
-        let told = json!({"refused": {"code": failure.code.as_str(), "message": failure.message}});
-        drop(session.text(told.to_string()).await);
+        let refusal =
+            json!({"refused": {"code": failure.code.as_str(), "message": failure.message}});
+        drop(session.text(refusal.to_string()).await);
     }
     drop(session.close(Some(CloseCode::Normal.into())).await);
 }
@@ -68,18 +70,18 @@ async fn show_until(
     session: &mut Session,
     stream: &mut MessageStream,
 ) -> Result<(), Failure> {
-    let Ok(Some(Ok(Message::Text(first)))) = timeout(PATIENCE, stream.next()).await else {
-        return Err(Failure::new(ErrorCode::BadRequest, "the first message has the token"));
+    let Ok(Some(Ok(Message::Text(first)))) = timeout(TIMEOUT, stream.next()).await else {
+        return Err(Failure::new(ErrorCode::BadRequest, "the first message must carry the token"));
     };
     let greeting: Greeting = serde_json::from_str(&first)
         .map_err(|error| Failure::new(ErrorCode::BadRequest, error.to_string()))?;
-    let guest = web.guest_showing(request, greeting.token.as_deref()).await?;
+    let guest = web.guest_with_token(request, greeting.token.as_deref()).await?;
     let permit = guest.permit(&Op::Status)?;
-    let mut scene = Scene::open(&web.gallery).ok_or_else(crowded)?;
+    let mut feed = Feed::open(&web.collector).ok_or_else(crowded)?;
     let mut silent = 0;
     loop {
         permit.holds(web)?;
-        let changes = scene.changes(&web.shared.view);
+        let changes = feed.changes(&web.shared.view);
         silent = if changes.is_some() { 0 } else { silent + 1 };
         if changes.is_some() || silent == SILENCE {
             silent = 0;

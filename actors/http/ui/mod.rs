@@ -1,5 +1,5 @@
-//! The live picture: its page ([`crate::ui`] has the files), the websocket that keeps it up to date
-//! (`live`), and what it asks for now and then (`asked`).
+//! The routes of the web UI ([`crate::ui`]): its files, its websocket (`live`) and its other
+//! `requests`.
 
 use actix_web::http::header::{
     CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
@@ -9,9 +9,11 @@ use quorate_core::wire::client::{ErrorCode, Failure};
 
 use super::{READ, Web, at};
 use crate::server::connections::Scheme;
+use compact::compact;
 
-mod asked;
+mod compact;
 mod live;
+mod requests;
 
 /// A file of the page, by its name.
 macro_rules! of_page {
@@ -20,7 +22,7 @@ macro_rules! of_page {
     };
 }
 
-/// A file of the JavaScript client, which is served as programs use it.
+/// A file of the JavaScript client, which the page uses like any other program.
 macro_rules! of_client {
     ($name:literal) => {
         (
@@ -31,8 +33,8 @@ macro_rules! of_client {
     };
 }
 
-/// What is served: each with its path and type.
-const FILES: [(&str, &str, &str); 33] = [
+/// The path, content type and text of each file.
+const FILES: [(&str, &str, &str); 35] = [
     ("/ui/", HTML, include_str!("../../ui/page/index.html")),
     ("/ui/style.css", "text/css; charset=utf-8", include_str!("../../ui/page/style.css")),
     of_page!("main.js"),
@@ -43,10 +45,12 @@ const FILES: [(&str, &str, &str); 33] = [
     of_page!("rows.js"),
     of_page!("film.js"),
     of_page!("keys.js"),
+    of_page!("editor.js"),
     of_page!("listing.js"),
     of_page!("values.js"),
     of_page!("tables.js"),
-    of_page!("told.js"),
+    of_page!("notice.js"),
+    of_page!("events.js"),
     of_page!("play.js"),
     of_client!("call.js"),
     of_client!("client.js"),
@@ -70,7 +74,7 @@ const FILES: [(&str, &str, &str); 33] = [
 const HTML: &str = "text/html; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
-/// What is served below `/ui/`.
+/// The routes under `/ui/`.
 pub(super) fn routes() -> Vec<Resource> {
     let file = |(path, kind, text): (&'static str, &'static str, &'static str)| {
         at(path, READ).get(move |request: HttpRequest, web: web::Data<Web>| async move {
@@ -79,7 +83,7 @@ pub(super) fn routes() -> Vec<Resource> {
                 .insert_header((CONTENT_SECURITY_POLICY, policy(&request, &web)))
                 .insert_header((X_CONTENT_TYPE_OPTIONS, "nosniff"))
                 .insert_header((REFERRER_POLICY, "no-referrer"))
-                .body(text)
+                .body(if kind == SCRIPT { compact(text) } else { text.to_owned() })
         })
     };
     // Relative, because a proxy may serve the node below a path.
@@ -88,15 +92,15 @@ pub(super) fn routes() -> Vec<Resource> {
     let mut routes: Vec<Resource> = FILES.into_iter().map(file).collect();
     routes.push(at("/ui", READ).get(to_page));
     routes.push(at("/ui/live", READ).get(live::live));
-    routes.push(at("/ui/film", READ).get(asked::film));
-    routes.push(at("/ui/held", READ).get(asked::held));
-    routes.push(at("/ui/operate", "POST, OPTIONS").post(asked::operate));
-    routes.push(at("/ui/do", "POST, OPTIONS").post(asked::act));
+    routes.push(at("/ui/film", READ).get(requests::film));
+    routes.push(at("/ui/held", READ).get(requests::held));
+    routes.push(at("/ui/operate", "POST, OPTIONS").post(requests::operate));
+    routes.push(at("/ui/do", "POST, OPTIONS").post(requests::act));
     routes
 }
 
-/// Nothing from elsewhere but from the other nodes, where the page goes on when this one is down; and no code that
-/// is not in a file of its own: whatever a key or a value holds, it is never run.
+/// The content security policy. The page may connect only to the members, which it needs for
+/// failover. Inline code is forbidden, so a key or value can never run as a script.
 fn policy(request: &HttpRequest, web: &Web) -> String {
     let is_plain = |address: &String| {
         address.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".:-[]_".contains(&byte))

@@ -1,4 +1,4 @@
-//! Whether a member comes with the disk that it is known by.
+//! Checks that a member still has the disk that it had on first contact.
 
 use quorate_core::types::{Index, Membership, NodeId};
 use quorate_core::wire::peer::{PeerHello, Refused, RefusedWhy};
@@ -9,55 +9,57 @@ use crate::shared::view::Standing;
 
 /// What this node remembers of the other members' disks.
 pub trait Incarnations: Send {
-    /// The incarnation that a member had when it was first met. `added` is the index of the
-    /// entry that added it: one that was removed and added again is another member.
+    /// The member's incarnation on first contact. `added` is the index of the entry that added the
+    /// member: a node that is removed and added again counts as a new member.
     fn known(&self, node: NodeId, added: Index) -> Option<u64>;
 
-    /// Whether a node was ever met with that incarnation, under whichever membership.
+    /// Whether the node was ever seen with this incarnation, in any membership.
     fn met(&self, node: NodeId, incarnation: u64) -> bool;
 
-    /// Remembers a member's incarnation, durably.
+    /// Durably records a member's incarnation.
     ///
     /// # Errors
-    /// The disk's; fatal.
+    /// On a disk error, which is fatal.
     fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> std::io::Result<()>;
 }
 
-/// Which disk a node comes with.
+/// The identity of a peer's disk.
 #[derive(Clone, Copy, Debug)]
 pub struct Disk {
     /// The node.
     pub node: NodeId,
-    /// Its incarnation.
+    /// The number that identifies the disk.
     pub incarnation: u64,
-    /// What the node knows of the entry that added it; see [`PeerHello::added`].
+    /// The index of the entry that added the node, by its own account; see [`PeerHello::added`].
     pub added: Option<Index>,
 }
 
 impl Disk {
-    /// Of who introduces itself.
+    /// The disk that a peer's hello describes.
     #[must_use]
     pub fn of(hello: &PeerHello) -> Self {
         Self { node: hello.from, incarnation: hello.incarnation, added: hello.added }
     }
 }
 
-/// A judgement of a proven peer: whether it may take part under its id with its disk. Who is no
-/// member is let in: this node's membership may be an old one. So is who was added again by an
-/// entry that this node lacks: it knows that from its own log, which a lost disk does not have,
-/// and it may lead, so that this node gets the entry from nobody else. Who was removed is not.
+/// Decides whether an authenticated peer may take part with its id and disk.
 ///
-/// A member that was removed and added again comes with an empty disk, and what it then gets
-/// begins behind the entry that added it. So a disk that knows of members and not of that entry
-/// is the one it had before: were it let in, it would pass for the new one here, and
-/// two disks would vote under one id (Ongaro 2014, §4.1 asks for ids that are never used again).
+/// A removed node is refused. An unknown node is accepted, because this node's membership may be
+/// out of date. So is a node that was added again by an entry that this node lacks. It knows that
+/// entry from its own log, which a wiped disk would not have, and it may be the leader, the only
+/// source of the entry.
 ///
-/// An entry that is not committed may never be: a follower that has it from a leader of the past would
-/// turn away the leader that is to replace it, for ever. So it lets such a disk in, remembers nothing,
-/// and judges again as soon as it knows more.
+/// A member that is added again starts with an empty disk, and the first state it receives includes
+/// the entry that added it. So a disk that has a membership but not that entry is the member's old
+/// disk. Accepting it would let two disks vote under one id (Ongaro 2014, §4.1 avoids this by never
+/// reusing ids).
+///
+/// An uncommitted entry may be overwritten, and a follower that relied on it would forever refuse
+/// the leader that must overwrite it. So the follower accepts such a disk without recording it, and
+/// checks again when the membership changes.
 ///
 /// # Errors
-/// Why it is turned away.
+/// The reason for refusing the peer.
 pub fn judge_member(
     known: &mut dyn Incarnations,
     Standing { committed, leads }: Standing,
@@ -71,7 +73,7 @@ pub fn judge_member(
         let added = member.added.max(added.unwrap_or_default());
         return judge_incarnation(known, node, added, incarnation);
     }
-    // One with a disk that is new here may have been added again, which this node need not know.
+    // A removed node with a new disk may have been added again without this node knowing.
     if committed && membership.removed.contains(&node) && known.met(node, incarnation) {
         let text = format!(
             "node {node} was removed from this cluster. To bring it back: quorate member add {node} --peer ... --client ..., \
@@ -82,11 +84,11 @@ pub fn judge_member(
     Ok(())
 }
 
-/// Judges a node that starts empty from the list that this cluster once began with. If it was
-/// removed since, it could begin the cluster a second time with others like it.
+/// Checks an empty node that starts from the cluster's original member list. Removed nodes of that
+/// list could otherwise found the cluster a second time.
 ///
 /// # Errors
-/// When it is not a member.
+/// If the node is not a member.
 pub fn judge_founder(membership: &Membership, node: NodeId) -> Result<(), Refused> {
     if membership.members.is_empty() || membership.member(node).is_some() {
         return Ok(());
@@ -102,10 +104,10 @@ fn former_disk(node: NodeId) -> Refused {
     refused(RefusedWhy::Incarnation, text)
 }
 
-/// Whether a proven node still has the disk that this node met first.
+/// Checks that an authenticated node still has the disk that it had on first contact.
 ///
 /// # Errors
-/// Why it is turned away, with the sentence that its operator needs.
+/// A refusal that explains to the operator what to do.
 pub fn judge_incarnation(
     known: &mut dyn Incarnations,
     node: NodeId,

@@ -1,4 +1,4 @@
-//! Who may speak as a member: the checks and proofs of the peers' handshake. No sockets here.
+//! The checks and proofs of the peer handshake. This module does no network I/O.
 
 use bytes::Bytes;
 use hmac::{Hmac, Mac};
@@ -18,10 +18,10 @@ pub use disks::{Disk, Incarnations, judge_founder, judge_incarnation, judge_memb
 /// The largest id that a configuration may give a node.
 const LARGEST_ID: u64 = 65_535;
 
-/// Thirty-two bytes of the operating system's randomness.
+/// Returns 32 random bytes.
 ///
 /// # Panics
-/// When the operating system has none.
+/// If the operating system cannot provide random bytes.
 #[must_use]
 pub fn nonce() -> Bytes {
     let mut bytes = [0; 32];
@@ -29,7 +29,7 @@ pub fn nonce() -> Bytes {
     Bytes::copy_from_slice(&bytes)
 }
 
-/// A dialler's introduction.
+/// Builds the first message of the dialling side.
 #[must_use]
 pub fn hello(settings: &Settings, to: NodeId, added: Option<Index>) -> PeerHello {
     PeerHello {
@@ -64,16 +64,16 @@ pub fn prove(
     Bytes::copy_from_slice(&mac.finalize().into_bytes())
 }
 
-/// Compares proofs in a time that does not depend on where they differ.
+/// Compares two proofs in constant time.
 #[must_use]
 pub fn proof_holds(expected: &[u8], given: &[u8]) -> bool {
     expected.ct_eq(given).into()
 }
 
-/// An acceptor's judgement of a dialler's introduction, before any proof.
+/// Checks a dialler's hello on the accepting side, before any proof.
 ///
 /// # Errors
-/// Why the dialler is turned away.
+/// The reason for refusing the dialler.
 pub fn judge_hello(settings: &Settings, hello: &PeerHello) -> Result<(), Refused> {
     let PeerHello { from, to, .. } = hello;
     let own = settings.id;
@@ -125,10 +125,10 @@ pub fn judge_hello(settings: &Settings, hello: &PeerHello) -> Result<(), Refused
     Ok(())
 }
 
-/// A dialler's judgement of the challenge.
+/// Checks the challenge on the dialling side.
 ///
 /// # Errors
-/// Why it does not go on.
+/// If the peer does not prove that it knows the shared secret.
 pub fn judge_challenge(
     settings: &Settings,
     hello: &PeerHello,

@@ -1,4 +1,4 @@
-//! Each reason to turn a peer away.
+//! Tests of each reason for refusing a peer.
 
 use std::collections::BTreeMap;
 
@@ -86,7 +86,7 @@ fn a_disk_is_known_from_the_first_meeting_on_and_another_is_refused() {
 }
 
 #[test]
-fn who_was_removed_is_told_so_and_who_is_not_known_yet_is_let_in() {
+fn a_removed_node_is_refused_and_an_unknown_node_is_accepted() {
     let mut memory = Memory::default();
     let member = quorate_core::types::Member::voter(NodeId(2), "p", "c");
     let membership = Membership { removed: vec![NodeId(3)], ..Membership::of(vec![member]) };
@@ -106,19 +106,19 @@ fn who_was_removed_is_told_so_and_who_is_not_known_yet_is_let_in() {
     assert_eq!(why(true, 2), None);
 }
 
-/// A follower's.
+/// The standing of a follower.
 fn standing(committed: bool) -> Standing {
     Standing { committed, leads: false }
 }
 
-/// A disk that knows of members.
+/// A disk that already holds a membership.
 fn disk(node: u64, incarnation: u64, added: u64) -> Disk {
     Disk { node: NodeId(node), incarnation, added: Some(Index(added)) }
 }
 
 #[test]
 fn the_disk_from_before_a_member_was_added_again_does_not_pass_for_its_new_one() {
-    // This node has met neither of them.
+    // This node has seen neither disk before.
     let mut memory = Memory::default();
     let mut member = quorate_core::types::Member::voter(NodeId(2), "p", "c");
     member.added = Index(57);
@@ -135,9 +135,9 @@ fn the_disk_from_before_a_member_was_added_again_does_not_pass_for_its_new_one()
     assert_eq!(why(empty(7)), Some(RefusedWhy::Incarnation), "lost again");
 }
 
-/// Two leaders may each have added it again, at different places: only one of these comes to count.
+/// Two leaders may each have added the node again, at different indexes. Only one entry commits.
 #[test]
-fn an_entry_that_may_never_be_committed_turns_nobody_away_but_by_who_leads() {
+fn only_the_leader_refuses_a_disk_because_of_an_uncommitted_entry() {
     let mut memory = Memory::default();
     let mut member = quorate_core::types::Member::voter(NodeId(2), "p", "c");
     member.added = Index(57);
@@ -153,7 +153,7 @@ fn an_entry_that_may_never_be_committed_turns_nobody_away_but_by_who_leads() {
 }
 
 #[test]
-fn who_was_added_again_is_let_in_by_one_that_has_not_heard_of_it_and_a_lost_disk_is_not() {
+fn a_lagging_node_accepts_a_replaced_member_but_not_a_wiped_disk() {
     let mut memory = Memory::default();
     let member = quorate_core::types::Member::voter(NodeId(2), "p", "c");
     let membership = Membership::of(vec![member]);

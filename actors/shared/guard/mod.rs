@@ -1,7 +1,8 @@
-//! Bounds what a websocket may make this node hold. The codec applies its own limit only once
-//! a frame is whole in memory, so a header that announces a terabyte would be buffered; this
-//! stream reads the headers as they pass and ends before the codec sees such a frame. Many
-//! connections that each begin a frame and never end it are bounded together ([`Arriving`]).
+//! Limits the memory that websockets can make this node use.
+//!
+//! The codec applies its limit only after buffering a whole frame, even if the header announces a
+//! terabyte. This stream inspects the headers and ends before the codec sees such a frame.
+//! [`Arriving`] also limits the unfinished messages of all connections together.
 
 use std::cell::Cell;
 use std::pin::Pin;
@@ -27,7 +28,7 @@ struct Inner {
     crowded: Cell<bool>,
 }
 
-/// What all connections together may hold of messages that have not arrived whole.
+/// The limit on partly received messages, shared by all connections.
 #[derive(Clone, Debug)]
 pub struct Arriving {
     held: Arc<AtomicU64>,
@@ -35,14 +36,14 @@ pub struct Arriving {
 }
 
 impl Arriving {
-    /// A guard that lets `most` bytes arrive at a time, not counting short messages.
+    /// Creates a limit of `most` bytes. Short frames are never refused.
     #[must_use]
     pub fn new(most: u64) -> Self {
         Self { held: Arc::default(), most }
     }
 }
 
-/// A frame up to this length always comes in: how many connections there are is bounded.
+/// Frames up to this length are always accepted; the connection limit bounds their total.
 const SHORT: u64 = 64 << 10;
 
 impl FrameLimit {
@@ -52,7 +53,7 @@ impl FrameLimit {
         Self::of(bytes, None)
     }
 
-    /// The same, for one of many connections that are bounded together.
+    /// Like [`Self::new`], but the connection also counts towards a shared limit.
     #[must_use]
     pub fn among(bytes: usize, arriving: Arriving) -> Self {
         Self::of(bytes, Some(arriving))
@@ -64,7 +65,7 @@ impl FrameLimit {
         Self(Rc::new(Inner { bytes, exceeded, arriving, crowded: Cell::new(false) }))
     }
 
-    /// Whether the connection ended because too much is arriving on all of them.
+    /// Whether the connection ended because the shared limit was reached.
     #[must_use]
     pub fn crowded(&self) -> bool {
         self.0.crowded.get()
@@ -81,23 +82,23 @@ impl FrameLimit {
         self.0.bytes.get()
     }
 
-    /// The length of the frame that was too large, once there was one.
+    /// The length of the oversized frame, if there was one.
     #[must_use]
     pub fn exceeded(&self) -> Option<u64> {
         self.0.exceeded.get()
     }
 }
 
-/// The request's body behind the limit.
+/// Wraps a request's body so that it enforces the limit.
 ///
 /// # Errors
-/// As the extraction of a payload.
+/// If actix cannot extract the payload.
 pub async fn guarded(
     request: &HttpRequest,
     body: web::Payload,
     limit: FrameLimit,
 ) -> Result<web::Payload, actix_web::Error> {
-    let held = Held { arriving: limit.0.arriving.clone(), bytes: 0 };
+    let held = Reservation { arriving: limit.0.arriving.clone(), bytes: 0 };
     let stream = Guarded { inner: body.into_inner(), limit, headers: Headers::default(), held };
     let boxed: Pin<Box<dyn Stream<Item = Result<Bytes, PayloadError>>>> = Box::pin(stream);
     let mut payload = dev::Payload::Stream { payload: boxed };
@@ -108,45 +109,45 @@ struct Guarded {
     inner: dev::Payload,
     limit: FrameLimit,
     headers: Headers,
-    held: Held,
+    held: Reservation,
 }
 
-/// One connection's share of what is arriving.
+/// One connection's share of the [`Arriving`] limit.
 #[derive(Debug, Default)]
-struct Held {
+struct Reservation {
     arriving: Option<Arriving>,
     bytes: u64,
 }
 
-impl Held {
-    /// Takes a frame's bytes in; whether there is room for them.
-    fn takes(&mut self, bytes: u64) -> bool {
+impl Reservation {
+    /// Reserves a frame's bytes. Returns whether they fit.
+    fn reserve(&mut self, bytes: u64) -> bool {
         let Some(arriving) = &self.arriving else { return true };
         self.bytes += bytes;
         let all = arriving.held.fetch_add(bytes, Ordering::Relaxed) + bytes;
         bytes <= SHORT || all <= arriving.most
     }
 
-    /// The message is whole, or will never be.
-    fn ended(&mut self) {
+    /// Releases the reservation when the message is complete or abandoned.
+    fn release(&mut self) {
         if let Some(arriving) = &self.arriving {
             arriving.held.fetch_sub(std::mem::take(&mut self.bytes), Ordering::Relaxed);
         }
     }
 }
 
-impl Drop for Held {
+impl Drop for Reservation {
     fn drop(&mut self) {
-        self.ended();
+        self.release();
     }
 }
 
-/// Why a stream ends before its time.
+/// Why a stream is ended early.
 #[derive(Debug, PartialEq, Eq)]
 enum Refused {
-    /// A frame announces so many bytes.
+    /// A frame announced this length, which exceeds the limit.
     TooLong(u64),
-    /// Too much is arriving on all connections.
+    /// The limit shared by all connections was reached.
     Crowded,
 }
 
@@ -176,27 +177,27 @@ impl Stream for Guarded {
     }
 }
 
-/// Follows the frames of a stream of bytes: where headers begin, and what they announce.
+/// Parses the frame headers in a stream of bytes.
 #[derive(Debug, Default)]
 struct Headers {
     header: [u8; 10],
     have: usize,
-    /// Bytes of mask and payload still to pass.
+    /// The remaining bytes of the current frame's mask and payload.
     skip: u64,
-    /// The message is whole once they have passed.
+    /// Whether the current frame is the last of its message.
     ends: bool,
 }
 
 impl Headers {
-    /// Passes over a chunk, and counts what is held of a message until it is whole.
-    fn pass(&mut self, chunk: &[u8], limit: u64, held: &mut Held) -> Result<(), Refused> {
+    /// Scans a chunk, and keeps each message's bytes reserved until the message is complete.
+    fn pass(&mut self, chunk: &[u8], limit: u64, held: &mut Reservation) -> Result<(), Refused> {
         let mut rest = chunk;
         while !rest.is_empty() {
             let skipped = usize::try_from(self.skip).unwrap_or(usize::MAX).min(rest.len());
             rest = rest.get(skipped..).unwrap_or_default();
             self.skip -= skipped as u64;
             if self.skip == 0 && std::mem::take(&mut self.ends) {
-                held.ended();
+                held.release();
             }
             let Some((byte, after)) = rest.split_first() else { break };
             if let Some(slot) = self.header.get_mut(self.have) {
@@ -211,7 +212,7 @@ impl Headers {
                 // Control frames come between the parts of a message (RFC 6455 §5.4).
                 if self.header[0] & 0x08 == 0 {
                     self.ends = self.header[0] & 0x80 != 0;
-                    if !held.takes(length) {
+                    if !held.reserve(length) {
                         return Err(Refused::Crowded);
                     }
                 }
@@ -223,7 +224,7 @@ impl Headers {
         Ok(())
     }
 
-    /// The payload's length, once the header is whole up to its mask (RFC 6455 §5.2).
+    /// The payload's length, once enough of the header has arrived (RFC 6455 §5.2).
     fn announced(&self) -> Option<u64> {
         let [_, short, a, b, rest @ ..] = self.header;
         match short & 0x7f {

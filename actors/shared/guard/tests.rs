@@ -1,8 +1,8 @@
-//! Headers, however they are cut, and what they count.
+//! Tests of header parsing across chunk boundaries, and of the shared limit.
 
 use std::sync::atomic::Ordering;
 
-use super::{Arriving, Headers, Held, Refused};
+use super::{Arriving, Headers, Refused, Reservation};
 
 fn frame(length: usize, masked: bool) -> Vec<u8> {
     let mut out = vec![0x82];
@@ -29,7 +29,7 @@ fn frames_of_every_size_pass_however_they_are_cut() {
     for cut in [1, 2, 3, 7, 1_000, all.len()] {
         let mut headers = Headers::default();
         let arriving = Arriving::new(0);
-        let mut held = Held { arriving: Some(arriving.clone()), bytes: 0 };
+        let mut held = Reservation { arriving: Some(arriving.clone()), bytes: 0 };
         for chunk in all.chunks(cut) {
             assert_eq!(headers.pass(chunk, 65_536, &mut held), Ok(()), "cut into {cut}");
         }
@@ -42,7 +42,7 @@ fn frames_of_every_size_pass_however_they_are_cut() {
 fn a_header_that_announces_too_much_ends_it_at_once() {
     let mut headers = Headers::default();
     let terabyte = [&[0x82u8, 0xff][..], &(1u64 << 40).to_be_bytes()].concat();
-    let mut held = Held::default();
+    let mut held = Reservation::default();
     assert_eq!(headers.pass(&frame(10, true), 100, &mut held), Ok(()));
     assert_eq!(headers.pass(&terabyte, 100, &mut held), Err(Refused::TooLong(1 << 40)));
 }
@@ -51,7 +51,7 @@ fn a_header_that_announces_too_much_ends_it_at_once() {
 fn what_is_not_whole_counts_together_until_it_is_or_its_connection_ends() {
     let arriving = Arriving::new(250_000);
     let connection = || {
-        let held = Held { arriving: Some(arriving.clone()), bytes: 0 };
+        let held = Reservation { arriving: Some(arriving.clone()), bytes: 0 };
         (Headers::default(), held)
     };
     let large = frame(100_000, true);
@@ -65,7 +65,7 @@ fn what_is_not_whole_counts_together_until_it_is_or_its_connection_ends() {
     drop(by_three);
     let (mut short, mut by_short) = connection();
     assert_eq!(short.pass(&frame(50_000, true), 1 << 20, &mut by_short), Ok(()));
-    // A part that is whole is no message yet; a ping between the parts ends nothing.
+    // Neither a complete fragment nor a ping between fragments ends the message.
     let (mut four, mut by_four) = connection();
     drop(by_two);
     let part = [&[0x02], large.get(1..).unwrap(), &[0x89, 0x80, 0, 0, 0, 0]].concat();

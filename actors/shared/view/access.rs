@@ -1,4 +1,4 @@
-//! The tokens as this node has applied them, for whoever looks at one.
+//! The tokens that this node has applied, shared with the code that authenticates callers.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,7 +8,7 @@ use quorate_core::types::Position;
 
 /// The newest tokens, and how often they have changed.
 #[derive(Debug, Default)]
-pub struct Shown {
+pub struct AppliedAccess {
     newest: Mutex<Newest>,
     changes: AtomicU64,
 }
@@ -16,21 +16,21 @@ pub struct Shown {
 #[derive(Debug, Default)]
 struct Newest {
     access: Arc<Access>,
-    /// An entry in the log that changes them, and is not applied yet.
+    /// A log entry that changes the tokens and is not applied yet.
     awaited: Option<Position>,
 }
 
-impl Shown {
+impl AppliedAccess {
     fn lock(&self) -> MutexGuard<'_, Newest> {
         self.newest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A node that starts has an older state than its log: until that is applied it knows nobody.
+    /// Withholds the tokens until `entry` is applied. At startup the state is older than the log.
     pub(crate) fn wait_for(&self, entry: Option<Position>) {
         self.lock().awaited = entry;
     }
 
-    /// Shows what is applied now. Whoever is answered from a state has seen its tokens before.
+    /// Publishes the applied tokens. Call it before answering any request from the new state.
     pub(crate) fn show(&self, access: &Arc<Access>, applied: Position) {
         let mut newest = self.lock();
         let has_come = newest.awaited.take_if(|awaited| *awaited <= applied).is_some();
@@ -44,7 +44,7 @@ impl Shown {
         self.changes.load(Ordering::SeqCst)
     }
 
-    /// The tokens, and how often they have changed; `None` where they are not known yet.
+    /// The tokens and their change counter; `None` if they are not known yet.
     pub(crate) fn get(&self) -> Option<(Arc<Access>, u64)> {
         let newest = self.lock();
         newest.awaited.is_none().then(|| (Arc::clone(&newest.access), self.changes()))

@@ -1,5 +1,5 @@
-//! Handshakes that failed lately because the two nodes are of different clusters, or of different
-//! lives of one. They are only reported: nothing is decided by them.
+//! Recent handshakes that failed because the nodes belong to different clusters, or to a cluster
+//! that was founded twice. Conflicts are only reported; no decision depends on them.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,16 +12,16 @@ use quorate_core::wire::peer::RefusedWhy;
 /// How long a conflict is remembered. Nodes dial each other more than once a second.
 const KEPT: Duration = Duration::from_secs(2);
 
-type Known = BTreeMap<(NodeId, &'static str), Seen>;
+type ConflictMap = BTreeMap<(NodeId, &'static str), Seen>;
 
 /// The conflicts of one node.
 #[derive(Debug, Default)]
-pub(crate) struct Conflicts(Mutex<Known>);
+pub(crate) struct Conflicts(Mutex<ConflictMap>);
 
 #[derive(Debug)]
 struct Seen {
     at: Instant,
-    /// Only a conflict that repeats is reported: many nodes end at their first refusal.
+    /// Only a repeated conflict is reported, because many nodes exit at their first refusal.
     repeated: bool,
 }
 
@@ -62,7 +62,7 @@ impl Conflicts {
         recent.insert((peer, kind), Seen { at: Instant::now(), repeated });
     }
 
-    fn recent(&self) -> MutexGuard<'_, Known> {
+    fn recent(&self) -> MutexGuard<'_, ConflictMap> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.retain(|_, seen| seen.at.elapsed() < KEPT);
         known

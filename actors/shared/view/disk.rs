@@ -1,4 +1,4 @@
-//! The disk's space, as the view has it: who looks at it, and what follows for writes.
+//! The thread that measures free disk space, and the refusal of writes when space is low.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,24 +9,24 @@ use quorate_core::wire::client::{ErrorCode, Failure};
 use super::View;
 use crate::shared::fatal::{exit, fatal};
 
-/// How often the disk is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// How often free space is measured.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl View {
-    /// Looks how much space there is, which may block.
-    pub(crate) fn look_at_disk(&self) {
-        self.space.look(self.log_bytes.load(Ordering::Relaxed));
+    /// Measures the free space, which may block.
+    pub(crate) fn measure_disk(&self) {
+        self.space.measure(self.log_bytes.load(Ordering::Relaxed));
     }
 
-    /// Looks once, before the node serves anyone, and then again and again on a thread of its own.
+    /// Measures once before the node serves requests, then periodically on a separate thread.
     pub(crate) fn watch_disk(self: &Arc<Self>) {
-        self.look_at_disk();
+        self.measure_disk();
         let weak = Arc::downgrade(self);
         let looking = move || {
             while let Some(view) = weak.upgrade() {
-                view.look_at_disk();
+                view.measure_disk();
                 drop(view);
-                std::thread::sleep(LOOK_EVERY);
+                std::thread::sleep(POLL_INTERVAL);
             }
         };
         let thread = std::thread::Builder::new().name("space".into()).spawn(looking);
@@ -36,7 +36,7 @@ impl View {
         });
     }
 
-    /// Why a leader takes no write now, where its disk is short of space.
+    /// The error for writes if this node leads and is low on disk space.
     pub(crate) fn write_refusal(&self) -> Option<Failure> {
         let log_bytes = self.log_bytes.load(Ordering::Relaxed);
         if !self.space.is_low(log_bytes) || !self.leads() {

@@ -1,5 +1,5 @@
-//! What everyone on a node may look at without asking an actor: the newest role, leader and
-//! indexes, at most a few milliseconds old. Nothing that must be exact is decided by it.
+//! The node's role, leader and indexes, readable without asking an actor. They may be a few
+//! milliseconds old, so they must not decide anything that has to be exact.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,8 +11,8 @@ use quorate_core::types::{Index, Membership, NodeId};
 use quorate_core::wire::client::{Leader, MemberInfo};
 
 use crate::shared::age::{Age, Way};
-use crate::shared::chronicle::Chronicle;
 pub use crate::shared::clock::Clock;
+use crate::shared::events::EventLog;
 use crate::shared::first_start::Gate;
 use crate::shared::levels::Levels;
 use crate::shared::pulse::Pulses;
@@ -28,54 +28,54 @@ mod rows;
 pub(crate) use quorate_core::health::member_rows;
 use rows::leader_of;
 
-/// How far this node can rely on the members that it goes by.
+/// How far this node can rely on its current membership.
 #[derive(Clone, Copy, Debug)]
 pub struct Standing {
-    /// They are known to be committed.
+    /// Whether the membership is known to be committed.
     pub committed: bool,
-    /// It leads: what it appended itself counts until another leader replaces it.
+    /// Whether this node leads. A leader relies on its own entries until it is replaced.
     pub leads: bool,
 }
 
-/// What [`View::receiving`] is where no snapshot comes in.
+/// The value of [`View::receiving`] while no snapshot is being received.
 pub const NOT_RECEIVING: u64 = 101;
 
-/// The shared view.
+/// The state that all parts of a node can read.
 #[derive(Debug)]
 pub struct View {
     /// The node's clock.
     pub clock: Clock,
-    /// As of when the state is complete.
+    /// When the state was last known to be current.
     pub age: Age,
     /// Bytes of the log on disk.
     pub log_bytes: AtomicU64,
-    /// What is left of the disk.
+    /// The free disk space.
     pub space: Space,
     /// Bytes of the checkpoint on disk.
     pub checkpoint_bytes: AtomicU64,
-    /// Snapshots on their way to others: how far each is, in percent.
+    /// The progress of each outgoing snapshot, in percent.
     pub sending: Mutex<BTreeMap<NodeId, u64>>,
-    /// How far a snapshot that comes in is, in percent; 101 where none does.
+    /// The progress of the incoming snapshot in percent, or [`NOT_RECEIVING`].
     pub receiving: AtomicU64,
     /// Set once the node takes no more requests.
     pub stopping: AtomicBool,
     /// Whether a node without data takes part yet.
     pub first_start: Gate,
-    /// What the other nodes read.
+    /// The feature levels that the other nodes support.
     pub levels: Levels,
     /// The store's number, as applied here; 0 for none.
     pub store: AtomicU64,
-    /// How much history the store keeps, the same on every node; `u64::MAX` where each has its own.
+    /// The cluster-wide history size; `u64::MAX` if each node uses its own setting.
     pub history_bytes: AtomicU64,
-    /// Who may do what, as applied here.
-    pub access: access::Shown,
+    /// The tokens and their rights, as applied here.
+    pub access: access::AppliedAccess,
     /// The node's certificates.
     pub tls: Tls,
-    /// What has happened lately.
-    pub chronicle: Chronicle,
-    /// How long writes have waited lately, and syncs of the log.
+    /// Recent Raft events.
+    pub events: EventLog,
+    /// Recent latencies of writes and log syncs.
     pub pulses: Pulses,
-    /// The peers that are of another cluster, or of another life of this one.
+    /// The peers that belong to another cluster, or to another founding of this one.
     pub(crate) conflicts: conflicts::Conflicts,
     cluster: String,
     cluster_id: u64,
@@ -85,7 +85,7 @@ pub struct View {
 }
 
 impl View {
-    /// A view of a node that starts.
+    /// Creates the view of a starting node.
     #[must_use]
     pub fn new(clock: Clock, settings: &Settings, raft: Status, space: Space) -> Self {
         Self {
@@ -98,12 +98,12 @@ impl View {
             receiving: AtomicU64::new(NOT_RECEIVING),
             tls: settings.tls.clone(),
             stopping: AtomicBool::new(false),
-            access: access::Shown::default(),
+            access: access::AppliedAccess::default(),
             first_start: Gate::default(),
             levels: Levels::default(),
             store: AtomicU64::new(0),
             history_bytes: AtomicU64::new(u64::MAX),
-            chronicle: Chronicle::default(),
+            events: EventLog::default(),
             pulses: Pulses::default(),
             conflicts: conflicts::Conflicts::default(),
             cluster: settings.cluster.clone(),
@@ -118,7 +118,7 @@ impl View {
         self.raft.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Shows a new state.
+    /// Publishes a new Raft status.
     pub fn update(&self, status: Status) {
         let mut raft = self.lock();
         let leads = |status: &Status| status.role == RoleKind::Leader;
@@ -131,17 +131,17 @@ impl View {
         }
     }
 
-    /// How often the members, or how far they can be relied on, have changed since the start.
+    /// A counter that increases whenever the membership or its [`Standing`] changes.
     pub fn members_changed(&self) -> u64 {
         self.members_changed.load(Ordering::SeqCst)
     }
 
-    /// The newest state shown.
+    /// The latest published Raft status.
     pub fn raft(&self) -> Status {
         self.lock().clone()
     }
 
-    /// How far the membership in effect can be relied on, and the membership.
+    /// The current membership, and how far it can be relied on.
     pub fn membership(&self) -> (Standing, Membership) {
         let raft = self.lock();
         let leads = raft.role == RoleKind::Leader;
@@ -173,13 +173,13 @@ impl View {
         self.lock().role == RoleKind::Leader
     }
 
-    /// The leader and its client address, where known.
+    /// The leader and its client address, if known.
     pub fn leader(&self) -> Option<Leader> {
         let raft = self.lock();
         raft.leader.and_then(|id| leader_of(&raft, id))
     }
 
-    /// Who answers a stale read that may be so old; `None`: of any age.
+    /// Decides where to answer a stale read with this maximum age; `None` allows any age.
     pub fn way(&self, max_age_ms: Option<u64>) -> Way {
         if self.first_start.is_closed() {
             return Way::Elsewhere;
@@ -188,24 +188,24 @@ impl View {
         self.age.way(now, max_age_ms.map(Duration::from_millis), &self.lock())
     }
 
-    /// Whether what is new reaches this node's state, as far as it knows.
+    /// Whether new writes are reaching this node, as far as it knows.
     pub fn is_kept_up(&self) -> bool {
         let now = self.clock.now();
         self.lock().is_kept_up(now)
     }
 
-    /// How long ago the leader was last heard of; on the leader: a quorum.
+    /// The time since this node heard from the leader, or, on the leader, from a quorum.
     pub fn contact_age(&self) -> Option<Duration> {
         let now = self.clock.now();
         self.lock().leader_contact.map(|contact| now.since(contact))
     }
 
-    /// What this node knows of the entry that added it; see `PeerHello::added`.
+    /// The index of the entry that added this node, if known; see `PeerHello::added`.
     pub fn added(&self) -> Option<Index> {
         self.lock().added
     }
 
-    /// Whether all members read what that level has, as far as is known.
+    /// Whether all members support this level, as far as this node knows.
     pub fn members_reach(&self, level: u64) -> bool {
         self.levels.reach(level, &self.lock().membership)
     }

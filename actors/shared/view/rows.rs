@@ -1,4 +1,4 @@
-//! A node's state as clients are shown it.
+//! Builds the status that clients see.
 
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
@@ -14,7 +14,7 @@ use crate::shared::space::LOW_SPACE;
 use crate::shared::tls::ends_soon;
 
 impl View {
-    /// Adds how far each follower's snapshot is.
+    /// Adds the progress of each follower's snapshot.
     fn show_snapshots(&self, peers: &mut [PeerStatus]) {
         let sending = self.sending.lock().unwrap_or_else(PoisonError::into_inner);
         for peer in peers {
@@ -24,7 +24,7 @@ impl View {
         }
     }
 
-    /// The whole of `status`.
+    /// The complete answer to `status`.
     pub fn status(&self, summary: &Summary) -> client::Status {
         let mut raft = report(&self.raft(), self.clock.now());
         self.show_snapshots(&mut raft.peers);

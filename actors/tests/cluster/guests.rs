@@ -1,5 +1,6 @@
-//! Peers that are no members: let in, because who they are may be known here later than there,
-//! and bounded, because anyone who reaches the peer address can claim to be one.
+//! Peers that are not members. They are accepted, because this node's membership may be out of
+//! date. Their number is limited, because any program that reaches the peer address can pose as
+//! one.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -27,7 +28,7 @@ async fn hear(guest: &mut Guest) -> Handshake {
     }
 }
 
-/// Introduces a guest that is reached at that address; why it is refused.
+/// Connects as a guest with this address. The error is the reason for a refusal.
 async fn introduce(node: &Node, from: u64, address: &str) -> Result<Guest, String> {
     let (guest, _) = connect_async(format!("ws://{}{RAFT_PATH}", node.peer)).await.unwrap();
     shake_hands(guest, 1, from, address).await
@@ -125,7 +126,7 @@ async fn sessions_are_numbered_as_the_oldest_member_reads_it() {
     for _ in 0..2 {
         assert!(at_leader(&nodes).await.1 >= DRAWN);
     }
-    // In place of node 3 comes one that tells no level, as version 0.1.0, and is upgraded then.
+    // Node 3 returns without a level header, like version 0.1.0, and is then upgraded.
     for upgraded in [false, true] {
         let mut third = Vec::new();
         for (to, node) in (1..).zip(&nodes) {
@@ -138,13 +139,13 @@ async fn sessions_are_numbered_as_the_oldest_member_reads_it() {
             assert_eq!(answer.headers()[HEADER], LEVEL.to_string());
             third.push(shake_hands(guest, to, 3, "127.0.0.1:9").await.unwrap());
         }
-        // Its level is known once it has been let in, which it hears first.
+        // The node records the level only after it has sent its welcome.
         let told = async { while (at_leader(&nodes).await.1 >= DRAWN) != upgraded {} };
         timeout(Duration::from_secs(20), told).await.expect("its level is known");
     }
 }
 
-/// It may come back with version 0.1.0.
+/// The missing member may come back with version 0.1.0.
 #[tokio::test]
 async fn nothing_new_is_written_while_a_member_of_unknown_version_is_down() {
     let nodes = cluster_with_a_member_down();

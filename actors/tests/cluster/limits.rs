@@ -1,4 +1,4 @@
-//! What a client may make a node hold has bounds.
+//! Tests of the limits on the resources that a client can make a node use.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use super::support::{at_leader, cluster_with};
 use super::*;
 
-/// A connection that speaks HTTP byte by byte.
+/// A raw HTTP connection.
 struct Http(TcpStream);
 
 impl Http {
@@ -23,7 +23,7 @@ impl Http {
         self.0.write_all(text.as_bytes()).unwrap();
     }
 
-    /// The answer to a request, to the end of the connection.
+    /// Sends a GET and reads until the connection closes.
     fn get(address: &str, path: &str) -> String {
         let mut http = Self::connect(address);
         http.send(&format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"));
@@ -37,7 +37,7 @@ impl Http {
     }
 }
 
-/// Waits for what a node does on a thread of its own.
+/// Waits until a condition holds.
 fn soon(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(10);
     while !holds() {
@@ -79,7 +79,7 @@ async fn a_request_counts_before_its_body_is_there_and_a_list_counts_too() {
     soon("a list", || Http::get(address, "/v1/kv").starts_with("HTTP/1.1 200"));
 }
 
-/// A client that takes nothing is ended, with all that was held for it.
+/// A client that reads nothing is disconnected, and its resources are freed.
 #[tokio::test]
 async fn a_client_that_reads_nothing_loses_its_connection_and_its_place() {
     let nodes = cluster_with(1, |queues| {
@@ -93,9 +93,9 @@ async fn a_client_that_reads_nothing_loses_its_connection_and_its_place() {
     };
     stuck.send(&gets(2..66)).await;
     assert!(stuck.reply(2).await.result.is_ok());
-    // More waits by now than may, so this is what the reading task stops after.
+    // The replies now exceed the limit, so the reading task stops after this request.
     stuck.send(&gets(66..67)).await;
-    // Only with the place free.
+    // This connects only once the stuck client's slot is free.
     let mut other = Socket::connect(&nodes[0].client).await;
     assert!(other.hello(Some(0)).await.is_ok());
     let deadline = Instant::now() + Duration::from_secs(10);

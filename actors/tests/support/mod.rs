@@ -1,4 +1,4 @@
-//! Nodes in threads of this process, over a log in memory, and a client as bare as a socket.
+//! Test nodes that run in threads of this process with an in-memory log, and a minimal client.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -26,9 +26,9 @@ use tokio_tungstenite::{MaybeTlsStream, WebSocketStream};
 
 mod stores;
 
-use stores::{Forgetful, Known, Left, Memory, Platter};
+use stores::{Forgetful, KnownDisks, Left, Memory, Platter};
 
-/// What the peers share.
+/// The peers' shared secret.
 pub(crate) const SECRET: &[u8] = b"a secret of the peers";
 
 /// A node that runs until it is dropped.
@@ -68,7 +68,7 @@ pub(crate) fn cluster_with(size: u64, bounds: fn(&mut Queues)) -> Vec<Node> {
     membership
         .members
         .iter()
-        .map(|member| start(member, &membership, bounds, Known::default()))
+        .map(|member| start(member, &membership, bounds, KnownDisks::default()))
         .collect()
 }
 
@@ -76,12 +76,17 @@ pub(crate) fn cluster_with(size: u64, bounds: fn(&mut Queues)) -> Vec<Node> {
 pub(crate) fn cluster_with_a_member_down() -> Vec<Node> {
     let member = |id| Member::voter(NodeId(id), free_port(), free_port());
     let membership = Membership::of((1..=3).map(member).collect());
-    let known = || Known(BTreeMap::from([(NodeId(3), 3)]));
+    let known = || KnownDisks(BTreeMap::from([(NodeId(3), 3)]));
     let running = membership.members.iter().take(2);
     running.map(|member| start(member, &membership, |_| {}, known())).collect()
 }
 
-fn start(member: &Member, membership: &Membership, bounds: fn(&mut Queues), known: Known) -> Node {
+fn start(
+    member: &Member,
+    membership: &Membership,
+    bounds: fn(&mut Queues),
+    known: KnownDisks,
+) -> Node {
     let mut queues = Queues::default();
     bounds(&mut queues);
     let settings = Settings {
@@ -137,14 +142,14 @@ fn start(member: &Member, membership: &Membership, bounds: fn(&mut Queues), know
     }
 }
 
-/// A websocket and nothing else.
+/// A client that is only a websocket, without retries.
 pub(crate) struct Socket {
     pub(crate) inner: WebSocketStream<MaybeTlsStream<TcpStream>>,
     replies: Vec<RawReply>,
 }
 
 impl Socket {
-    /// Connects as soon as someone listens.
+    /// Connects as soon as the node listens.
     pub(crate) async fn connect(address: &str) -> Self {
         let deadline = Instant::now() + Duration::from_secs(10);
         loop {
@@ -165,7 +170,7 @@ impl Socket {
         self.inner.send(Message::Binary(out.freeze())).await.unwrap();
     }
 
-    /// The reply to that id, whenever it comes.
+    /// Waits for the reply with this id.
     pub(crate) async fn reply(&mut self, id: u64) -> RawReply {
         loop {
             if let Some(place) = self.replies.iter().position(|reply| reply.id == id) {
@@ -181,7 +186,7 @@ impl Socket {
         }
     }
 
-    /// One request and its success.
+    /// Sends one request and returns its result.
     pub(crate) async fn ask(&mut self, id: u64, op: Op) -> Result<Success, String> {
         self.send(&[(id, op.clone())]).await;
         let reply = self.reply(id).await;
@@ -189,7 +194,7 @@ impl Socket {
         decode_success(&op, &ok)
     }
 
-    /// `hello`; the session.
+    /// Sends `hello` and returns the session's number.
     pub(crate) async fn hello(&mut self, session: Option<u64>) -> Result<u64, String> {
         let hello = Hello { session, ..Hello::default() };
         match self.ask(0, Op::Hello(hello)).await? {

@@ -1,4 +1,4 @@
-//! What a node of these tests has instead of disks.
+//! In-memory replacements for a node's disk.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use quorate_core::kv::{Changes, CheckpointStore, StateMachine};
 use quorate_core::store::{Fetched, LogStore, StoreError};
 use quorate_core::types::{Entry, HardState, Index, NodeId, Position};
 
-/// A log that forgets everything at its end.
+/// A log that is kept only in memory.
 #[derive(Default)]
 pub(super) struct Memory {
     entries: Vec<Entry>,
@@ -18,12 +18,12 @@ pub(super) struct Memory {
     pub(super) disk: Arc<Platter>,
 }
 
-/// What a test sees and does of a log's disk.
+/// Lets a test observe and stall the log's syncs.
 #[derive(Default)]
 pub(crate) struct Platter {
-    /// Syncs that are done.
+    /// The number of completed syncs.
     pub(crate) syncs: AtomicU64,
-    /// While this is set no sync ends.
+    /// Syncs block while this is set.
     pub(crate) stuck: AtomicBool,
 }
 
@@ -75,7 +75,7 @@ impl LogStore for Memory {
     }
 }
 
-/// A checkpoint that nothing is read back from.
+/// A checkpoint store that discards everything.
 pub(super) struct Forgetful;
 
 impl CheckpointStore for Forgetful {
@@ -90,7 +90,7 @@ impl CheckpointStore for Forgetful {
     }
 }
 
-/// Space that a test gives and takes.
+/// Free space that the test controls.
 #[derive(Debug)]
 pub(super) struct Left(pub(super) Arc<AtomicU64>);
 
@@ -104,9 +104,9 @@ impl FreeSpace for Left {
 }
 
 #[derive(Default)]
-pub(super) struct Known(pub(super) BTreeMap<NodeId, u64>);
+pub(super) struct KnownDisks(pub(super) BTreeMap<NodeId, u64>);
 
-impl Incarnations for Known {
+impl Incarnations for KnownDisks {
     fn known(&self, node: NodeId, _: Index) -> Option<u64> {
         self.0.get(&node).copied()
     }

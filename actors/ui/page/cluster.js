@@ -1,6 +1,7 @@
-// The present: the ring, each node's log, and what happened last.
+// The Cluster view: the ring, each node's log, and the latest events.
 
 import { clock, colour, counted, element } from "./draw.js";
+import { effectOf } from "./events.js";
 import { drawRing, messagesOf } from "./ring.js";
 
 /** @typedef {import("./main.js").Scene} Scene */
@@ -9,29 +10,44 @@ import { drawRing, messagesOf } from "./ring.js";
 const CELLS = 14;
 
 /**
- * Each node as of the leader's portrait: others were drawn a little earlier or later, and would seem to lag or lead.
- * @param {Scene} scene @returns {[number, Member][]}
+ * Returns each node as the leader's report describes it. The nodes report at slightly different
+ * times, so by their own reports they would seem to be behind or ahead.
+ * @param {Scene} scene
+ * @returns {[number, Member][]}
  */
 export function together(scene) {
-  const nodes = Object.entries(scene.nodes).map(([id, node]) => /** @type {[number, Member]} */ ([Number(id), node]));
+  const nodes = Object.entries(scene.nodes).map(
+    ([id, node]) => /** @type {[number, Member]} */ ([Number(id), node]),
+  );
   const leader = nodes.find(([, node]) => node.role === "leader" && !node.away)?.[1];
   if (!leader) return nodes;
   const { last = 0, terms = [], commit } = leader;
   return nodes.map(([id, node]) => {
     const [match, state] = leader.peers?.[id] ?? [];
-    // Only who follows without a conflict has what the leader has.
+    // A follower's log matches the leader's only while replication runs without conflict.
     if (node.away || match === undefined || state !== "replicate") return [id, node];
-    return [id, { ...node, last: match, commit, terms: terms.slice(0, Math.max(0, terms.length - (last - match))) }];
+    return [
+      id,
+      {
+        ...node,
+        last: match,
+        commit,
+        terms: terms.slice(0, Math.max(0, terms.length - (last - match))),
+      },
+    ];
   });
 }
 
 /** How far a node is behind, in words. @param {Member} node @param {number} last */
 export function lag(node, last) {
   if (node.away) return "does not answer";
-  if (node.receiving !== null && node.receiving !== undefined) return `gets a snapshot, ${node.receiving}%`;
+  if (node.receiving !== null && node.receiving !== undefined)
+    return `receiving a snapshot, ${node.receiving}%`;
   const behind = last - (node.last ?? 0);
   if (node.role === "leader") return `commit ${counted(node.commit ?? 0)}`;
-  return behind <= 0 ? "level" : `${counted(behind)} ${behind === 1 ? "entry" : "entries"} behind`;
+  return behind <= 0
+    ? "up to date"
+    : `${counted(behind)} ${behind === 1 ? "entry" : "entries"} behind`;
 }
 
 /** @param {Scene} scene */
@@ -45,21 +61,46 @@ function ring(scene) {
     term: node.term ?? 0,
     gone: Boolean(node.away),
     timer: 1 - (node.heard ?? 0) / Math.max(1, scene.timeout),
-    notes: node === leader ? [`term ${node.term}`, `${counted(scene.rates.writes)} entries a second`] : [lag(node, last)],
+    notes:
+      node === leader
+        ? [`term ${node.term}`, `${counted(scene.rates.writes)} entries a second`]
+        : [lag(node, last)],
   }));
-  const links = nodes.flatMap((from) => nodes.filter((to) => to.id > from.id).map((to) => {
-    const [head, other] = to === leader ? [to, from] : [from, to];
-    const flows = head === leader;
-    const cut = flows && (Boolean(other.away) || leader?.peers?.[other.id]?.[2] === false);
-    return { from: head.id, to: other.id, flow: flows && !cut ? scene.rates.writes : 0, cut, faint: !flows, note: trip(scene, head, other) };
-  }));
-  const messages = scene.newest.flatMap(([, node, what, , , other]) => (
-    messagesOf({ what, nodes: [node], other }, members.filter((member) => !member.gone).map((member) => member.id))));
-  const label = leader ? `${nodes.length} nodes; n${leader.id} leads in term ${leader.term}` : `${nodes.length} nodes, and no leader`;
+  const links = nodes.flatMap((from) =>
+    nodes
+      .filter((to) => to.id > from.id)
+      .map((to) => {
+        const [head, other] = to === leader ? [to, from] : [from, to];
+        const flows = head === leader;
+        const cut = flows && (Boolean(other.away) || leader?.peers?.[other.id]?.[2] === false);
+        return {
+          from: head.id,
+          to: other.id,
+          flow: flows && !cut ? scene.rates.writes : 0,
+          cut,
+          faint: !flows,
+          note: trip(scene, head, other),
+        };
+      }),
+  );
+  const messages = scene.newest.flatMap(([, node, what, , , other]) =>
+    messagesOf(
+      { what, nodes: [node], other },
+      members.filter((member) => !member.gone).map((member) => member.id),
+    ),
+  );
+  const label = leader
+    ? `${nodes.length} nodes; n${leader.id} leads in term ${leader.term}`
+    : `${nodes.length} nodes, and no leader`;
   return drawRing({ label, nodes: members, links, messages, answers: scene.proof !== undefined });
 }
 
-/** How long a question and its answer take, where this page has asked. @param {Scene} scene @param {Member & {id: number}} a @param {Member & {id: number}} b */
+/**
+ * The round-trip time of a link, if one end is the node that this page is connected to.
+ * @param {Scene} scene
+ * @param {Member & {id: number}} a
+ * @param {Member & {id: number}} b
+ */
 function trip(scene, a, b) {
   const other = a.id === scene.here ? b : b.id === scene.here ? a : undefined;
   return other?.trip && !other.away ? `${(other.trip / 1000).toFixed(1)} ms` : "";
@@ -75,7 +116,11 @@ function cells(node, newest) {
     if (term === undefined) return element("b", { class: "cell none" }, "\u00a0");
     const open = index > (node.commit ?? 0);
     const title = `entry ${index}, term ${term}${open ? ", not committed yet" : ""}`;
-    return element("b", { class: `cell ${colour(term)} ${open ? "open" : ""}`, title }, String(term));
+    return element(
+      "b",
+      { class: `cell ${colour(term)} ${open ? "open" : ""}`, title },
+      String(term),
+    );
   });
 }
 
@@ -83,19 +128,36 @@ function cells(node, newest) {
 function logs(scene) {
   const nodes = together(scene);
   const newest = Math.max(0, ...nodes.map(([, node]) => node.last ?? 0));
-  const rows = nodes.map(([id, node]) => element("tr", {},
-    element("th", { scope: "row" }, `n${id}`, ...(node.role === "leader" && !node.away ? [element("i", {}, "leader")] : [])),
-    element("td", { class: "cells" }, ...cells(node, newest)),
-    element("td", { class: "lag" }, lag(node, newest))));
+  const rows = nodes.map(([id, node]) =>
+    element(
+      "tr",
+      {},
+      element(
+        "th",
+        { scope: "row" },
+        `n${id}`,
+        ...(node.role === "leader" && !node.away ? [element("i", {}, "leader")] : []),
+      ),
+      element("td", { class: "cells" }, ...cells(node, newest)),
+      element("td", { class: "lag" }, lag(node, newest)),
+    ),
+  );
   return element("table", { class: "logs" }, ...rows);
 }
 
 /** @param {Scene["events"]} events */
 function eventList(events) {
-  const rows = events.map(([at, , what, term, text]) => element("li", {},
-    element("time", {}, clock(at)),
-    ...(term ? [element("b", { class: `chip ${colour(term)}`, title: `term ${term}` }, String(term))] : []),
-    element("span", { class: what === "leads" || what === "serves" ? "main" : "" }, text)));
+  const rows = events.map(([at, , what, term, text]) =>
+    element(
+      "li",
+      {},
+      element("time", {}, clock(at)),
+      ...(term
+        ? [element("b", { class: `chip ${colour(term)}`, title: `term ${term}` }, String(term))]
+        : []),
+      element("span", { class: effectOf(what).isMajor ? "main" : "" }, text),
+    ),
+  );
   return element("ol", { class: "events" }, ...rows);
 }
 
@@ -107,12 +169,22 @@ export function drawEvents(scene) {
 
 /** @param {Scene} scene */
 export function drawCluster(scene) {
-  return element("div", { class: "two" },
+  return element(
+    "div",
+    { class: "two" },
     element("section", { class: "ring" }, ring(scene)),
-    element("section", { class: "scrolls" },
+    element(
+      "section",
+      { class: "scrolls" },
       element("h2", {}, "Logs", element("small", {}, "newest entries, a colour for each term")),
       logs(scene),
       element("h2", {}, "Events"),
       eventList(scene.events.slice(0, 6)),
-      element("a", { class: "button first replay", href: "#film" }, "▶ Replay the last failover, slowly")));
+      element(
+        "a",
+        { class: "button first replay", href: "#film" },
+        "▶ Replay the last failover, slowly",
+      ),
+    ),
+  );
 }

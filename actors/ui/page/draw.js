@@ -1,4 +1,4 @@
-// Makes elements. What users have written is only ever text: no string becomes markup anywhere.
+// Creates DOM elements. User data is always inserted as text, never as markup.
 
 /** @typedef {string | number | boolean | null | undefined | ((event: any) => void)} Attribute */
 /** @typedef {Record<string, Attribute>} Attributes */
@@ -21,7 +21,7 @@ function fill(made, attributes, children) {
 }
 
 /**
- * An element of the page; functions among the attributes listen.
+ * Creates an HTML element. Attributes that are functions become event listeners.
  * @param {string} tag
  * @param {Attributes} [attributes]
  * @param {...(Node | string)} children
@@ -34,7 +34,7 @@ export function element(tag, attributes = {}, ...children) {
 }
 
 /**
- * An element of a drawing.
+ * Creates an SVG element.
  * @param {string} tag
  * @param {Attributes} [attributes]
  * @param {...(Node | string)} children
@@ -47,8 +47,8 @@ export function shape(tag, attributes = {}, ...children) {
 }
 
 /**
- * Makes what is there like what was drawn anew, and leaves alone what is the same: so the focus, a selection, a click
- * and movement outlive each change.
+ * Updates `there` to match `drawn`. Unchanged elements are kept, so the focus, selections, clicks
+ * and animations survive a redraw.
  * @param {ChildNode} there
  * @param {ChildNode} drawn
  */
@@ -62,13 +62,14 @@ export function morph(there, drawn) {
     return;
   }
   for (const { name } of [...there.attributes]) {
-    // Whoever looks has opened it.
+    // The user sets `open`, by expanding a section.
     if (!drawn.hasAttribute(name) && name !== "open") there.removeAttribute(name);
   }
   for (const { name, value } of drawn.attributes) {
     if (there.getAttribute(name) !== value) there.setAttribute(name, value);
   }
-  const [old, fresh] = [[...there.childNodes], [...drawn.childNodes]];
+  const old = [...there.childNodes];
+  const fresh = [...drawn.childNodes];
   fresh.forEach((child, place) => {
     if (old[place]) morph(old[place], child);
     else there.append(child);
@@ -99,9 +100,15 @@ export function curve(name, unit, values) {
   });
   const last = values.at(-1) ?? 0;
   const shown = last < 10 ? last.toFixed(1).replace(".0", "") : counted(Math.round(last));
-  return element("figure", {},
+  return element(
+    "figure",
+    {},
     element("figcaption", {}, name, element("b", {}, shown), unit),
-    shape("svg", { viewBox: "0 0 120 36", preserveAspectRatio: "none", "aria-hidden": "true" },
+    shape(
+      "svg",
+      { viewBox: "0 0 120 36", preserveAspectRatio: "none", "aria-hidden": "true" },
       shape("polyline", { class: "area", points: `0,36 ${points.join(" ")} 120,36` }),
-      shape("polyline", { class: "curve", points: points.join(" ") })));
+      shape("polyline", { class: "curve", points: points.join(" ") }),
+    ),
+  );
 }

@@ -1,4 +1,4 @@
-// Keys page by page: one after the other, or as a tree, where all that is behind the next slash is one row.
+// Lists keys page by page, either flat or as a tree whose folders end at a slash.
 
 import { after, asBytes, Entry, prefixEnd } from "./client/wire.js";
 
@@ -10,24 +10,29 @@ import { after, asBytes, Entry, prefixEnd } from "./client/wire.js";
 const PAGE = 100;
 const SLASH = 47;
 
-/** What a key is in, behind a prefix; empty for nothing. @param {Uint8Array} key @param {number} prefix its length */
+/**
+ * The key's first folder after the prefix; empty if it has none.
+ * @param {Uint8Array} key
+ * @param {number} prefix its length
+ */
 const folderOf = (key, prefix) => key.slice(0, key.indexOf(SLASH, prefix) + 1);
 
 /**
- * The next rows, from a key on, and where the page behind them begins: nowhere where there is none.
+ * Returns the rows from `start` on, and the start of the next page if there is one.
  * @param {Client} db
  * @param {string} prefix
  * @param {Uint8Array} start
  * @param {boolean} isTree
  */
 export async function nextPage(db, prefix, start, isTree) {
-  const [head, end] = [asBytes(prefix), prefixEnd(asBytes(prefix))];
+  const head = asBytes(prefix);
+  const end = prefixEnd(asBytes(prefix));
   /** @type {Row[]} */
   const rows = [];
   /** @type {Uint8Array | undefined} */
   let next = start;
   while (next && rows.length < PAGE) {
-    // What this node has is enough to look at, and is there without a leader.
+    // A stale read is good enough for browsing, and works without a leader.
     const page = await db.call("range", { start: next, end, limit: PAGE, consistency: "stale" });
     /** @type {Uint8Array | undefined} */
     let skipped;

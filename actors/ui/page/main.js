@@ -1,4 +1,4 @@
-// The page: keeps the scene up to date, and draws the view that the address names.
+// The entry point: keeps the cluster's state up to date, and draws the view that the URL names.
 
 import { drawCluster, drawEvents } from "./cluster.js";
 import { curve, element, morph } from "./draw.js";
@@ -6,84 +6,114 @@ import { endFilm, showFilm } from "./film.js";
 import { Keys } from "./keys.js";
 import { Nodes } from "./nodes.js";
 import { Play } from "./play.js";
-import { tell } from "./told.js";
+import { notify } from "./notice.js";
 import { drawHeld, drawMembers, drawMetrics } from "./tables.js";
 
 /**
- * @typedef {{away?: string | null, role?: string, term?: number, leader?: number | null, commit?: number, applied?: number,
- *   last?: number, terms?: number[], heard?: number | null, receiving?: number | null, trip?: number, revision?: number,
- *   keys?: number, sessions?: number, watches?: number, connections?: number, memory?: number, cpu?: number,
- *   write?: [number, number] | null, sync?: [number, number] | null,
- *   state?: number, log?: number, free?: number, version?: string, alarms?: string[],
- *   peers?: Record<string, [number, string, boolean]>}} Member what is known of a node
+ * @typedef {{away?: string | null, role?: string, term?: number, leader?: number | null,
+ *   commit?: number, applied?: number, last?: number, terms?: number[], heard?: number | null,
+ *   receiving?: number | null, trip?: number, revision?: number, keys?: number, sessions?: number,
+ *   watches?: number, connections?: number, memory?: number, cpu?: number, write?: [number, number]
+ *   | null, sync?: [number, number] | null, state?: number, log?: number, free?: number,
+ *   version?: string, alarms?: string[], peers?: Record<string, [number, string, boolean]>}} Member
+ *   a node's latest state
  * @typedef {{id: number, role: string, client: string, peer: string}} MemberRow
- * @typedef {[number, number, string, number, string, number]} EventRow time, node, what, term, sentence, other node
- * @typedef {{cluster: string, here: number, timeout: number, members: MemberRow[], nodes: Record<string, Member>,
- *   health?: [word: string, kind: string, sentence: string],
- *   proof?: string, events: EventRow[], newest: EventRow[], rates: {writes: number}}} Scene
+ * @typedef {[number, number, string, number, string, number]} EventRow time, node, what, term,
+ *   sentence, other node
+ * @typedef {{cluster: string, here: number, timeout: number, members: MemberRow[],
+ *   nodes: Record<string, Member>, health?: [word: string, kind: string, sentence: string],
+ *   proof?: string, holds?: boolean, events: EventRow[], newest: EventRow[],
+ *   rates: {writes: number}}} Scene
  */
 
 /** @type {Scene} */
-const scene = { cluster: "", here: 0, timeout: 500, members: [], nodes: {}, events: [], newest: [], rates: { writes: 0 } };
-/** A minute of each. @type {Record<string, number[]>} */
+const scene = {
+  cluster: "",
+  here: 0,
+  timeout: 500,
+  members: [],
+  nodes: {},
+  events: [],
+  newest: [],
+  rates: { writes: 0 },
+};
+/** The last minute of each curve. @type {Record<string, number[]>} */
 const past = { writes: [], wait: [], sync: [], memory: [] };
-/** So many events are kept. */
+/** The most events that are kept. */
 const EVENTS = 1000;
-/** For so long an event is drawn as it happens. */
+/** How long a new event is shown on the ring, in milliseconds. */
 const MOMENT = 1500;
 
 /** @param {string} id */
 const part = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 const view = part("view");
 
-const leader = () => Object.entries(scene.nodes).find(([, node]) => node.role === "leader" && !node.away);
+const leader = () =>
+  Object.entries(scene.nodes).find(([, node]) => node.role === "leader" && !node.away);
 
 const nodes = new Nodes({
   clients: () => scene.members.map((member) => member.client),
   leader: () => scene.members.find((member) => member.id === Number(leader()?.[0]))?.client,
-  heard,
-  refused: (why) => {
-    if (why.code === "unauthenticated" || why.code === "permission_denied") askForToken(why.message);
-    else say("not shown", "bad", why.message);
+  onUpdate,
+  onRefusal: (why) => {
+    if (why.code === "unauthenticated" || why.code === "permission_denied")
+      askForToken(why.message);
+    else showHealth("not shown", "bad", why.message);
   },
-  lost: () => {
+  onDisconnect: () => {
     document.body.classList.add("old");
-    say("not connected", "bad", `n${scene.here || "?"} does not answer: looking for another node`);
+    showHealth(
+      "not connected",
+      "bad",
+      `n${scene.here || "?"} does not answer: looking for another node`,
+    );
   },
 });
 const keys = new Keys(scene, nodes);
 const play = new Play(part("play"), scene, nodes);
 
-/** Takes changes in; null takes something out. @param {Record<string, any>} known @param {Record<string, any>} changes */
+/**
+ * Merges changes into the known state. Null deletes a field.
+ * @param {Record<string, any>} known
+ * @param {Record<string, any>} changes
+ */
 function merge(known, changes) {
   for (const [name, value] of Object.entries(changes)) {
     const old = known[name];
     if (value === null) delete known[name];
-    else if (typeof value === "object" && !Array.isArray(value) && typeof old === "object" && old !== null) merge(old, value);
+    else if (
+      typeof value === "object" &&
+      !Array.isArray(value) &&
+      typeof old === "object" &&
+      old !== null
+    )
+      merge(old, value);
     else known[name] = value;
   }
 }
 
-/** When this node was first heard. */
+/** When the first update from the current node arrived. */
 let since = 0;
 
-/** @param {any} told @param {boolean} isFirst */
-function heard({ events = [], ...changes }, isFirst) {
+/** @param {any} update @param {boolean} isFirst */
+function onUpdate({ events = [], ...changes }, isFirst) {
   document.body.classList.remove("old");
   if (isFirst) Object.assign(scene, { nodes: {}, events: [], health: undefined });
   merge(scene, changes);
   scene.events = [...events.toReversed(), ...scene.events].slice(0, EVENTS);
   if (isFirst) since = performance.now();
-  // What the other nodes tell first has been for long.
+  // The first updates carry old events, which must not be shown as new.
   if (performance.now() - since > MOMENT && events.length > 0) {
     scene.newest = [...scene.newest, ...events];
-    setTimeout(() => { scene.newest = scene.newest.slice(events.length); }, MOMENT);
+    setTimeout(() => {
+      scene.newest = scene.newest.slice(events.length);
+    }, MOMENT);
   }
   draw();
 }
 
 /** @param {string} word @param {string} kind @param {string} sentence */
-function say(word, kind, sentence) {
+function showHealth(word, kind, sentence) {
   const pill = part("health");
   if (pill.textContent !== word) pill.textContent = word;
   pill.className = `pill ${kind}`;
@@ -92,13 +122,27 @@ function say(word, kind, sentence) {
 
 const current = () => location.hash.slice(1) || "cluster";
 
-/** The views that are drawn from the scene alone. @type {Record<string, (scene: Scene) => Element>} */
-const DRAWN = { cluster: drawCluster, members: drawMembers, metrics: drawMetrics, events: drawEvents };
+/**
+ * The views that are drawn from the scene alone.
+ * @type {Record<string, (scene: Scene) => Element>}
+ */
+const DRAWN = {
+  cluster: drawCluster,
+  members: drawMembers,
+  metrics: drawMetrics,
+  events: drawEvents,
+};
 
 function draw() {
   part("name").textContent = scene.cluster;
   document.title = `${scene.cluster} – Quorate`;
-  say(...scene.health ?? ["unknown", "warn", `n${scene.here} runs an older version: open its own page`]);
+  showHealth(
+    ...(scene.health ?? [
+      "unknown",
+      "warn",
+      `n${scene.here} runs an older version: open its own page`,
+    ]),
+  );
   play.update();
   const name = current();
   if (DRAWN[name]) put(name, DRAWN[name](scene));
@@ -136,22 +180,31 @@ function route() {
   else if (scene.cluster) draw();
 }
 
-/** Once a second: how much is written, and how long that takes. */
+/** Samples throughput and latency once a second, and draws the curves. */
 function measure() {
   if (document.body.classList.contains("old")) return;
   if (current() === "held") showHeld();
   const [id, node] = leader() ?? ["", {}];
   const { id: same, applied = 0, at = 0 } = measure.before;
-  const rate = same === id ? ((node.applied ?? 0) - applied) / ((performance.now() - at) / 1000) : 0;
+  const rate =
+    same === id ? ((node.applied ?? 0) - applied) / ((performance.now() - at) / 1000) : 0;
   measure.before = { id, applied: node.applied ?? 0, at: performance.now() };
   scene.rates.writes = Math.round(Math.max(0, rate));
   const now = {
-    writes: scene.rates.writes, wait: (node.write?.[1] ?? 0) / 1000, sync: (node.sync?.[0] ?? 0) / 1000, memory: node.memory ?? 0,
+    writes: scene.rates.writes,
+    wait: (node.write?.[1] ?? 0) / 1000,
+    sync: (node.sync?.[0] ?? 0) / 1000,
+    memory: node.memory ?? 0,
   };
   for (const [name, value] of Object.entries(now)) past[name] = [...past[name].slice(-59), value];
-  const curves = element("div", { class: "sparks" },
-    curve("entries", "a second", past.writes), curve("99 of 100 writes within", "ms", past.wait),
-    curve("a sync takes", "ms", past.sync), curve("memory of the leader", "MiB", past.memory));
+  const curves = element(
+    "div",
+    { class: "sparks" },
+    curve("entries", "a second", past.writes),
+    curve("99 of 100 writes within", "ms", past.wait),
+    curve("a sync takes", "ms", past.sync),
+    curve("memory of the leader", "MiB", past.memory),
+  );
   const there = part("foot").firstElementChild;
   if (there) morph(there, curves);
   else part("foot").append(curves);
@@ -162,19 +215,24 @@ measure.before = { id: "", applied: 0, at: 0 };
 function askForToken(why) {
   const dialog = /** @type {HTMLDialogElement} */ (part("ask"));
   part("why").textContent = why;
-  dialog.onclose = () => nodes.show(/** @type {HTMLInputElement} */ (part("token")).value.trim());
+  dialog.onclose = () =>
+    nodes.setToken(/** @type {HTMLInputElement} */ (part("token")).value.trim());
   if (!dialog.open) dialog.showModal();
 }
 
-/** What an operator does, as a button says it. */
+/** Runs the operator action of a clicked button. */
 view.addEventListener("click", async (event) => {
   const button = /** @type {Element} */ (event.target).closest("[data-operate]");
   if (!(button instanceof HTMLElement)) return;
   try {
-    await nodes.json("/ui/operate", { method: "POST", body: button.dataset.operate, ofLeader: true });
-    tell(`Done: ${button.textContent}.`);
+    await nodes.json("/ui/operate", {
+      method: "POST",
+      body: button.dataset.operate,
+      toLeader: true,
+    });
+    notify(`Done: ${button.textContent}.`);
   } catch (error) {
-    tell(String(/** @type {Error} */ (error).message), true);
+    notify(String(/** @type {Error} */ (error).message), "bad");
   }
 });
 

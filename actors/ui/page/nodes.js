@@ -1,41 +1,42 @@
-// The way to the cluster: a websocket to one node, and to the next one where it ends; and requests over HTTP.
+// The connection to the cluster: HTTP requests, and a websocket that fails over between nodes.
 
 /**
  * @typedef {{code: string, message: string}} Failure
- * @typedef {{
- *   clients: () => string[],
- *   leader: () => string | undefined,
- *   heard: (told: any, isFirst: boolean) => void,
- *   refused: (why: Failure) => void,
- *   lost: () => void,
- * }} Page what the page knows of the cluster, and what it wants to hear
+ * @typedef {{ clients: () => string[], leader: () => string | undefined, onUpdate: (body: any,
+ *   isFirst: boolean) => void, onRefusal: (why: Failure) => void, onDisconnect: () => void, }} Page
+ *   the addresses that the page knows, and its callbacks
  */
 
-/** A node that says nothing for so long is left for another one. It speaks once a second at least. */
+/** How long a node may be silent before the page tries another. Nodes send once a second. */
 const SILENCE = 2500;
-/** Between two nodes that do not answer. */
+/** The pause before the next node is tried. */
 const PAUSE = 250;
+
+/** A request got no answer, so it may or may not have been executed. */
+export class NoAnswer extends Error {}
 
 export class Nodes {
   /** @param {Page} page */
   constructor(page) {
     this.page = page;
-    /** Where the page came from: a proxy may have put a path before it. */
-    this.home = location.host + location.pathname.replace(/\/ui\/.*$/, "");
-    /** The node that the page looks through. */
-    this.host = this.home;
+    /** The address that served the page, including a proxy's path prefix. */
+    this.firstHost = location.host + location.pathname.replace(/\/ui\/.*$/, "");
+    /** The node that the page is connected to. */
+    this.host = this.firstHost;
     this.token = sessionStorage.getItem("token");
   }
 
   /** @param {string} token */
-  show(token) {
+  setToken(token) {
     this.token = token;
     sessionStorage.setItem("token", token);
     this.connect();
   }
 
   connect() {
-    const socket = new WebSocket(`${location.protocol.replace("http", "ws")}//${this.host}/ui/live`);
+    const socket = new WebSocket(
+      `${location.protocol.replace("http", "ws")}//${this.host}/ui/live`,
+    );
     let isFirst = true;
     let watch = setTimeout(() => leave(), SILENCE);
     const end = () => {
@@ -45,54 +46,61 @@ export class Nodes {
     };
     const leave = () => {
       end();
-      this.page.lost();
-      setTimeout(() => this.moveOn(), PAUSE);
+      this.page.onDisconnect();
+      setTimeout(() => this.connectToNext(), PAUSE);
     };
     socket.onopen = () => socket.send(JSON.stringify({ token: this.token || undefined }));
     socket.onclose = leave;
     socket.onmessage = ({ data }) => {
       clearTimeout(watch);
       watch = setTimeout(leave, SILENCE);
-      const told = JSON.parse(data);
-      if (told.refused) {
-        const wants = ["unauthenticated", "permission_denied"].includes(told.refused.code);
-        if (wants) end();
-        return this.page.refused(told.refused);
+      const body = JSON.parse(data);
+      if (body.refused) {
+        const needsToken = ["unauthenticated", "permission_denied"].includes(body.refused.code);
+        if (needsToken) end();
+        return this.page.onRefusal(body.refused);
       }
-      this.page.heard(told, isFirst);
+      this.page.onUpdate(body, isFirst);
       isFirst = false;
     };
   }
 
-  /** Goes on at the next node. */
-  moveOn() {
-    const hosts = [...new Set([this.home, ...this.page.clients()])];
+  /** Connects to the next member in turn. */
+  connectToNext() {
+    const hosts = [...new Set([this.firstHost, ...this.page.clients()])];
     this.host = hosts[(hosts.indexOf(this.host) + 1) % hosts.length];
     this.connect();
   }
 
   /**
-   * Asks the node that is looked through, or the leader.
+   * Sends an HTTP request to the connected node, or to the leader.
    * @param {string} path
-   * @param {RequestInit & {ofLeader?: boolean}} [wanted]
+   * @param {RequestInit & {toLeader?: boolean}} [request]
    * @returns {Promise<Response>}
    */
-  async ask(path, { ofLeader = false, ...wanted } = {}) {
-    const host = ofLeader ? this.page.leader() : this.host;
+  async ask(path, { toLeader = false, ...request } = {}) {
+    const host = toLeader ? this.page.leader() : this.host;
     if (!host) throw new Error("There is no leader: nothing can be written now.");
     const headers = this.token ? { authorization: `Bearer ${this.token}` } : undefined;
     try {
-      return await fetch(`${location.protocol}//${host}${path}`, { headers, signal: AbortSignal.timeout(15_000), ...wanted });
+      return await fetch(`${location.protocol}//${host}${path}`, {
+        headers,
+        signal: AbortSignal.timeout(15_000),
+        ...request,
+      });
     } catch {
-      throw new Error(`${host} does not answer this browser.`);
+      throw new NoAnswer(`${host} does not answer this browser.`);
     }
   }
 
-  /** The answer's JSON; its message is thrown where it is none of success. @param {Parameters<Nodes["ask"]>} wanted */
-  async json(...wanted) {
-    const answer = await this.ask(...wanted);
-    const told = await answer.json();
-    if (!answer.ok) throw new Error(told.message);
-    return told;
+  /**
+   * Returns the response's JSON. Throws its message if the request failed.
+   * @param {Parameters<Nodes["ask"]>} request
+   */
+  async json(...request) {
+    const answer = await this.ask(...request);
+    const body = await answer.json();
+    if (!answer.ok) throw new Error(body.message);
+    return body;
   }
 }

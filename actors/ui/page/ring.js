@@ -1,25 +1,31 @@
-// The nodes on a ring, with what goes between them. The same drawing serves the present and the film.
+// Draws the nodes on a ring, with their links and messages, for the live view and the replay.
 
 import { colour, shape } from "./draw.js";
+import { effectOf } from "./events.js";
 
 /**
- * @typedef {{id: number, role: string, term: number, gone?: boolean, notes?: string[], timer?: number}} Placed
- * @typedef {{from: number, to: number, cut?: boolean, faint?: boolean, flow?: number, note?: string}} Link
+ * @typedef {{id: number, role: string, term: number, gone?: boolean, notes?: string[],
+ *   timer?: number}} Placed
+ * @typedef {{from: number, to: number, cut?: boolean, faint?: boolean, flow?: number,
+ *   note?: string}} Link
  * @typedef {{from: number, to: number, kind: string}} Message
- * @typedef {{label: string, nodes: Placed[], links: Link[], messages?: Message[], answers?: boolean}} Ring `answers`:
- *   whether something happens when a node or a link is clicked
+ * @typedef {{label: string, nodes: Placed[], links: Link[], messages?: Message[],
+ *   answers?: boolean}} Ring `answers`: whether something happens when a node or a link is clicked
  * @typedef {{x: number, y: number}} Point
  */
 
 const MIDDLE = { x: 380, y: 300 };
 
-/** What an event says to others. @type {Record<string, string>} */
-const SIGNS = { asks: "ask", campaigns: "ask", "would vote": "yes", votes: "yes", "would not vote": "no", "no vote": "no" };
-
-/** What goes between nodes with an event. @param {{what: string, nodes: number[], other: number}} event @param {number[]} all @returns {Message[]} */
+/**
+ * The messages to draw for an event.
+ * @param {{what: string, nodes: number[], other: number}} event
+ * @param {number[]} all
+ * @returns {Message[]}
+ */
 export function messagesOf({ what, nodes, other }, all) {
-  const kind = SIGNS[what];
-  if (kind === "ask") return all.filter((to) => !nodes.includes(to)).map((to) => ({ from: nodes[0], to, kind }));
+  const kind = effectOf(what).sign;
+  if (kind === "ask")
+    return all.filter((to) => !nodes.includes(to)).map((to) => ({ from: nodes[0], to, kind }));
   return kind ? nodes.map((from) => ({ from, to: other, kind })) : [];
 }
 
@@ -29,22 +35,35 @@ function position(place, count) {
   return { x: MIDDLE.x + 250 * Math.cos(angle), y: MIDDLE.y + 205 * Math.sin(angle) };
 }
 
-/** The part of a circle that is left of a timer. @param {Point} at @param {number} left */
+/** The arc that shows a timer's remaining time. @param {Point} at @param {number} left */
 function arc({ x, y }, left) {
   const angle = Math.min(0.98, Math.max(0.02, left)) * 2 * Math.PI;
-  const [endX, endY] = [x + 49 * Math.sin(angle), y - 49 * Math.cos(angle)];
-  return `M${x},${y - 49} A49,49 0 ${angle > Math.PI ? 1 : 0} 1 ${endX.toFixed(1)},${endY.toFixed(1)}`;
+  const endX = (x + 49 * Math.sin(angle)).toFixed(1);
+  const endY = (y - 49 * Math.cos(angle)).toFixed(1);
+  return `M${x},${y - 49} A49,49 0 ${angle > Math.PI ? 1 : 0} 1 ${endX},${endY}`;
 }
 
-/** What a node looks like, without words. @param {Placed} node @param {Point} at @param {boolean} leads */
+/**
+ * Draws a node's shape, without its labels.
+ * @param {Placed} node
+ * @param {Point} at
+ * @param {boolean} leads
+ */
 function drawBody(node, { x, y }, leads) {
-  // A voter is round, a learner has corners, a leader has a crown: colour alone tells nothing.
-  const body = node.role === "learner"
-    ? shape("rect", { class: "body", x: x - 36, y: y - 36, width: 72, height: 72, rx: 12 })
-    : shape("circle", { class: "body", cx: x, cy: y, r: leads ? 48 : 42 });
+  // Voters are round, learners square, and the leader has a crown, so roles do not rely on colour.
+  const body =
+    node.role === "learner"
+      ? shape("rect", { class: "body", x: x - 36, y: y - 36, width: 72, height: 72, rx: 12 })
+      : shape("circle", { class: "body", cx: x, cy: y, r: leads ? 48 : 42 });
   if (leads) {
-    return [shape("circle", { class: "halo", cx: x, cy: y, r: 58 }), body,
-      shape("path", { class: "crown", d: `M${x - 13},${y - 18} l0,-13 7,6 6,-10 6,10 7,-6 0,13 z` })];
+    return [
+      shape("circle", { class: "halo", cx: x, cy: y, r: 58 }),
+      body,
+      shape("path", {
+        class: "crown",
+        d: `M${x - 13},${y - 18} l0,-13 7,6 6,-10 6,10 7,-6 0,13 z`,
+      }),
+    ];
   }
   const track = shape("circle", { class: "track", cx: x, cy: y, r: 49 });
   if (node.gone || node.timer === undefined) return [track, body];
@@ -59,31 +78,50 @@ function roleOf(node) {
 
 /** @param {Placed} node @param {Point} at @param {boolean} answers */
 function drawNode(node, at, answers) {
-  const [leads, role] = [node.role === "leader" && !node.gone, roleOf(node)];
-  const kind = `${node.gone ? "gone" : ""} ${node.role.endsWith("candidate") ? "asks" : ""} ${colour(node.term)}`;
-  const button = answers ? { "data-node": node.id, role: "button", tabindex: 0, "aria-label": `n${node.id}, ${role}` } : {};
-  const notes = (node.notes ?? []).map((note, line) => shape("text", { class: "note", x: at.x, y: at.y + 76 + 18 * line }, note));
-  return shape("g", { class: kind, ...button }, ...drawBody(node, at, leads),
+  const leads = node.role === "leader" && !node.gone;
+  const role = roleOf(node);
+  const asks = node.role.endsWith("candidate") ? "asks" : "";
+  const kind = `${node.gone ? "gone" : ""} ${asks} ${colour(node.term)}`;
+  const button = answers
+    ? { "data-node": node.id, role: "button", tabindex: 0, "aria-label": `n${node.id}, ${role}` }
+    : {};
+  const notes = (node.notes ?? []).map((note, line) =>
+    shape("text", { class: "note", x: at.x, y: at.y + 76 + 18 * line }, note),
+  );
+  return shape(
+    "g",
+    { class: kind, ...button },
+    ...drawBody(node, at, leads),
     shape("text", { class: "name", x: at.x, y: at.y + (leads ? 8 : 2) }, `n${node.id}`),
-    shape("text", { class: "role", x: at.x, y: at.y + (leads ? 24 : 18) }, role), ...notes);
+    shape("text", { class: "role", x: at.x, y: at.y + (leads ? 24 : 18) }, role),
+    ...notes,
+  );
 }
 
 /** @param {Link} link @param {Point} a @param {Point} b @param {boolean} answers */
 function drawLink(link, a, b, answers) {
   const length = Math.hypot(b.x - a.x, b.y - a.y);
-  const [dx, dy] = [(b.x - a.x) / length, (b.y - a.y) / length];
+  const dx = (b.x - a.x) / length;
+  const dy = (b.y - a.y) / length;
   const ends = { x1: a.x + 62 * dx, y1: a.y + 62 * dy, x2: b.x - 56 * dx, y2: b.y - 56 * dy };
   const kind = `link ${link.cut ? "cut" : ""} ${link.faint ? "faint" : ""}`;
   const button = answers
-    ? { "data-link": `${link.from} ${link.to}`, role: "button", tabindex: 0, "aria-label": `The way between n${link.from} and n${link.to}` }
+    ? {
+        "data-link": `${link.from} ${link.to}`,
+        role: "button",
+        tabindex: 0,
+        "aria-label": `The link between n${link.from} and n${link.to}`,
+      }
     : {};
   const group = shape("g", button, shape("line", { class: kind, ...ends }));
-  // Drawn anew several times a second, it goes on where it was.
-  if (link.flow) group.append(shape("line", { class: link.flow > 100 ? "flow much" : "flow", ...ends }));
+  // The element survives redraws, so its animation does not restart.
+  if (link.flow)
+    group.append(shape("line", { class: link.flow > 100 ? "flow much" : "flow", ...ends }));
   if (answers) group.append(shape("line", { class: "wide", ...ends }));
   if (link.note) {
     const side = dx < 0 ? -1 : 1;
-    const [x, y] = [(a.x + b.x) / 2 + 26 * dy * side, (a.y + b.y) / 2 - 26 * dx * side];
+    const x = (a.x + b.x) / 2 + 26 * dy * side;
+    const y = (a.y + b.y) / 2 - 26 * dx * side;
     group.append(shape("text", { class: "note", x, y }, link.note));
   }
   return group;
@@ -96,22 +134,40 @@ function drawMessage(message, a, b) {
   const words = { ask: "a question", yes: "yes", no: "no" }[message.kind] ?? message.kind;
   const title = shape("title", {}, `n${message.from} to n${message.to}: ${words}`);
   const sign = { yes: "✓", no: "✗", ask: "?" }[message.kind] ?? "";
-  return shape("g", {},
+  return shape(
+    "g",
+    {},
     shape("circle", { class: message.kind, r: 10, ...at }, title),
-    shape("text", { class: "role", x: at.cx, y: at.cy + 4 }, sign));
+    shape("text", { class: "role", x: at.cx, y: at.cy + 4 }, sign),
+  );
 }
 
 /** @param {Ring} ring */
 export function drawRing({ label, nodes, links, messages = [], answers = false }) {
   const places = new Map(nodes.map((node, place) => [node.id, position(place, nodes.length)]));
-  /** @param {{from: number, to: number}} between @param {(a: Point, b: Point) => SVGElement} draw */
+  /**
+   * @param {{from: number, to: number}} between
+   * @param {(a: Point, b: Point) => SVGElement} draw
+   */
   const between = ({ from, to }, draw) => {
-    const [a, b] = [places.get(from), places.get(to)];
+    const a = places.get(from);
+    const b = places.get(to);
     return a && b ? [draw(a, b)] : [];
   };
-  // Each kind in a group of its own: what is there stays the same element when another kind grows.
-  return shape("svg", { viewBox: "0 0 760 640", role: answers ? "group" : "img", "aria-label": label },
-    shape("g", {}, ...links.flatMap((link) => between(link, (a, b) => drawLink(link, a, b, answers)))),
+  // Separate groups let `morph` keep the elements of one kind when another kind grows.
+  return shape(
+    "svg",
+    { viewBox: "0 0 760 640", role: answers ? "group" : "img", "aria-label": label },
+    shape(
+      "g",
+      {},
+      ...links.flatMap((link) => between(link, (a, b) => drawLink(link, a, b, answers))),
+    ),
     shape("g", {}, ...nodes.map((node) => drawNode(node, places.get(node.id) ?? MIDDLE, answers))),
-    shape("g", {}, ...messages.flatMap((message) => between(message, (a, b) => drawMessage(message, a, b)))));
+    shape(
+      "g",
+      {},
+      ...messages.flatMap((message) => between(message, (a, b) => drawMessage(message, a, b))),
+    ),
+  );
 }

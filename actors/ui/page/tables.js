@@ -1,4 +1,4 @@
-// What is a table: members, who holds what, and metrics.
+// The views that are tables: members, sessions and metrics.
 
 import { counted, element } from "./draw.js";
 import { lag, together } from "./cluster.js";
@@ -9,38 +9,81 @@ import { lag, together } from "./cluster.js";
 
 /** @param {string[]} heads @param {(string | Node)[][]} rows */
 function table(heads, rows) {
-  return element("table", { class: "rows" },
-    element("thead", {}, element("tr", {}, ...heads.map((head) => element("th", { scope: "col" }, head)))),
-    element("tbody", {}, ...rows.map((row) => element("tr", {}, ...row.map((cell) => element("td", {}, cell))))));
+  return element(
+    "table",
+    { class: "rows" },
+    element(
+      "thead",
+      {},
+      element("tr", {}, ...heads.map((head) => element("th", { scope: "col" }, head))),
+    ),
+    element(
+      "tbody",
+      {},
+      ...rows.map((row) => element("tr", {}, ...row.map((cell) => element("td", {}, cell)))),
+    ),
+  );
 }
 
 /** @param {number} voters */
 const quorum = (voters) => `a quorum is ${Math.floor(voters / 2) + 1} of ${voters}`;
 
-/** What an operator may do with a member: a name, what it does, the wish, and the same as a command. @param {Scene} scene @param {MemberRow} member */
+/**
+ * The actions on a member. Each has a label, a description, a request and the equivalent command.
+ * @param {Scene} scene
+ * @param {MemberRow} member
+ */
 function acts(scene, { id, role, client, peer }) {
   const voters = scene.members.filter((member) => member.role === "voter").length;
   const leads = scene.nodes[id]?.role === "leader";
   /** @type {[string, string, object | null, string][]} */
   const all = [];
   if (role === "voter" && !leads) {
-    all.push(["Hand leadership over", `n${id} leads then. Writes wait for some milliseconds, and none fails.`, { lead: id }, `quorate leader transfer --to ${id}`]);
+    all.push([
+      "Hand leadership over",
+      `n${id} becomes the leader. Writes wait a few milliseconds; none fails.`,
+      { lead: id },
+      `quorate leader transfer --to ${id}`,
+    ]);
   }
   if (role !== "voter") {
-    all.push(["Give it a vote", `Now ${quorum(voters)}; then ${quorum(voters + 1)}.`, { promote: id }, `quorate member promote ${id}`]);
+    all.push([
+      "Give it a vote",
+      `Now ${quorum(voters)}; then ${quorum(voters + 1)}.`,
+      { promote: id },
+      `quorate member promote ${id}`,
+    ]);
   }
   const after = role === "voter" ? voters - 1 : voters;
   if (after > 0) {
-    all.push(["Remove it", `Now ${quorum(voters)}; then ${quorum(after)}. It cannot come back with the data that it has.`,
-      { remove: id }, `quorate member remove ${id}`]);
-    all.push(["Its disk is lost", "It is removed, and comes back as a new member, with an empty data directory.", null,
-      `quorate member replace ${id} --peer ${peer} --client ${client}`]);
+    all.push([
+      "Remove it",
+      `Now ${quorum(voters)}; then ${quorum(after)}. It cannot rejoin with its data.`,
+      { remove: id },
+      `quorate member remove ${id}`,
+    ]);
+    all.push([
+      "Its disk is lost",
+      "It is removed, and comes back as a new member, with an empty data directory.",
+      null,
+      `quorate member replace ${id} --peer ${peer} --client ${client}`,
+    ]);
   }
-  return all.map(([name, what, wish, command]) => element("li", {},
-    element("p", {}, what),
-    element("div", { class: "tools" },
-      ...(wish ? [element("button", { "data-operate": JSON.stringify(wish) }, name)] : [element("b", {}, name)]),
-      element("code", {}, command))));
+  return all.map(([name, what, action, command]) =>
+    element(
+      "li",
+      {},
+      element("p", {}, what),
+      element(
+        "div",
+        { class: "tools" },
+        ...(action
+          ? [element("button", { "data-operate": JSON.stringify(action) }, name)]
+          : [element("b", {}, name)]),
+        element("code", {}, command),
+      ),
+    ),
+  );
 }
 
 /** @param {Scene} scene */
@@ -49,52 +92,126 @@ export function drawMembers(scene) {
   const last = Math.max(0, ...Object.values(nodes).map((node) => node.last ?? 0));
   const rows = scene.members.map((member) => {
     const node = nodes[member.id] ?? { away: "not seen yet" };
-    const state = node.away ? element("span", { class: "bad", title: node.away }, "does not answer") : element("span", {}, node.role ?? "");
-    const page = element("a", { href: `${location.protocol}//${member.client}/ui/` }, member.client);
-    return [`n${member.id}`, member.role, state, lag(node, last), page, member.peer, node.version ?? ""];
+    const state = node.away
+      ? element("span", { class: "bad", title: node.away }, "does not answer")
+      : element("span", {}, node.role ?? "");
+    const page = element(
+      "a",
+      { href: `${location.protocol}//${member.client}/ui/` },
+      member.client,
+    );
+    return [
+      `n${member.id}`,
+      member.role,
+      state,
+      lag(node, last),
+      page,
+      member.peer,
+      node.version ?? "",
+    ];
   });
   const voters = scene.members.filter((member) => member.role === "voter").length;
-  return element("section", {},
-    element("p", { class: "soft" }, `${voters} voters: ${quorum(voters)}. ${scene.health?.[2] ?? ""}`),
+  return element(
+    "section",
+    {},
+    element(
+      "p",
+      { class: "soft" },
+      `${voters} voters: ${quorum(voters)}. ${scene.health?.[2] ?? ""}`,
+    ),
     table(["node", "vote", "state", "log", "clients", "nodes", "version"], rows),
-    ...scene.members.map((member) => element("details", {},
-      element("summary", {}, `What can be done with n${member.id}`), element("ul", {}, ...acts(scene, member)))),
-    element("details", {}, element("summary", {}, "Add a node"),
-      element("p", {}, "It learns first, and votes once it has caught up. Start it with an empty data directory."),
-      element("code", {}, "quorate member add ID --peer HOST:PORT --client HOST:PORT")),
-    element("details", {}, element("summary", {}, "Make a checkpoint"),
-      element("p", {}, "The leader saves its state now. Nodes do so by themselves, whenever their log has grown."),
-      element("div", { class: "tools" }, element("button", { "data-operate": '"checkpoint"' }, "Make a checkpoint"), element("code", {}, "quorate snapshot"))));
+    ...scene.members.map((member) =>
+      element(
+        "details",
+        {},
+        element("summary", {}, `What can be done with n${member.id}`),
+        element("ul", {}, ...acts(scene, member)),
+      ),
+    ),
+    element(
+      "details",
+      {},
+      element("summary", {}, "Add a node"),
+      element(
+        "p",
+        {},
+        "Start it with an empty data directory. It gets a vote once it has caught up.",
+      ),
+      element("code", {}, "quorate member add ID --peer HOST:PORT --client HOST:PORT"),
+    ),
+    element(
+      "details",
+      {},
+      element("summary", {}, "Make a checkpoint"),
+      element("p", {}, "The leader saves its state now. Nodes also do so as their logs grow."),
+      element(
+        "div",
+        { class: "tools" },
+        element("button", { "data-operate": '"checkpoint"' }, "Make a checkpoint"),
+        element("code", {}, "quorate snapshot"),
+      ),
+    ),
+  );
 }
 
 /**
  * @typedef {{sessions: {session: string, token: string, left_ms: number, ttl_ms: number}[],
- *   leases: {lease: string, left_ms: number, ttl_ms: number, keys: string[], more: number}[], watches: [number, string][]}} Held
+ *   leases: {lease: string, left_ms: number, ttl_ms: number, keys: string[], more: number}[],
+ *   watches: [number, string][]}} Held
  */
 
 /** @param {number} ms */
 const seconds = (ms) => `${(ms / 1000).toFixed(0)} s`;
 
-/** @param {string} title @param {string} what @param {string[]} heads @param {(string | Node)[][]} rows */
+/**
+ * @param {string} title
+ * @param {string} what
+ * @param {string[]} heads
+ * @param {(string | Node)[][]} rows
+ */
 function part(title, what, heads, rows) {
-  const shown = rows.length > 0 ? table(heads, rows) : element("p", { class: "soft none" }, "None.");
+  const shown =
+    rows.length > 0 ? table(heads, rows) : element("p", { class: "soft none" }, "None.");
   return element("section", {}, element("h2", {}, title, element("small", {}, what)), shown);
 }
 
-/** Who holds what. @param {Held} held */
+/** Draws the leases, watches and sessions. @param {Held} held */
 export function drawHeld({ sessions, leases, watches }) {
-  return element("section", {},
-    part("Leases", "their keys go when they end: locks, elections, services", ["lease", "ends in", "its keys"],
+  return element(
+    "section",
+    {},
+    part(
+      "Leases",
+      "their keys are deleted when they expire: locks, elections, services",
+      ["lease", "ends in", "its keys"],
       leases.map(({ lease, left_ms: left, ttl_ms: ttl, keys, more }) => [
-        lease, `${seconds(left)} of ${seconds(ttl)}`, keys.join(", ") + (more ? ` and ${counted(more)} more` : "")])),
-    part("Watches", "of clients of the node that this page looks through", ["connection", "keys"],
-      watches.map(([connection, keys]) => [String(connection), keys])),
-    part("Sessions", "a program that is connected, or was a moment ago", ["session", "token", "ends in, if it stays silent"],
-      sessions.map(({ session, token, left_ms: left, ttl_ms: ttl }) => [session, token || "–", `${seconds(left)} of ${seconds(ttl)}`])));
+        lease,
+        `${seconds(left)} of ${seconds(ttl)}`,
+        keys.join(", ") + (more ? ` and ${counted(more)} more` : ""),
+      ]),
+    ),
+    part(
+      "Watches",
+      "on the node that this page is connected to",
+      ["connection", "keys"],
+      watches.map(([connection, keys]) => [String(connection), keys]),
+    ),
+    part(
+      "Sessions",
+      "a program that is connected, or was a moment ago",
+      ["session", "token", "ends in, if it stays silent"],
+      sessions.map(({ session, token, left_ms: left, ttl_ms: ttl }) => [
+        session,
+        token || "–",
+        `${seconds(left)} of ${seconds(ttl)}`,
+      ]),
+    ),
+  );
 }
 
-/** The middle one of some times, and the one that 99 of 100 stay below. @param {[number, number] | null | undefined} times */
-const times = (times) => (times ? `${(times[0] / 1000).toFixed(2)} ms, 99 of 100 ${(times[1] / 1000).toFixed(2)} ms` : "–");
+/** Formats a median and a 99th percentile. @param {[number, number] | null | undefined} times */
+const times = (times) =>
+  times ? `${(times[0] / 1000).toFixed(2)} ms, p99 ${(times[1] / 1000).toFixed(2)} ms` : "–";
 
 /** @param {Scene} scene */
 export function drawMetrics(scene) {
@@ -109,15 +226,29 @@ export function drawMetrics(scene) {
     ["sessions", (node) => counted(node.sessions ?? 0)],
     ["connections of clients", (node) => counted(node.connections ?? 0)],
     ["watches", (node) => counted(node.watches ?? 0)],
-    ["a write waits", (node) => times(node.write)],
-    ["a sync of the log", (node) => times(node.sync)],
+    ["write latency", (node) => times(node.write)],
+    ["log sync time", (node) => times(node.sync)],
     ["state", (node) => `${counted(node.state ?? 0)} KiB`],
     ["log on disk", (node) => `${counted(node.log ?? 0)} MiB`],
     ["free disk", (node) => `${counted(node.free ?? 0)} GiB`],
     ["memory", (node) => `${counted(node.memory ?? 0)} MiB`],
     ["alarms", (node) => (node.alarms ?? []).join("; ") || "none"],
   ];
-  return element("section", {},
-    table(["", ...nodes.map(([id]) => `n${id}`)], rows.map(([name, value]) => [name, ...nodes.map(([, node]) => (node.away ? "–" : value(node)))])),
-    element("p", { class: "soft" }, "The same and more, for Prometheus: ", element("a", { href: "/metrics" }, "/metrics")));
+  return element(
+    "section",
+    {},
+    table(
+      ["", ...nodes.map(([id]) => `n${id}`)],
+      rows.map(([name, value]) => [
+        name,
+        ...nodes.map(([, node]) => (node.away ? "–" : value(node))),
+      ]),
+    ),
+    element(
+      "p",
+      { class: "soft" },
+      "The same and more, for Prometheus: ",
+      element("a", { href: "/metrics" }, "/metrics"),
+    ),
+  );
 }

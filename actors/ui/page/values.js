@@ -1,4 +1,4 @@
-// Keys and values as people read them.
+// Formats keys and values for display.
 
 import { element } from "./draw.js";
 
@@ -6,7 +6,7 @@ import { element } from "./draw.js";
 
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** Bytes as text; nothing where they are none. @param {Uint8Array} bytes */
+/** Decodes UTF-8; returns undefined if the bytes are not valid. @param {Uint8Array} bytes */
 export function asText(bytes) {
   try {
     return decoder.decode(bytes);
@@ -15,10 +15,11 @@ export function asText(bytes) {
   }
 }
 
-/** @param {Uint8Array} bytes @param {string} [before] each */
-const digits = (bytes, before = "") => [...bytes].map((byte) => before + byte.toString(16).padStart(2, "0")).join("");
+/** @param {Uint8Array} bytes @param {string} [before] a prefix for each byte */
+const digits = (bytes, before = "") =>
+  [...bytes].map((byte) => before + byte.toString(16).padStart(2, "0")).join("");
 
-/** A key for people; one that is no text says so. @param {Uint8Array} key */
+/** Formats a key as text, or in hexadecimal if it is not UTF-8. @param {Uint8Array} key */
 export const shown = (key) => asText(key) ?? `bytes ${digits(key)}`;
 
 /** @param {Uint8Array} bytes */
@@ -26,13 +27,19 @@ function hex(bytes) {
   const rows = [];
   for (let from = 0; from < bytes.length; from += 16) {
     const row = bytes.slice(from, from + 16);
-    const text = [...row].map((byte) => (byte > 31 && byte < 127 ? String.fromCharCode(byte) : ".")).join("");
+    const text = [...row]
+      .map((byte) => (byte > 31 && byte < 127 ? String.fromCharCode(byte) : "."))
+      .join("");
     rows.push(`${from.toString(16).padStart(6, "0")} ${digits(row, " ").padEnd(48)}  ${text}`);
   }
   return rows.join("\n");
 }
 
-/** A value as text, laid out where it is JSON, and else as bytes. @param {Uint8Array} value @param {string} form */
+/**
+ * Formats a value as text, indented JSON or a hex dump.
+ * @param {Uint8Array} value
+ * @param {string} form
+ */
 export function laidOut(value, form) {
   const text = asText(value);
   if (form === "hex" || text === undefined) return hex(value);
@@ -40,12 +47,12 @@ export function laidOut(value, form) {
   try {
     JSON.parse(text);
   } catch {
-    return `This value is no JSON.\n\n${text}`;
+    return `This value is not valid JSON.\n\n${text}`;
   }
   return indented(text);
 }
 
-/** JSON with a line for each member. Numbers stay as they are written: as numbers they would lose digits. @param {string} json */
+/** Indents JSON without parsing its numbers, which could lose digits. @param {string} json */
 function indented(json) {
   let depth = 0;
   const line = (/** @type {number} */ by) => {
@@ -53,35 +60,54 @@ function indented(json) {
     return `\n${"  ".repeat(depth)}`;
   };
   const parts = json.match(/"(?:[^"\\]|\\.)*"|\[\s*\]|\{\s*\}|[[\]{}:,]|[^\s[\]{}:,"]+/g) ?? [];
-  return parts.map((part) => {
-    if (part === "{" || part === "[") return part + line(1);
-    if (part === "}" || part === "]") return line(-1) + part;
-    if (part === ",") return part + line(0);
-    return part === ":" ? ": " : part;
-  }).join("");
+  return parts
+    .map((part) => {
+      if (part === "{" || part === "[") return part + line(1);
+      if (part === "}" || part === "]") return line(-1) + part;
+      if (part === ",") return part + line(0);
+      return part === ":" ? ": " : part;
+    })
+    .join("");
 }
 
-/** The line ends of a text: a field for text has only one kind, and would change others. @param {string} text */
+/**
+ * Detects a text's line endings, which a text area would otherwise normalize.
+ * @param {string} text
+ */
 export function lineEnds(text) {
   if (!text.includes("\r")) return "\n";
   return /\r(?!\n)|(?<!\r)\n/.test(text) ? "mixed" : "\r\n";
 }
 
-/** A text whose part that is other than before is marked. @param {string} text @param {string} before */
+/**
+ * Highlights the part of `text` that differs from `before`.
+ * @param {string} text
+ * @param {string} before
+ */
 export function marked(text, before) {
-  let [head, tail] = [0, 0];
+  let head = 0;
+  let tail = 0;
   const shorter = Math.min(text.length, before.length);
   while (head < shorter && text[head] === before[head]) head += 1;
   while (tail < shorter - head && text.at(-1 - tail) === before.at(-1 - tail)) tail += 1;
   const middle = text.slice(head, text.length - tail);
-  return element("pre", {}, text.slice(0, head), ...(middle ? [element("mark", {}, middle)] : []), text.slice(text.length - tail));
+  return element(
+    "pre",
+    {},
+    text.slice(0, head),
+    ...(middle ? [element("mark", {}, middle)] : []),
+    text.slice(text.length - tail),
+  );
 }
 
-/** A word for a POSIX shell, whatever is in it. @param {string} word */
-const quoted = (word) => (/^[\w./:@%+-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+/** Quotes a word for a POSIX shell. @param {string} word */
+const quoted = (word) =>
+  /^[\w./:@%+-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 
 /** The command that reads a key. @param {Uint8Array} key */
 export function command(key) {
   const text = asText(key);
-  return text === undefined ? `quorate get --escaped -- '${digits(key, "\\x")}'` : `quorate get -- ${quoted(text)}`;
+  return text === undefined
+    ? `quorate get --escaped -- '${digits(key, "\\x")}'`
+    : `quorate get -- ${quoted(text)}`;
 }

@@ -1,14 +1,14 @@
-//! Breaks the playground by itself: one thing at a time, mended before the next.
+//! Injects random faults into the playground. Each is repaired before the next begins.
 
 use std::time::Duration;
 
 use quorate_core::raft::Random;
 
-use super::words::{Deed, Harm, Trouble, Who};
+use super::words::{Action, DiskFault, NodeAction, Target};
 use crate::cli::args::Chaos;
 
 impl Chaos {
-    /// For how long something stays broken, and then whole.
+    /// How long a fault lasts, and how long the cluster then runs undisturbed.
     fn pause(self) -> Duration {
         Duration::from_millis(match self {
             Chaos::Calm => 5_000,
@@ -16,20 +16,28 @@ impl Chaos {
         })
     }
 
-    /// The next thing, with what mends it and what it cost. No majority is ever taken away.
-    pub(super) fn next(self, nodes: &[u64], random: &mut Random) -> Vec<Deed> {
+    /// The actions that inject the next fault, repair it and print the outage. A fault affects only
+    /// one node.
+    pub(super) fn next(self, nodes: &[u64], random: &mut Random) -> Vec<Action> {
         let place = usize::try_from(random.below(nodes.len().max(1) as u64)).unwrap_or(0);
-        let node = Who::Node(nodes.get(place).copied().unwrap_or(1));
+        let node = Target::Node(nodes.get(place).copied().unwrap_or(1));
         let pause = self.pause();
-        let harm = match random.below(8) {
-            0 | 1 => Deed::To(Who::Leader, Harm::Kill),
-            2 => Deed::To(node, Harm::Kill),
-            3 => Deed::To(node, Harm::Pause(pause)),
-            4 => Deed::To(Who::Leader, Harm::Isolate),
-            5 => Deed::To(node, Harm::Disk(Trouble::Slow)),
-            6 => Deed::To(node, Harm::Disk(Trouble::Fails)),
-            _ => Deed::To(node, Harm::Slow(Duration::from_millis(50 + random.below(200)))),
+        let action = match random.below(8) {
+            0 | 1 => Action::To(Target::Leader, NodeAction::Kill),
+            2 => Action::To(node, NodeAction::Kill),
+            3 => Action::To(node, NodeAction::Pause(pause)),
+            4 => Action::To(Target::Leader, NodeAction::Isolate),
+            5 => Action::To(node, NodeAction::Disk(DiskFault::Slow)),
+            6 => Action::To(node, NodeAction::Disk(DiskFault::Fails)),
+            _ => Action::To(node, NodeAction::Slow(Duration::from_millis(50 + random.below(200)))),
         };
-        vec![harm, Deed::Wait(pause), Deed::Heal, Deed::StartAll, Deed::Wait(pause), Deed::Cost]
+        vec![
+            action,
+            Action::Wait(pause),
+            Action::Heal,
+            Action::StartAll,
+            Action::Wait(pause),
+            Action::Cost,
+        ]
     }
 }

@@ -1,4 +1,4 @@
-//! Nodes that come, go, or lose their disk.
+//! Adds, removes and wipes playground nodes.
 
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ use crate::cli::output::Failed;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 impl Play {
-    /// Asks the leader; says why it does not.
+    /// Sends a membership change to the leader. The error says why it failed.
     async fn ask(&self, admin: Admin) -> Result<(), String> {
-        let client = Client::builder().endpoints(self.stage.clients()).sessionless(true);
+        let client = Client::builder().endpoints(self.cluster.clients()).sessionless(true);
         let asked = async {
             let client = client.connect().await?;
             client.call(Op::Admin(admin), Some(PATIENCE)).await
@@ -24,59 +24,59 @@ impl Play {
         match tokio::time::timeout(PATIENCE, asked).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err("no leader took it within 10 s".to_owned()),
+            Err(_) => Err("no leader accepted the change within 10 s".to_owned()),
         }
     }
 
-    /// One more node, which learns and then votes.
+    /// Adds a node, which catches up as a learner and then gets a vote.
     pub(super) async fn add(&mut self) -> Result<(), Failed> {
-        let Some(id) = self.stage.next_id() else {
-            self.tell(format!("there were {MAX_NODES} nodes, and a number is never used twice"));
+        let Some(id) = self.cluster.next_id() else {
+            self.fail(format!("there were {MAX_NODES} nodes, and a number is never used twice"));
             return Ok(());
         };
         match self.admit(id).await? {
-            Ok(()) => self.tell(format!("n{id} joins: it learns all there is, and then votes")),
-            Err(why) => self.tell(format!("no node is added: {why}")),
+            Ok(()) => self.print(format!("n{id} joins: it catches up, and then gets a vote")),
+            Err(why) => self.fail(format!("no node is added: {why}")),
         }
         Ok(())
     }
 
-    /// A member with an empty disk.
+    /// Adds a member and starts it with an empty disk. The inner error is the cluster's refusal.
     async fn admit(&mut self, id: u64) -> Result<Result<(), String>, Failed> {
-        let Some((client, peer)) = self.stage.addresses(id) else { return Ok(Ok(())) };
+        let Some((client, peer)) = self.cluster.addresses(id) else { return Ok(Ok(())) };
         let admin = Admin::AddMember { id: NodeId(id), peer, client, standby: false };
         if let Err(why) = self.ask(admin).await {
             return Ok(Err(why));
         }
-        self.stage.add(id)?;
-        self.stage.start(id)?;
+        self.cluster.add(id)?;
+        self.cluster.start(id)?;
         Ok(Ok(()))
     }
 
-    /// One node less.
+    /// Removes a node from the cluster and kills it.
     pub(super) async fn remove(&mut self, id: u64) -> Result<(), Failed> {
         if let Err(why) = self.ask(Admin::RemoveMember { id: NodeId(id), force: false }).await {
-            self.tell(format!("n{id} stays: {why}"));
+            self.fail(format!("n{id} stays: {why}"));
             return Ok(());
         }
-        self.stage.kill(id).await;
-        self.stage.remove(id)?;
-        self.tell(format!("n{id} is no member any more"));
+        self.cluster.kill(id).await;
+        self.cluster.remove(id)?;
+        self.print(format!("n{id} is not a member any more"));
         Ok(())
     }
 
-    /// A node loses its disk: nobody may count on what it has promised, so it comes back as a new member.
+    /// Erases a node's disk. Its votes and log are lost, so it must rejoin as a new member.
     pub(super) async fn wipe(&mut self, id: u64) -> Result<(), Failed> {
-        self.stage.kill(id).await;
+        self.cluster.kill(id).await;
         if let Err(why) = self.ask(Admin::RemoveMember { id: NodeId(id), force: false }).await {
-            self.tell(format!("n{id} is killed, and keeps its disk: {why}"));
+            self.fail(format!("n{id} is killed, and keeps its disk: {why}"));
             return Ok(());
         }
         match self.admit(id).await? {
-            Ok(()) => self.tell(format!("n{id} has lost its disk, and joins as a new member")),
+            Ok(()) => self.print(format!("n{id} has lost its disk, and joins as a new member")),
             Err(why) => {
-                self.stage.remove(id)?;
-                self.tell(format!("n{id} has lost its disk, and is not taken back: {why}"));
+                self.cluster.remove(id)?;
+                self.fail(format!("n{id} has lost its disk, and could not rejoin: {why}"));
             }
         }
         Ok(())

@@ -1,47 +1,50 @@
-//! What somebody says is done here.
+//! Executes the playground's commands.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io::IsTerminal;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
+use quorate_actors::ui::PlaygroundReply;
 use quorate_core::wire::client::Status;
 use quorate_proxy::{Delay, Place, Way};
 
+use super::cluster::Cluster;
 use super::proof::Proof;
-use super::stage::Stage;
-use super::words::{Deed, HELP, Who};
+use super::words::{Action, HELP, Target};
 use crate::cli::connect::http_get;
 use crate::cli::output::{Failed, exit, print_line};
 use crate::cli::status::{ask_all, leader};
 
 /// How long the nodes may take to elect their first leader.
 const READY_TIME: Duration = Duration::from_secs(30);
-/// How long a node may take to say how it is.
+/// How long a node may take to report its status.
 const ANSWER_TIME: Duration = Duration::from_millis(500);
 
-/// A playground that runs.
+/// A running playground.
 pub(super) struct Play {
-    pub(super) stage: Stage,
+    pub(super) cluster: Cluster,
     pub(super) proof: Arc<Proof>,
     bar: ProgressBar,
-    /// What was told since it was last taken.
-    told: RefCell<Vec<String>>,
+    /// The lines printed since the last reply was taken.
+    output: RefCell<Vec<String>>,
+    /// Whether one of those lines reports a failure.
+    failed: Cell<bool>,
 }
 
 impl Play {
-    /// Starts the nodes and the clients.
-    pub(super) async fn begin(stage: &mut Stage) -> Result<(u64, Duration), Failed> {
+    /// Starts the nodes. Returns the first leader and how long it took to elect.
+    pub(super) async fn begin(cluster: &mut Cluster) -> Result<(u64, Duration), Failed> {
         let began = Instant::now();
-        for id in stage.ids() {
-            stage.start(id)?;
+        for id in cluster.ids() {
+            cluster.start(id)?;
         }
         loop {
-            if let Some(status) = leader(&ask_all(&stage.clients(), ANSWER_TIME).await) {
+            if let Some(status) = leader(&ask_all(&cluster.clients(), ANSWER_TIME).await) {
                 return Ok((status.node, began.elapsed()));
             }
-            if let Some((id, why)) = stage.ended().pop() {
+            if let Some((id, why)) = cluster.ended().pop() {
                 let text = format!("node {id} did not start: {why}");
                 return Err(Failed::new(exit::INTERNAL, "node", text));
             }
@@ -53,9 +56,9 @@ impl Play {
         }
     }
 
-    /// A playground whose nodes have a leader.
-    pub(super) fn of(stage: Stage) -> Self {
-        let proof = Proof::begin(&stage.clients());
+    /// Starts the checking clients and the status line, for a cluster that has a leader.
+    pub(super) fn of(cluster: Cluster) -> Self {
+        let proof = Proof::begin(&cluster.clients());
         let bar = ProgressBar::new_spinner();
         bar.set_style(
             ProgressStyle::with_template("{msg}")
@@ -69,137 +72,148 @@ impl Play {
                 tokio::time::sleep(Duration::from_millis(250)).await;
             }
         });
-        Self { stage, proof, bar, told: RefCell::default() }
+        Self { cluster, proof, bar, output: RefCell::default(), failed: Cell::new(false) }
     }
 
-    /// A line above the one that is always true.
-    pub(super) fn tell(&self, line: impl std::fmt::Display) {
+    /// Prints a line above the status line, and adds it to the reply.
+    pub(super) fn print(&self, line: impl std::fmt::Display) {
         let line = line.to_string();
         if std::io::stderr().is_terminal() {
             self.bar.println(&line);
         } else {
             let _ = print_line(&line);
         }
-        self.told.borrow_mut().push(line);
+        self.output.borrow_mut().push(line);
     }
 
-    /// Tells of nodes that have ended by themselves.
-    pub(super) fn look_after_nodes(&mut self) {
-        for (id, why) in self.stage.ended() {
-            self.tell(format!("n{id} has ended by itself: {why}"));
+    /// Prints why a command had no effect, and marks its reply as failed.
+    pub(super) fn fail(&self, why: impl std::fmt::Display) {
+        self.failed.set(true);
+        self.print(why);
+    }
+
+    /// Reports the nodes that have exited by themselves.
+    pub(super) fn report_exits(&mut self) {
+        for (id, why) in self.cluster.ended() {
+            self.print(format!("n{id} has ended by itself: {why}"));
         }
     }
 
-    /// What was told since this was asked last.
-    pub(super) fn take_told(&self) -> String {
-        std::mem::take(&mut *self.told.borrow_mut()).join("\n")
+    /// Returns and resets the output and the result of the commands since the last call.
+    pub(super) fn take_reply(&self) -> PlaygroundReply {
+        PlaygroundReply { said: self.output.take().join("\n"), ok: !self.failed.take() }
     }
 
-    /// Does it, and tells what came of it.
+    /// Executes an action and prints its result.
     ///
     /// # Errors
-    /// When this machine has no more files or processes to give.
-    pub(super) async fn act(&mut self, deed: Deed) -> Result<(), Failed> {
-        match deed {
-            Deed::Heal => {
-                self.stage.net.heal();
-                for id in self.stage.ids() {
-                    self.stage.spoil_disk(id, None)?;
+    /// If a file cannot be written or a process cannot be started.
+    pub(super) async fn act(&mut self, action: Action) -> Result<(), Failed> {
+        match action {
+            Action::Heal => {
+                self.cluster.net.heal();
+                for id in self.cluster.ids() {
+                    self.cluster.set_disk_fault(id, None)?;
                 }
-                self.tell("nothing is cut, slow or spoilt any more");
+                self.print("nothing is cut, slow or spoilt any more");
             }
-            Deed::Load(rate) => {
+            Action::Load(rate) => {
                 self.proof.set_rate(rate);
-                self.tell(format!("{rate} writes a second"));
+                self.print(format!("{rate} writes a second"));
             }
-            Deed::StartAll => {
-                for id in self.stage.ids() {
-                    if self.stage.start(id)? {
-                        self.tell(format!("n{id} is started"));
+            Action::StartAll => {
+                for id in self.cluster.ids() {
+                    if self.cluster.start(id)? {
+                        self.print(format!("n{id} is started"));
                     }
                 }
             }
-            Deed::Cost => self.tell(match self.proof.take_outage() {
+            Action::Cost => self.print(match self.proof.take_outage() {
                 Some(gap) => format!("that cost {} ms without a write", gap.as_millis()),
                 None => "that cost nothing".to_owned(),
             }),
-            Deed::Cut { from, to, both } => self.cut(from, to, both).await,
-            Deed::Add => self.add().await?,
-            Deed::Status => self.status().await,
-            Deed::Replay => self.replay().await,
-            Deed::Help => self.tell(HELP),
-            Deed::Wait(_) | Deed::Quit => {}
-            Deed::To(who, harm) => {
-                if let Some(id) = self.find(who).await {
-                    self.act_on(id, harm).await?;
+            Action::Cut { from, to, both } => self.cut(from, to, both).await,
+            Action::Add => self.add().await?,
+            Action::Status => self.status().await,
+            Action::Replay => self.replay().await,
+            Action::Help => self.print(HELP),
+            Action::Wait(_) | Action::Quit => {}
+            Action::To(target, action) => {
+                if let Some(id) = self.find(target).await {
+                    self.act_on(id, action).await?;
                 }
             }
         }
         Ok(())
     }
 
-    async fn act_on(&mut self, id: u64, harm: super::words::Harm) -> Result<(), Failed> {
-        use super::words::Harm;
-        match harm {
-            Harm::Kill => {
-                let ran = self.stage.kill(id).await;
-                self.tell(format!("n{id} {}", if ran { "is killed" } else { "does not run" }));
+    async fn act_on(&mut self, id: u64, action: super::words::NodeAction) -> Result<(), Failed> {
+        use super::words::NodeAction;
+        match action {
+            NodeAction::Kill => {
+                if self.cluster.kill(id).await {
+                    self.print(format!("n{id} is killed"));
+                } else {
+                    self.fail(format!("n{id} does not run"));
+                }
             }
-            Harm::Start => {
-                let word = if self.stage.start(id)? { "is started" } else { "runs already" };
-                self.tell(format!("n{id} {word}"));
+            NodeAction::Start => {
+                if self.cluster.start(id)? {
+                    self.print(format!("n{id} is started"));
+                } else {
+                    self.fail(format!("n{id} runs already"));
+                }
             }
-            Harm::Restart => {
-                let word = if self.stage.kill(id).await {
+            NodeAction::Restart => {
+                let word = if self.cluster.kill(id).await {
                     "is killed, and started again"
                 } else {
                     "is started"
                 };
-                self.stage.start(id)?;
-                self.tell(format!("n{id} {word}"));
+                self.cluster.start(id)?;
+                self.print(format!("n{id} {word}"));
             }
-            Harm::Pause(time) => {
-                let word = if self.stage.pause(id, time) {
-                    format!("stands still for {time:?}")
+            NodeAction::Pause(time) => {
+                if self.cluster.pause(id, time) {
+                    self.print(format!("n{id} stands still for {time:?}"));
                 } else {
-                    "does not run".to_owned()
-                };
-                self.tell(format!("n{id} {word}"));
-            }
-            Harm::Isolate => {
-                for other in self.others(id) {
-                    self.cut_ways(id, other, true);
+                    self.fail(format!("n{id} does not run"));
                 }
-                self.tell(format!("nothing goes between n{id} and the others"));
             }
-            Harm::Slow(time) => {
+            NodeAction::Isolate => {
+                for other in self.others(id) {
+                    self.cut_link(id, other, true);
+                }
+                self.print(format!("nothing goes between n{id} and the others"));
+            }
+            NodeAction::Slow(time) => {
                 for other in self.others(id) {
                     let way = Way::new(Place::Node(id), Place::Node(other));
-                    self.stage.net.change(way, |rules| rules.delay = Delay::Fixed(time));
+                    self.cluster.net.change(way, |rules| rules.delay = Delay::Fixed(time));
                 }
-                self.tell(format!("what n{id} says to the others takes {time:?}"));
+                self.print(format!("messages from n{id} are delayed by {time:?}"));
             }
-            Harm::Disk(trouble) => {
-                self.stage.spoil_disk(id, trouble.word())?;
-                self.tell(format!("n{id}'s disk {}", trouble.told()));
+            NodeAction::Disk(fault) => {
+                self.cluster.set_disk_fault(id, fault.word())?;
+                self.print(format!("n{id}'s disk {}", fault.description()));
             }
-            Harm::Wipe => self.wipe(id).await?,
-            Harm::Remove => self.remove(id).await?,
+            NodeAction::Wipe => self.wipe(id).await?,
+            NodeAction::Remove => self.remove(id).await?,
         }
         Ok(())
     }
 
     fn others(&self, id: u64) -> Vec<u64> {
-        self.stage.ids().into_iter().filter(|other| *other != id).collect()
+        self.cluster.ids().into_iter().filter(|other| *other != id).collect()
     }
 
-    async fn cut(&self, from: Who, to: Who, both: bool) {
+    async fn cut(&self, from: Target, to: Target, both: bool) {
         if let (Some(from), Some(to)) = (self.find(from).await, self.find(to).await) {
             if from == to {
-                return self.tell("a node is not cut off from itself");
+                return self.fail("a node is not cut off from itself");
             }
-            self.cut_ways(from, to, both);
-            self.tell(if both {
+            self.cut_link(from, to, both);
+            self.print(if both {
                 format!("nothing goes between n{from} and n{to}")
             } else {
                 format!("nothing goes from n{from} to n{to}")
@@ -207,28 +221,28 @@ impl Play {
         }
     }
 
-    fn cut_ways(&self, from: u64, to: u64, both: bool) {
-        self.stage.net.change(Way::nodes(from, to), |rules| rules.cut = true);
+    fn cut_link(&self, from: u64, to: u64, both: bool) {
+        self.cluster.net.change(Way::nodes(from, to), |rules| rules.cut = true);
         if both {
-            self.stage.net.change(Way::nodes(to, from), |rules| rules.cut = true);
+            self.cluster.net.change(Way::nodes(to, from), |rules| rules.cut = true);
         }
     }
 
-    /// The number of a node; says so where there is none.
-    async fn find(&self, who: Who) -> Option<u64> {
-        let ids = self.stage.ids();
-        match who {
-            Who::Node(id) if ids.contains(&id) => Some(id),
-            Who::Node(id) => {
+    /// Resolves a target to a node id. Prints an error if there is no such node.
+    async fn find(&self, target: Target) -> Option<u64> {
+        let ids = self.cluster.ids();
+        match target {
+            Target::Node(id) if ids.contains(&id) => Some(id),
+            Target::Node(id) => {
                 let names: Vec<String> = ids.iter().map(|id| format!("n{id}")).collect();
-                self.tell(format!("there is no n{id}, only {}", names.join(", ")));
+                self.fail(format!("there is no n{id}, only {}", names.join(", ")));
                 None
             }
-            Who::Leader => {
-                let answers = ask_all(&self.stage.clients(), ANSWER_TIME).await;
+            Target::Leader => {
+                let answers = ask_all(&self.cluster.clients(), ANSWER_TIME).await;
                 let found = leader(&answers).map(|status| status.node);
                 if found.is_none() {
-                    self.tell("no node leads now");
+                    self.fail("no node leads now");
                 }
                 found
             }
@@ -236,8 +250,8 @@ impl Play {
     }
 
     async fn status(&self) {
-        let answers = ask_all(&self.stage.clients(), ANSWER_TIME).await;
-        for (id, answer) in self.stage.ids().into_iter().zip(answers) {
+        let answers = ask_all(&self.cluster.clients(), ANSWER_TIME).await;
+        for (id, answer) in self.cluster.ids().into_iter().zip(answers) {
             let state = answer.status.map_or_else(
                 |_| "does not answer".to_owned(),
                 |status| {
@@ -245,14 +259,14 @@ impl Play {
                     format!("{role}, term {term}, commit {commit_index}")
                 },
             );
-            self.tell(format!("n{id}  {}  {state}", answer.address));
+            self.print(format!("n{id}  {}  {state}", answer.address));
         }
-        self.tell(self.proof.line());
+        self.print(self.proof.line());
     }
 
-    /// The last failover, as some node tells it.
+    /// Prints the last failover, from the first node that answers.
     async fn replay(&self) {
-        for address in self.stage.clients() {
+        for address in self.cluster.clients() {
             let asking = move || {
                 let mut answer = http_get(&address, "/ui/film").call().ok()?;
                 let text = answer.body_mut().read_to_string().ok()?;
@@ -262,18 +276,18 @@ impl Play {
             for step in film["steps"].as_array().into_iter().flatten() {
                 let at = Duration::from_micros(step["at"].as_u64().unwrap_or(0));
                 let text = step["text"].as_str().unwrap_or_default();
-                self.tell(format!("{:>8.1} ms  {text}", at.as_secs_f64() * 1_000.0));
+                self.print(format!("{:>8.1} ms  {text}", at.as_secs_f64() * 1_000.0));
             }
             return;
         }
-        self.tell("no node has anything to tell");
+        self.fail("no node has a failover to replay");
     }
 
-    /// Ends everything, and says what was proven.
+    /// Stops the clients and nodes, and prints the result of the checks.
     pub(super) async fn end(self) -> Result<(), Failed> {
         self.proof.end().await;
         self.bar.finish_and_clear();
-        self.stage.clear().await?;
+        self.cluster.clear().await?;
         print_line(self.proof.line())?;
         if self.proof.holds() {
             return Ok(());

@@ -1,7 +1,7 @@
-//! Clients that write and read all the time, and check what they are told.
+//! Clients that write and read continuously, and check the answers.
 //!
-//! Each appends tokens to a key of its own, one after the other, and reads the key after every few. A token that
-//! was acknowledged must be there once; a read that began behind the acknowledgement must show it.
+//! Each client appends numbered tokens to its own key, and reads the key after every few writes. An
+//! acknowledged token must appear exactly once in every read that begins after the acknowledgement.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,21 +10,21 @@ use std::time::{Duration, Instant};
 use quorate_client::{Client, Error};
 use tokio::task::JoinSet;
 
-/// So many clients.
+/// The number of clients.
 const CLIENTS: u64 = 4;
-/// A key gets so many tokens, then the next one begins: each read has all of it.
+/// How many tokens a key gets before the client starts a new key. This keeps reads small.
 const TOKENS: u64 = 200;
-/// A key is read after so many tokens.
+/// How many writes come between two reads.
 const READ_EVERY: u64 = 5;
-/// Writes a second at first.
+/// The initial number of writes a second.
 const RATE: u64 = 100;
-/// A gap between two acknowledgements that is longer is an outage.
+/// A longer gap between two acknowledgements counts as an outage.
 const GAP: Duration = Duration::from_millis(100);
 
-/// For so long the clients may look at what they wrote when all ends.
-const LAST_LOOK: Duration = Duration::from_secs(2);
+/// How long the clients have for their final check.
+const FINAL_CHECK_TIME: Duration = Duration::from_secs(2);
 
-/// What all clients have seen together.
+/// The combined counts of all clients.
 pub(super) struct Proof {
     rate: AtomicU64,
     stops: AtomicBool,
@@ -63,7 +63,7 @@ impl Proof {
         self.clients.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// From now on so many writes a second.
+    /// Sets the number of writes a second.
     pub(super) fn set_rate(&self, rate: u64) {
         self.rate.store(rate, Ordering::Relaxed);
     }
@@ -75,12 +75,12 @@ impl Proof {
             .all(|count| count.load(Ordering::Relaxed) == 0)
     }
 
-    /// The longest gap between two writes since this was asked last.
+    /// Returns and clears the length of the last outage.
     pub(super) fn take_outage(&self) -> Option<Duration> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner).1.take()
     }
 
-    /// The line that is always true.
+    /// Formats the counts as the status line.
     pub(super) fn line(&self) -> String {
         let count = |count: &AtomicU64| grouped(count.load(Ordering::Relaxed));
         let outage = self.last.lock().unwrap_or_else(PoisonError::into_inner).1;
@@ -100,7 +100,7 @@ impl Proof {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let gap = last.0.elapsed();
         last.0 = Instant::now();
-        // Where little is written, a gap between two writes is none of the cluster.
+        // At a low rate, long gaps between writes are normal.
         let usual = Duration::from_millis(3_000 / self.rate.load(Ordering::Relaxed).max(1));
         if gap > GAP.max(usual) {
             last.1 = Some(gap);
@@ -110,7 +110,7 @@ impl Proof {
     async fn prove(self: Arc<Self>, number: u64, endpoints: Vec<String>) {
         let client = Client::builder().endpoints(endpoints).deadline(Duration::from_secs(60));
         let Ok(client) = client.connect().await else { return };
-        let mut sheet = Sheet::default();
+        let mut sent = SentTokens::default();
         for token in 0.. {
             let rate = self.rate.load(Ordering::Relaxed);
             if self.stops.load(Ordering::Relaxed) {
@@ -122,32 +122,32 @@ impl Proof {
             }
             let began = Instant::now();
             if token % TOKENS == 0 {
-                sheet = Sheet {
+                sent = SentTokens {
                     key: format!("playground/{number}/{}", token / TOKENS),
-                    ..Sheet::default()
+                    ..SentTokens::default()
                 };
             }
-            match client.append(sheet.key.clone(), format!("{token},")).await {
+            match client.append(sent.key.clone(), format!("{token},")).await {
                 Ok(_) => {
                     self.acknowledge();
-                    sheet.acknowledged.push(token);
+                    sent.acknowledged.push(token);
                 }
-                Err(Error::Unknown { .. }) => sheet.unknown.push(token),
+                Err(Error::Unknown { .. }) => sent.unknown.push(token),
                 Err(_) => {}
             }
             if token % READ_EVERY == 0 {
-                self.check(&client, &sheet).await;
+                self.check(&client, &sent).await;
             }
             let pause = Duration::from_micros(1_000_000 * CLIENTS / rate);
             tokio::time::sleep(pause.saturating_sub(began.elapsed())).await;
         }
-        self.check(&client, &sheet).await;
+        self.check(&client, &sent).await;
         let _ = client.close().await;
     }
 
-    /// Reads a key and counts what is wrong with it.
-    async fn check(&self, client: &Client, sheet: &Sheet) {
-        let Ok(read) = client.get(sheet.key.clone()).await else { return };
+    /// Reads a key and counts lost tokens, doubled tokens and stale reads.
+    async fn check(&self, client: &Client, sent: &SentTokens) {
+        let Ok(read) = client.get(sent.key.clone()).await else { return };
         let value = read.entry.map(|entry| entry.value).unwrap_or_default();
         let text = String::from_utf8_lossy(&value);
         let mut there: Vec<u64> =
@@ -157,38 +157,38 @@ impl Proof {
         there.dedup();
         self.read.fetch_add(1, Ordering::Relaxed);
         self.doubled.fetch_add((all - there.len()) as u64, Ordering::Relaxed);
-        let missing: Vec<u64> = sheet
+        let missing: Vec<u64> = sent
             .acknowledged
             .iter()
             .copied()
             .filter(|token| there.binary_search(token).is_err())
             .collect();
-        // The newest ones may only be missing from what was read; what has older ones behind it is gone.
+        // A missing token is lost if a later one is present. Otherwise the read may only be stale.
         let newest = there.last().copied().unwrap_or(0);
         let lost = missing.iter().filter(|token| **token < newest).count();
         self.lost.fetch_add(lost as u64, Ordering::Relaxed);
         self.stale.fetch_add(u64::from(missing.len() > lost), Ordering::Relaxed);
     }
 
-    /// Has the clients end, each with a last look at what it wrote.
+    /// Stops the clients, each after a final check of its writes.
     pub(super) async fn end(&self) {
         self.stops.store(true, Ordering::Relaxed);
         let mut clients = std::mem::take(&mut *self.clients());
         let all = async { while clients.join_next().await.is_some() {} };
-        // Where no majority is left, nobody answers any more.
-        let _ = tokio::time::timeout(LAST_LOOK, all).await;
+        // Without a majority, the final reads would never be answered.
+        let _ = tokio::time::timeout(FINAL_CHECK_TIME, all).await;
     }
 }
 
 /// What one client has sent to its newest key.
 #[derive(Default)]
-struct Sheet {
+struct SentTokens {
     key: String,
     acknowledged: Vec<u64>,
     unknown: Vec<u64>,
 }
 
-/// A number with a comma before each three digits.
+/// Formats a number with commas as thousands separators.
 fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let groups: Vec<&str> = digits

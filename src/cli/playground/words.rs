@@ -1,29 +1,30 @@
-//! What somebody types to break the playground, or to mend it.
+//! Parses the playground's commands. To add one, extend `Action`, `parse` and `HELP`, and execute
+//! it in `play.rs`.
 
 use std::time::Duration;
 
 use crate::cli::say::say;
 use crate::cli::words::waiting;
 
-/// A node, by its number or by what it does.
+/// The node that a command applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Who {
-    /// That one.
+pub(super) enum Target {
+    /// The node with this id.
     Node(u64),
-    /// Whoever leads.
+    /// The current leader.
     Leader,
 }
 
-/// What may be wrong with a disk.
+/// A simulated disk fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Trouble {
+pub(super) enum DiskFault {
     Slow,
     Full,
     Fails,
     Nothing,
 }
 
-impl Trouble {
+impl DiskFault {
     fn of(word: &str) -> Option<Self> {
         Some(match word {
             "slow" => Self::Slow,
@@ -34,7 +35,7 @@ impl Trouble {
         })
     }
 
-    /// As the node reads it.
+    /// The word that the node reads from its fault file.
     pub(super) fn word(self) -> Option<&'static str> {
         match self {
             Self::Slow => Some("slow"),
@@ -44,47 +45,49 @@ impl Trouble {
         }
     }
 
-    /// What that means, behind the name of the disk.
-    pub(super) fn told(self) -> &'static str {
+    /// Describes the fault. The text follows "n2's disk" in a message.
+    pub(super) fn description(self) -> &'static str {
         match self {
             Self::Slow => "takes 200 ms more for each sync",
             Self::Full => "is full: the node takes no writes while it leads",
-            Self::Fails => "fails: the node ends, rather than promise what it cannot keep",
+            Self::Fails => {
+                "fails: the node exits rather than acknowledge a write that it cannot store"
+            }
             Self::Nothing => "is well again",
         }
     }
 }
 
-/// What is done to one node.
+/// An action on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Harm {
+pub(super) enum NodeAction {
     Kill,
     Start,
     Restart,
     Pause(Duration),
     Isolate,
     Slow(Duration),
-    Disk(Trouble),
+    Disk(DiskFault),
     Wipe,
     Remove,
 }
 
-/// What is to happen.
+/// A parsed command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Deed {
-    To(Who, Harm),
+pub(super) enum Action {
+    To(Target, NodeAction),
     Cut {
-        from: Who,
-        to: Who,
+        from: Target,
+        to: Target,
         both: bool,
     },
     Heal,
     Add,
     Load(u64),
     Wait(Duration),
-    /// Starts whoever does not run.
+    /// Starts all stopped nodes.
     StartAll,
-    /// Tells the last outage.
+    /// Prints the length of the last outage.
     Cost,
     Status,
     Replay,
@@ -92,86 +95,89 @@ pub(super) enum Deed {
     Quit,
 }
 
-/// All there is to say, for who asks.
+/// The output of `help`.
 pub(super) const HELP: &str = "\
-kill n2 | leader        end its process, as a crash does
-start n2                start it again; `start` alone: all that do not run
-restart n2              both
-pause n2 5s             its process stands still for so long
-cut n1 n3               nothing goes between them
-cut n1 -> n2            nothing goes from n1 to n2
-isolate n2 | leader     nothing goes between it and the others
-slow n2 200ms           what it says takes so long
-disk n2 slow            its disk is slow, full or fails; well again
-heal                    all of that ends
-wipe n2                 it loses its disk, and joins as a new member
-add                     one more node
-remove n3               one less
-load 500                so many writes a second
-wait 2s                 nothing happens for so long: for scripts
-status                  who leads, and what was proven
-replay                  the last failover, step by step
+kill n2 | leader        kill the node's process, as a crash would
+start n2                start the node again; `start` alone starts all stopped nodes
+restart n2              kill the node, then start it
+pause n2 5s             freeze the node's process for that time
+cut n1 n3               block all traffic between the two nodes
+cut n1 -> n2            block the traffic from n1 to n2 only
+isolate n2 | leader     block all traffic between the node and the others
+slow n2 200ms           delay the node's messages by that time
+disk n2 slow            set the node's disk to slow, full, fails or well
+heal                    repair all network and disk faults
+wipe n2                 erase the node's disk; it rejoins as a new member
+add                     add a node
+remove n3               remove the node
+load 500                set the number of writes a second
+wait 2s                 in a script: wait before the next command
+status                  show each node's role, and the results of the checks
+replay                  show the last failover, step by step
 quit";
 
-/// A pause without a length.
+/// The default length of `pause`.
 const PAUSE: Duration = Duration::from_secs(5);
-/// Nothing takes longer.
+/// The longest duration that a command accepts.
 const LONGEST: Duration = Duration::from_secs(3_600);
 
-/// What a line means; nothing for an empty one and for a comment.
-pub(super) fn parse(line: &str) -> Result<Option<Deed>, String> {
+/// Parses a line. Returns `None` for an empty line or a comment.
+pub(super) fn parse(line: &str) -> Result<Option<Action>, String> {
     let line = line.split('#').next().unwrap_or_default().to_lowercase().replace("->", " -> ");
     let words: Vec<&str> = line.split_whitespace().collect();
     Ok(Some(match words[..] {
         [] => return Ok(None),
-        ["kill", node] => Deed::To(who(node)?, Harm::Kill),
-        ["start", node] => Deed::To(who(node)?, Harm::Start),
-        ["start"] => Deed::StartAll,
-        ["restart", node] => Deed::To(who(node)?, Harm::Restart),
-        ["pause", node] => Deed::To(who(node)?, Harm::Pause(PAUSE)),
-        ["pause", node, time] => Deed::To(who(node)?, Harm::Pause(span(time)?)),
-        ["cut", from, "->", to] => Deed::Cut { from: who(from)?, to: who(to)?, both: false },
-        ["cut", from, to] => Deed::Cut { from: who(from)?, to: who(to)?, both: true },
-        ["isolate", node] => Deed::To(who(node)?, Harm::Isolate),
-        ["slow", node, time] => Deed::To(who(node)?, Harm::Slow(span(time)?)),
-        ["disk", node, word] => Deed::To(who(node)?, Harm::Disk(trouble(word)?)),
-        ["wipe", node] => Deed::To(who(node)?, Harm::Wipe),
-        ["add"] => Deed::Add,
-        ["remove", node] => Deed::To(who(node)?, Harm::Remove),
-        ["heal"] => Deed::Heal,
-        ["load", rate] => Deed::Load(
-            rate.parse()
-                .map_err(|_| format!("\"{rate}\" is no number of writes a second, such as 500"))?,
-        ),
-        ["wait", time] => Deed::Wait(span(time)?),
-        ["status"] => Deed::Status,
-        ["replay"] => Deed::Replay,
-        ["help" | "?"] => Deed::Help,
-        ["quit" | "exit"] => Deed::Quit,
+        ["kill", node] => Action::To(target(node)?, NodeAction::Kill),
+        ["start", node] => Action::To(target(node)?, NodeAction::Start),
+        ["start"] => Action::StartAll,
+        ["restart", node] => Action::To(target(node)?, NodeAction::Restart),
+        ["pause", node] => Action::To(target(node)?, NodeAction::Pause(PAUSE)),
+        ["pause", node, time] => Action::To(target(node)?, NodeAction::Pause(span(time)?)),
+        ["cut", from, "->", to] => {
+            Action::Cut { from: target(from)?, to: target(to)?, both: false }
+        }
+        ["cut", from, to] => Action::Cut { from: target(from)?, to: target(to)?, both: true },
+        ["isolate", node] => Action::To(target(node)?, NodeAction::Isolate),
+        ["slow", node, time] => Action::To(target(node)?, NodeAction::Slow(span(time)?)),
+        ["disk", node, word] => Action::To(target(node)?, NodeAction::Disk(fault(word)?)),
+        ["wipe", node] => Action::To(target(node)?, NodeAction::Wipe),
+        ["add"] => Action::Add,
+        ["remove", node] => Action::To(target(node)?, NodeAction::Remove),
+        ["heal"] => Action::Heal,
+        ["load", rate] => {
+            Action::Load(rate.parse().map_err(|_| {
+                format!("\"{rate}\" is not a number of writes a second, such as 500")
+            })?)
+        }
+        ["wait", time] => Action::Wait(span(time)?),
+        ["status"] => Action::Status,
+        ["replay"] => Action::Replay,
+        ["help" | "?"] => Action::Help,
+        ["quit" | "exit"] => Action::Quit,
         [word, ..] => {
             let known = HELP.lines().find(|known| known.split(' ').next() == Some(word));
             return Err(match known {
-                Some(known) => format!("it goes so: {known}"),
-                None => format!("\"{word}\" is not known here: `help` shows all words"),
+                Some(known) => format!("usage: {known}"),
+                None => format!("\"{word}\" is not known here: `help` shows all commands"),
             });
         }
     }))
 }
 
-fn who(word: &str) -> Result<Who, String> {
+fn target(word: &str) -> Result<Target, String> {
     if word == "leader" {
-        return Ok(Who::Leader);
+        return Ok(Target::Leader);
     }
     let number = word.strip_prefix('n').unwrap_or(word).parse();
-    number.map(Who::Node).map_err(|_| format!("\"{word}\" is no node: say n2, or leader"))
+    number.map(Target::Node).map_err(|_| format!("\"{word}\" is not a node: use n2, or leader"))
 }
 
-fn trouble(word: &str) -> Result<Trouble, String> {
-    let known = Trouble::of(word);
-    known.ok_or_else(|| format!("a disk is not \"{word}\": say slow, full, fails or well"))
+fn fault(word: &str) -> Result<DiskFault, String> {
+    let known = DiskFault::of(word);
+    known.ok_or_else(|| format!("\"{word}\" is not a disk state: use slow, full, fails or well"))
 }
 
-/// A time as all commands take it, except that a bare number is seconds.
+/// Parses a duration like the other commands do, except that a bare number means seconds.
 fn span(word: &str) -> Result<Duration, String> {
     let millis = match word.parse::<u64>() {
         Ok(0) | Err(_) => waiting(word).ok(),
@@ -181,7 +187,7 @@ fn span(word: &str) -> Result<Duration, String> {
         }
     };
     let span = millis.map(Duration::from_millis).filter(|span| *span <= LONGEST);
-    span.ok_or_else(|| format!("\"{word}\" is no time up to an hour: say 200ms, or 5s"))
+    span.ok_or_else(|| format!("\"{word}\" is not a time up to an hour: use 200ms, or 5s"))
 }
 
 #[cfg(test)]
@@ -190,20 +196,20 @@ mod tests {
 
     #[test]
     fn words_mean_what_the_help_says() {
-        let node = Who::Node;
-        for (line, deed) in [
-            ("kill n2", Deed::To(node(2), Harm::Kill)),
-            ("  KILL Leader ", Deed::To(Who::Leader, Harm::Kill)),
-            ("pause 3", Deed::To(node(3), Harm::Pause(PAUSE))),
-            ("pause n3 250ms", Deed::To(node(3), Harm::Pause(Duration::from_millis(250)))),
-            ("cut n1->n2", Deed::Cut { from: node(1), to: node(2), both: false }),
-            ("cut n1 n3 # both ways", Deed::Cut { from: node(1), to: node(3), both: true }),
-            ("slow n2 2s", Deed::To(node(2), Harm::Slow(Duration::from_secs(2)))),
-            ("disk n1 fails", Deed::To(node(1), Harm::Disk(Trouble::Fails))),
-            ("start", Deed::StartAll),
-            ("load 500", Deed::Load(500)),
+        let node = Target::Node;
+        for (line, action) in [
+            ("kill n2", Action::To(node(2), NodeAction::Kill)),
+            ("  KILL Leader ", Action::To(Target::Leader, NodeAction::Kill)),
+            ("pause 3", Action::To(node(3), NodeAction::Pause(PAUSE))),
+            ("pause n3 250ms", Action::To(node(3), NodeAction::Pause(Duration::from_millis(250)))),
+            ("cut n1->n2", Action::Cut { from: node(1), to: node(2), both: false }),
+            ("cut n1 n3 # both ways", Action::Cut { from: node(1), to: node(3), both: true }),
+            ("slow n2 2s", Action::To(node(2), NodeAction::Slow(Duration::from_secs(2)))),
+            ("disk n1 fails", Action::To(node(1), NodeAction::Disk(DiskFault::Fails))),
+            ("start", Action::StartAll),
+            ("load 500", Action::Load(500)),
         ] {
-            assert_eq!(parse(line), Ok(Some(deed)), "{line}");
+            assert_eq!(parse(line), Ok(Some(action)), "{line}");
         }
         assert_eq!(parse("# nothing"), Ok(None));
     }
@@ -213,9 +219,9 @@ mod tests {
         for (line, part) in [
             ("kil n2", "\"kil\" is not known"),
             ("kill", "kill n2"),
-            ("kill two", "\"two\" is no node"),
-            ("pause n1 99999999999999999999s", "no time up to an hour"),
-            ("load many", "\"many\" is no number"),
+            ("kill two", "\"two\" is not a node"),
+            ("pause n1 99999999999999999999s", "not a time up to an hour"),
+            ("load many", "\"many\" is not a number"),
             ("disk n1 broken", "slow, full, fails or well"),
         ] {
             let refused = parse(line).unwrap_err();

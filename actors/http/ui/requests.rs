@@ -1,4 +1,4 @@
-//! What a page asks for now and then.
+//! The HTTP requests of the web UI: the replay, sessions, operator actions and playground commands.
 
 use std::time::Duration;
 
@@ -14,15 +14,15 @@ use tokio::time::sleep;
 use super::crowded;
 use crate::http::params::nothing;
 use crate::http::{Answer, Web, respond};
-use crate::messages::{Command, Held, Operation, Query, Question};
-use crate::ui::Scene;
+use crate::messages::{Command, Holdings, Operation, Query, Question};
+use crate::ui::Feed;
 
-/// Between two looks at whether all events have come.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
-/// So many keys of a lease are told.
+/// How often to check whether all events have arrived.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The most keys listed for one lease.
 const KEYS: usize = 20;
 
-/// The last failover. Where nobody looks yet, the nodes are asked first.
+/// Returns the last failover, after collecting the events of all nodes.
 pub(super) async fn film(
     request: HttpRequest,
     web: web::Data<Web>,
@@ -36,13 +36,13 @@ async fn film_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
     nothing(request, body).await?;
     let guest = web.guest(request).await?;
     guest.permit(&Op::Status)?;
-    let mut scene = Scene::open(&web.gallery).ok_or_else(crowded)?;
+    let mut feed = Feed::open(&web.collector).ok_or_else(crowded)?;
     let view = &web.shared.view;
-    // Until nothing new is told: events come in messages of a few.
+    // Events arrive in small batches, so wait until no more come.
     let mut quiet = 0;
     for _ in 0..80 {
-        sleep(LOOK_AGAIN).await;
-        let news = scene.changes(view);
+        sleep(POLL_INTERVAL).await;
+        let news = feed.changes(view);
         let has_events = news.is_some_and(|news| news.get("events").is_some());
         quiet = if has_events { 0 } else { quiet + 1 };
         if quiet > 12 {
@@ -50,10 +50,10 @@ async fn film_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
         }
     }
     let none = || Failure::new(ErrorCode::NotFound, "no leader was elected since the nodes' start");
-    Ok(HttpResponse::Ok().json(scene.film(view).ok_or_else(none)?))
+    Ok(HttpResponse::Ok().json(feed.film(view).ok_or_else(none)?))
 }
 
-/// Who holds what: sessions, leases and watches.
+/// Lists sessions, leases and watches.
 pub(super) async fn held(
     request: HttpRequest,
     web: web::Data<Web>,
@@ -66,19 +66,19 @@ pub(super) async fn held(
 async fn held_by(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
     nothing(request, body).await?;
     let guest = web.guest(request).await?;
-    // Leases and watches tell of keys, whichever they are.
+    // Leases and watches can reveal any key, so this needs the right to read all keys.
     let permit = guest.permit(&Op::Lease(LeaseOp::List(0)))?;
     let (reply, answer) = oneshot::channel();
-    let question = (Index(0), Question::Held { reply });
+    let question = (Index(0), Question::Holdings { reply });
     web.shared.state_machine.do_send(Query(vec![question]));
     let held = answer.await.map_err(|_| Failure::new(ErrorCode::Timeout, "the node stops"))?;
     permit.holds(web)?;
-    Ok(HttpResponse::Ok().json(told(&held)))
+    Ok(HttpResponse::Ok().json(to_json(&held)))
 }
 
-fn told(held: &Held) -> Value {
+fn to_json(held: &Holdings) -> Value {
     let sessions = held.sessions.iter().map(|holder| {
-        // A number of 53 bits or more is another one in JavaScript.
+        // Ids are strings, because JavaScript rounds numbers above 2^53.
         json!({
             "session": holder.session.to_string(), "token": holder.token,
             "left_ms": holder.left_ms, "ttl_ms": holder.ttl_ms,
@@ -100,10 +100,10 @@ fn told(held: &Held) -> Value {
     })
 }
 
-/// What an operator does on the page.
+/// An operator's action on the page.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Wish {
+enum Action {
     /// Hand leadership over to that node.
     Lead(u64),
     /// Give that node a vote.
@@ -114,58 +114,58 @@ enum Wish {
     Checkpoint,
 }
 
-impl From<Wish> for Admin {
-    fn from(wish: Wish) -> Self {
-        match wish {
-            Wish::Lead(to) => Admin::TransferLeadership { to: NodeId(to) },
-            Wish::Promote(id) => Admin::PromoteMember { id: NodeId(id), force: false },
-            Wish::Remove(id) => Admin::RemoveMember { id: NodeId(id), force: false },
-            Wish::Checkpoint => Admin::Snapshot,
+impl From<Action> for Admin {
+    fn from(action: Action) -> Self {
+        match action {
+            Action::Lead(to) => Admin::TransferLeadership { to: NodeId(to) },
+            Action::Promote(id) => Admin::PromoteMember { id: NodeId(id), force: false },
+            Action::Remove(id) => Admin::RemoveMember { id: NodeId(id), force: false },
+            Action::Checkpoint => Admin::Snapshot,
         }
     }
 }
 
-/// Does what an operator could do with a command as well.
+/// Runs an operator's action, with the same effect as the matching command.
 pub(super) async fn operate(
     request: HttpRequest,
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = operate_as_said(&request, &web, body).await;
+    let answer = run_action(&request, &web, body).await;
     respond(&request, answer)
 }
 
-async fn operate_as_said(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
+async fn run_action(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
     let guest = web.guest(request).await?;
-    let wish = web.body(&guest, body).await?;
-    let wish: Wish = serde_json::from_slice(&wish)
+    let action = web.body(&guest, body).await?;
+    let action: Action = serde_json::from_slice(&action)
         .map_err(|error| Failure::new(ErrorCode::BadRequest, error.to_string()))?;
-    let act = format!("{wish:?}").to_lowercase();
-    let admin = Admin::from(wish);
+    let act = format!("{action:?}").to_lowercase();
+    let admin = Admin::from(action);
     let permit = guest.permit(&Op::Admin(admin.clone()));
-    guest.tell(&act, permit.as_ref().err());
+    guest.audit(&act, permit.as_ref().err());
     let what = Operation::from(admin);
     let command = |reply| web.shared.raft.do_send(Command { what, reply });
     web.ask(&permit?, command).await?.result?;
     Ok(HttpResponse::Ok().json(json!({"done": act})))
 }
 
-/// Hands a word over to the playground, where this node is a part of one.
+/// Forwards a command to the playground, if this node is part of one.
 pub(super) async fn act(
     request: HttpRequest,
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = act_as_said(&request, &web, body).await;
+    let answer = forward_command(&request, &web, body).await;
     respond(&request, answer)
 }
 
-async fn act_as_said(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
+async fn forward_command(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
     let guest = web.guest(request).await?;
     let words = web.body(&guest, body).await?;
     guest.permit(&Op::Admin(Admin::TransferLeadership { to: NodeId(0) }))?;
-    let none = || Failure::new(ErrorCode::NotFound, "this node is no part of a playground");
-    let stage = web.gallery.stage().ok_or_else(none)?;
-    let said = stage.say(&String::from_utf8_lossy(&words)).await?;
-    Ok(HttpResponse::Ok().json(json!({"said": said})))
+    let none = || Failure::new(ErrorCode::NotFound, "this node is not part of a playground");
+    let playground = web.collector.playground().ok_or_else(none)?;
+    let reply = playground.send(&String::from_utf8_lossy(&words)).await?;
+    Ok(HttpResponse::Ok().json(reply))
 }

@@ -1,6 +1,6 @@
-//! Lets a page read what it is answered: one of another node of this cluster, or of an origin that
-//! `http.allowed_origins` names. Browsers keep answers of another origin from it otherwise
-//! (Fetch standard, "HTTP CORS protocol"). Who is strange was refused before ([`super::origin`]).
+//! Adds the CORS headers that let a page read responses (Fetch standard, "HTTP CORS protocol").
+//! They serve the web UI of other members and the origins in `http.allowed_origins`.
+//! [`super::origin`] has already refused all other origins.
 
 use actix_web::body::BoxBody;
 use actix_web::dev::{ServiceRequest, ServiceResponse};
@@ -17,7 +17,7 @@ use actix_web::{Error, HttpResponse};
 const SHOWN: &str =
     "etag, retry-after, x-revision, x-index, x-mod-revision, x-create-revision, x-version";
 
-/// Answers a request, and the question before one that a browser asks by itself.
+/// Answers preflight requests, and adds the CORS headers to every response to a page.
 pub(super) async fn answered(
     request: ServiceRequest,
     next: Next<BoxBody>,

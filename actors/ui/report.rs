@@ -1,4 +1,4 @@
-//! What a node tells of itself, to be drawn: by itself, or by another node over `/v1/picture`.
+//! A node's report about itself for the web UI. Other nodes fetch it over `/v1/picture`.
 
 use std::sync::atomic::Ordering;
 
@@ -12,66 +12,66 @@ use tokio::sync::oneshot;
 use crate::client_session::Shared;
 use crate::messages::reply::Reply;
 use crate::messages::{Query, Question};
-use crate::shared::chronicle::Event;
+use crate::shared::events::Event;
 use crate::shared::frames::next_frame;
 use crate::shared::settings::ProcessUse;
 use crate::shared::view::{NOT_RECEIVING, millis};
 
-/// At most so many events are told at a time, which keeps the message short.
+/// The most events in one report, which keeps the message short.
 const EVENTS: usize = 64;
 
-/// A question for a portrait.
+/// A request for a report.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Ask {
-    /// The newest event that is known already.
+pub(super) struct ReportRequest {
+    /// The number of the last event that the requester has.
     pub since: u64,
 }
 
-/// A node at one moment.
+/// A node's state at one moment.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Portrait {
-    /// The moment, in microseconds of its clock.
+pub struct Report {
+    /// The time of the report, in microseconds on the node's clock.
     pub now: u64,
-    /// What `status` shows.
+    /// The node's answer to `status`.
     pub status: Status,
-    /// The terms of its newest entries, the last one at the end.
+    /// The terms of the node's latest entries, oldest first.
     pub terms: Vec<u64>,
-    /// How long ago it heard its leader; as a leader: a quorum.
+    /// The time since the node heard from the leader, or, on the leader, from a quorum.
     pub contact_ms: Option<u64>,
-    /// How far a snapshot that comes in is, in percent.
+    /// The progress of an incoming snapshot, in percent.
     pub receiving: Option<u64>,
-    /// How long writes have waited lately, the middle one and one in a hundred, in microseconds.
+    /// The median and 99th percentile of recent write latencies, in microseconds.
     pub write_us: Option<[u64; 2]>,
-    /// The same of syncs of the log.
+    /// The median and 99th percentile of recent log syncs, in microseconds.
     pub sync_us: Option<[u64; 2]>,
     /// Connections of clients.
     pub connections: usize,
     /// Watches of clients.
     pub watches: i64,
-    /// Entries applied since its start.
+    /// Entries applied since the node started.
     pub entries: u64,
-    /// Processor time used since its start, in milliseconds.
+    /// Processor time used since the node started, in milliseconds.
     pub cpu_ms: u64,
     /// Resident memory, in bytes.
     pub memory: u64,
-    /// What has happened since.
+    /// The events that the requester does not have yet.
     pub events: Vec<Event>,
 }
 
-/// Draws this node.
+/// Builds this node's reports.
 #[derive(Clone)]
-pub struct Artist {
-    /// Who knows its state.
+pub struct Reporter {
+    /// Gives access to the node's state.
     pub shared: Shared,
-    /// Tells what its process has used.
+    /// Returns the resource usage of the process.
     pub process: fn() -> ProcessUse,
 }
 
-impl Artist {
-    /// This node as it is; `None` where it stops.
-    pub(super) async fn draw(&self, Ask { since }: Ask) -> Option<Portrait> {
+impl Reporter {
+    /// Builds a report. Returns `None` if the node is stopping.
+    pub(super) async fn report(&self, ReportRequest { since }: ReportRequest) -> Option<Report> {
         let (sender, answer) = oneshot::channel();
         let question = Question::Status { reply: Reply::once(sender) };
         self.shared.state_machine.do_send(Query(vec![(Index(0), question)]));
@@ -80,7 +80,7 @@ impl Artist {
         let metrics = &self.shared.metrics;
         let used = (self.process)();
         let receiving = view.receiving.load(Ordering::Relaxed);
-        Some(Portrait {
+        Some(Report {
             now: view.clock.now().0,
             status: *status,
             terms: view.raft().newest_terms.iter().map(|term| term.0).collect(),
@@ -93,12 +93,12 @@ impl Artist {
             entries: metrics.applied_entries.get(),
             cpu_ms: std::time::Duration::try_from_secs_f64(used.cpu_seconds).map_or(0, millis),
             memory: used.resident_bytes.unwrap_or(0),
-            events: view.chronicle.since(since, EVENTS),
+            events: view.events.since(since, EVENTS),
         })
     }
 
-    /// Answers another node for as long as it asks; says why it ended.
-    pub(crate) async fn sit_for(
+    /// Answers a peer's requests until the connection ends. Returns the reason.
+    pub(crate) async fn answer_peer(
         &self,
         session: &mut Session,
         stream: &mut AggregatedMessageStream,
@@ -112,8 +112,8 @@ impl Artist {
                 Ok(ask) => ask,
                 Err(error) => return format!("a frame that does not decode: {error}"),
             };
-            let Some(portrait) = self.draw(ask).await else { return "the node stops".to_owned() };
-            if session.binary(encode_picture(&portrait)).await.is_err() {
+            let Some(report) = self.report(ask).await else { return "the node stops".to_owned() };
+            if session.binary(encode_picture(&report)).await.is_err() {
                 return "closed".to_owned();
             }
         }

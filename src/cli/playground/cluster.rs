@@ -1,4 +1,5 @@
-//! The nodes of a playground: processes of this program, each behind proxies, in a folder that goes with them.
+//! The playground's nodes: child processes that are connected through proxies, with their data in a
+//! temporary folder.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -18,10 +19,10 @@ use crate::cli::args::MAX_NODES;
 use crate::cli::node::staged::{dial_file, disk_file};
 use crate::cli::output::{Failed, exit};
 
-/// The nodes' ports lie so far behind those for clients, as in the configuration that is written by default.
+/// The offset from client ports to peer ports, as in the default configuration.
 const PEERS: u16 = 100;
 
-/// Where a node is served.
+/// A node's client and peer addresses.
 #[derive(Clone, Debug)]
 struct Addresses {
     client: String,
@@ -29,20 +30,20 @@ struct Addresses {
 }
 
 /// The nodes and the network between them.
-pub(super) struct Stage {
-    /// First, so that they end before their folder does.
+pub(super) struct Cluster {
+    /// Declared first, so that the processes are killed before their folder is removed.
     running: BTreeMap<u64, Child>,
-    /// What is between the nodes.
+    /// The proxies between the nodes.
     pub(super) net: Net,
-    /// Of all nodes that there may ever be.
+    /// The addresses of all possible nodes, including those not added yet.
     addresses: BTreeMap<u64, Addresses>,
-    /// Those that there are; whoever was not there from the beginning joins.
+    /// The current nodes; true for a node that was added later and must join.
     nodes: BTreeMap<u64, bool>,
     dir: TempDir,
 }
 
-impl Stage {
-    /// So many nodes that do not run yet, at the first ports from there on that are free.
+impl Cluster {
+    /// Prepares `size` nodes on the first free ports from `port`, without starting them.
     pub(super) fn set(size: u64, port: u16) -> Result<Self, Failed> {
         let dir = TempDir::with_prefix("quorate-playground-")
             .map_err(|error| Failed::file("a temporary folder", &error))?;
@@ -62,9 +63,9 @@ impl Stage {
             write(&dial_file(dir.path(), id), &text)?;
         }
         let nodes = (1..=size).map(|id| (id, false)).collect();
-        let stage = Self { dir, net, addresses, nodes, running: BTreeMap::new() };
-        stage.write_config()?;
-        Ok(stage)
+        let cluster = Self { dir, net, addresses, nodes, running: BTreeMap::new() };
+        cluster.write_config()?;
+        Ok(cluster)
     }
 
     fn write_config(&self) -> Result<(), Failed> {
@@ -81,59 +82,59 @@ impl Stage {
         write(&self.dir.path().join("config.toml"), &text)
     }
 
-    /// Where all of it lies.
+    /// The folder with the configuration, data and logs.
     pub(super) fn folder(&self) -> &Path {
         self.dir.path()
     }
 
-    /// The nodes that there are, running or not.
+    /// The ids of the current nodes, running or not.
     pub(super) fn ids(&self) -> Vec<u64> {
         self.nodes.keys().copied().collect()
     }
 
-    /// Where clients are served, by node.
+    /// The client addresses, in the order of the node ids.
     pub(super) fn clients(&self) -> Vec<String> {
         self.nodes.keys().filter_map(|id| Some(self.addresses.get(id)?.client.clone())).collect()
     }
 
-    /// Where a node is served: clients, and the other nodes.
+    /// A node's client and peer addresses.
     pub(super) fn addresses(&self, id: u64) -> Option<(String, String)> {
         let Addresses { client, peer } = self.addresses.get(&id)?;
         Some((client.clone(), peer.clone()))
     }
 
-    /// A number that no node has had.
+    /// An id that no node has used yet.
     pub(super) fn next_id(&self) -> Option<u64> {
         let last = self.nodes.keys().last().copied().unwrap_or(0);
         let had = |id: &u64| self.dir.path().join(format!("n{id}.log")).exists();
         (last + 1..=MAX_NODES).find(|id| !had(id))
     }
 
-    /// Adds a node with an empty disk, which joins.
+    /// Adds a node with an empty disk. It joins the cluster when it is started.
     pub(super) fn add(&mut self, id: u64) -> Result<(), Failed> {
         let _ = std::fs::remove_dir_all(self.dir.path().join(format!("n{id}")));
         self.nodes.insert(id, true);
         self.write_config()
     }
 
-    /// Takes a node that was killed away.
+    /// Removes a killed node from the configuration.
     pub(super) fn remove(&mut self, id: u64) -> Result<(), Failed> {
         self.nodes.remove(&id);
         self.write_config()
     }
 
-    /// What is wrong with a node's disk from now on, if anything.
-    pub(super) fn spoil_disk(&self, id: u64, trouble: Option<&str>) -> Result<(), Failed> {
+    /// Sets or clears the fault of a node's disk.
+    pub(super) fn set_disk_fault(&self, id: u64, fault: Option<&str>) -> Result<(), Failed> {
         let file = disk_file(self.dir.path(), id);
-        match trouble {
-            Some(trouble) => write(&file, trouble),
+        match fault {
+            Some(fault) => write(&file, fault),
             None if file.exists() => std::fs::remove_file(&file)
                 .map_err(|error| Failed::file(&file.display().to_string(), &error)),
             None => Ok(()),
         }
     }
 
-    /// Starts a node, if it does not run; whether it did not.
+    /// Starts a node. Returns false if it was already running.
     pub(super) fn start(&mut self, id: u64) -> Result<bool, Failed> {
         if self.runs(id) {
             return Ok(false);
@@ -154,7 +155,7 @@ impl Stage {
             command.arg("--join").arg(others.collect::<Vec<_>>().join(","));
         }
         command.stdin(Stdio::null()).stdout(log).stderr(errors);
-        // A group of its own: Ctrl-C comes to this process, which ends the nodes.
+        // A separate process group sends Ctrl-C only to this process, which then stops the nodes.
         let child = command.process_group(0).kill_on_drop(true).spawn().map_err(|error| {
             Failed::new(exit::INTERNAL, "spawn", format!("cannot start node {id}: {error}"))
         })?;
@@ -162,13 +163,13 @@ impl Stage {
         Ok(true)
     }
 
-    /// Whether a node's process is there.
+    /// Whether a node's process is running.
     pub(super) fn runs(&mut self, id: u64) -> bool {
         let child = self.running.get_mut(&id);
         child.is_some_and(|child| child.try_wait().is_ok_and(|ended| ended.is_none()))
     }
 
-    /// Nodes that have ended by themselves since this was asked last, each with the last line of its log.
+    /// The nodes that exited by themselves since the last call, each with its last log line.
     pub(super) fn ended(&mut self) -> Vec<(u64, String)> {
         let ids: Vec<u64> = self.running.keys().copied().collect();
         let mut ended = Vec::new();
@@ -183,17 +184,17 @@ impl Stage {
         ended
     }
 
-    /// Ends a node as a crash does; whether it ran.
+    /// Kills a node, as a crash would. Returns whether it was running.
     pub(super) async fn kill(&mut self, id: u64) -> bool {
         let ran = self.runs(id);
         if let Some(mut child) = self.running.remove(&id) {
-            // It may have ended by itself.
+            // The process may have exited already.
             let _ = child.kill().await;
         }
         ran
     }
 
-    /// Stops a node's process where it is, for so long; whether it runs.
+    /// Freezes a node's process for `time`. Returns whether it was running.
     pub(super) fn pause(&mut self, id: u64, time: Duration) -> bool {
         if !self.runs(id) {
             return false;
@@ -201,7 +202,7 @@ impl Stage {
         let child = self.running.get(&id).and_then(Child::id);
         let pid = child.and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         let Some(pid) = pid else { return false };
-        // It may have ended by itself, now and then.
+        // Either signal may fail because the process has exited.
         let _ = kill_process(pid, Signal::STOP);
         tokio::spawn(async move {
             tokio::time::sleep(time).await;
@@ -210,7 +211,7 @@ impl Stage {
         true
     }
 
-    /// Ends all nodes, and removes what they have written.
+    /// Kills all nodes and removes their files.
     pub(super) async fn clear(mut self) -> Result<(), Failed> {
         for id in self.running.keys().copied().collect::<Vec<_>>() {
             self.kill(id).await;
@@ -225,13 +226,13 @@ fn write(path: &Path, text: &str) -> Result<(), Failed> {
     std::fs::write(path, text).map_err(|error| Failed::file(&path.display().to_string(), &error))
 }
 
-/// A port to look from: one of those that the system gives to nobody who does not ask for it by number.
-pub(super) fn somewhere() -> u16 {
+/// A random port below the range that the system assigns automatically.
+pub(super) fn random_port() -> u16 {
     let chance = RandomState::new().hash_one(0) % 21_000;
     10_000 + u16::try_from(chance).unwrap_or(0)
 }
 
-/// A free loopback address from a port on for each node that there may be.
+/// Finds a free loopback address for each possible node, starting at port `from`.
 fn free(from: u16) -> Result<Vec<String>, Failed> {
     let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
     let count = usize::try_from(MAX_NODES).unwrap_or(usize::MAX);

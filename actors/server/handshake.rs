@@ -15,13 +15,13 @@ use crate::peer::handshake::{
     Disk, judge_founder, judge_hello, judge_member as judge_disk, nonce, proof_holds, prove,
     refused,
 };
-use crate::server::connections::Shown;
+use crate::server::connections::PeerCertificate;
 use crate::server::peers::Acceptor;
 
 impl Acceptor {
     pub(super) async fn shake_hands(
         &self,
-        shown: Option<&Shown>,
+        shown: Option<&PeerCertificate>,
         is_empty: bool,
         session: &mut Session,
         stream: &mut AggregatedMessageStream,
@@ -30,20 +30,21 @@ impl Acceptor {
             return Err(refused(RefusedWhy::Malformed, "the handshake begins with Hello".into()));
         };
         judge_hello(&self.settings, &hello).inspect_err(|refused| {
-            // Neither a stranger nor an empty node, which ends at this refusal, is a second cluster.
+            // An unlisted node does not indicate a second cluster, nor does an empty one, which
+            // exits.
             let is_listed = self.settings.configured.contains_key(&hello.from);
             if is_listed && !is_empty && hello.cluster == self.settings.cluster {
                 self.view.conflicts.refused(hello.from, refused.why);
             }
         })?;
-        if let Some(Shown(certificate)) = shown {
+        if let Some(PeerCertificate(certificate)) = shown {
             judge_member(certificate, &hello.cluster, hello.from.0)
                 .map_err(|why| refused(RefusedWhy::Node, format!("node {}: {why}", hello.from)))?;
         }
         let challenge = self.challenge(&hello);
         say(session, &Handshake::Challenge(challenge.clone())).await?;
         let Handshake::Proof(proof) = hear(stream).await? else {
-            return Err(refused(RefusedWhy::Malformed, "a proof was to follow".into()));
+            return Err(refused(RefusedWhy::Malformed, "a proof was expected".into()));
         };
         self.judge_proof(&hello, &challenge, &proof)?;
         self.judge_disk(&hello)?;

@@ -1,4 +1,4 @@
-//! What holds for every answer of either listener.
+//! The HTTP rules that apply to every response of both listeners.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -18,19 +18,19 @@ use serde_json::json;
 use super::conditions::Conditions;
 use super::respond;
 
-/// Answers HEAD as GET, but for the body (RFC 9110 §9.3.2); obeys the conditions of a read; keeps
-/// caches from keeping anything: what is read is as of now (RFC 9111 §4.2.2).
+/// Answers HEAD like GET without the body (RFC 9110 §9.3.2), evaluates the conditions of reads, and
+/// forbids caching so that reads are current (RFC 9111 §4.2.2).
 ///
 /// # Errors
-/// As the service within.
-pub async fn manners(
+/// Passes on the errors of the wrapped service.
+pub async fn middleware(
     mut request: ServiceRequest,
     next: Next<BoxBody>,
 ) -> Result<ServiceResponse, Error> {
     let is_head = request.method() == Method::HEAD;
     if is_head {
         request.head_mut().method = Method::GET;
-        // There is no websocket without a body.
+        // A HEAD request cannot open a websocket, which needs a response body.
         request.headers_mut().remove(UPGRADE);
     }
     let is_old = request.version() < Version::HTTP_11;
@@ -45,10 +45,10 @@ pub async fn manners(
     };
     answer.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     if is_head {
-        return Ok(unsaid(answer));
+        return Ok(without_body(answer));
     }
     if is_old && answer.response().body().size() == BodySize::Stream {
-        // Such a client knows no chunks: the end of the connection is that of the body.
+        // HTTP/1.0 has no chunked encoding, so closing the connection ends the body.
         let head = answer.response_mut().head_mut();
         head.no_chunking(true);
         head.set_connection_type(ConnectionType::Close);
@@ -56,7 +56,7 @@ pub async fn manners(
     Ok(answer)
 }
 
-/// A read's answer, or what takes its place where its condition is false.
+/// Replaces a read's response with 304 or 412 if its condition is false.
 fn judged(conditions: &Conditions, answer: ServiceResponse) -> ServiceResponse {
     if !answer.status().is_success() {
         return answer;
@@ -71,29 +71,29 @@ fn judged(conditions: &Conditions, answer: ServiceResponse) -> ServiceResponse {
             answer
         }
         Some(status) => {
-            let text = "`If-Match` names no tag that this has";
+            let text = "no tag in `If-Match` matches";
             let body = json!({"code": "condition_false", "message": text});
             answer.into_response(HttpResponse::build(status).json(body))
         }
     }
 }
 
-/// An answer without its body. The length is told all the same, by hand: the server believes each
-/// answer to be one to the newest request it has read, and would hold a body to its length.
-fn unsaid(mut answer: ServiceResponse) -> ServiceResponse {
+/// Removes the body and sets `Content-Length` by hand. The server assumes that each response
+/// belongs to the latest request it has read, and would otherwise expect a body of that length.
+fn without_body(mut answer: ServiceResponse) -> ServiceResponse {
     if let BodySize::Sized(length) = answer.response().body().size()
         && answer.status() != StatusCode::NOT_MODIFIED
     {
         answer.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(length));
     }
     answer.response_mut().head_mut().no_chunking(true);
-    answer.map_body(|_, _| BoxBody::new(Unsaid))
+    answer.map_body(|_, _| BoxBody::new(OmittedBody))
 }
 
-/// A body of which nothing is said, nor how long it is.
-struct Unsaid;
+/// An empty body that declares no length.
+struct OmittedBody;
 
-impl MessageBody for Unsaid {
+impl MessageBody for OmittedBody {
     type Error = Infallible;
 
     fn size(&self) -> BodySize {

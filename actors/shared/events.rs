@@ -1,0 +1,174 @@
+//! This node's recent Raft events with their times, for the web UI.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
+
+use quorate_core::raft::{NoVote, Note};
+use quorate_core::types::{Moment, NodeId, Term};
+use serde::{Deserialize, Serialize};
+
+use super::event_kind::EventKind;
+
+/// The most events that are kept.
+const KEPT: usize = 4_096;
+
+/// A Raft event. Other versions may send additional fields and kinds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Event {
+    /// The event's sequence number, starting at 1.
+    pub number: u64,
+    /// The time, in microseconds on the node's clock.
+    pub at: u64,
+    /// The kind of event.
+    pub what: EventKind,
+    /// The term concerned; 0 for none.
+    pub term: u64,
+    /// The other node involved; 0 for none.
+    pub other: u64,
+    /// Human-readable details.
+    pub why: String,
+}
+
+impl Event {
+    fn in_term(what: EventKind, term: Term) -> Self {
+        Self { what, term: term.0, ..Self::default() }
+    }
+
+    /// Creates an event that involves another node.
+    #[must_use]
+    pub fn about(what: EventKind, other: NodeId) -> Self {
+        Self { what, other: other.0, ..Self::default() }
+    }
+
+    fn with(self, other: NodeId) -> Self {
+        Self { other: other.0, ..self }
+    }
+
+    fn because(self, why: &(impl ToString + ?Sized)) -> Self {
+        Self { why: why.to_string(), ..self }
+    }
+
+    /// Converts a note from the core.
+    fn of(note: &Note) -> Self {
+        match note {
+            Note::Follows { term, leader } => {
+                Self::in_term(EventKind::Follows, *term).with(leader.unwrap_or_default())
+            }
+            Note::AsksPreVotes { term } => Self::in_term(EventKind::AsksPreVotes, *term),
+            Note::Campaigns { term } => Self::in_term(EventKind::Campaigns, *term),
+            Note::Leads { term, .. } => Self::in_term(EventKind::Leads, *term),
+            Note::Serves { term } => Self::in_term(EventKind::Serves, *term),
+            Note::SteppedDown { term, why, .. } => {
+                Self::in_term(EventKind::StepsDown, *term).because(why)
+            }
+            Note::Voted { term, candidate } => {
+                Self::in_term(EventKind::Votes, *term).with(*candidate)
+            }
+            Note::WouldVote { term, candidate } => {
+                Self::in_term(EventKind::WouldVote, *term).with(*candidate)
+            }
+            Note::NoVote { term, would, candidate, why } => {
+                let what = if *would { EventKind::WouldNotVote } else { EventKind::NoVote };
+                Self::in_term(what, *term).with(*candidate).because(&refusal_reason(why))
+            }
+            Note::Truncated { from, count } => Self::about(EventKind::Truncates, NodeId(0))
+                .because(&format!("{count}, starting at index {from}")),
+            Note::Dropped { from, what } => Self::about(EventKind::Dropped, *from).because(what),
+            Note::NeedsSnapshot { peer } => Self::about(EventKind::SendsSnapshot, *peer),
+            Note::SnapshotSent { peer, index } => {
+                Self::about(EventKind::SentSnapshot, *peer).because(&format!("up to {index}"))
+            }
+            Note::Members { voters, others, joint, .. } => {
+                Self::about(EventKind::Members, NodeId(0)).because(&members(voters, others, *joint))
+            }
+            Note::Transfers { to } => Self::about(EventKind::HandsOver, *to),
+            Note::TransferFailed { to } => Self::about(EventKind::KeepsLeading, *to),
+            Note::Installed { position, .. } => {
+                let upto = format!("up to {}", position.index);
+                Self::about(EventKind::InstalledSnapshot, NodeId(0)).because(&upto)
+            }
+        }
+    }
+}
+
+/// Lists the voters and non-voters for display.
+fn members(voters: &[NodeId], others: &[NodeId], joint: bool) -> String {
+    let names =
+        |ids: &[NodeId]| ids.iter().map(|id| format!("n{id}")).collect::<Vec<_>>().join(", ");
+    let mut text = format!("voters {}", names(voters));
+    if !others.is_empty() {
+        text += &format!("; non-voters {}", names(others));
+    }
+    if joint {
+        text += "; a change is under way";
+    }
+    text
+}
+
+/// Explains a refused vote for display.
+fn refusal_reason(why: &NoVote) -> String {
+    match why {
+        NoVote::Lacks { own, theirs } if own.index != theirs.index => {
+            format!("its log ends at {}, the other's at {}", own.index, theirs.index)
+        }
+        NoVote::Lacks { own, theirs } => {
+            format!("its last entry is of term {}, the other's of term {}", own.term, theirs.term)
+        }
+        other => other.to_string(),
+    }
+}
+
+/// The newest events.
+#[derive(Debug, Default)]
+pub struct EventLog(Mutex<Kept>);
+
+#[derive(Debug, Default)]
+struct Kept {
+    last: u64,
+    events: VecDeque<Event>,
+}
+
+impl EventLog {
+    /// Adds a note from the core as an event.
+    pub fn note(&self, now: Moment, note: &Note) {
+        self.add(now, Event::of(note));
+    }
+
+    /// Adds an event.
+    pub fn add(&self, now: Moment, event: Event) {
+        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        kept.last += 1;
+        let event = Event { number: kept.last, at: now.0, ..event };
+        if kept.events.len() == KEPT {
+            kept.events.pop_front();
+        }
+        kept.events.push_back(event);
+    }
+
+    /// Returns up to `most` events that come after `number`.
+    #[must_use]
+    pub fn since(&self, number: u64, most: usize) -> Vec<Event> {
+        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let from = kept.events.partition_point(|event| event.number <= number);
+        kept.events.range(from..).take(most).cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_events_are_kept_in_order() {
+        let events = EventLog::default();
+        for term in 1..=KEPT as u64 + 5 {
+            events.note(Moment(term), &Note::Campaigns { term: Term(term) });
+        }
+        let first = events.since(0, 3);
+        assert_eq!(first.iter().map(|event| event.number).collect::<Vec<_>>(), [6, 7, 8]);
+        let last = events.since(KEPT as u64 + 4, 10);
+        assert_eq!(last.len(), 1);
+        assert_eq!((last[0].term, last[0].at), (KEPT as u64 + 5, KEPT as u64 + 5));
+    }
+}
