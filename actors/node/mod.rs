@@ -9,6 +9,7 @@
 //! | checkpoint | CheckpointActor | yes: for seconds |
 //! | snapshot | SnapshotActor, the tasks that send snapshots | briefly |
 //! | space | nothing; measures free disk space every 200 ms | yes |
+//! | certificates (with TLS) | nothing; reloads changed certificates every second | yes |
 //! | clock | nothing; sends a tick every 10 ms, or when the next deadline is due | yes: sleeps |
 
 use std::future::Future;

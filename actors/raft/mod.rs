@@ -95,7 +95,7 @@ pub struct RaftActor {
     short_of_space: bool,
     /// The write whose latency is being sampled, and its start time.
     timed_write: Option<(Ticket, Moment)>,
-    /// Operators who wait for the next checkpoint.
+    /// Requests that wait for the next checkpoint.
     checkpoint_asked: Vec<Reply>,
 }
 

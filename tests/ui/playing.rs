@@ -3,6 +3,7 @@
 use super::*;
 
 const TOLD: &str = "document.getElementById('told').textContent";
+const STYLE: &str = "document.getElementById('told').className";
 const PROOF: &str = "document.querySelector('.proof').textContent";
 
 #[tokio::test]
@@ -25,10 +26,17 @@ async fn a_cluster_is_broken_with_the_mouse_and_mended() {
     browser.until(&format!("{TOLD}.startsWith('nothing goes between')")).await;
     browser.click("[title=heal]").await;
     browser.until(&format!("{TOLD} === 'nothing is cut, slow or spoilt any more'")).await;
+    assert_eq!(browser.value(STYLE).await, "good");
     browser.click("#play input").await;
     browser.write("pause nobody").await;
     browser.press("Enter").await;
-    browser.until(&format!("{TOLD}.includes('is no node')")).await;
+    browser.until(&format!("{TOLD}.includes('is not a node')")).await;
+    assert_eq!(browser.value(STYLE).await, "bad");
+    browser.write("kill n9").await;
+    browser.press("Enter").await;
+    browser.until(&format!("{TOLD}.includes('there is no n9')")).await;
+    assert_eq!(browser.value(STYLE).await, "bad");
+    assert_eq!(browser.value("document.querySelector('.proof').className").await, "proof good");
     let proof = browser.value(PROOF).await;
     assert!(proof.as_str().unwrap().contains("lost 0 · doubled 0"), "{proof}");
     assert_eq!(playground.end().0, Some(0));
