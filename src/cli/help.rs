@@ -63,7 +63,12 @@ pub(super) fn command() -> Command {
 }
 
 fn with_heading(arg: Arg) -> Arg {
-    if arg.is_global_set() { arg.help_heading(COMMON_OPTIONS) } else { arg }
+    if !arg.is_global_set() {
+        return arg;
+    }
+    // A manual page's synopsis ignores headings, and sorts all options by this number.
+    let after_own_options = arg.get_display_order() + 100;
+    arg.help_heading(COMMON_OPTIONS).display_order(after_own_options)
 }
 
 fn grouped_commands(root: &Command) -> String {
