@@ -1,4 +1,4 @@
-//! Tokens: who may do what.
+//! Access control: creating, listing and revoking tokens.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -7,15 +7,15 @@ use sha2::{Digest, Sha256};
 
 use crate::{Client, Error, Grant, Mode, Token, Tokens, answers};
 
-/// What every token begins with, so that it is known for one where it should not be.
+/// The prefix of every token, so that a token can be recognized if it leaks.
 const PREFIX: &str = "qt_";
 
 impl Client {
-    /// Makes a token, and gives its secret, for [`Builder::token`](crate::Builder::token). Nobody else has it: the
-    /// cluster keeps a hash. `ends_at`: from when on it is worth nothing.
+    /// Creates a token and returns its secret, for [`Builder::token`](crate::Builder::token). This
+    /// is the only copy: the cluster stores a hash. The token expires at `ends_at`, if given.
     ///
     /// # Errors
-    /// As [`Client::call`]; `bad_request` where there is one of that name.
+    /// See [`Client::call`]. `bad_request` if a token with this name exists.
     pub async fn create_token(
         &self,
         name: impl Into<String>,
@@ -31,33 +31,32 @@ impl Client {
         Ok(secret)
     }
 
-    /// Takes a token away: once this has returned, nothing is written or read with it, on any node that is up to
-    /// date.
+    /// Revokes a token. Once this returns, no up-to-date node accepts reads or writes with it.
     ///
     /// # Errors
-    /// As [`Client::call`]; `not_found` where there is none of that name.
+    /// See [`Client::call`]. `not_found` if no token has this name.
     pub async fn revoke_token(&self, name: impl Into<String>) -> Result<(), Error> {
         self.call(Op::Access(AccessOp::Revoke(name.into())), None).await.map(drop)
     }
 
-    /// All tokens, without their secrets, and whether they are asked for.
+    /// Lists all tokens, without their secrets, and says whether the cluster requires tokens.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn tokens(&self) -> Result<Tokens, Error> {
         self.call(Op::Tokens, None).await.map(answers::tokens)
     }
 
-    /// Says whether tokens are asked for, from now on.
+    /// Sets whether the cluster requires tokens.
     ///
     /// # Errors
-    /// As [`Client::call`]; `bad_request` where nobody could make tokens any more.
+    /// See [`Client::call`]. `bad_request` if no admin would be left to create tokens.
     pub async fn set_access(&self, mode: Mode) -> Result<(), Error> {
         self.call(Op::Access(AccessOp::Set(mode)), None).await.map(drop)
     }
 }
 
-/// 256 random bits.
+/// Generates a token secret of 256 random bits.
 fn secret() -> Result<String, Error> {
     let mut bits = [0; 32];
     let none = |_| Error::refused(ErrorCode::Internal, "the system gives no random bytes");

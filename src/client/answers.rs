@@ -1,21 +1,21 @@
-//! What the typed calls give.
+//! The result types of the client's calls.
 
 use quorate_core::wire::client::{KeyValue, Success};
 
 use crate::txn::Committed;
 
-/// What `put` gives.
+/// The result of `put`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
     /// The store's revision afterwards.
     pub revision: u64,
     /// The log index of the write.
     pub index: u64,
-    /// The entry before, where it was asked for and there was one.
+    /// The previous entry, if it was requested and the key existed.
     pub previous: Option<KeyValue>,
 }
 
-/// What `append` gives.
+/// The result of `append`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// The store's revision afterwards.
@@ -26,7 +26,7 @@ pub struct Appended {
     pub length: u64,
 }
 
-/// What `get` gives.
+/// The result of `get`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Read {
     /// The store's revision at the read.
@@ -37,7 +37,7 @@ pub struct Read {
     pub entry: Option<KeyValue>,
 }
 
-/// What `delete` gives.
+/// The result of `delete`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deleted {
     /// The store's revision afterwards.
@@ -46,11 +46,11 @@ pub struct Deleted {
     pub index: u64,
     /// Whether there was an entry.
     pub deleted: bool,
-    /// The entry before, where it was asked for and there was one.
+    /// The previous entry, if it was requested and the key existed.
     pub previous: Option<KeyValue>,
 }
 
-/// What `compare_and_swap` gives.
+/// The result of `compare_and_swap`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Swapped {
     /// The store's revision afterwards.
@@ -59,22 +59,22 @@ pub struct Swapped {
     pub index: u64,
     /// Whether the entry was as expected, and has been written.
     pub swapped: bool,
-    /// The entry now, if there is one.
+    /// The entry after the operation, if the key exists.
     pub entry: Option<KeyValue>,
 }
 
-/// What `increment` gives.
+/// The result of `increment`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Incremented {
     /// The store's revision afterwards.
     pub revision: u64,
     /// The log index of the write.
     pub index: u64,
-    /// The sum.
+    /// The value after the increment.
     pub number: i64,
 }
 
-/// What `range` gives: a page.
+/// The result of `range`: one page of entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
     /// The store's revision at the read.
@@ -83,26 +83,26 @@ pub struct Found {
     pub index: u64,
     /// The entries, in the order asked for.
     pub entries: Vec<KeyValue>,
-    /// How many keys the range has, also beyond the entries; of those at most 10,000 are counted.
+    /// The number of keys in the range. At most 10,000 keys beyond this page are counted.
     pub count: u64,
     /// Whether the range has keys beyond the last entry: [`Range::beyond`](crate::Range::beyond)
     /// asks for them.
     pub more: bool,
 }
 
-/// What `delete_range` gives.
+/// The result of `delete_range`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletedRange {
     /// The store's revision afterwards.
     pub revision: u64,
     /// The log index of the write.
     pub index: u64,
-    /// How many entries went.
+    /// The number of deleted entries.
     pub deleted: u64,
 }
 
-/// Reads a success as what the operation gives. The core decodes each success by the operation it
-/// answers, so another one is a mistake of ours.
+/// Defines functions that convert a `Success` to an operation's result type. The core decodes each
+/// reply according to its request, so any other variant is a bug.
 macro_rules! reading {
     ($($function:ident: $pattern:pat => $made:expr, $type:ty;)*) => {
         $(pub(crate) fn $function(success: Success) -> $type {

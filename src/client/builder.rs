@@ -1,4 +1,4 @@
-//! How a client is set up.
+//! Configuring and starting a client.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::ErrorKind;
@@ -13,22 +13,22 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use crate::driver::Driver;
-use crate::secure::Told;
+use crate::secure::TlsOptions;
 use crate::watching::Watches;
 use crate::{Client, Error};
 
-/// The microseconds since 1970; `None` where the clock is not set.
+/// Microseconds since 1970, or `None` if the clock is not set.
 fn wall_clock() -> Option<u64> {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
     u64::try_from(since.as_micros()).ok()
 }
 
-/// Settings of a [`Client`]; each has a default but the endpoints.
+/// The settings of a [`Client`]. All except the endpoints have defaults.
 #[derive(Clone, Debug)]
 pub struct Builder {
     config: Config,
     deadline: Duration,
-    told: Told,
+    tls: TlsOptions,
 }
 
 impl Default for Builder {
@@ -36,59 +36,60 @@ impl Default for Builder {
         let client_name = Some(concat!("quorate-client/", env!("CARGO_PKG_VERSION")).to_owned());
         let seed = RandomState::new().build_hasher().finish();
         let config = Config { client_name, seed, ..Config::default() };
-        Self { config, deadline: Duration::from_secs(10), told: Told::default() }
+        Self { config, deadline: Duration::from_secs(10), tls: TlsOptions::default() }
     }
 }
 
 impl Builder {
-    /// Adds a node's client address, `host:port`. It may begin with `https://` or `wss://`, which
-    /// [`Builder::ca`] means anyway.
+    /// Adds a node's client address, `host:port`. The prefix `https://` or `wss://` is optional:
+    /// [`Builder::ca`] turns TLS on without it.
     #[must_use]
     pub fn endpoint(mut self, address: impl Into<String>) -> Self {
         self.config.endpoints.push(address.into());
         self
     }
 
-    /// Adds client addresses. Spaces around them and empty ones count for nothing. They are tried in turn; further ones are learned from the nodes.
+    /// Adds several client addresses, ignoring surrounding spaces and empty strings. The client
+    /// tries them in turn, and learns more addresses from the nodes.
     #[must_use]
     pub fn endpoints<A: Into<String>>(mut self, addresses: impl IntoIterator<Item = A>) -> Self {
         self.config.endpoints.extend(addresses.into_iter().map(Into::into));
         self
     }
 
-    /// Encrypts all connections, and takes nodes only whose certificate one of the CAs in this file has signed
-    /// (PEM, `certs/ca.pem` where `quorate certs` made it). It is read again when it has changed.
+    /// Turns TLS on, and trusts only nodes whose certificate is signed by a CA in this PEM file
+    /// (`quorate certs` writes it to `certs/ca.pem`). The file is reloaded when it changes.
     #[must_use]
     pub fn ca(mut self, file: impl Into<PathBuf>) -> Self {
-        self.told.ca = Some(file.into());
+        self.tls.ca = Some(file.into());
         self
     }
 
-    /// Shows a certificate to the nodes, from a file of its own and one with its key (PEM), where they ask for
-    /// one: `tls.client_certificates`. Needs [`Builder::ca`].
+    /// Sets the PEM files of a client certificate and its key, for nodes that require one
+    /// (`tls.client_certificates`). Needs [`Builder::ca`].
     #[must_use]
     pub fn certificate(mut self, file: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
-        self.told.own = Some(Pair { certificate: file.into(), key: key.into() });
+        self.tls.own = Some(Pair { certificate: file.into(), key: key.into() });
         self
     }
 
-    /// Protects connections as another part of the program has found out to be right, whatever
-    /// [`Builder::ca`] says.
+    /// Uses TLS settings that the program has already prepared. Overrides [`Builder::ca`].
     #[must_use]
     pub fn security(mut self, security: Security) -> Self {
-        self.told.security = Some(security);
+        self.tls.security = Some(security);
         self
     }
 
-    /// Without a session: no write is retried once it may have been executed. Default: false.
+    /// Connects without a session, so a write that may have been executed is never retried.
+    /// Default: false.
     #[must_use]
     pub fn sessionless(mut self, sessionless: bool) -> Self {
         self.config.sessionless = sessionless;
         self
     }
 
-    /// Stay with the endpoints as given, whoever leads: for the status of one node and for stale
-    /// reads from it. Implies [`Builder::sessionless`]. Default: false.
+    /// Stays on the given endpoints instead of following the leader. Use it for the status of one
+    /// node, or for stale reads from that node. Implies [`Builder::sessionless`]. Default: false.
     #[must_use]
     pub fn pinned(mut self, pinned: bool) -> Self {
         self.config.pinned = pinned;
@@ -96,28 +97,28 @@ impl Builder {
         self
     }
 
-    /// How long a call may take, unless it says otherwise. Default: 10 s.
+    /// Sets the time limit for calls that have none of their own. Default: 10 s.
     #[must_use]
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
     }
 
-    /// What the client calls itself in the node's log, `name/version`.
+    /// Sets the client's name in the node's log, as `name/version`.
     #[must_use]
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.config.client_name = Some(name.into());
         self
     }
 
-    /// The token to show, as `quorate token create` or [`Client::create_token`] gave it.
+    /// Sets the access token, from `quorate token create` or [`Client::create_token`].
     #[must_use]
     pub fn token(mut self, token: impl Into<String>) -> Self {
         self.config.token = Some(token.into());
         self
     }
 
-    /// How many calls may be unanswered; the node's limit counts if it is lower. Default: 1,024.
+    /// Sets the most calls in flight. The node's limit applies if it is lower. Default: 1,024.
     #[must_use]
     pub fn window(mut self, window: u64) -> Self {
         self.config.window = window;
@@ -131,35 +132,36 @@ impl Builder {
         self
     }
 
-    /// A connection that owes an answer and is silent for so long is abandoned. Default: 2 s.
+    /// Sets how long a connection may be silent while a reply is outstanding. The client then
+    /// reconnects. Default: 2 s.
     #[must_use]
     pub fn silence(mut self, silence: Duration) -> Self {
         self.config.silence = silence;
         self
     }
 
-    /// Resumes a session instead of making one.
+    /// Resumes an existing session instead of creating one.
     #[must_use]
     pub fn resume(mut self, resume: Resume) -> Self {
         self.config.resume = Some(resume);
         self
     }
 
-    /// Decides the jitter of pauses. Default: drawn anew.
+    /// Seeds the jitter of retry delays. Default: random.
     #[must_use]
     pub fn seed(mut self, seed: u64) -> Self {
         self.config.seed = seed;
         self
     }
 
-    /// As [`connect`](Self::connect), but ends at once where nobody listens at any of the endpoints: it
-    /// waits for no cluster that is yet to be started.
+    /// Like [`connect`](Self::connect), but fails at once if every endpoint refuses the connection,
+    /// instead of waiting for the cluster to start.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     ///
     /// # Panics
-    /// As [`Builder::connect`].
+    /// See [`Builder::connect`].
     pub async fn connect_now(self) -> Result<Client, Error> {
         let mut reason = String::new();
         for endpoint in &self.config.endpoints {
@@ -169,18 +171,18 @@ impl Builder {
                 Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
                     reason = format!("{endpoint}: {error}");
                 }
-                // It listens, or it may be slow to say so.
+                // The node is listening, or may only be slow to answer.
                 Ok(_) | Err(_) => return self.connect().await,
             }
         }
         Err(Error::Unreachable { reason })
     }
 
-    /// Starts the client's task on the current runtime and waits until a node has greeted it and
-    /// told the members.
+    /// Starts the client's task on the current runtime, and waits until a node has accepted the
+    /// client and sent the list of members.
     ///
     /// # Errors
-    /// When that has not happened within the deadline, or the client is turned away.
+    /// If no node answers before the deadline, or a node rejects the client.
     ///
     /// # Panics
     /// Outside a tokio runtime with time and I/O.
@@ -190,22 +192,23 @@ impl Builder {
         Ok(client)
     }
 
-    /// Starts the client's task on the current runtime and does not wait: calls wait instead.
+    /// Starts the client's task on the current runtime and returns at once. Calls wait until the
+    /// client is connected.
     ///
     /// # Errors
     /// When there is no endpoint, or the files of [`Builder::ca`] cannot be used.
     ///
     /// # Panics
-    /// As [`Builder::connect`].
+    /// See [`Builder::connect`].
     pub fn start(mut self) -> Result<Client, Error> {
-        // As they come out of a variable of the environment that was split at its commas.
+        // Endpoints often come from a comma-separated environment variable.
         let written = std::mem::take(&mut self.config.endpoints);
         let written = written.iter().map(|address| address.trim().to_owned());
         self.config.endpoints = written.filter(|address| !address.is_empty()).collect();
         if self.config.endpoints.is_empty() {
             return Err(Error::refused(ErrorCode::BadRequest, "the client has no endpoint"));
         }
-        let security = self.told.security(&mut self.config.endpoints)?;
+        let security = self.tls.security(&mut self.config.endpoints)?;
         self.config.wall_clock = wall_clock();
         let (sender, receiver) = mpsc::channel(self.config.queue.max(1));
         let watches = Watches::new(self.config.clone(), security.clone());

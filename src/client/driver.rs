@@ -1,4 +1,4 @@
-//! The client's one task: it owns the session, the socket and the clock, and waits.
+//! The client's background task, which owns the session, the socket and the clock.
 
 use std::collections::HashMap;
 
@@ -14,30 +14,30 @@ use tokio::time::Instant;
 use crate::outcomes::Reply;
 use crate::socket::{Event, Socket};
 
-/// Said where a session has ended, or too many writes came after the one that was asked about.
+/// Why `resolve` fails if the session has ended, or too many newer writes have been sent.
 const FORGOTTEN: &str = "nobody can tell any more: read what it would have written";
 
-/// What a handle asks.
+/// A request from a client handle to the task.
 #[derive(Debug)]
 pub(crate) enum Command {
-    /// A call.
+    /// Executes an operation.
     Call { op: Op, deadline: Instant, reply: Reply },
-    /// What became of a write whose outcome was unknown.
+    /// Resolves a write whose outcome was unknown.
     Resolve { session: u64, id: u64, deadline: Instant, reply: Reply },
-    /// What is connected.
+    /// Describes the current connection.
     Describe { reply: oneshot::Sender<Connection> },
 }
 
-/// The session and the node that greeted it last.
+/// The client's session, and the node that it connected to most recently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Connection {
-    /// The session, so that another process can resume it; `None` where there is none.
+    /// The session, if there is one. Another process can resume it.
     pub session: Option<Resume>,
-    /// The address that is connected, or being connected to.
+    /// The address that the client is connected or connecting to.
     pub address: Option<String>,
-    /// The node that greeted last.
+    /// The node that most recently accepted the client.
     pub node: Option<NodeId>,
-    /// The cluster's name, as that node told it.
+    /// The cluster's name, as reported by that node.
     pub cluster: String,
     /// That node's version.
     pub version: String,
@@ -45,7 +45,7 @@ pub struct Connection {
     pub limits: Limits,
 }
 
-/// The task.
+/// The state of the background task.
 pub(crate) struct Driver {
     session: Session,
     security: Security,
@@ -53,13 +53,13 @@ pub(crate) struct Driver {
     commands: mpsc::Receiver<Command>,
     waiting: HashMap<u64, Reply>,
     origin: Instant,
-    /// How often a connection was opened.
+    /// The number of connection attempts so far.
     turn: usize,
 }
 
 enum Wake {
-    Asked(Option<Command>),
-    Happened(Event),
+    Command(Option<Command>),
+    Socket(Event),
     Due,
 }
 
@@ -81,14 +81,14 @@ impl Driver {
         while handles || !self.waiting.is_empty() {
             let wake_at = self.session.wake_at().map(|at| self.instant(at));
             let wake = tokio::select! {
-                command = self.commands.recv(), if handles => Wake::Asked(command),
-                event = self.socket.event() => Wake::Happened(event),
+                command = self.commands.recv(), if handles => Wake::Command(command),
+                event = self.socket.event() => Wake::Socket(event),
                 () = sleep_until(wake_at) => Wake::Due,
             };
             match wake {
-                Wake::Asked(None) => handles = false,
-                Wake::Asked(Some(command)) => self.asked(command),
-                Wake::Happened(event) => self.happened(event),
+                Wake::Command(None) => handles = false,
+                Wake::Command(Some(command)) => self.handle_commands(command),
+                Wake::Socket(event) => self.handle_event(event),
                 Wake::Due => self.session.tick(self.now()),
             }
             self.carry_out();
@@ -105,12 +105,12 @@ impl Driver {
     }
 
     fn instant(&self, at: Moment) -> Instant {
-        // Rounded up, so that what is due is due when the timer ends.
+        // Round up, so that the deadline has passed when the timer fires.
         self.origin + at.since(Moment(0)) + std::time::Duration::from_micros(1)
     }
 
-    /// Takes all commands that are there, so that they travel together.
-    fn asked(&mut self, command: Command) {
+    /// Handles all queued commands, so that their requests are sent in one batch.
+    fn handle_commands(&mut self, command: Command) {
         let now = self.now();
         let mut next = Some(command);
         while let Some(command) = next {
@@ -137,7 +137,7 @@ impl Driver {
         }
     }
 
-    fn happened(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         let now = self.now();
         match event {
             Event::Connected => self.session.connected(now),

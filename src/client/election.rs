@@ -1,4 +1,4 @@
-//! Elections: one of many leads, and all know who.
+//! Leader election among client programs.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -12,24 +12,25 @@ use crate::held::{Held, LockError};
 use crate::line::{Contender, Line, contenders, in_order};
 use crate::{Client, Error, View};
 
-/// An election by its name; see [`Client::election`].
+/// A named election; see [`Client::election`].
 ///
 /// ```no_run
 /// # async fn example(client: &quorate_client::Client) -> Result<(), quorate_client::LockError> {
 /// let election = client.election("scheduler");
 /// election.run("10.0.0.7:7000", async |leading| {
-///     println!("this one leads, with the fencing number {}", leading.fence());
-///     std::future::pending::<()>().await; // dropped where it waits, if the leadership is lost
+///     println!("elected, with fencing number {}", leading.fence());
+///     std::future::pending::<()>().await; // cancelled if the leadership is lost
 /// }).await?;
 /// # Ok(())
 /// # }
 /// ```
 ///
-/// Who leads does so until it releases what [`campaign`](Self::campaign) gave, or its lease is lost: a lost connection
-/// or a new leader of the cluster is no lost leadership. The next one leads then, in the order in which they came.
-/// What leading guarantees, and what it cannot, stands at [`Held`].
+/// A leader keeps its role until it releases the result of [`campaign`](Self::campaign) or loses
+/// its lease. A lost connection or a failover of the cluster does not end the leadership.
+/// Candidates become leader in the order in which they arrived. See [`Held`] for the guarantees and
+/// their limits.
 ///
-/// The election `scheduler` lives in the keys `election/scheduler/…`, one for each candidate.
+/// The election `scheduler` is stored under `election/scheduler/…`, one key per candidate.
 #[derive(Clone, Debug)]
 #[must_use = "nobody is elected before there is a campaign"]
 pub struct Election {
@@ -39,7 +40,7 @@ pub struct Election {
 }
 
 impl Client {
-    /// An election by its name. All who use the same name take part in it.
+    /// Returns the election with this name, shared by all clients that use the name.
     pub fn election(&self, name: impl AsRef<str>) -> Election {
         let prefix = format!("election/{}/", name.as_ref());
         let line = Line::new(self.clone(), prefix.clone());
@@ -54,20 +55,21 @@ impl Election {
         self
     }
 
-    /// Waits until this program leads. The value is what the others are told of it, as an address. To resign, release
-    /// or drop what this gives; dropping the future takes the candidate back.
+    /// Waits until this program is the leader. Other clients can read `value`, which is typically
+    /// an address. To resign, release or drop the result. Dropping the future withdraws the
+    /// candidate.
     ///
     /// # Errors
-    /// As [`Client::call`], where the candidate could not be put up.
+    /// If the candidate could not be registered. See [`Client::call`].
     pub async fn campaign(&self, value: impl Into<Bytes>) -> Result<Held, Error> {
         self.line.acquire(&value.into()).await
     }
 
-    /// Waits until this program leads, does some work while it does, and resigns. Where the leadership is lost first,
-    /// the work is dropped where it waits.
+    /// Waits until this program is the leader, runs `work`, and resigns. If the leadership is lost
+    /// first, `work` is cancelled at its current `await`.
     ///
     /// # Errors
-    /// [`LockError::Lost`] where the work did not come to its end; [`LockError::Client`] where it did not begin.
+    /// [`LockError::Lost`] if the work was cancelled; [`LockError::Client`] if it never started.
     pub async fn run<T>(
         &self,
         value: impl Into<Bytes>,
@@ -76,23 +78,23 @@ impl Election {
         Ok(self.campaign(value).await?.run(work).await?)
     }
 
-    /// Who leads; `None` where nobody does.
+    /// Returns the current leader, if there is one.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn leader(&self) -> Result<Option<Contender>, Error> {
         Ok(self.candidates().await?.into_iter().next())
     }
 
-    /// Who leads and who would be next, in this order.
+    /// Returns the leader, followed by the waiting candidates in order.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn candidates(&self) -> Result<Vec<Contender>, Error> {
         self.line.contenders().await
     }
 
-    /// Who leads, now and from now on.
+    /// Returns a stream of the current leader and its successors.
     ///
     /// # Panics
     /// Outside a tokio runtime.
@@ -116,8 +118,9 @@ fn first(view: &View, prefix: &str) -> Option<Contender> {
     contenders(line, 1).into_iter().next()
 }
 
-/// Who leads: a stream of the leader as it is, and then of each change, of the leader or of its value; `None` where
-/// nobody leads. It never ends. While it is cut off it tells nothing; leaders in between may be left out.
+/// An endless stream that yields the current leader, then each change of the leader or its value.
+/// `None` means that there is no leader. The stream is silent while the client is disconnected, and
+/// may skip short-lived leaders.
 #[must_use = "it tells only who asks"]
 pub struct Leaders(BoxStream<'static, Option<Contender>>);
 
@@ -128,7 +131,7 @@ impl std::fmt::Debug for Leaders {
 }
 
 impl Leaders {
-    /// Waits for the next one.
+    /// Waits for the next item of the stream.
     pub async fn next(&mut self) -> Option<Contender> {
         self.0.next().await.flatten()
     }

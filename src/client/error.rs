@@ -1,4 +1,4 @@
-//! How a call fails: certainly not executed, or unknown.
+//! The errors of a call. Each says whether the call may have been executed.
 
 use quorate_core::client::Outcome;
 use quorate_core::wire::client::{ErrorCode, Failure, Leader, Success};
@@ -6,17 +6,17 @@ use quorate_core::wire::client::{ErrorCode, Failure, Leader, Success};
 /// Why a call did not succeed. Only [`Error::Unknown`] leaves open whether it was executed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// It was not executed and never will be.
+    /// The call was not executed and never will be.
     #[error("not executed: {code}: {message}")]
     NotExecuted {
         /// The kind of refusal.
         code: ErrorCode,
         /// One sentence that says what to do.
         message: String,
-        /// The leader, where the node knew it.
+        /// The leader, if the node knew it.
         leader: Option<Leader>,
     },
-    /// The events that were asked for are not kept any more.
+    /// The requested revision is no longer in the history.
     #[error("compacted: {message}")]
     Compacted {
         /// The oldest revision whose events are kept.
@@ -24,21 +24,21 @@ pub enum Error {
         /// One sentence that says what to do.
         message: String,
     },
-    /// A write was sent and may have been executed, once, or not: [`Client::resolve`](crate::Client::resolve)
-    /// finds out.
+    /// A write was sent, and was executed either once or not at all. Use
+    /// [`Client::resolve`](crate::Client::resolve) to settle it.
     #[error("outcome unknown (session {session}, id {id}): {reason}")]
     Unknown {
-        /// The session it was sent in; 0 where sessionless.
+        /// The write's session, or 0 for a sessionless client.
         session: u64,
-        /// Its id there.
+        /// The write's request id in that session.
         id: u64,
-        /// What stood in the way of an answer.
+        /// Why no reply arrived.
         reason: String,
     },
-    /// It was not executed and never will be: no node could be reached in time.
+    /// No node could be reached in time. The call was not executed and never will be.
     #[error("unreachable: {reason}")]
     Unreachable {
-        /// What stood in the way.
+        /// Why no node could be reached.
         reason: String,
     },
 }
@@ -50,8 +50,8 @@ impl Error {
         !matches!(self, Error::Unknown { .. })
     }
 
-    /// Whether the same call may succeed a moment later, and can be made again without harm: the cluster
-    /// had no leader, was overloaded or could not be reached, and nothing was done.
+    /// Whether a retry is safe and may succeed: nothing was executed, and the cause is temporary,
+    /// such as a cluster that has no leader, is overloaded or is unreachable.
     #[must_use]
     pub fn may_retry(&self) -> bool {
         match self {
@@ -83,12 +83,22 @@ impl From<Failure> for Error {
     }
 }
 
-/// The outcome as a result.
+/// Converts the core's outcome to a `Result`.
 pub(crate) fn result(outcome: Outcome) -> Result<Success, Error> {
     match outcome {
         Outcome::Done(success) => Ok(success),
         Outcome::NotExecuted(failure) => Err(failure.into()),
         Outcome::Unreachable { reason } => Err(Error::Unreachable { reason }),
         Outcome::Unknown { session, id, reason } => Err(Error::Unknown { session, id, reason }),
+    }
+}
+
+/// The error for a call whose outcome was lost because the client's runtime shut down.
+pub(crate) fn stopped(may_be_executed: bool) -> Error {
+    let reason = "the client's task has been stopped".to_owned();
+    if may_be_executed {
+        Error::Unknown { session: 0, id: 0, reason }
+    } else {
+        Error::Unreachable { reason }
     }
 }

@@ -1,4 +1,4 @@
-//! A copy of a range that stays up to date.
+//! A local copy of a range that reports each change to the caller.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use crate::{Client, Error};
 
 pub(crate) type Entries = BTreeMap<Bytes, KeyValue>;
 
-/// Everything that a range holds, and each change of it; see [`Store::follow`](crate::Store::follow).
+/// A local copy of a range, and its changes; see [`Store::follow`](crate::Store::follow).
 ///
-/// It goes on by itself when connections and nodes are lost. Where the nodes no longer keep the changes that
-/// it lacks, or have another store, it reads the range again and tells the difference.
+/// The copy survives lost connections and failed nodes. If the changes that it needs have been
+/// compacted, or the store has been replaced, it reads the range again and reports the difference.
 #[derive(Debug)]
 pub struct Following {
     client: Client,
@@ -29,16 +29,17 @@ impl Following {
         Ok(Self { client, keys, entries, watching })
     }
 
-    /// What the range holds, with every change that [`changed`](Self::changed) has told.
+    /// The entries of the range, including every change that [`changed`](Self::changed) has
+    /// returned.
     #[must_use]
     pub fn entries(&self) -> &BTreeMap<Bytes, KeyValue> {
         &self.entries
     }
 
-    /// Waits for the next changes, in the order in which they happened; never none.
+    /// Waits for at least one change, and returns the changes in the order in which they happened.
     ///
     /// # Errors
-    /// As [`Client::call`], where the range had to be read again. Ask once more to go on.
+    /// If reloading the range fails; see [`Client::call`]. Call this method again to continue.
     pub async fn changed(&mut self) -> Result<Vec<Event>, Error> {
         loop {
             let events = match self.watching.next().await {
@@ -59,8 +60,8 @@ impl Following {
     }
 }
 
-/// The range as it was at one revision, and a watch from the next one on, which tells how far it is as often as
-/// asked for.
+/// Reads the range at one revision and starts a watch from the next. The watch reports its progress
+/// every `progress_ms`.
 pub(crate) async fn load(
     client: &Client,
     keys: &KeyRange,
@@ -70,17 +71,17 @@ pub(crate) async fn load(
     loop {
         match client.list_and_watch(watch.clone()).await {
             Ok(present) => return Ok((present.entries, present.revision, present.changes)),
-            // The changes came faster than they were received, or the nodes have another store.
+            // The watch could not keep up with the changes, or the store was replaced.
             Err(Error::Compacted { .. }) => {}
             Err(error) => return Err(error),
         }
     }
 }
 
-/// Applies what is newer than the entry that is there, and gives that.
+/// Applies and returns the events that are newer than the stored entries.
 pub(crate) fn apply(entries: &mut Entries, events: Events) -> Vec<Event> {
     let Events { revision, events } = events;
-    // An entry of this revision is as the last of its events left it.
+    // An entry at this revision already reflects all events of the revision.
     let is_new = |event: &Event| {
         entries.get(&event.entry.key).is_none_or(|entry| entry.mod_revision < revision)
     };
@@ -95,7 +96,7 @@ pub(crate) fn apply(entries: &mut Entries, events: Events) -> Vec<Event> {
     events
 }
 
-/// What became of the keys between two views.
+/// The events that turn `before` into `after`.
 fn difference(before: &Entries, after: &Entries) -> Vec<Event> {
     let event = |kind, entry: &KeyValue| Event { kind, entry: entry.clone(), previous: None };
     let gone = before.values().filter(|entry| !after.contains_key(&entry.key));
@@ -127,7 +128,7 @@ mod tests {
     fn only_what_is_newer_than_the_page_is_applied() {
         let mut entries = Entries::from([("a".into(), entry("a", 5)), ("b".into(), entry("b", 3))]);
         let old = events(4, &[(EventKind::Delete, "a"), (EventKind::Put, "b")]);
-        assert_eq!(apply(&mut entries, old).len(), 1, "a was written again behind its removal");
+        assert_eq!(apply(&mut entries, old).len(), 1, "a was written again after its removal");
         let both =
             events(6, &[(EventKind::Put, "c"), (EventKind::Delete, "c"), (EventKind::Delete, "d")]);
         assert_eq!(apply(&mut entries, both).len(), 2, "one revision may write and remove");
@@ -139,11 +140,11 @@ mod tests {
     fn the_difference_of_two_views_is_what_happened_in_between() {
         let before = Entries::from([("a".into(), entry("a", 1)), ("b".into(), entry("b", 1))]);
         let after = Entries::from([("b".into(), entry("b", 2)), ("c".into(), entry("c", 3))]);
-        let told: Vec<_> = difference(&before, &after)
+        let events: Vec<_> = difference(&before, &after)
             .into_iter()
             .map(|event| (event.kind, event.entry.key))
             .collect();
         let expected = [(EventKind::Delete, "a"), (EventKind::Put, "b"), (EventKind::Put, "c")];
-        assert_eq!(told, expected.map(|(kind, key)| (kind, Bytes::from(key))));
+        assert_eq!(events, expected.map(|(kind, key)| (kind, Bytes::from(key))));
     }
 }

@@ -1,4 +1,4 @@
-//! The handle: typed calls, each a message to the driver and a future of its outcome.
+//! The client handle. Each call sends a message to the driver task and awaits the outcome.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::driver::{Command, Connection};
-use crate::error::result;
+use crate::error::{result, stopped};
 use crate::outcomes::{Outcomes, Reply};
 use crate::watching::{BURST_BYTES, Watches, Watching};
 use crate::{
@@ -24,12 +24,12 @@ use crate::{
     Swapped, Written, answers,
 };
 
-/// A deadline beyond this is as good as none, and could not be added to the clock.
+/// Longer deadlines are cut to this, because adding them to the clock could overflow.
 const LONGEST_DEADLINE: Duration = Duration::from_secs(10 * 365 * 86_400);
 
-/// A handle to a client's task. Cheap to clone; when the last one is dropped, the task ends what
-/// was submitted and closes the connection. The session lives on until it expires: [`Client::close`]
-/// ends it.
+/// A handle to a client's background task, cheap to clone. When the last handle is dropped, the
+/// task finishes the submitted calls and closes the connection. The session remains until it
+/// expires, unless [`Client::close`] ends it.
 #[derive(Clone, Debug)]
 pub struct Client {
     commands: mpsc::Sender<Command>,
@@ -38,7 +38,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Settings of a new client.
+    /// Returns a builder for a new client.
     #[must_use]
     pub fn builder() -> Builder {
         Builder::default()
@@ -52,8 +52,8 @@ impl Client {
         Self { commands, deadline, watches }
     }
 
-    /// What most programs use: keys and values by reference, all entries of a range, a copy that stays up
-    /// to date.
+    /// Returns the simpler interface that suits most programs. It borrows keys and values, scans
+    /// whole ranges and follows their changes.
     #[must_use]
     pub fn store(&self) -> Store {
         self.clone().into()
@@ -62,7 +62,7 @@ impl Client {
     /// Sets a key.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn put(
         &self,
         key: impl Into<Bytes>,
@@ -75,7 +75,7 @@ impl Client {
     /// Adds bytes at the end of a key's value; a missing key counts as empty.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn append(
         &self,
         key: impl Into<Bytes>,
@@ -88,15 +88,15 @@ impl Client {
     /// Reads a key, linearizably.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Read, Error> {
         self.read(Get { key: key.into(), ..Get::default() }).await
     }
 
-    /// Reads what the connected node has applied, which may be old.
+    /// Reads a key from the connected node's local state, which may be out of date.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn get_stale(&self, key: impl Into<Bytes>) -> Result<Read, Error> {
         let consistency = Consistency::Stale;
         self.read(Get { key: key.into(), consistency, ..Get::default() }).await
@@ -105,7 +105,7 @@ impl Client {
     /// Reads with all options of `get`.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn read(&self, get: Get) -> Result<Read, Error> {
         self.call(Op::Get(get), None).await.map(answers::read)
     }
@@ -113,16 +113,16 @@ impl Client {
     /// Removes a key.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn delete(&self, key: impl Into<Bytes>) -> Result<Deleted, Error> {
         let delete = Delete { key: key.into(), ..Delete::default() };
         self.call(Op::Delete(delete), None).await.map(answers::deleted)
     }
 
-    /// Sets a key, or removes it where `value` is `None`, if it is as expected.
+    /// Sets a key if it matches `expect`. A `value` of `None` deletes the key.
     ///
     /// # Errors
-    /// As [`Client::call`]; that it was not as expected is no error.
+    /// See [`Client::call`]. A mismatch is not an error.
     pub async fn compare_and_swap(
         &self,
         key: impl Into<Bytes>,
@@ -136,16 +136,16 @@ impl Client {
     /// Adds to a decimal number; a missing key counts as 0.
     ///
     /// # Errors
-    /// As [`Client::call`]; `bad_request` where the value is no number or the sum overflows.
+    /// See [`Client::call`]. `bad_request` if the value is not a number or the sum overflows.
     pub async fn increment(&self, key: impl Into<Bytes>, by: i64) -> Result<Incremented, Error> {
         let increment = Increment { key: key.into(), by };
         self.call(Op::Increment(increment), None).await.map(answers::incremented)
     }
 
-    /// Reads the keys of a range, in order: as many as a page holds.
+    /// Reads the first page of a range, in key order.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn range(&self, keys: KeyRange) -> Result<Found, Error> {
         self.page(Range::of(keys)).await
     }
@@ -153,25 +153,25 @@ impl Client {
     /// Reads a page with all options of `range`.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn page(&self, range: Range) -> Result<Found, Error> {
         self.call(Op::Range(range), None).await.map(answers::found)
     }
 
-    /// Removes all keys of a range at once.
+    /// Removes all keys of a range atomically.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn delete_range(&self, keys: KeyRange) -> Result<DeletedRange, Error> {
         let delete = DeleteRange { keys, return_previous: false };
         self.call(Op::DeleteRange(delete), None).await.map(answers::deleted_range)
     }
 
-    /// Executes a transaction, such as a [`Txn`](crate::Txn): all of a branch, or nothing.
+    /// Executes a transaction, such as a [`Txn`](crate::Txn), atomically.
     ///
     /// # Errors
-    /// As [`Client::call`]; that a condition did not hold is no error. Where an operation fails, its
-    /// error is the transaction's, and nothing was written.
+    /// See [`Client::call`]. A false condition is not an error. If an operation fails, the
+    /// transaction fails with that error and writes nothing.
     pub async fn transaction(
         &self,
         transaction: impl Into<Transaction>,
@@ -179,26 +179,27 @@ impl Client {
         self.call(Op::Transaction(transaction.into()), None).await.map(answers::committed)
     }
 
-    /// Tells what becomes of keys, from the next revision on or from one that is named. What is
-    /// written after this returns is told.
+    /// Watches keys for changes, from the next revision or from a given one. The watch reports
+    /// every write made after this returns.
     ///
-    /// The watches of a client have a connection of their own, to any node.
+    /// A client's watches share a separate connection, which may go to any node.
     ///
     /// # Errors
-    /// [`Error::Compacted`] where no node keeps the events from that revision on any more;
-    /// otherwise as [`Client::call`].
+    /// [`Error::Compacted`] if no node still has the events from that revision. For other errors
+    /// see [`Client::call`].
     pub async fn watch(&self, watch: Watch) -> Result<Watching, Error> {
         self.begin_watch(watch.into()).await
     }
 
-    /// As [`watch`](Self::watch) with [`return_previous`](Watch::return_previous), and goes on where a
-    /// revision has too much to tell with the entries before, such as the removal of many long values:
-    /// its events then come without [`previous`](crate::Event::previous). `watch` ends there.
+    /// Like [`watch`](Self::watch) with [`return_previous`](Watch::return_previous), but continues
+    /// if a revision's previous entries are too large to send, as when many long values are
+    /// deleted. Those events come without [`previous`](crate::Event::previous), whereas `watch`
+    /// would end.
     ///
-    /// Nodes of version 0.1.0 end it, too.
+    /// Nodes of version 0.1.0 end the watch in either case.
     ///
     /// # Errors
-    /// As [`Client::watch`].
+    /// See [`Client::watch`].
     pub async fn watch_omitting_long_previous(&self, watch: Watch) -> Result<Watching, Error> {
         let watch = Watch { return_previous: true, ..watch };
         self.begin_watch(Begin { watch, omit_long_previous: true }).await
@@ -217,7 +218,7 @@ impl Client {
     /// The state of the connected node.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn status(&self) -> Result<Status, Error> {
         self.call(Op::Status, None).await.map(answers::status)
     }
@@ -225,52 +226,53 @@ impl Client {
     /// The cluster's members.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn members(&self) -> Result<Vec<MemberInfo>, Error> {
         self.call(Op::Members, None).await.map(answers::members)
     }
 
-    /// Gives the session a sign of life. The client does so by itself when it is idle.
+    /// Keeps the session alive. An idle client does this automatically.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn ping(&self) -> Result<(), Error> {
         self.call(Op::Ping, None).await.map(drop)
     }
 
-    /// Ends the session for good. Other calls should have ended before.
+    /// Ends the session permanently. Wait for other calls to finish first.
     ///
     /// # Errors
-    /// As [`Client::call`]; the session then ends by itself after its time to live.
+    /// See [`Client::call`]. The session then expires after its time to live.
     pub async fn close(self) -> Result<(), Error> {
         self.call(Op::Bye, None).await.map(drop)
     }
 
-    /// Any operation, within `deadline` from now or the client's own.
+    /// Executes any operation. `deadline` is measured from now, and defaults to the client's.
     ///
     /// # Errors
-    /// Whatever [`Error`] says.
+    /// Any [`Error`]. Only [`Error::Unknown`] means that the operation may have been executed.
     pub async fn call(&self, op: Op, deadline: Option<Duration>) -> Result<Success, Error> {
         self.submit(op, deadline).await
     }
 
-    /// Finds out what became of a write that ended as [`Error::Unknown`], and sees to it: it is sent again
-    /// under its id, and so executed once, now or earlier. It may take effect behind later writes.
+    /// Settles a write that failed with [`Error::Unknown`] by resending it with the same id. The
+    /// write is executed exactly once, either now or earlier. It may take effect after newer
+    /// writes.
     ///
     /// ```no_run
     /// # async fn example(client: &quorate_client::Client) -> Result<(), quorate_client::Error> {
     /// let mut added = client.increment("orders", 1).await.map(drop);
     /// while let Err(error @ quorate_client::Error::Unknown { .. }) = added {
-    ///     added = client.resolve(&error).await.map(drop); // never 2, however often
+    ///     added = client.resolve(&error).await.map(drop); // adds 1 in total, however often it runs
     /// }
     /// # added
     /// # }
     /// ```
     ///
     /// # Errors
-    /// As [`Client::call`]: [`Error::Unknown`] again where there was no answer in time, or where nobody can tell
-    /// any more, because the session has ended or a thousand writes came after it. Any other error than
-    /// an unknown outcome is given back.
+    /// See [`Client::call`]. [`Error::Unknown`] again if no reply arrives in time, or if the
+    /// outcome can no longer be determined because the session has ended or a thousand newer writes
+    /// were sent. An `error` other than [`Error::Unknown`] is returned unchanged.
     pub async fn resolve(&self, error: &Error) -> Result<Success, Error> {
         let Error::Unknown { session, id, .. } = error else { return Err(error.clone()) };
         let (reply, outcome) = oneshot::channel();
@@ -283,8 +285,8 @@ impl Client {
         outcome.await.map_or_else(|_| Err(stopped(true)), result)
     }
 
-    /// As [`Client::call`], but the operation is under way when this returns: submit many, then
-    /// await them. Dropping the future does not take the operation back.
+    /// Like [`Client::call`], but starts the operation at once, so that you can submit many and
+    /// then await them. Dropping the future does not cancel the operation.
     #[must_use = "the outcome is told by the future"]
     pub fn submit(&self, op: Op, deadline: Option<Duration>) -> Pending {
         let (reply, outcome) = oneshot::channel();
@@ -293,8 +295,8 @@ impl Client {
         Pending { outcome, refusal, is_write }
     }
 
-    /// As [`Client::submit`], but the outcome goes to the end of a queue, with a tag to know it
-    /// by: each call that is submitted comes back there exactly once.
+    /// Like [`Client::submit`], but appends the outcome to a queue, identified by `tag`. Each
+    /// submitted call appears in the queue exactly once.
     pub fn submit_to(&self, outcomes: &Outcomes, tag: u64, op: Op, deadline: Option<Duration>) {
         let reply = outcomes.reply(tag, op.is_write());
         if let Err((reply, error)) = self.send(op, deadline, reply) {
@@ -302,7 +304,7 @@ impl Client {
         }
     }
 
-    /// Hands a call to the client's task; gives the reply back where that does not take it.
+    /// Passes a call to the client's task. Returns `reply` if the task cannot accept the call.
     fn send(&self, op: Op, deadline: Option<Duration>, reply: Reply) -> Result<(), (Reply, Error)> {
         let within = deadline.unwrap_or(self.deadline).min(LONGEST_DEADLINE);
         let deadline = Instant::now() + within;
@@ -320,7 +322,7 @@ impl Client {
         }
     }
 
-    /// The session and the node that are connected now.
+    /// Returns the current session and the connected node.
     ///
     /// # Errors
     /// When the client's task has been stopped with its runtime.
@@ -332,7 +334,7 @@ impl Client {
     }
 }
 
-/// A call that is under way.
+/// The future of a submitted call.
 #[derive(Debug)]
 pub struct Pending {
     outcome: oneshot::Receiver<Outcome>,
@@ -350,15 +352,5 @@ impl Future for Pending {
         let is_write = self.is_write;
         let outcome = ready!(Pin::new(&mut self.outcome).poll(context));
         Poll::Ready(outcome.map_or_else(|_| Err(stopped(is_write)), result))
-    }
-}
-
-/// The client's task is gone with its runtime, and with it what it knew of the call.
-pub(crate) fn stopped(may_be_executed: bool) -> Error {
-    let reason = "the client's task has been stopped".to_owned();
-    if may_be_executed {
-        Error::Unknown { session: 0, id: 0, reason }
-    } else {
-        Error::Unreachable { reason }
     }
 }

@@ -1,4 +1,4 @@
-//! What somebody holds alone, for as long as its lease lasts.
+//! The guard for a lock, a semaphore slot or a leadership, valid as long as its lease.
 
 use std::future::Future;
 
@@ -6,37 +6,40 @@ use bytes::Bytes;
 use quorate_core::wire::client::{EventKind, Watch, Watched};
 use tokio::time::{sleep, timeout};
 
-use crate::lease::{Lease, Lost, Term};
+use crate::lease::{Lease, Lost, Validity};
 use crate::task::Task;
-use crate::waiting::{PARTING, PAUSE, is_temporary};
+use crate::waiting::{PAUSE, RELEASE_WAIT, is_temporary};
 use crate::{Client, Committed, Error, Txn};
 
-/// Why something that needs a lock was not done, or not to its end.
+/// Why work that needs a lock did not start or did not finish.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LockError {
-    /// The lock is held no longer.
+    /// The lock is no longer held.
     #[error(transparent)]
     Lost(#[from] Lost),
-    /// The cluster did not do what was asked.
+    /// A call to the cluster failed.
     #[error(transparent)]
     Client(#[from] Error),
 }
 
-/// A lock, a place of a semaphore or a leadership that is held. It is kept while this is there, and released when
-/// it is dropped; when the program dies, after the lease's time to live.
+/// A guard for a lock, a semaphore slot or a leadership. Dropping the guard releases the lock. If
+/// the program dies, the lock is released after the lease's time to live.
 ///
-/// # What it guarantees
-/// * Whoever held it before has a lower [`fence`](Self::fence). (Of a semaphore's holders, who came before.)
-/// * A transaction by [`transaction`](Self::transaction) or [`guard`](Self::guard) is executed only while it is held,
-///   however late it arrives: the same store keeps the lock and the data.
-/// * It counts as lost here before the cluster gives it to anybody else (see [`Lease`]). Only who is sent away, by an
-///   operator who ends the lease, hears of it a moment later.
+/// # Guarantees
+/// * Every earlier holder has a lower [`fence`](Self::fence). A semaphore's holders are ordered by
+///   arrival.
+/// * A transaction made with [`transaction`](Self::transaction) or [`guard`](Self::guard) is
+///   executed only while the lock is held, however late it arrives, because one store keeps both
+///   the lock and the data.
+/// * The guard reports the loss before the cluster gives the lock to another client (see
+///   [`Lease`]). The exception is a lease that an operator revokes: the holder learns of that a
+///   moment later.
 ///
-/// # What it cannot
-/// * Keep a program that was stopped from writing to *other* places when it wakes up: they have to refuse a lower
-///   fencing number than they have seen.
-/// * Keep the fencing number from falling where the store is replaced by an older backup.
+/// # Limits
+/// * A paused program can still write to *other* systems when it resumes. Those systems must reject
+///   fencing numbers lower than one they have seen.
+/// * Fencing numbers can go back if the store is restored from an older backup.
 #[derive(Debug)]
 #[must_use = "it is released when it is dropped"]
 pub struct Held {
@@ -44,70 +47,70 @@ pub struct Held {
     lease: Lease,
     key: Bytes,
     fence: u64,
-    _heeding: Option<Task>,
+    _key_watch: Option<Task>,
 }
 
 impl Held {
     pub(crate) fn new(client: Client, lease: Lease, key: Bytes, fence: u64) -> Self {
-        Self { client, lease, key, fence, _heeding: None }
+        Self { client, lease, key, fence, _key_watch: None }
     }
 
-    /// Hears at once where somebody takes it away, and not with the next renewal only.
-    pub(crate) fn heeding(mut self) -> Self {
+    /// Watches the lock's key, so that its removal is noticed before the next renewal.
+    pub(crate) fn with_key_watch(mut self) -> Self {
         let client = self.client.clone();
         let key = self.key.clone();
-        let term = self.lease.term().clone();
-        self._heeding = Some(Task::spawn(heed(client, key, self.fence, term)));
+        let validity = self.lease.validity().clone();
+        self._key_watch = Some(Task::spawn(watch_key(client, key, self.fence, validity)));
         self
     }
 
-    /// The fencing number: higher than that of everybody who held it before. It is the revision at which the holder
-    /// took its place in the line.
+    /// The fencing number, which is higher than that of every earlier holder. It is the revision at
+    /// which the holder joined the line.
     #[must_use]
     pub fn fence(&self) -> u64 {
         self.fence
     }
 
-    /// The key that stands for it, on its lease.
+    /// The key that represents this holder. It is attached to the lease.
     #[must_use]
     pub fn key(&self) -> &Bytes {
         &self.key
     }
 
-    /// Changes what the others are told of this holder: a lock's holder, or who leads.
+    /// Changes the value that other clients see for this lock holder or leader.
     ///
     /// # Errors
-    /// As [`transaction`](Self::transaction).
+    /// See [`transaction`](Self::transaction).
     pub async fn announce(&self, value: impl Into<Bytes>) -> Result<(), LockError> {
         let put = Txn::new().put_on(self.lease.number(), self.key.clone(), value);
         self.transaction(put).await.map(drop)
     }
 
-    /// Its lease; further keys that hang on it go when it is lost or released.
+    /// The lock's lease. Other keys attached to it are deleted when the lock is lost or released.
     #[must_use]
     pub fn lease(&self) -> &Lease {
         &self.lease
     }
 
-    /// Whether it is held no longer, or may be lost at any moment. Asks nobody.
+    /// Whether the lock is lost or may be lost at any moment. Sends no request.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.lease.is_lost()
     }
 
-    /// Waits until it is lost or released.
+    /// Waits until the lock is lost or released.
     #[must_use = "it waits only where it is awaited"]
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
         self.lease.lost()
     }
 
-    /// Puts a transaction under the condition that this is still held: inside, as its only operation. Nothing
-    /// of it is done otherwise, not even what stands behind [`Txn::otherwise`].
+    /// Wraps `txn` in a transaction that checks that the lock is still held. If it is not, no part
+    /// of `txn` runs, not even its [`Txn::otherwise`] branch.
     pub fn guard(&self, txn: Txn) -> Txn {
         Txn::new().if_held(self).transaction(txn)
     }
 
-    /// Executes a transaction while this is held, or not at all. Gives what [`Client::transaction`] does.
+    /// Like [`Client::transaction`], but executes the transaction only if the lock is still held.
     ///
     /// ```no_run
     /// # use quorate_client::{Held, LockError, Txn};
@@ -118,54 +121,57 @@ impl Held {
     /// ```
     ///
     /// # Errors
-    /// [`LockError::Lost`] where it is not held any more: then nothing was done. Where the outcome is unknown, the
-    /// transaction that [`Client::resolve`] gives tells by `succeeded` whether it was still held.
+    /// [`LockError::Lost`] if the lock is no longer held; nothing was executed. After an unknown
+    /// outcome, `succeeded` in the result of [`Client::resolve`] says whether the lock was still
+    /// held.
     pub async fn transaction(&self, txn: Txn) -> Result<Committed, LockError> {
         let guarded = self.client.transaction(self.guard(txn)).await?;
         guarded.nested().ok_or_else(|| {
-            // Whoever removed its key left the lease alone.
-            self.lease.term().end();
+            // The key may have been deleted while the lease is still alive.
+            self.lease.validity().end();
             Lost.into()
         })
     }
 
-    /// Does some work while this is held, then releases it. Where it is lost first, the work is dropped where it
-    /// waits. That the release fails is no error: the work is done, and the lease ends by itself.
+    /// Runs `work`, then releases the lock. If the lock is lost first, `work` is cancelled at its
+    /// current `await`. A failed release is not an error: the work is done, and the lease will
+    /// expire.
     ///
     /// # Errors
-    /// [`Lost`].
+    /// [`Lost`] if the work was cancelled.
     pub async fn run<T>(self, work: impl AsyncFnOnce(&Self) -> T) -> Result<T, Lost> {
         let done = self.lease.during(work(&self)).await?;
         self.leave().await;
         Ok(done)
     }
 
-    /// Releases it and waits a moment for that, as the program may end next. The release goes on
-    /// after that moment.
+    /// Releases the lock and waits briefly for the reply, because the program may be about to exit.
+    /// A slower release continues in the background.
     pub(crate) async fn leave(self) {
-        if let Ok(Err(error)) = timeout(PARTING, self.release()).await {
+        if let Ok(Err(error)) = timeout(RELEASE_WAIT, self.release()).await {
             log::info!("a lock is left to its lease: {error}");
         }
     }
 
-    /// Gives it to the next one. Dropping it does the same without waiting.
+    /// Releases the lock to the next waiter. Dropping the guard does the same without waiting.
     ///
     /// # Errors
-    /// As [`Client::call`]; it then ends by itself after its time to live.
+    /// See [`Client::call`]. The lock then expires after its time to live.
     pub async fn release(self) -> Result<(), Error> {
         self.lease.release().await
     }
 }
 
-/// Ends the term when the key is removed. Where no watch is possible, renewals still notice a revoked lease.
-async fn heed(client: Client, key: Bytes, fence: u64, term: Term) {
+/// Marks the lease as lost when the key is deleted. If no watch is possible, renewals still notice
+/// a revoked lease.
+async fn watch_key(client: Client, key: Bytes, fence: u64, validity: Validity) {
     let mut seen = fence;
     while let Err(error) = removal(&client, &key, seen).await {
         if !is_temporary(&error) {
             return;
         }
         sleep(PAUSE).await;
-        // The removal may have left the history.
+        // The delete event may have been compacted.
         if let Ok(read) = client.get(key.clone()).await {
             if read.entry.is_none_or(|entry| entry.create_revision != fence) {
                 break;
@@ -173,7 +179,7 @@ async fn heed(client: Client, key: Bytes, fence: u64, term: Term) {
             seen = read.revision;
         }
     }
-    term.end();
+    validity.end();
 }
 
 /// Waits until the key is removed after that revision.

@@ -1,4 +1,4 @@
-//! Leases: a time that ends unless its holder renews it, and with it the keys that hang on it.
+//! Leases. A lease expires unless its holder renews it, and its keys are then deleted.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -7,63 +7,66 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::wire::client::{ErrorCode, LeaseOp, Op};
+use quorate_core::wire::client::{ErrorCode, Event, EventKind, LeaseOp, Op, Put};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::handle::stopped;
+use crate::error::stopped;
 use crate::task::Task;
 use crate::waiting::is_temporary;
-use crate::{Client, Error, LeaseInfo, Written};
+use crate::{Client, Error, LeaseInfo, Written, answers};
 
-/// How long a lease lasts without being renewed, where nobody says otherwise.
+/// The default time to live of a lease.
 pub const LEASE_TTL: Duration = Duration::from_secs(10);
 
-/// The longest pause behind a renewal that failed.
+/// The longest pause after a failed renewal.
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
-/// The longest outage after which a lease that was given up is still revoked.
+/// How long the client keeps trying to revoke a released lease during an outage.
 const LONGEST_OUTAGE: Duration = Duration::from_secs(3_600);
 
-/// What was held is held no longer: the lease ended, or could not be renewed in time.
+/// The lease ended or could not be renewed in time, so any lock that depends on it is lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, thiserror::Error)]
 #[error("lost: the lease could not be renewed in time, or was ended by somebody else")]
 #[non_exhaustive]
 pub struct Lost;
 
-/// A lease that renews itself. Keys that hang on it ([`put`](Self::put)) are there as long as this program is:
-/// they go at one revision when it is released or dropped, and after its time to live when the program dies.
+/// A lease that renews itself. Keys attached to it ([`put`](Self::put)) are deleted together, in
+/// one revision, when the lease is released or dropped. If the program dies, they are deleted after
+/// the time to live.
 ///
 /// ```no_run
 /// # async fn example(client: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 /// let lease = client.lease().await?;
 /// lease.put("services/mail/10.0.0.7", "10.0.0.7:25").await?;
-/// lease.lost().await; // as long as this waits, everybody sees the service
+/// lease.lost().await; // the service stays registered while this waits
 /// # Ok(())
 /// # }
 /// ```
 ///
-/// # What it guarantees
-/// * The cluster never ends it before its time to live has passed since its last renewal, whatever becomes of
-///   nodes, leaders and their clocks.
-/// * It counts as lost here **before** the cluster may end it: its time counts from when the last successful
-///   renewal was *sent*, by this machine's own clock, and a tenth is left out. Once lost, it stays so.
-/// * A lost connection or leader is no lost lease: it is renewed every third of its time.
+/// # Guarantees
+/// * The lease never expires until its time to live has passed since the last renewal, whatever
+///   happens to nodes, leaders and their clocks.
+/// * The client reports the lease as lost **before** the cluster can expire it. The client counts
+///   nine tenths of the time to live on its own clock, from when it *sent* the last successful
+///   renewal. A lost lease stays lost.
+/// * The lease survives a lost connection or a failover, because it is renewed after each third of
+///   its time to live.
 ///
-/// # What it cannot
-/// * A program that is stopped, between a look at [`is_lost`](Self::is_lost) and what it does then, does not
-///   notice. What it writes into the store is safe where a transaction compares ([`Held::guard`](crate::Held::guard));
-///   other places need a number that rises ([`Held::fence`](crate::Held::fence)).
-/// * A machine that sleeps may stop its clock, too.
-/// * Who ends somebody else's lease takes it away at once; its holder hears of it with the next renewal.
-/// * It is renewed by a task: code that blocks the runtime for long loses it.
+/// # Limits
+/// * A program that is paused between checking [`is_lost`](Self::is_lost) and acting does not
+///   notice the loss. Protect writes to the store with [`Held::guard`](crate::Held::guard), and
+///   writes to other systems with [`Held::fence`](crate::Held::fence).
+/// * The clock of a suspended machine may stop.
+/// * Another client can revoke the lease at any time. The holder notices at the next renewal.
+/// * A task renews the lease, so code that blocks the runtime for long can lose it.
 #[derive(Debug)]
 pub struct Lease {
     client: Client,
     number: u64,
     ttl: Duration,
-    term: Term,
+    validity: Validity,
     renewing: Task,
     released: bool,
     /// A lease may be dropped outside of any runtime.
@@ -75,51 +78,53 @@ impl Lease {
         let sent = Instant::now();
         let LeaseInfo { lease: number, ttl_ms, .. } = client.lease_grant(ttl).await?;
         let ttl = Duration::from_millis(ttl_ms);
-        let term = Term::new(sent + sure(ttl));
-        let renewing = Task::spawn(renew(client.clone(), number, ttl, term.clone(), sent));
+        let validity = Validity::new(sent + safe_ttl(ttl));
+        let renewing = Task::spawn(renew(client.clone(), number, ttl, validity.clone(), sent));
         Ok(Self {
             client: client.clone(),
             number,
             ttl,
-            term,
+            validity,
             renewing,
             released: false,
             runtime: Handle::current(),
         })
     }
 
-    /// Its number, by which keys hang on it: [`Put::lease`](crate::Put::lease), [`Txn::put_on`](crate::Txn::put_on).
+    /// The lease's number, used to attach keys with [`Put::lease`](crate::Put::lease) or
+    /// [`Txn::put_on`](crate::Txn::put_on).
     #[must_use]
     pub fn number(&self) -> u64 {
         self.number
     }
 
-    /// How long it lasts when it is not renewed any more.
+    /// How long the lease lasts after its last renewal.
     #[must_use]
     pub fn ttl(&self) -> Duration {
         self.ttl
     }
 
-    /// Whether it has ended, or may end at any moment. Asks nobody.
+    /// Whether the lease has ended or may end at any moment. Sends no request.
     #[must_use]
     pub fn is_lost(&self) -> bool {
-        self.term.is_over()
+        self.validity.is_over()
     }
 
-    /// Waits until it is lost or released. The future does not borrow the lease: any task may have one.
+    /// Waits until the lease is lost or released. The future does not borrow the lease, so it can
+    /// move to another task.
     #[must_use = "it waits only where it is awaited"]
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
-        self.term.clone().over()
+        self.validity.clone().over()
     }
 
-    /// Does some work for as long as it lasts: where it is lost first, the work is dropped where it waits.
+    /// Runs `work`. If the lease is lost first, `work` is cancelled at its current `await`.
     ///
     /// # Errors
-    /// [`Lost`].
+    /// [`Lost`] if the work was cancelled.
     pub async fn during<T>(&self, work: impl Future<Output = T>) -> Result<T, Lost> {
         let mut lost = pin!(self.lost());
         let mut work = pin!(work);
-        // A timer may tell late, as behind a pause of the process; so the clock is asked before each step.
+        // A timer can fire late, as after a process pause, so check the clock before each poll.
         let step = poll_fn(|context| match lost.as_mut().poll(context) {
             Poll::Pending if !self.is_lost() => work.as_mut().poll(context).map(Ok),
             Poll::Pending | Poll::Ready(()) => Poll::Ready(Err(Lost)),
@@ -127,15 +132,15 @@ impl Lease {
         step.await
     }
 
-    /// Until when it lasts here. Whoever knows that what it stood for is gone ends that.
-    pub(crate) fn term(&self) -> &Term {
-        &self.term
+    /// The lease's local deadline. A caller that finds its lock's key deleted ends it early.
+    pub(crate) fn validity(&self) -> &Validity {
+        &self.validity
     }
 
-    /// Sets a key that goes with the lease.
+    /// Sets a key that is deleted when the lease ends.
     ///
     /// # Errors
-    /// As [`Client::call`]; `not_found` where the lease has ended.
+    /// See [`Client::call`]. `not_found` if the lease has ended.
     pub async fn put(
         &self,
         key: impl Into<Bytes>,
@@ -144,20 +149,21 @@ impl Lease {
         self.client.put_on(self.number, key, value).await
     }
 
-    /// Ends it, and removes its keys. Dropping it does the same without waiting.
+    /// Revokes the lease and deletes its keys. Dropping the lease does the same without waiting.
     ///
     /// # Errors
-    /// As [`Client::call`]; it then ends by itself after its time to live.
+    /// See [`Client::call`]. The lease then expires after its time to live.
     pub async fn release(mut self) -> Result<(), Error> {
         self.end().await.unwrap_or_else(|_| Err(stopped(true)))
     }
 
-    /// The request is under way when this returns, and is repeated through an outage: the lease's time
-    /// stands still then, so its keys would block others afterwards. Gives the first outcome.
+    /// Submits the revocation and returns the outcome of the first attempt. Retries continue
+    /// through an outage: leases do not age during one, so the keys would block other clients
+    /// afterwards.
     fn end(&mut self) -> oneshot::Receiver<Result<(), Error>> {
         self.released = true;
         self.renewing.end();
-        self.term.end();
+        self.validity.end();
         let client = self.client.clone();
         let revoke = Op::Lease(LeaseOp::Revoke(self.number));
         let first = client.submit(revoke.clone(), None);
@@ -183,6 +189,109 @@ impl Drop for Lease {
     }
 }
 
+/// Leases.
+impl Client {
+    /// Creates a self-renewing lease with a time to live of 10 s. Keys attached to it are deleted
+    /// when this program ends.
+    ///
+    /// # Errors
+    /// See [`Client::call`].
+    pub async fn lease(&self) -> Result<Lease, Error> {
+        self.lease_of(LEASE_TTL).await
+    }
+
+    /// Like [`lease`](Self::lease), with the given time to live. A longer time survives longer
+    /// outages, but also keeps a dead program's keys for longer.
+    ///
+    /// # Errors
+    /// See [`Client::call`]. `bad_request` if `ttl` is less than a second.
+    pub async fn lease_of(&self, ttl: Duration) -> Result<Lease, Error> {
+        Lease::begin(self, ttl).await
+    }
+
+    /// Creates a lease that is renewed only by [`lease_keep_alive`](Self::lease_keep_alive). Use it
+    /// for keys that should expire. For automatic renewal use [`lease`](Self::lease).
+    ///
+    /// # Errors
+    /// See [`Client::call`]. `bad_request` if `ttl` is less than a second.
+    pub async fn lease_grant(&self, ttl: Duration) -> Result<LeaseInfo, Error> {
+        let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+        let grant = LeaseOp::Grant { lease: 0, ttl_ms };
+        self.call(Op::Lease(grant), None).await.map(answers::lease)
+    }
+
+    /// Renews a lease for its full time to live.
+    ///
+    /// # Errors
+    /// See [`Client::call`]. `not_found` if the lease has ended.
+    pub async fn lease_keep_alive(&self, lease: u64) -> Result<LeaseInfo, Error> {
+        self.call(Op::Lease(LeaseOp::KeepAlive(lease)), None).await.map(answers::lease)
+    }
+
+    /// Revokes any client's lease and deletes its keys. Returns the number of deleted keys.
+    ///
+    /// # Errors
+    /// See [`Client::call`]. `not_found` if the lease has ended.
+    pub async fn lease_revoke(&self, lease: u64) -> Result<u64, Error> {
+        self.call(Op::Lease(LeaseOp::Revoke(lease)), None).await.map(answers::revoked)
+    }
+
+    /// Returns a lease's remaining time and its keys.
+    ///
+    /// # Errors
+    /// See [`Client::call`]. `not_found` if the lease has ended.
+    pub async fn lease_info(&self, lease: u64) -> Result<LeaseInfo, Error> {
+        self.call(Op::Lease(LeaseOp::Info(lease)), None).await.map(answers::lease)
+    }
+
+    /// Lists all leases, ordered by number.
+    ///
+    /// # Errors
+    /// See [`Client::call`].
+    pub async fn leases(&self) -> Result<Vec<LeaseInfo>, Error> {
+        let mut all: Vec<LeaseInfo> = Vec::new();
+        loop {
+            let after = all.last().map_or(0, |last| last.lease);
+            let page = self.call(Op::Lease(LeaseOp::List(after)), None).await;
+            let page = page.map(answers::leases)?;
+            if page.is_empty() {
+                return Ok(all);
+            }
+            all.extend(page);
+        }
+    }
+
+    /// Sets a key and attaches it to a lease, so that it is deleted when the lease ends. See also
+    /// [`Lease::put`].
+    ///
+    /// # Errors
+    /// See [`Client::call`]. `not_found` if the lease has ended.
+    pub async fn put_on(
+        &self,
+        lease: u64,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+    ) -> Result<Written, Error> {
+        let put = Put { key: key.into(), value: value.into(), lease, ..Put::default() };
+        self.call(Op::Put(put), None).await.map(answers::written)
+    }
+}
+
+/// The lease whose end deleted the event's key. `None` for a put or an explicit delete.
+///
+/// ```
+/// # use quorate_client::{Event, expired};
+/// fn report(event: &Event) {
+///     if let Some(lease) = expired(event) {
+///         println!("{:?} expired with lease {lease}", event.entry.key);
+///     }
+/// }
+/// ```
+#[must_use]
+pub fn expired(event: &Event) -> Option<u64> {
+    Some(event.entry.lease).filter(|lease| event.kind == EventKind::Delete && *lease != 0)
+}
+
 async fn revoked(request: crate::Pending) -> Result<(), Error> {
     match request.await {
         Err(error) if !is_gone(&error) => Err(error),
@@ -190,29 +299,29 @@ async fn revoked(request: crate::Pending) -> Result<(), Error> {
     }
 }
 
-/// Whether a lease does not exist any more.
+/// Whether the error means that the lease no longer exists.
 pub(crate) fn is_gone(error: &Error) -> bool {
     matches!(error, Error::NotExecuted { code: ErrorCode::NotFound, .. })
 }
 
-/// How long a lease certainly lasts behind a renewal, also where this machine's clock is slow.
-fn sure(ttl: Duration) -> Duration {
+/// How long a lease is certain to last after a renewal, even if this machine's clock is slow.
+fn safe_ttl(ttl: Duration) -> Duration {
     ttl - ttl / 10
 }
 
 /// Renews a lease until it is lost.
-async fn renew(client: Client, number: u64, ttl: Duration, term: Term, granted: Instant) {
+async fn renew(client: Client, number: u64, ttl: Duration, validity: Validity, granted: Instant) {
     let mut renewed = granted;
-    while !term.is_over() {
+    while !validity.is_over() {
         sleep_until(renewed + ttl / 3).await;
         let sent = Instant::now();
         let op = Op::Lease(LeaseOp::KeepAlive(number));
         match client.call(op, Some(ttl / 3)).await {
             Ok(_) => {
                 renewed = sent;
-                term.extend(sent + sure(ttl));
+                validity.extend(sent + safe_ttl(ttl));
             }
-            Err(error) if is_gone(&error) => term.end(),
+            Err(error) if is_gone(&error) => validity.end(),
             Err(error) => {
                 log::info!("lease {number} is not renewed yet: {error}");
                 sleep((ttl / 30).min(LONGEST_PAUSE)).await;
@@ -221,11 +330,11 @@ async fn renew(client: Client, number: u64, ttl: Duration, term: Term, granted: 
     }
 }
 
-/// Until when something is certainly held. Once over, it stays so.
+/// The time until which a lease is certainly held. It cannot be extended once it has passed.
 #[derive(Clone, Debug)]
-pub(crate) struct Term(Arc<watch::Sender<Instant>>);
+pub(crate) struct Validity(Arc<watch::Sender<Instant>>);
 
-impl Term {
+impl Validity {
     fn new(until: Instant) -> Self {
         Self(Arc::new(watch::Sender::new(until)))
     }
@@ -267,23 +376,23 @@ mod tests {
     const LONG: Duration = Duration::from_secs(3_600);
 
     #[test]
-    fn a_term_that_is_over_stays_so() {
-        let term = Term::new(Instant::now() + LONG);
-        term.extend(Instant::now() + 2 * LONG);
-        assert!(!term.is_over());
-        let term = Term::new(Instant::now());
-        assert!(term.is_over());
-        term.extend(Instant::now() + LONG);
-        assert!(term.is_over(), "a late renewal does not bring it back");
+    fn an_expired_lease_cannot_be_extended() {
+        let validity = Validity::new(Instant::now() + LONG);
+        validity.extend(Instant::now() + 2 * LONG);
+        assert!(!validity.is_over());
+        let validity = Validity::new(Instant::now());
+        assert!(validity.is_over());
+        validity.extend(Instant::now() + LONG);
+        assert!(validity.is_over(), "a late renewal does not bring it back");
     }
 
     #[tokio::test]
-    async fn who_waits_hears_of_an_early_end() {
-        let term = Term::new(Instant::now() + LONG);
-        let over = tokio::spawn(term.clone().over());
+    async fn an_early_end_wakes_waiters() {
+        let validity = Validity::new(Instant::now() + LONG);
+        let over = tokio::spawn(validity.clone().over());
         tokio::task::yield_now().await;
         assert!(!over.is_finished());
-        term.end();
+        validity.end();
         over.await.expect("it hears of it");
     }
 }

@@ -15,7 +15,7 @@
 //!
 //! match store.add("visits", 1).await {
 //!     Ok(sum) => println!("visit {sum}"),
-//!     Err(Error::Unknown { .. }) => println!("counted or not: nobody can tell"),
+//!     Err(Error::Unknown { .. }) => println!("the visit may or may not have been counted"),
 //!     Err(certain) => println!("not counted, and never will be: {certain}"),
 //! }
 //! client.close().await
@@ -23,45 +23,53 @@
 //! ```
 //!
 //! A [`Client`] is a handle, cheap to clone, to one task that owns the connection and the session.
-//! Calls may overlap, from one task or from many: what is ready travels together. Within its
-//! deadline a call survives the loss of connections and of leaders, and a write is executed at most
-//! once whatever is retried, because it keeps its id in its session.
+//! Calls may overlap, from one task or from many, and are sent in batches. Until its deadline, a
+//! call survives lost connections and leader changes. A write is executed at most once, because
+//! every retry uses the same session and request id.
 //!
-//! Writes take effect in the order in which they were submitted, also those that a node refuses at first:
-//! who puts a key twice without waiting finds the second value. Only a write that ended as
-//! [`Error::Unknown`] may yet be executed behind later ones; it is never sent again.
+//! Writes take effect in the order in which they were submitted, even if a node refuses some at
+//! first. If you put a key twice without waiting, the second value wins. The exception is a write
+//! that failed with [`Error::Unknown`]: it may still be executed after newer writes, and is never
+//! resent automatically.
 //!
-//! [`Store`] is what most programs use; [`Client`] has every operation with all that a node answers.
+//! [`Store`] suits most programs. [`Client`] offers every operation and returns the full replies.
 //!
-//! Several keys that must change together do so in a [`Txn`].
+//! Use a [`Txn`] to change several keys atomically.
 //!
-//! Programs that keep very many calls under way take their outcomes from a queue, [`Outcomes`],
-//! instead of one future for each.
+//! Programs with very many calls in flight can read the outcomes from a queue, [`Outcomes`],
+//! instead of awaiting a future for each.
 //!
-//! [`Client::watch`] tells what becomes of keys, as a stream that survives the loss of connections and
-//! nodes as well.
+//! # Tracking changes
+//! All three of these survive lost connections and failed nodes.
 //!
-//! # Programs that work together
-//! The store knows who is there, and that makes these short. Each says what it guarantees, and what it cannot.
-//!
-//! | | |
+//! | use | if you need |
 //! |---|---|
-//! | [`Client::lease`] | keys that go with the program that wrote them |
-//! | [`Client::lock`] | one at a time, or some; what is written under a lock is written by who holds it |
-//! | [`Client::election`] | one leads, and all know who |
-//! | [`Client::queue`] | work that comes back when its taker dies |
-//! | [`Client::view`] | a map of keys that keeps itself current |
+//! | [`Client::watch`] | every change as an event, without a copy of the data |
+//! | [`Store::follow`] | a copy of a range and its changes; it advances only when you ask |
+//! | [`Client::view`] | only the current contents of a range, updated in the background |
 //!
-//! # Who may do what
-//! [`Builder::token`] shows a token, and [`Builder::ca`] encrypts. [`Client::create_token`] makes tokens for others, for
-//! some keys or all.
+//! # Coordinating programs
+//! These are built on leases. Each type documents its guarantees and their limits.
 //!
-//! # Three ways to end
-//! `Ok`: it was executed, once. [`Error::NotExecuted`] and [`Error::Unreachable`]: it was not and
-//! never will be. [`Error::Unknown`]: a write was sent and no answer came before the deadline, or
-//! its session expired, or the connection has no session; it may have been executed, or may yet be.
+//! | use | for |
+//! |---|---|
+//! | [`Client::lease`] | keys that are deleted when the program that wrote them ends |
+//! | [`Client::lock`] | locks and semaphores, with writes that succeed only for the holder |
+//! | [`Client::election`] | electing a leader that all clients can observe |
+//! | [`Client::queue`] | work items that return to the queue if their worker dies |
 //!
-//! All rules of ids, retries and failover are [`quorate_core::client`]'s; this crate adds the socket, the clock and types.
+//! # Security
+//! [`Builder::token`] sets the access token, and [`Builder::ca`] turns TLS on.
+//! [`Client::create_token`] creates tokens for other clients, for some keys or for all.
+//!
+//! # The three outcomes of a call
+//! * `Ok`: the call was executed, once.
+//! * [`Error::NotExecuted`] or [`Error::Unreachable`]: it was not executed and never will be.
+//! * [`Error::Unknown`]: a write was sent, but no reply came before the deadline, its session
+//!   expired, or a sessionless connection was lost. It may have been executed, or may still be.
+//!
+//! The rules for ids, retries and failover are in [`quorate_core::client`]. This crate adds the
+//! socket, the clock and the result types.
 
 mod access;
 mod answers;
@@ -72,12 +80,12 @@ mod error;
 mod following;
 mod handle;
 mod held;
-mod history;
 mod lease;
 mod line;
 mod lock;
 mod outcomes;
 mod pages;
+mod past;
 mod present;
 mod queue;
 mod secure;
@@ -100,8 +108,7 @@ pub use error::Error;
 pub use following::Following;
 pub use handle::{Client, Pending};
 pub use held::{Held, LockError};
-pub use history::expired;
-pub use lease::{LEASE_TTL, Lease, Lost};
+pub use lease::{LEASE_TTL, Lease, Lost, expired};
 pub use line::Contender;
 pub use lock::Lock;
 pub use outcomes::{Outcomes, Tagged};

@@ -1,7 +1,8 @@
-//! Those who wait for the same thing, in the order in which they came: what locks and elections share.
+//! The first-come, first-served waiting line that locks and elections are built on.
 //!
-//! Each has a key under a common prefix, on a lease of its own. Who came first has the lowest `create_revision`;
-//! the first ones hold what all wait for. So nobody decides anything, and nothing is left behind.
+//! Each contender writes a key under a common prefix, attached to its own lease. The keys with the
+//! lowest `create_revision` hold the lock. No coordinator is needed, and the key of a dead
+//! contender expires with its lease.
 
 use std::time::Duration;
 
@@ -15,35 +16,35 @@ use crate::lease::is_gone;
 use crate::waiting::{Limit, PAUSE, is_temporary};
 use crate::{Client, Error, EventKind, Txn};
 
-/// A waiter that gets no watch, as beyond the limit of a connection, polls: this much less often for
-/// each place before it, so that a long line does not keep the cluster busy.
+/// A waiter polls if it cannot start a watch, as when the connection has too many. Each waiter
+/// ahead of it adds this to its interval, so that a long line does not keep the cluster busy.
 const PAUSE_PER_PLACE: Duration = Duration::from_millis(5);
 
-/// The length of the name that a lease gives to a key.
+/// The number of hex digits of the lease number at the end of a key.
 const NUMBER: usize = 16;
 
-/// Somebody who holds something, or waits for it.
+/// A client that holds or waits for a lock or a leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Contender {
-    /// What it said about itself: the name of a lock's holder, the value of a candidate.
+    /// The name of a lock's holder, or the value of a candidate.
     pub value: Bytes,
-    /// Its fencing number, with which it holds or will hold; who has a lower one came before.
+    /// The contender's fencing number. Earlier contenders have lower numbers.
     pub fence: u64,
-    /// Its lease: to revoke it is to send it away.
+    /// The contender's lease. Revoking it removes the contender.
     pub lease: u64,
-    /// Whether it holds what the others wait for.
+    /// Whether the contender holds the lock or leadership now.
     pub holds: bool,
 }
 
-/// All who wait for one thing.
+/// The waiting line of one lock or election.
 #[derive(Clone, Debug)]
 pub(crate) struct Line {
     client: Client,
     prefix: String,
-    /// How many hold at once.
+    /// How many contenders may hold the lock at once.
     pub(crate) slots: usize,
-    /// How long the dead are waited for.
+    /// The time to live of each contender's lease.
     pub(crate) ttl: Duration,
 }
 
@@ -52,14 +53,14 @@ impl Line {
         Self { client, prefix, slots: 1, ttl: crate::LEASE_TTL }
     }
 
-    /// Waits until its turn has come, however long that takes. Who drops the future leaves the line.
+    /// Waits for the lock without a time limit. Dropping the future leaves the line.
     pub(crate) async fn acquire(&self, value: &Bytes) -> Result<Held, Error> {
         let mut held = self.join(value).await?;
         self.wait_and_rejoin(&mut held, value).await?;
-        Ok(held.heeding())
+        Ok(held.with_key_watch())
     }
 
-    /// Waits for its turn until the limit, and leaves the line if it has not come.
+    /// Waits for the lock until `limit`, then gives up and leaves the line.
     pub(crate) async fn acquire_until(
         &self,
         value: &Bytes,
@@ -72,13 +73,13 @@ impl Line {
         let is_free = first.run(self.has_turn(&held)).await == Some(Ok(true));
         if is_free || limit.run(self.wait_and_rejoin(&mut held, value)).await.transpose()?.is_some()
         {
-            return Ok(Some(held.heeding()));
+            return Ok(Some(held.with_key_watch()));
         }
         held.leave().await;
         Ok(None)
     }
 
-    /// Holds at once, or not at all.
+    /// Takes the lock only if it is free now.
     pub(crate) async fn try_acquire(&self, value: &Bytes) -> Result<Option<Held>, Error> {
         let (line, _) = self.read().await?;
         if line.len() >= self.slots {
@@ -86,7 +87,7 @@ impl Line {
         }
         let held = self.join(value).await?;
         if self.has_turn(&held).await? {
-            return Ok(Some(held.heeding()));
+            return Ok(Some(held.with_key_watch()));
         }
         held.leave().await;
         Ok(None)
@@ -102,7 +103,7 @@ impl Line {
         Ok(self.ahead(&line, held).is_some_and(|ahead| ahead.is_empty()) && !held.is_lost())
     }
 
-    /// Waits for its turn, with a new place whenever it loses one, as in an outage.
+    /// Waits for the lock, and rejoins the line whenever the place is lost, as in an outage.
     async fn wait_and_rejoin(&self, held: &mut Held, value: &Bytes) -> Result<(), Error> {
         while !self.wait(held).await {
             match self.join(value).await {
@@ -117,7 +118,7 @@ impl Line {
         Ok(())
     }
 
-    /// Takes a place at the end.
+    /// Joins the end of the line.
     async fn join(&self, value: &Bytes) -> Result<Held, Error> {
         let lease = self.client.lease_of(self.ttl).await?;
         let key = Bytes::from(format!("{}{:0NUMBER$x}", self.prefix, lease.number()));
@@ -125,7 +126,7 @@ impl Line {
         Ok(Held::new(self.client.clone(), lease, key, written.revision))
     }
 
-    /// Waits for its turn; false where its place is lost.
+    /// Waits for the lock. Returns false if the place in the line is lost.
     async fn wait(&self, held: &Held) -> bool {
         let turn = async {
             loop {
@@ -142,11 +143,12 @@ impl Line {
         held.lease().during(turn).await.unwrap_or(false)
     }
 
-    /// Looks where it stands, and waits until enough of those have left who stand in the way; `None` then.
+    /// Reads the line. Returns `Some(true)` if the lock is held and `Some(false)` if the place is
+    /// lost. Otherwise waits until enough contenders ahead have left, and returns `None`.
     async fn step(&self, held: &Held) -> Result<Option<bool>, Error> {
         let (line, revision) = self.read().await?;
         let Some(mut ahead) = self.ahead(&line, held) else { return Ok(Some(false)) };
-        // Who waits for a single holder looks at the one before it only: when somebody leaves, one is woken.
+        // With one slot, each waiter watches only its predecessor, so a release wakes one waiter.
         let keys = match (self.slots, ahead.last()) {
             (_, None) => return Ok(Some(true)),
             (1, Some(last)) => Watched::Key(last.clone()),
@@ -169,7 +171,8 @@ impl Line {
         Ok(None)
     }
 
-    /// Who stands in the way: nobody where its turn has come. `None` where it has no place any more.
+    /// The keys that `held` must wait for: empty if it has the lock, `None` if it has lost its
+    /// place.
     fn ahead(&self, line: &[KeyValue], held: &Held) -> Option<Vec<Bytes>> {
         let place = line.iter().position(|entry| entry.key == held.key())?;
         let first = if self.slots == 1 { place.saturating_sub(1) } else { 0 };
@@ -177,7 +180,7 @@ impl Line {
         Some(ahead.iter().map(|entry| entry.key.clone()).collect())
     }
 
-    /// All places, the first one first, and the revision at which it was so.
+    /// Returns the line in order, and the revision at which it was read.
     async fn read(&self) -> Result<(Vec<KeyValue>, u64), Error> {
         loop {
             let (entries, revision) = self.entries().await?;
@@ -194,7 +197,7 @@ impl Line {
     }
 
     async fn entries(&self) -> Result<(Vec<KeyValue>, u64), Error> {
-        self.client.whole(Range::of(KeyRange::prefix(self.prefix.clone()))).await
+        self.client.read_whole_range(Range::of(KeyRange::prefix(self.prefix.clone()))).await
     }
 
     /// Older nodes accepted places without a lease. The owner may be alive and hold the lock, so the
@@ -213,7 +216,8 @@ impl Line {
     }
 }
 
-/// The places among the entries of a prefix. Another name may begin with this one and a `/`: its keys are longer.
+/// Selects and sorts the line's entries. Longer keys belong to a nested name, such as `a/b` under
+/// `a`, and are skipped.
 pub(crate) fn in_order(prefix: &str, entries: impl IntoIterator<Item = KeyValue>) -> Vec<KeyValue> {
     let is_place = |entry: &KeyValue| entry.lease != 0 && entry.key.len() == prefix.len() + NUMBER;
     let mut line: Vec<KeyValue> = entries.into_iter().filter(is_place).collect();
@@ -242,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn who_came_first_is_first_and_other_names_do_not_count() {
+    fn the_line_is_in_order_of_arrival_and_skips_nested_names() {
         let keys = [
             entry("lock/a/00000000000000aa", 5),
             entry("lock/a/00000000000000bb", 3),
@@ -250,7 +254,7 @@ mod tests {
             entry("lock/a/c", 1),
         ];
         let line = contenders(in_order("lock/a/", keys), 1);
-        let told: Vec<_> = line.iter().map(|one| (one.fence, one.holds)).collect();
-        assert_eq!(told, [(3, true), (5, false)]);
+        let found: Vec<_> = line.iter().map(|one| (one.fence, one.holds)).collect();
+        assert_eq!(found, [(3, true), (5, false)]);
     }
 }

@@ -1,4 +1,4 @@
-//! Locks that many programs share, and semaphores.
+//! Distributed locks and semaphores.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,28 +10,29 @@ use crate::line::{Contender, Line};
 use crate::waiting::Limit;
 use crate::{Client, Error};
 
-/// A lock by its name, which one program at a time holds; see [`Client::lock`].
+/// A named lock that one program holds at a time; see [`Client::lock`].
 ///
 /// ```no_run
 /// # async fn example(client: &quorate_client::Client) -> Result<(), quorate_client::LockError> {
 /// use quorate_client::Txn;
 ///
 /// client.lock("nightly").run(async |held| {
-///     // Dropped where it waits, if the lock is lost.
+///     // Cancelled if the lock is lost.
 ///     held.transaction(Txn::new().put("report", "done")).await
 /// }).await??;
 /// # Ok(())
 /// # }
 /// ```
 ///
-/// Three ways to ask for it: [`acquire`](Self::acquire) waits until its future is dropped,
-/// [`acquire_within`](Self::acquire_within) for a time, [`try_acquire`](Self::try_acquire) not at all.
+/// [`acquire`](Self::acquire) waits until its future is dropped,
+/// [`acquire_within`](Self::acquire_within) waits for a given time, and
+/// [`try_acquire`](Self::try_acquire) does not wait.
 ///
-/// It is fair: who came first gets it first, and when it is released, one is woken. Who is cut off for longer than its
-/// time to live while it waits goes to the end of the line. What it guarantees, and what it
-/// cannot, stands at [`Held`].
+/// The lock is fair: waiters get it in order of arrival, and a release wakes only one. A waiter
+/// that is disconnected for longer than its time to live moves to the end of the line. See [`Held`]
+/// for the guarantees and their limits.
 ///
-/// The lock `nightly` lives in the keys `lock/nightly/…`, one for each who holds it or waits.
+/// The lock `nightly` is stored under `lock/nightly/…`, one key per holder or waiter.
 #[derive(Clone, Debug)]
 #[must_use = "nothing is locked before it is acquired"]
 pub struct Lock {
@@ -40,14 +41,14 @@ pub struct Lock {
 }
 
 impl Client {
-    /// A lock by its name. All who use the same name share it.
+    /// Returns the lock with this name, shared by all clients that use the name.
     pub fn lock(&self, name: impl AsRef<str>) -> Lock {
         let line = Line::new(self.clone(), format!("lock/{}/", name.as_ref()));
         Lock { line, holder: format!("process {}", std::process::id()).into() }
     }
 
-    /// Waits for several locks, and gives them in the order of their names. They are always taken in that order: so
-    /// programs that need the same ones do not wait for each other for ever.
+    /// Acquires several locks and returns them sorted by name. They are always acquired in that
+    /// order, so programs that need the same locks cannot deadlock.
     ///
     /// ```no_run
     /// # async fn example(client: &quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -62,7 +63,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// As [`Lock::acquire`].
+    /// See [`Lock::acquire`].
     pub async fn lock_all<N: AsRef<str>>(
         &self,
         names: impl IntoIterator<Item = N>,
@@ -74,7 +75,7 @@ impl Client {
             for name in &names {
                 all.push(self.lock(name).acquire().await?);
             }
-            // The first ones may be lost while the others are waited for.
+            // The first locks may have been lost while waiting for the others.
             if !all.iter().any(Held::is_lost) {
                 return Ok(all);
             }
@@ -83,13 +84,14 @@ impl Client {
 }
 
 impl Lock {
-    /// What others are told of this holder. Default: the number of the process.
+    /// Sets the holder's name that other clients see. Default: the process id.
     pub fn holder(mut self, name: impl Into<Bytes>) -> Self {
         self.holder = name.into();
         self
     }
 
-    /// So many may hold it at once: a semaphore. All who use the name have to say the same number. Default: 1.
+    /// Makes the lock a semaphore with `count` holders at once. All clients that use the name must
+    /// give the same number. Default: 1.
     pub fn slots(mut self, count: usize) -> Self {
         self.line.slots = count.max(1);
         self
@@ -101,28 +103,30 @@ impl Lock {
         self
     }
 
-    /// Waits for the lock, does some work while it is held, and releases it. Where it is lost first, the work is
-    /// dropped where it waits.
+    /// Acquires the lock, runs `work`, and releases the lock. If the lock is lost first, `work` is
+    /// cancelled at its current `await`.
     ///
     /// # Errors
-    /// [`LockError::Lost`] where the work did not come to its end; [`LockError::Client`] where it did not begin.
+    /// [`LockError::Lost`] if the work was cancelled; [`LockError::Client`] if it never started.
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&Held) -> T) -> Result<T, LockError> {
         Ok(self.acquire().await?.run(work).await?)
     }
 
-    /// Waits for the lock, however long that takes; dropping the future gives the place in the line away.
+    /// Waits for the lock without a time limit. Dropping the future leaves the line.
     ///
     /// # Errors
-    /// As [`Client::call`], where the line could not be joined. Once in the line, it waits through outages.
+    /// If joining the line fails; see [`Client::call`]. After joining, the call waits through
+    /// outages.
     pub async fn acquire(&self) -> Result<Held, Error> {
         self.line.acquire(&self.holder).await
     }
 
-    /// Waits for the lock for that time; `None` if its turn did not come. A free lock is taken however short the
-    /// time is: joining the line may take a second, and so may leaving it. Zero is [`try_acquire`](Self::try_acquire).
+    /// Waits up to `time` for the lock, and returns `None` on timeout. A free lock is acquired
+    /// however short `time` is, so joining and leaving the line may each take up to a second. Zero
+    /// is the same as [`try_acquire`](Self::try_acquire).
     ///
     /// # Errors
-    /// As [`acquire`](Self::acquire).
+    /// See [`acquire`](Self::acquire).
     pub async fn acquire_within(&self, time: Duration) -> Result<Option<Held>, Error> {
         if time.is_zero() {
             return self.try_acquire().await;
@@ -130,18 +134,18 @@ impl Lock {
         self.line.acquire_until(&self.holder, Limit::after(time)).await
     }
 
-    /// Takes the lock if nobody has it or waits for it; `None` otherwise.
+    /// Takes the lock if it is free and has no waiters. Returns `None` otherwise.
     ///
     /// # Errors
-    /// As [`acquire`](Self::acquire).
+    /// See [`acquire`](Self::acquire).
     pub async fn try_acquire(&self) -> Result<Option<Held>, Error> {
         self.line.try_acquire(&self.holder).await
     }
 
-    /// Who holds it and who waits, in the order in which they get it.
+    /// Lists the holders and waiters, in the order in which they get the lock.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn contenders(&self) -> Result<Vec<Contender>, Error> {
         self.line.contenders().await
     }

@@ -1,21 +1,18 @@
-//! Where a call's outcome goes: to the one who waits for it, or into a queue of many.
+//! Delivering a call's outcome, either to its future or to a shared queue.
 
 use quorate_core::client::Outcome;
 use quorate_core::wire::client::Success;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::error::{Error, result};
-use crate::handle::stopped;
 
-/// What [`Client::submit_to`](crate::Client::submit_to) is told: the tag that it gave, and what
-/// became of the call.
+/// The tag passed to [`Client::submit_to`](crate::Client::submit_to), and the call's result.
 pub type Tagged = (u64, Result<Success, Error>);
 
-/// A queue of outcomes, for programs that keep many calls under way: a future for each would
-/// cost an allocation and a wake-up a call, and here there is one wake-up for as many outcomes as
-/// came in together.
+/// A queue of outcomes, for programs with many calls in flight. A future costs an allocation and a
+/// wake-up per call, whereas this queue needs one wake-up per batch of outcomes.
 ///
-/// It holds no more than was submitted and not taken: who submits bounds it.
+/// The queue has no limit of its own: it holds one outcome per submitted call until that is taken.
 #[derive(Debug)]
 pub struct Outcomes {
     sender: mpsc::UnboundedSender<Tagged>,
@@ -36,9 +33,8 @@ impl Outcomes {
         Self::default()
     }
 
-    /// Waits for outcomes, and moves up to `most` of them to the end of `into`; how many. Where
-    /// nothing is under way it waits for ever. What was not taken when the future is dropped
-    /// stays in the queue.
+    /// Waits for outcomes, appends up to `most` of them to `into`, and returns their number. Waits
+    /// forever if no call is in flight. Dropping the future loses no outcomes.
     pub async fn take(&mut self, into: &mut Vec<Tagged>, most: usize) -> usize {
         self.receiver.recv_many(into, most).await
     }
@@ -48,7 +44,7 @@ impl Outcomes {
     }
 }
 
-/// Who hears the outcome of a call. Dropped with the client's task, it says so.
+/// The destination of a call's outcome. If it is dropped unused, the caller gets an error.
 #[derive(Debug)]
 pub(crate) struct Reply(Option<To>);
 
@@ -63,7 +59,7 @@ impl Reply {
         Self(Some(To::One(sender)))
     }
 
-    /// Tells the outcome. Who no longer waits does not mind.
+    /// Delivers the outcome, or discards it if the caller has stopped waiting.
     pub(crate) fn send(mut self, outcome: Outcome) {
         match self.0.take() {
             Some(To::One(sender)) => drop(sender.send(outcome)),
@@ -72,7 +68,7 @@ impl Reply {
         }
     }
 
-    /// Tells why the call was never made.
+    /// Reports why the call could not be submitted.
     pub(crate) fn refuse(mut self, error: Error) {
         if let Some(To::Queue { tag, queue, .. }) = self.0.take() {
             drop(queue.send((tag, Err(error))));

@@ -1,4 +1,4 @@
-//! A long range, page after page, as it was at one revision.
+//! Reading a long range page by page, at one revision.
 
 use std::collections::VecDeque;
 
@@ -11,14 +11,14 @@ use crate::{Client, Error, Found};
 /// How many bytes [`Client::pages`] reads before it hands out the first page.
 const READ_AHEAD_BYTES: usize = 128 << 20;
 
-/// The most entries that are handed out at once from what was read ahead.
+/// The most entries returned at once from the read-ahead buffer.
 const PAGE_ENTRIES: usize = 100;
 
 /// The pages of a range; see [`Client::pages`].
 #[derive(Debug)]
 pub struct Pages {
     client: Client,
-    /// The next request. Its limit is what is left of the caller's.
+    /// The next request, with the remainder of the caller's limit.
     next: Option<Range>,
     ahead: VecDeque<KeyValue>,
     /// The caller named the revision, so it is an error if that is not kept.
@@ -31,18 +31,22 @@ pub struct Pages {
 impl Client {
     /// Reads a range of any length at one revision; its `limit` counts for all pages together.
     ///
-    /// Up to 128 MiB are read before this returns. If the first page's revision leaves the history in
-    /// that time, the whole range is read into memory beside a watch, which needs no history. If it
-    /// leaves the history later, or no watch is possible, [`Pages::is_torn`] says so.
+    /// Up to 128 MiB are read before this returns. If the first page's revision is compacted in
+    /// that time, the whole range is read into memory and merged with a watch, which needs no
+    /// history. If the revision is compacted later, or no watch is possible, [`Pages::is_torn`]
+    /// becomes true.
     ///
     /// # Errors
-    /// As [`Client::call`]; [`Error::Compacted`] if the range names a revision that is not kept.
+    /// See [`Client::call`]; [`Error::Compacted`] if the range names a revision that is not kept.
     pub async fn pages(&self, range: Range) -> Result<Pages, Error> {
         Pages::read_ahead(self, range, READ_AHEAD_BYTES).await
     }
 
-    /// All entries of a range and their revision, as by [`pages`](Self::pages).
-    pub(crate) async fn whole(&self, range: Range) -> Result<(Vec<KeyValue>, u64), Error> {
+    /// Reads a whole range like [`pages`](Self::pages), and returns the entries and their revision.
+    pub(crate) async fn read_whole_range(
+        &self,
+        range: Range,
+    ) -> Result<(Vec<KeyValue>, u64), Error> {
         let mut pages = Pages::read_ahead(self, range, usize::MAX).await?;
         let mut all = Vec::new();
         while let Some(entries) = pages.next().await? {
@@ -69,7 +73,7 @@ impl Pages {
     /// The next entries; `None` after the last ones.
     ///
     /// # Errors
-    /// As [`Client::pages`].
+    /// See [`Client::pages`].
     pub async fn next(&mut self) -> Result<Option<Vec<KeyValue>>, Error> {
         if self.ahead.is_empty() {
             return self.read().await;
@@ -160,7 +164,7 @@ impl Pages {
     }
 }
 
-/// Keeps a stale read from a node that has not reached the revision.
+/// Prevents a stale read from being served by a node that has not reached `revision`.
 pub(crate) fn not_before(mut range: Range, revision: u64) -> Range {
     if range.consistency == Consistency::Stale {
         range.min_revision = range.min_revision.max(revision);
@@ -168,7 +172,7 @@ pub(crate) fn not_before(mut range: Range, revision: u64) -> Range {
     range
 }
 
-/// About how many bytes an entry takes, with its share of the reply that its bytes point into.
+/// Estimates an entry's memory, including its share of the reply buffer that it points into.
 pub(crate) fn memory_of(entry: &KeyValue) -> usize {
     2 * size_of::<KeyValue>() + entry.key.len() + entry.value.len()
 }

@@ -1,8 +1,8 @@
 //! A range at one revision and its later changes, without any need for old revisions.
 //!
-//! The watch begins first, and the pages are read at whatever revision is newest. Once the watch has
-//! reached the newest page, each key either has an event, the last of which counts, or has not changed
-//! since before the first page.
+//! The watch starts first, then each page is read at the newest revision. Once the watch has
+//! reached the revision of the newest page, each key either has events, of which the last wins, or
+//! has not changed since before the first page.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -18,10 +18,10 @@ use crate::following::Entries;
 use crate::pages::not_before;
 use crate::{Client, Error, Watching};
 
-/// How often the watch reports its revision unless the caller says, in milliseconds.
+/// The default interval of the watch's progress reports, in milliseconds.
 const PROGRESS_MS: u64 = 250;
 
-/// How often a list begins when its watch cannot keep up with the changes.
+/// The most attempts to list a range when the watch cannot keep up with the changes.
 const ATTEMPTS: usize = 5;
 
 /// How long the watch may be silent: long enough to leave a node that is cut off.
@@ -44,7 +44,7 @@ impl Client {
     /// short the nodes' history is. Previous entries that are too long to send are left out.
     ///
     /// # Errors
-    /// As [`Client::watch`]; `bad_request` for a watch with `from_revision` or `filters`;
+    /// See [`Client::watch`]; `bad_request` for a watch with `from_revision` or `filters`;
     /// [`Error::Compacted`] if these keys keep changing faster than this client receives the changes.
     pub async fn list_and_watch(&self, watch: Watch) -> Result<Present, Error> {
         if watch.from_revision != 0 || !watch.filters.is_empty() {
@@ -55,7 +55,7 @@ impl Client {
         self.present(&Range::of(range_of(&watch.keys)), watch).await
     }
 
-    /// The same with the options of a range, which has the keys of the watch.
+    /// Like `list_and_watch`, with the options of `range`, which must cover the watch's keys.
     pub(crate) async fn present(&self, range: &Range, mut watch: Watch) -> Result<Present, Error> {
         if watch.progress_ms == 0 {
             watch.progress_ms = PROGRESS_MS;

@@ -1,4 +1,4 @@
-//! Queues whose items come back when their taker dies.
+//! Work queues. An item returns to its queue if the worker that took it dies.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use crate::store::watched;
 use crate::waiting::{Limit, PAUSE, is_temporary};
 use crate::{Client, Committed, Error, Event, EventKind, Lease, Txn};
 
-/// The length of an item's number in its key: enough for all numbers.
+/// The number of digits of an item's number in its key, enough for any `i64`.
 const NUMBER: usize = 19;
 
-/// What the key of an item's taker adds to that of the item.
+/// The suffix added to an item's key to mark the item as taken.
 const TAKER: &str = "/taker";
 
-/// A queue by its name; see [`Client::queue`].
+/// A named work queue; see [`Client::queue`].
 ///
 /// ```no_run
 /// # async fn example(client: &quorate_client::Client) -> Result<(), quorate_client::LockError> {
@@ -29,24 +29,26 @@ const TAKER: &str = "/taker";
 /// loop {
 ///     let mail = queue.take().await?;
 ///     println!("to {:?}", mail.value());
-///     // The item and what came of it change together, or not at all.
+///     // Remove the item and record the result atomically.
 ///     mail.acknowledge_with(Txn::new().increment("mails sent", 1)).await?;
 /// }
 /// # }
 /// ```
 ///
-/// # What it guarantees
-/// * An item is taken by one program at a time, and stays in the queue until that acknowledges it. When the taker dies or
-///   drops it, it comes back.
-/// * [`acknowledge_with`](Taken::acknowledge_with) counts once, whatever comes back: the item is there no more.
+/// # Guarantees
+/// * One worker at a time has an item, which stays in the queue until it is acknowledged. If the
+///   worker dies or drops the item, it becomes available again.
+/// * [`acknowledge_with`](Taken::acknowledge_with) takes effect at most once per item, because it
+///   also deletes the item.
 ///
-/// # What it cannot
-/// * Keep a taker that was stopped from finishing what it did *outside* of the store: an item may be worked on twice.
-/// * Replace a message broker. Each item costs a few writes of the cluster, and all who wait look when one comes: it is
-///   for work that is worth that, by tens of takers.
+/// # Limits
+/// * A paused worker may still finish its work *outside* the store, so an item may be processed
+///   twice.
+/// * This is not a message broker. Each item costs several writes and wakes all waiting workers. It
+///   suits substantial jobs and tens of workers.
 ///
-/// Items come out in the order in which they were put; those that were put at the same time, in any. The queue `mails`
-/// lives in the keys `queue/mails/…`, and the number of its last item in `queue/mails`.
+/// Items are taken in the order in which they were put; concurrent puts have no defined order. The
+/// queue `mails` is stored under `queue/mails/…`, and its last item's number in `queue/mails`.
 #[derive(Clone, Debug)]
 pub struct Queue {
     client: Client,
@@ -55,7 +57,7 @@ pub struct Queue {
 }
 
 impl Client {
-    /// A queue by its name. All who use the same name share it.
+    /// Returns the queue with this name, shared by all clients that use the name.
     #[must_use]
     pub fn queue(&self, name: impl AsRef<str>) -> Queue {
         let name = format!("queue/{}", name.as_ref());
@@ -64,7 +66,7 @@ impl Client {
 }
 
 impl Queue {
-    /// How long it takes until the item of a taker that died comes back. Default: 10 s,
+    /// Sets how soon a dead worker's item becomes available again. Default: 10 s,
     /// [`LEASE_TTL`](crate::LEASE_TTL).
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
@@ -72,10 +74,11 @@ impl Queue {
         self
     }
 
-    /// Puts an item at the end, and gives its number.
+    /// Appends an item and returns its number.
     ///
     /// # Errors
-    /// As [`Client::call`]; where the outcome is unknown, [`Client::resolve`] puts it, once.
+    /// See [`Client::call`]. After an unknown outcome, [`Client::resolve`] adds the item exactly
+    /// once.
     pub async fn put(&self, value: impl Into<Bytes>) -> Result<u64, Error> {
         let number = self.client.increment(self.name.clone(), 1).await.map_err(not_put)?.number;
         let number = u64::try_from(number).unwrap_or(0);
@@ -83,12 +86,13 @@ impl Queue {
         Ok(number)
     }
 
-    /// Takes the first item that nobody has, and waits for one where there is none, however long that takes.
+    /// Takes the first free item, waiting for one without a time limit.
     ///
     /// # Errors
-    /// As [`Client::call`], where the queue could not be looked at in the first place. Who waits outlives an outage.
+    /// If the first read of the queue fails; see [`Client::call`]. After that, the call waits
+    /// through outages.
     pub async fn take(&self) -> Result<Taken, Error> {
-        match self.look(&mut None).await? {
+        match self.take_first_free(&mut None).await? {
             (Some(taken), _) => Ok(taken),
             (None, revision) => self.take_after(revision).await,
         }
@@ -104,7 +108,7 @@ impl Queue {
                 sleep(PAUSE).await;
             }
             revision = loop {
-                match self.look(&mut lease).await {
+                match self.take_first_free(&mut lease).await {
                     Ok((Some(taken), _)) => return Ok(taken),
                     Ok((None, revision)) => break revision,
                     Err(error) if is_temporary(&error) => sleep(PAUSE).await,
@@ -114,58 +118,61 @@ impl Queue {
         }
     }
 
-    /// As [`take`](Self::take), for that time; `None` if nothing came. A free item is taken however short the time
-    /// is, which may take a second. Zero is [`try_take`](Self::try_take).
+    /// Like [`take`](Self::take), but returns `None` after `time`. A free item is taken however
+    /// short `time` is, which may take a second. Zero is the same as [`try_take`](Self::try_take).
     ///
     /// # Errors
-    /// As [`take`](Self::take).
+    /// See [`take`](Self::take).
     pub async fn take_within(&self, time: Duration) -> Result<Option<Taken>, Error> {
         if time.is_zero() {
             return self.try_take().await;
         }
         let limit = Limit::after(time);
-        match limit.for_first_attempt().run(self.look(&mut None)).await.transpose()? {
+        match limit.for_first_attempt().run(self.take_first_free(&mut None)).await.transpose()? {
             Some((None, revision)) => limit.run(self.take_after(revision)).await.transpose(),
             Some((taken, _)) => Ok(taken),
             None => Ok(None),
         }
     }
 
-    /// Takes the first item that nobody has; `None` where there is none.
+    /// Takes the first free item, if there is one.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn try_take(&self) -> Result<Option<Taken>, Error> {
-        Ok(self.look(&mut None).await?.0)
+        Ok(self.take_first_free(&mut None).await?.0)
     }
 
     /// How many items there are, and how many of them are taken.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn count(&self) -> Result<(usize, usize), Error> {
-        let (entries, _) = self.client.whole(self.range()).await?;
+        let (entries, _) = self.client.read_whole_range(self.range()).await?;
         let count =
             |part| entries.iter().filter(|entry| Part::of(&self.name, &entry.key) == part).count();
         Ok((count(Part::Item), count(Part::Taker)))
     }
 
-    /// Waits until an item comes, or comes back, behind that revision.
+    /// Waits until an item is added or given back after `revision`.
     async fn wait(&self, revision: u64) -> Result<(), Error> {
         let keys = watched(self.range().keys);
         let watch = Watch { from_revision: revision + 1, ..Watch::of(keys) };
         let mut watching = self.client.watch(watch).await?;
-        while !brings(&self.name, &watching.next().await?.events) {}
+        while !frees_item(&self.name, &watching.next().await?.events) {}
         Ok(())
     }
 
-    /// Takes an item if there is one. Gives the revision at which it looked, too.
-    async fn look(&self, lease: &mut Option<Lease>) -> Result<(Option<Taken>, u64), Error> {
+    /// Takes the first free item, if any. Also returns the revision at which the queue was read.
+    async fn take_first_free(
+        &self,
+        lease: &mut Option<Lease>,
+    ) -> Result<(Option<Taken>, u64), Error> {
         let mut pages = Pages::new(self.client.clone(), self.range());
         let mut free = None;
         while let Some(entries) = pages.next().await? {
             for KeyValue { key, lease: owner, mod_revision, .. } in entries {
-                // An item is free where the key behind it is not its taker's.
+                // An item is free unless the next key is its taker's.
                 let before = match Part::of(&self.name, &key) {
                     Part::Item => free.replace(key),
                     // Older nodes accepted claims without a lease, which would never end.
@@ -192,7 +199,7 @@ impl Queue {
         Ok((taken, pages.revision()))
     }
 
-    /// Takes this item, unless somebody was faster; then the lease is left for the next one.
+    /// Claims an item. If another worker was faster, leaves the lease in `kept` for the next claim.
     async fn claim(&self, item: Bytes, kept: &mut Option<Lease>) -> Result<Option<Taken>, Error> {
         let lease = match kept.take().filter(|lease| !lease.is_lost()) {
             Some(lease) => lease,
@@ -218,7 +225,8 @@ impl Queue {
     }
 }
 
-/// A number alone is no item. Who resolved it, were it told as unknown, would take the item for put.
+/// Reports an unknown outcome of the counter's increment as "not executed". Otherwise the caller
+/// could resolve the increment and wrongly conclude that the item was added.
 fn not_put(error: Error) -> Error {
     match error {
         Error::Unknown { reason, .. } => Error::Unreachable { reason },
@@ -226,12 +234,12 @@ fn not_put(error: Error) -> Error {
     }
 }
 
-/// What a key below the queue's name is.
+/// The kind of a key under the queue's prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
     Item,
     Taker,
-    /// Of another queue, whose name begins with this one's and a `/`.
+    /// A key of a queue with a nested name, such as `a/b` under `a`.
     Other,
 }
 
@@ -247,19 +255,19 @@ impl Part {
     }
 }
 
-/// Whether there may be something to take behind these events, which happened at once.
-fn brings(name: &str, events: &[Event]) -> bool {
+/// Whether the events of one revision may have made an item available.
+fn frees_item(name: &str, events: &[Event]) -> bool {
     let count = |kind, part| {
         let is_such =
             |event: &&Event| event.kind == kind && Part::of(name, &event.entry.key) == part;
         events.iter().filter(is_such).count()
     };
-    // An item that is done goes with its taker.
+    // An acknowledged item is deleted together with its taker's key.
     count(EventKind::Put, Part::Item) > 0
         || count(EventKind::Delete, Part::Taker) > count(EventKind::Delete, Part::Item)
 }
 
-/// An item that this program has taken. Dropped without an acknowledgement, it comes back at once.
+/// An item that this program has taken. Dropping it unacknowledged returns it to the queue.
 #[derive(Debug)]
 #[must_use = "it comes back when it is dropped"]
 pub struct Taken {
@@ -268,30 +276,31 @@ pub struct Taken {
 }
 
 impl Taken {
-    /// What was put.
+    /// The item's value.
     #[must_use]
     pub fn value(&self) -> &Bytes {
         &self.entry.value
     }
 
-    /// What keeps it from others: whether it is lost, and the work that is dropped then.
+    /// The guard that reserves the item. Use it to detect that the item is lost, and to cancel
+    /// work.
     pub fn held(&self) -> &Held {
         &self.held
     }
 
-    /// It is done, and leaves the queue.
+    /// Marks the item as done and removes it from the queue.
     ///
     /// # Errors
-    /// [`LockError::Lost`] where somebody else may have taken it meanwhile: it is theirs.
+    /// [`LockError::Lost`] if the claim was lost, so that another worker may have the item.
     pub async fn acknowledge(self) -> Result<(), LockError> {
         self.acknowledge_with(Txn::new()).await.map(drop)
     }
 
-    /// It is done, and leaves the queue together with what a transaction writes, or not at all. Gives what that gave.
-    /// The item goes, whether or not the conditions of the transaction held.
+    /// Removes the item and executes `txn` atomically, and returns the result of `txn`. The item is
+    /// removed even if the conditions of `txn` are false.
     ///
     /// # Errors
-    /// As [`acknowledge`](Self::acknowledge); nothing was written then.
+    /// See [`acknowledge`](Self::acknowledge); nothing was written then.
     pub async fn acknowledge_with(self, txn: Txn) -> Result<Committed, LockError> {
         let item = self.entry.key.clone();
         let taker = self.held.key().clone();
@@ -300,10 +309,10 @@ impl Taken {
         Ok(done.nested().unwrap_or(done))
     }
 
-    /// Gives it back for others. Dropping it does the same without waiting.
+    /// Returns the item to the queue. Dropping it does the same without waiting.
     ///
     /// # Errors
-    /// As [`Client::call`]; it then comes back by itself.
+    /// See [`Client::call`]. The item then returns when its lease expires.
     pub async fn give_back(self) -> Result<(), Error> {
         self.held.release().await
     }
@@ -322,16 +331,16 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_looks_when_an_item_comes_or_comes_back() {
-        let brings = |events: &[Event]| brings("queue/a", events);
+    fn waiters_wake_when_an_item_is_added_or_given_back() {
+        let frees_item = |events: &[Event]| frees_item("queue/a", events);
         let item = "queue/a/0000000000000000007";
         let taker = "queue/a/0000000000000000007/taker";
         let put = EventKind::Put;
         let delete = EventKind::Delete;
-        assert!(brings(&[event(put, item)]));
-        assert!(!brings(&[event(put, taker)]), "somebody was faster");
-        assert!(brings(&[event(delete, taker)]), "its taker died");
-        assert!(!brings(&[event(delete, item), event(delete, taker)]), "it is done");
-        assert!(!brings(&[event(put, "queue/a/b/0000000000000000007")]), "another queue");
+        assert!(frees_item(&[event(put, item)]));
+        assert!(!frees_item(&[event(put, taker)]), "somebody was faster");
+        assert!(frees_item(&[event(delete, taker)]), "its taker died");
+        assert!(!frees_item(&[event(delete, item), event(delete, taker)]), "it is done");
+        assert!(!frees_item(&[event(put, "queue/a/b/0000000000000000007")]), "another queue");
     }
 }

@@ -1,4 +1,4 @@
-//! What a program says about TLS, from its endpoints and the files that it names to how nodes are dialled.
+//! Derives the client's TLS settings from its endpoints and certificate files.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,16 +9,16 @@ use quorate_net::tls::{Files, Keyring, Pair, Role, Security};
 
 use crate::Error;
 
-/// What a [`Builder`](crate::Builder) was told.
+/// The TLS options given to a [`Builder`](crate::Builder).
 #[derive(Clone, Default)]
-pub(crate) struct Told {
+pub(crate) struct TlsOptions {
     pub(crate) ca: Option<PathBuf>,
     pub(crate) own: Option<Pair>,
     pub(crate) security: Option<Security>,
 }
 
-/// A program may have passed a key in place of its file name.
-impl std::fmt::Debug for Told {
+/// Redacts secrets, because a program may have passed a key instead of its file name.
+impl std::fmt::Debug for TlsOptions {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { ca, own, security } = self;
         out.write_str(&secrets::redact(&format!("{:?}", (ca, own, security))))
@@ -33,9 +33,9 @@ fn refuse_secret(endpoint: &str) -> Result<(), Error> {
     Err(Error::refused(ErrorCode::BadRequest, &text))
 }
 
-impl Told {
-    /// How nodes are dialled, whose addresses lose their `https://` by it. All nodes are dialled alike, since a
-    /// client learns of further ones as it goes.
+impl TlsOptions {
+    /// Decides whether to use TLS, and strips the schemes from `endpoints`. One decision covers all
+    /// nodes, because the client learns more addresses later.
     pub(crate) fn security(&self, endpoints: &mut [String]) -> Result<Security, Error> {
         let refused = |text: &str| Error::refused(ErrorCode::BadRequest, text);
         let mut encrypted = false;
@@ -80,28 +80,30 @@ impl Told {
 mod tests {
     use super::*;
 
-    fn told(endpoints: &[&str]) -> Result<Vec<String>, String> {
+    fn addresses(endpoints: &[&str]) -> Result<Vec<String>, String> {
         let mut endpoints: Vec<String> = endpoints.iter().map(|text| (*text).to_owned()).collect();
-        let security = Told::default().security(&mut endpoints);
+        let security = TlsOptions::default().security(&mut endpoints);
         security.map(|_| endpoints).map_err(|error| error.to_string())
     }
 
     #[test]
     fn an_endpoint_may_say_how_it_is_dialled() {
         assert_eq!(
-            told(&["a:1", "http://b:2/", "ws://c:3"]),
+            addresses(&["a:1", "http://b:2/", "ws://c:3"]),
             Ok(vec!["a:1".into(), "b:2".into(), "c:3".into()])
         );
-        assert!(told(&["https://a:1"]).expect_err("there is no CA").contains("Builder::ca"));
-        assert!(told(&["ftp://a:1"]).expect_err("no such thing").contains("https://HOST:PORT"));
+        assert!(addresses(&["https://a:1"]).expect_err("there is no CA").contains("Builder::ca"));
+        assert!(
+            addresses(&["ftp://a:1"]).expect_err("no such thing").contains("https://HOST:PORT")
+        );
     }
 
     #[test]
-    fn a_ca_that_cannot_be_read_is_said_at_once() {
-        let told = Told { ca: Some("/no/such/ca.pem".into()), ..Told::default() };
-        let error = told.security(&mut ["a:1".to_owned()]).expect_err("there is no such file");
+    fn an_unreadable_ca_is_reported_at_once() {
+        let options = TlsOptions { ca: Some("/no/such/ca.pem".into()), ..TlsOptions::default() };
+        let error = options.security(&mut ["a:1".to_owned()]).expect_err("there is no such file");
         assert!(error.to_string().contains("/no/such/ca.pem"), "{error}");
-        let error = told.security(&mut ["ws://a:1".to_owned()]).expect_err("it is in the clear");
+        let error = options.security(&mut ["ws://a:1".to_owned()]).expect_err("it is in the clear");
         assert!(error.to_string().contains("not encrypted"), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! A websocket that is read and written at once, so that neither side can block the other.
+//! A websocket that reads and writes concurrently, so that neither side can block the other.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -16,34 +16,34 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
-/// The longest message and frame that is accepted from a node: the answer to a transaction bears two of
-/// the longest values that a node can be told to take, and a little more.
+/// The largest message or frame accepted from a node. A transaction's reply can carry two values of
+/// the largest configurable size, plus some overhead.
 const MAX_MESSAGE_BYTES: usize = 160 << 20;
-/// The most bytes that are read at a time. All of it is filled with zeros before each read.
+/// The size of the read buffer. It is small because it is zeroed before each read.
 const READ_BYTES: usize = 16 << 10;
-/// How long a goodbye may take.
+/// How long closing a connection may take.
 const CLOSE_WITHIN: Duration = Duration::from_secs(1);
 
 type Ws = WebSocketStream<Stream>;
 type Opening = Pin<Box<dyn Future<Output = Result<Ws, String>> + Send>>;
 
-/// What a socket tells.
+/// An event on the socket.
 pub(crate) enum Event {
-    /// The connection stands.
+    /// The connection is established.
     Connected,
-    /// A binary message has come.
+    /// A binary message has arrived.
     Frame(Bytes),
     /// The connection is gone, or could not be made.
     Lost(String),
 }
 
-/// A connection, or none.
+/// The state of the connection.
 pub(crate) enum Socket {
-    /// None: nothing is told.
+    /// Not connected. Produces no events.
     Closed,
-    /// Being made.
+    /// Connecting.
     Opening(Opening),
-    /// Standing, with messages that have not been written yet.
+    /// Connected, with the messages that have not been written yet.
     Open(Box<Ws>, VecDeque<Bytes>),
 }
 
@@ -53,19 +53,19 @@ impl Socket {
         Socket::Opening(Box::pin(connect(address, turn, security)))
     }
 
-    /// Takes a message to be written; without a connection it is dropped.
+    /// Queues a message, or drops it if there is no connection.
     pub(crate) fn send(&mut self, message: Bytes) {
         if let Socket::Open(_, outbox) = self {
             outbox.push_back(message);
         }
     }
 
-    /// Writes what there is, and waits for something to tell. May be dropped at any time.
+    /// Writes the queued messages and waits for the next event. Safe to cancel.
     pub(crate) async fn event(&mut self) -> Event {
         poll_fn(|context| self.poll(context)).await
     }
 
-    /// Ends the connection, with a goodbye that nobody waits for.
+    /// Closes the connection without waiting for the close frame to be sent.
     pub(crate) fn leave(&mut self) {
         if let Socket::Open(ws, _) = self {
             let _ = ws.close(None).now_or_never();
@@ -73,7 +73,7 @@ impl Socket {
         *self = Socket::Closed;
     }
 
-    /// Says goodbye.
+    /// Closes the connection, and waits briefly for the close frame to be sent.
     pub(crate) async fn close(self) {
         if let Socket::Open(mut ws, _) = self {
             let _ = tokio::time::timeout(CLOSE_WITHIN, ws.close(None)).await;
@@ -130,7 +130,8 @@ fn message_of(body: &[u8]) -> Option<String> {
     Some(json.get("message")?.as_str()?.to_owned())
 }
 
-/// With TLS 1.3 a node refuses a client's certificate after the handshake.
+/// Explains a websocket error. It can be a TLS error, because with TLS 1.3 a node rejects a
+/// client's certificate after the handshake.
 fn plain(error: &Error) -> String {
     match error {
         Error::Io(error) => tls::plain(error),
@@ -174,7 +175,7 @@ fn read(ws: &mut Ws, context: &mut Context<'_>) -> Poll<Event> {
             Some(Err(error)) => Event::Lost(plain(&error)),
             Some(Ok(Message::Binary(frame))) => Event::Frame(frame),
             Some(Ok(Message::Close(close))) => {
-                // The answer to it is there and goes out with the next flush.
+                // The library has queued the reply to the close frame; flushing sends it.
                 let _ = Pin::new(&mut *ws).poll_flush(context);
                 Event::Lost(match close {
                     Some(close) => format!("the node closed the connection: {}", close.reason),

@@ -1,4 +1,4 @@
-//! The store as most programs use it: keys and values by reference, and answers without a shell.
+//! A simpler interface to the client: it borrows keys and values, and returns plain results.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use crate::pages::Pages;
 use crate::watching::Watching;
 use crate::{Client, Committed, Error, Swapped, answers};
 
-/// What a program reads and writes. It shares the client's connection and session; make one with
-/// [`Client::store`].
+/// The key-value interface that suits most programs. Get one from [`Client::store`]; it shares the
+/// client's connection and session.
 ///
-/// Keys and values are whatever has bytes: `&str`, `String`, `&[u8]`, `Vec<u8>`, [`Bytes`], and references
-/// to them. They are copied. Where a range is wanted, a text stands for the keys that begin so.
+/// Keys and values can be `&str`, `String`, `&[u8]`, `Vec<u8>`, [`Bytes`] or references to them,
+/// and are copied. A string given as a range means all keys with that prefix.
 ///
 /// ```no_run
 /// # async fn example(client: &quorate_client::Client, name: &str) -> Result<(), quorate_client::Error> {
@@ -53,34 +53,34 @@ fn copied(bytes: impl AsRef<[u8]>) -> Bytes {
 }
 
 impl Store {
-    /// The client that it belongs to.
+    /// The underlying client.
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// The entry of a key, as of now; `None` where there is none.
+    /// Returns a key's current entry, if the key exists.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Error> {
         let get = Get { key: copied(key), ..Get::default() };
         Ok(self.client.read(get).await?.entry)
     }
 
-    /// Sets a key; gives the store's revision afterwards.
+    /// Sets a key and returns the store's new revision.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<u64, Error> {
         let written = self.client.put(copied(key), copied(value)).await?;
         Ok(written.revision)
     }
 
-    /// Sets a key; gives the entry that was there before.
+    /// Sets a key and returns its previous entry.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn replace(
         &self,
         key: impl AsRef<[u8]>,
@@ -92,10 +92,10 @@ impl Store {
         Ok(answers::written(self.client.call(Op::Put(put), None).await?).previous)
     }
 
-    /// Sets a key if it is as expected.
+    /// Sets a key if it matches `expect`.
     ///
     /// # Errors
-    /// As [`Client::call`]; that it was not as expected is no error: [`Swapped::swapped`] tells.
+    /// See [`Client::call`]. A mismatch is not an error: check [`Swapped::swapped`].
     pub async fn put_if(
         &self,
         key: impl AsRef<[u8]>,
@@ -105,8 +105,9 @@ impl Store {
         self.client.compare_and_swap(copied(key), expect, Some(copied(value))).await
     }
 
-    /// Changes a key to what `change` makes of its entry; `None` leaves it as it is. Where somebody else
-    /// was faster, `change` is asked again with the newer entry. Gives the entry afterwards.
+    /// Sets a key to the value that `change` computes from its entry; `None` leaves the key
+    /// unchanged. If another client writes first, `change` is called again with the newer entry.
+    /// Returns the resulting entry.
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Store) -> Result<(), quorate_client::Error> {
@@ -121,7 +122,7 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn update<V: AsRef<[u8]>>(
         &self,
         key: impl AsRef<[u8]>,
@@ -141,35 +142,35 @@ impl Store {
         }
     }
 
-    /// Removes a key if it is as expected.
+    /// Removes a key if it matches `expect`.
     ///
     /// # Errors
-    /// As [`Store::put_if`].
+    /// See [`Store::put_if`].
     pub async fn delete_if(&self, key: impl AsRef<[u8]>, expect: Expect) -> Result<Swapped, Error> {
         self.client.compare_and_swap(copied(key), expect, None).await
     }
 
-    /// Removes a key; gives the entry that was there.
+    /// Removes a key and returns its previous entry.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Error> {
         let delete = Delete { key: copied(key), return_previous: true };
         Ok(answers::deleted(self.client.call(Op::Delete(delete), None).await?).previous)
     }
 
-    /// Removes all keys of a range at once; gives how many there were.
+    /// Removes all keys of a range atomically, and returns their number.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn delete_all(&self, keys: impl Into<KeyRange>) -> Result<u64, Error> {
         Ok(self.client.delete_range(keys.into()).await?.deleted)
     }
 
-    /// Adds to a decimal number, and gives the sum; a missing key counts as 0.
+    /// Adds to a decimal number and returns the sum. A missing key counts as 0.
     ///
     /// # Errors
-    /// As [`Client::increment`].
+    /// See [`Client::increment`].
     pub async fn add(&self, key: impl AsRef<[u8]>, number: i64) -> Result<i64, Error> {
         Ok(self.client.increment(copied(key), number).await?.number)
     }
@@ -177,7 +178,7 @@ impl Store {
     /// Executes a transaction, such as a [`Txn`](crate::Txn).
     ///
     /// # Errors
-    /// As [`Client::transaction`].
+    /// See [`Client::transaction`].
     pub async fn transaction(
         &self,
         transaction: impl Into<Transaction>,
@@ -185,10 +186,10 @@ impl Store {
         self.client.transaction(transaction).await
     }
 
-    /// The entry of a key as it was at a revision; `None` where there was none.
+    /// Returns a key's entry at a revision, if the key existed then.
     ///
     /// # Errors
-    /// As [`Client::get_at`].
+    /// See [`Client::get_at`].
     pub async fn get_at(
         &self,
         key: impl AsRef<[u8]>,
@@ -197,38 +198,42 @@ impl Store {
         Ok(self.client.get_at(copied(key), revision).await?.entry)
     }
 
-    /// The entries of a range, in order, however many there are: page after page, all as of the revision of the
-    /// first one. Where that is not kept for so long, the rest is as of then; [`Scan::is_torn`] tells.
+    /// Streams all entries of a range in key order, at the revision of the first page. If that
+    /// revision is compacted during the scan, the remaining pages are newer and [`Scan::is_torn`]
+    /// becomes true.
     #[must_use]
     pub fn scan(&self, keys: impl Into<KeyRange>) -> Scan {
         Scan::new(self.client.clone(), Range::of(keys.into()))
     }
 
-    /// The entries of a range as they were at a revision. They end with [`Error::Compacted`] where that is not
-    /// kept any more.
+    /// Streams the entries of a range as they were at a revision. The stream ends with
+    /// [`Error::Compacted`] if the revision is no longer kept.
     #[must_use]
     pub fn scan_at(&self, keys: impl Into<KeyRange>, revision: u64) -> Scan {
         Scan::new(self.client.clone(), Range { revision, ..Range::of(keys.into()) })
     }
 
-    /// Tells what becomes of the keys of a range from now on.
+    /// Watches a range for changes from now on.
     ///
     /// # Errors
-    /// As [`Client::watch`].
+    /// See [`Client::watch`].
     pub async fn watch(&self, keys: impl Into<KeyRange>) -> Result<Watching, Error> {
         self.client.watch(Watch::of(watched(keys.into()))).await
     }
 
-    /// Everything that a range holds, and then each change of it: a copy that stays up to date.
+    /// Reads a range into a local copy, then reports each change to it.
+    ///
+    /// Use this to act on the changes: the copy advances only when you call [`Following::changed`].
+    /// If you need only the current contents, use [`Client::view`].
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn follow(&self, keys: impl Into<KeyRange>) -> Result<Following, Error> {
         Following::begin(self.client.clone(), keys.into()).await
     }
 }
 
-/// The words of a watch for a range.
+/// Converts a range to the form that a watch takes.
 pub(crate) fn watched(keys: KeyRange) -> Watched {
     match keys {
         KeyRange::Prefix(prefix) => Watched::Prefix(prefix),
@@ -236,17 +241,17 @@ pub(crate) fn watched(keys: KeyRange) -> Watched {
     }
 }
 
-/// The entries of a range: a stream, also without a trait in scope.
+/// A stream of a range's entries. [`Scan::next`] works without importing a stream trait.
 pub struct Scan {
     entries: BoxStream<'static, Result<KeyValue, Error>>,
-    at: Arc<At>,
+    at: Arc<ScanRevision>,
     client: Client,
     range: Range,
 }
 
-/// What the entries so far are of.
+/// The revision of the entries read so far.
 #[derive(Debug, Default)]
-struct At {
+struct ScanRevision {
     revision: AtomicU64,
     is_torn: AtomicBool,
 }
@@ -259,7 +264,7 @@ impl std::fmt::Debug for Scan {
 
 impl Scan {
     fn new(client: Client, range: Range) -> Self {
-        let at = Arc::new(At::default());
+        let at = Arc::new(ScanRevision::default());
         let state = (Pages::new(client.clone(), range.clone()), Arc::clone(&at));
         let pages = try_unfold(state, async |(mut pages, at)| {
             let Some(entries) = pages.next().await? else { return Ok::<_, Error>(None) };
@@ -270,19 +275,19 @@ impl Scan {
         Self { entries: pages.try_flatten().boxed(), at, client, range }
     }
 
-    /// The next entry; `None` behind the last one.
+    /// The next entry, or `None` after the last.
     pub async fn next(&mut self) -> Option<Result<KeyValue, Error>> {
         self.entries.next().await
     }
 
-    /// All remaining entries, in memory. If none was taken before, they are of one revision even where
-    /// the history is too short for that, as by [`Client::pages`].
+    /// Collects all remaining entries. If none has been taken yet, they all come from one revision
+    /// even if the history is short, as with [`Client::pages`].
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`Client::call`].
     pub async fn all(self) -> Result<Vec<KeyValue>, Error> {
         if self.revision() == 0 {
-            return Ok(self.client.whole(self.range).await?.0);
+            return Ok(self.client.read_whole_range(self.range).await?.0);
         }
         self.entries.try_collect().await
     }
@@ -293,8 +298,8 @@ impl Scan {
         self.at.revision.load(Ordering::Relaxed)
     }
 
-    /// Whether the entries so far are of several revisions, because the first one was not kept for as long as
-    /// it took to read them.
+    /// Whether the entries so far come from several revisions, because the first revision was
+    /// compacted during the scan.
     #[must_use]
     pub fn is_torn(&self) -> bool {
         self.at.is_torn.load(Ordering::Relaxed)

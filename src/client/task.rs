@@ -1,10 +1,10 @@
-//! A task that ends with who needs it.
+//! A background task that ends with its owner.
 
 use std::future::Future;
 
 use tokio::task::AbortHandle;
 
-/// A task that is dropped where it waits when this is dropped.
+/// A handle that aborts its task when dropped.
 #[derive(Debug)]
 pub(crate) struct Task(AbortHandle);
 

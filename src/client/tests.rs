@@ -1,4 +1,4 @@
-//! The client against nodes played in the same process, over real sockets.
+//! Tests of the client against mock nodes in the same process, over real sockets.
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "a played node treats most alike")]
 
@@ -26,14 +26,14 @@ enum Reaction {
     Hang,
 }
 
-/// A node: its address, and what it was sent, message by message.
+/// A mock node: its address and the messages that it has received.
 struct Node {
     address: String,
     messages: Arc<Mutex<Vec<Vec<Request>>>>,
 }
 
 impl Node {
-    /// A node that greets everyone and treats everything else as `react` says.
+    /// Starts a node that accepts every client and passes other requests to `react`.
     async fn start(react: impl Fn(&Request) -> Reaction + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("bound").to_string();
@@ -142,7 +142,7 @@ async fn typed_calls_give_typed_answers() {
 }
 
 #[tokio::test]
-async fn what_is_submitted_together_travels_together() {
+async fn calls_submitted_together_are_sent_in_one_message() {
     let node = Node::start(done).await;
     let client = Client::builder().endpoint(&node.address).connect().await.expect("greeted");
     let pending: Vec<Pending> = (0..100).map(|_| client.submit(put(), None)).collect();
@@ -163,7 +163,7 @@ async fn a_nodes_goodbye_is_answered_with_its_code() {
     let mut ws = accept_async(stream).await.expect("a websocket");
     let goodbye = CloseFrame { code: CloseCode::Again, reason: "later".into() };
     ws.send(Message::Close(Some(goodbye))).await.expect("sent");
-    // What the client had sent before, its hello, comes first.
+    // Skip the hello that the client sent earlier.
     let answer = loop {
         match ws.next().await {
             Some(Ok(Message::Binary(_))) => {}
@@ -264,7 +264,7 @@ async fn large_values_go_both_ways() {
     assert_eq!(entry.value.len(), 900_000);
 }
 
-/// Takes outcomes until there are so many; and how often it had to wait.
+/// Takes `count` outcomes. Also returns the number of wake-ups that this needed.
 async fn take(outcomes: &mut Outcomes, count: usize) -> (Vec<Tagged>, usize) {
     let mut all = Vec::new();
     let mut waits = 0;
@@ -308,7 +308,7 @@ async fn clients_may_share_a_queue_of_outcomes() {
 }
 
 #[tokio::test]
-async fn what_is_refused_at_once_is_told_in_the_queue_too() {
+async fn calls_refused_at_once_appear_in_the_queue_too() {
     let node = Node::start(done).await;
     let builder = Client::builder().endpoint(&node.address).queue(2);
     let client = builder.connect().await.expect("greeted");
@@ -360,7 +360,7 @@ fn handles_and_futures_can_be_sent() {
     is_send::<Lease>();
 }
 
-/// Never called: that it compiles is the test.
+/// Never called: the test is that this compiles.
 #[expect(dead_code, reason = "it is compiled")]
 fn work_under_a_lock_may_be_a_task_of_its_own(client: Client) {
     tokio::spawn(async move {

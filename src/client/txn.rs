@@ -1,4 +1,4 @@
-//! Transactions, put together one call after the other.
+//! A builder for transactions.
 
 use bytes::Bytes;
 use quorate_core::wire::client::{
@@ -8,9 +8,9 @@ use quorate_core::wire::client::{
 
 use crate::Held;
 
-/// A transaction that is being put together: conditions, what is done where all of them hold, and
-/// behind [`otherwise`](Self::otherwise) what is done where one does not. Without a condition it is
-/// simply done: all of it, or nothing.
+/// A transaction builder. Add conditions, then the operations to run if all conditions hold.
+/// Operations after [`otherwise`](Self::otherwise) run if any condition fails. Without conditions,
+/// the first branch always runs. A branch runs atomically.
 ///
 /// ```
 /// use quorate_client::Txn;
@@ -43,49 +43,49 @@ impl From<Txn> for Op {
 }
 
 impl Txn {
-    /// One that does nothing yet.
+    /// Creates an empty transaction.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Any condition on a key.
+    /// Adds any condition on a key.
     pub fn when(mut self, key: impl Into<Bytes>, relation: Relation, target: Target) -> Self {
         self.transaction.compare.push(Compare { key: key.into(), relation, target });
         self
     }
 
-    /// If the key has this value.
+    /// Requires that the key has this value.
     pub fn if_value(self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
         self.when(key, Relation::Equal, Target::Value(value.into()))
     }
 
-    /// If the key was last written at this revision; 0: if it is not there.
+    /// Requires that the key was last written at this revision, or is absent if `revision` is 0.
     pub fn if_mod_revision(self, key: impl Into<Bytes>, revision: u64) -> Self {
         self.when(key, Relation::Equal, Target::ModRevision(revision))
     }
 
-    /// If the key is there.
+    /// Requires that the key exists.
     pub fn if_exists(self, key: impl Into<Bytes>) -> Self {
         self.when(key, Relation::Greater, Target::Version(0))
     }
 
-    /// If the key is not there.
+    /// Requires that the key does not exist.
     pub fn if_absent(self, key: impl Into<Bytes>) -> Self {
         self.when(key, Relation::Equal, Target::Version(0))
     }
 
-    /// If a lock is still held. What stands behind [`otherwise`](Self::otherwise) is done where it is not;
-    /// [`Held::guard`] leaves that out, too.
+    /// Requires that a lock is still held. If it is not, the [`otherwise`](Self::otherwise) branch
+    /// runs; use [`Held::guard`] to skip that branch too.
     pub fn if_held(self, held: &Held) -> Self {
         self.when(held.key().clone(), Relation::Equal, Target::CreateRevision(held.fence()))
     }
 
-    /// What follows is done where a condition does not hold.
+    /// Starts the branch that runs if a condition fails.
     pub fn otherwise(self) -> Self {
         Self { otherwise: true, ..self }
     }
 
-    /// Any operation that may be a part of a transaction.
+    /// Adds any operation that is allowed in a transaction.
     pub fn op(mut self, op: Op) -> Self {
         let Transaction { success, failure, .. } = &mut self.transaction;
         if self.otherwise { failure } else { success }.push(op);
@@ -97,7 +97,7 @@ impl Txn {
         self.op(Op::Put(Put { key: key.into(), value: value.into(), ..Put::default() }))
     }
 
-    /// Sets a key that goes when a lease ends.
+    /// Sets a key that is deleted when the lease ends.
     pub fn put_on(self, lease: u64, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
         self.op(Op::Put(Put { key: key.into(), value: value.into(), lease, ..Put::default() }))
     }
@@ -132,13 +132,13 @@ impl Txn {
         self.op(Op::Range(Range::of(keys)))
     }
 
-    /// A transaction within this one, with conditions of its own.
+    /// Adds a nested transaction with its own conditions.
     pub fn transaction(self, inner: impl Into<Transaction>) -> Self {
         self.op(Op::Transaction(inner.into()))
     }
 }
 
-/// What `transaction` gives.
+/// The result of `transaction`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
     /// The store's revision afterwards.
@@ -147,12 +147,12 @@ pub struct Committed {
     pub index: u64,
     /// Whether all conditions held.
     pub succeeded: bool,
-    /// What each operation gave that was executed, in order.
+    /// The results of the executed operations, in order.
     pub results: Vec<Success>,
 }
 
 impl Committed {
-    /// The entry that the operation at this place read, if it was a `get` and there was one.
+    /// The entry read by the operation at index `place`, if that was a `get` and the key existed.
     #[must_use]
     pub fn entry(&self, place: usize) -> Option<&KeyValue> {
         match self.results.get(place) {
@@ -161,7 +161,7 @@ impl Committed {
         }
     }
 
-    /// What the last operation gave, where that was a transaction within this one.
+    /// The result of the last operation, if that was a nested transaction.
     #[must_use]
     pub fn nested(&self) -> Option<Committed> {
         match self.results.last() {

@@ -1,4 +1,4 @@
-//! A map that keeps itself current.
+//! A local copy of a range that is updated in the background.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use crate::{Client, Error};
 /// How often a node confirms that the view is current, in milliseconds.
 const PROGRESS_MS: u64 = 500;
 
-/// The pause behind a failure.
+/// The pause after a failure.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// What a range holds, kept current by a task of its own: reading it asks nobody. Cheap to clone; the task ends with
-/// the last clone.
+/// A local copy of a range, kept current by a background task. Reading it sends no request. It is
+/// cheap to clone, and the task ends when the last clone is dropped.
 ///
 /// ```no_run
 /// # async fn example(client: &quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -35,63 +35,67 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// # }
 /// ```
 ///
-/// # What it guarantees
-/// * It holds the range as it was at [`revision`](Self::revision), whole: nothing of a revision is missing, and no
-///   change is left out between the first read and those behind it.
-/// * It goes on by itself when connections and nodes are lost. Where the nodes do not keep the changes that it lacks,
-///   it reads the range again.
+/// # Guarantees
+/// * The view holds exactly the range as it was at [`revision`](Self::revision). It never shows
+///   part of a revision, and misses no change after the first read.
+/// * The view survives lost connections and failed nodes. If the changes that it needs have been
+///   compacted, it reads the range again.
 ///
-/// # What it cannot
-/// Be as new as a read: what was just written comes a moment later. While it is cut off it shows what it had, and
-/// [`age`](Self::age) tells since when.
+/// # Limits
+/// The view lags slightly, so a write appears a moment after it completes. While disconnected, the
+/// view keeps its last contents, and [`age`](Self::age) says how old they are.
 #[derive(Clone, Debug)]
 pub struct View {
-    state: watch::Receiver<State>,
+    state: watch::Receiver<ViewState>,
     _task: Arc<Task>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ViewState {
     entries: Arc<Entries>,
     revision: u64,
-    /// When it was current; `None` before the first read.
+    /// When the view was last known to be current; `None` before the first read.
     current: Option<Instant>,
     /// Why the newest read failed.
     failure: Option<Error>,
 }
 
 impl Client {
-    /// A map of a range that keeps itself current; a text stands for the keys that begin so.
+    /// Returns a local copy of a range that is updated in the background. A string means all keys
+    /// with that prefix.
+    ///
+    /// Use this to look up current values, from any number of tasks. To learn which keys changed,
+    /// use [`Store::follow`](crate::Store::follow).
     ///
     /// # Panics
     /// Outside a tokio runtime.
     #[must_use]
     pub fn view(&self, keys: impl Into<KeyRange>) -> View {
-        let (sender, state) = watch::channel(State::default());
-        let task = Task::spawn(keep(self.clone(), keys.into(), sender));
+        let (sender, state) = watch::channel(ViewState::default());
+        let task = Task::spawn(keep_current(self.clone(), keys.into(), sender));
         View { state, _task: Arc::new(task) }
     }
 }
 
 impl View {
-    /// Waits until it holds what is there; for as long as no node can be reached.
+    /// Waits until the range has been read. Keeps waiting while no node is reachable.
     ///
     /// # Errors
-    /// Why the range cannot be read, where that will not pass by itself.
+    /// If the range cannot be read and retrying would not help.
     pub async fn ready(&self) -> Result<(), Error> {
-        let is_told = |state: &State| {
+        let is_settled = |state: &ViewState| {
             state.current.is_some()
                 || state.failure.as_ref().is_some_and(|error| !error.may_retry())
         };
         let mut state = self.state.clone();
-        let told = state.wait_for(is_told).await.map_err(|_| crate::handle::stopped(false))?;
-        match &told.failure {
-            Some(error) if told.current.is_none() => Err(error.clone()),
+        let settled = state.wait_for(is_settled).await.map_err(|_| crate::error::stopped(false))?;
+        match &settled.failure {
+            Some(error) if settled.current.is_none() => Err(error.clone()),
             Some(_) | None => Ok(()),
         }
     }
 
-    /// All entries, as they are now; later changes do not reach this copy, which costs nothing.
+    /// Returns the current entries without copying them. Later changes do not affect the result.
     #[must_use]
     pub fn entries(&self) -> Arc<BTreeMap<Bytes, KeyValue>> {
         Arc::clone(&self.state.borrow().entries)
@@ -103,14 +107,14 @@ impl View {
         self.state.borrow().entries.get(key.as_ref()).cloned()
     }
 
-    /// The revision that it shows; 0 before it is ready.
+    /// The revision that the view shows, or 0 before it is ready.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.state.borrow().revision
     }
 
-    /// How long ago a node that was in touch with the cluster told the newest; less than about a second, unless it is
-    /// cut off. `None` before it is ready.
+    /// How long ago a node in contact with the cluster confirmed that the view is current. This is
+    /// under about a second unless the client is disconnected. `None` before the view is ready.
     #[must_use]
     pub fn age(&self) -> Option<Duration> {
         self.state.borrow().current.map(|at| at.elapsed())
@@ -131,7 +135,7 @@ impl View {
     }
 }
 
-async fn keep(client: Client, keys: KeyRange, state: watch::Sender<State>) {
+async fn keep_current(client: Client, keys: KeyRange, state: watch::Sender<ViewState>) {
     loop {
         let mut watching = match load(&client, &keys, PROGRESS_MS).await {
             Ok((entries, revision, watching)) => {
@@ -148,15 +152,15 @@ async fn keep(client: Client, keys: KeyRange, state: watch::Sender<State>) {
                 continue;
             }
         };
-        // After an error there is nothing more: the range is read again.
+        // An error ends the watch, and the outer loop reads the range again.
         while let Ok(events) = watching.next().await {
             state.send_if_modified(|state| state.advance(events));
         }
     }
 }
 
-/// Both tell whether entries have changed.
-impl State {
+/// Both methods return whether the entries changed.
+impl ViewState {
     fn replace(&mut self, entries: Entries, revision: u64) -> bool {
         let has_changed = self.current.is_none() || *self.entries != entries;
         let entries = Arc::new(entries);
@@ -168,7 +172,7 @@ impl State {
     fn advance(&mut self, events: Events) -> bool {
         self.current = Some(Instant::now());
         self.revision = self.revision.max(events.revision);
-        // Copied only where somebody still has the entries from before.
+        // The map is copied only if a caller still holds the previous version.
         !events.events.is_empty() && !apply(Arc::make_mut(&mut self.entries), events).is_empty()
     }
 }
@@ -186,7 +190,7 @@ mod tests {
 
     #[test]
     fn a_copy_stays_as_it_was_and_progress_is_no_change() {
-        let mut state = State::default();
+        let mut state = ViewState::default();
         let entries = Entries::from([("a".into(), entry("a", 5))]);
         assert!(state.replace(entries.clone(), 5));
         assert!(!state.replace(entries, 6), "it was read again and is the same");

@@ -1,4 +1,4 @@
-//! What all waiting shares: its time limit, and which failures it outlasts.
+//! Time limits and retry rules shared by locks, elections and queues.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use crate::{Error, ErrorCode};
 /// The pause after a failure.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
-/// How long a caller that is done waits for the release of its place.
-pub(crate) const PARTING: Duration = Duration::from_secs(1);
+/// How long a caller waits for the cluster to confirm a release.
+pub(crate) const RELEASE_WAIT: Duration = Duration::from_secs(1);
 
-/// The least time for a first attempt, so that even the shortest limit takes what is free.
+/// The minimum time for a first attempt, so that even the shortest limit gets a free lock or item.
 const FIRST_ATTEMPT: Duration = Duration::from_secs(1);
 
-/// When waiting ends; never by default.
+/// The deadline of a wait. The default is no deadline.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Limit(Option<Instant>);
 
@@ -38,8 +38,8 @@ impl Limit {
     }
 }
 
-/// Whether a waiter tries again. An unknown write goes with its lease, and `not_found` is a lease
-/// that ended before it was used.
+/// Whether a waiter should retry after this error. A write with an unknown outcome is harmless,
+/// because its key is deleted with its lease. `not_found` means that a lease expired before use.
 pub(crate) fn is_temporary(error: &Error) -> bool {
     match error {
         Error::Unknown { .. } | Error::Unreachable { .. } | Error::Compacted { .. } => true,

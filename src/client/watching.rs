@@ -1,4 +1,4 @@
-//! Watches as a program has them: streams of events that go on by themselves.
+//! Watches: streams of events that resume automatically after a lost connection.
 
 use std::collections::HashMap;
 use std::future::{Future, poll_fn};
@@ -19,51 +19,52 @@ use tokio::time::{Instant, timeout};
 
 use crate::Error;
 use crate::driver::sleep_until;
-use crate::handle::stopped;
+use crate::error::stopped;
 use crate::pages::memory_of;
 use crate::socket::{Event, Socket};
 
-/// The most replies with events that wait for a program. Then the watch pauses,
-/// and the node is asked for the rest when half of them are taken.
+/// The most replies buffered for one watch. When the buffer is full, the watch pauses until the
+/// program has taken half of them.
 const ROOM: usize = 128;
 
-/// How many bytes may wait, in any number of replies, for a watch that must not depend on the history.
+/// The buffer size, in bytes, of a watch that must not depend on the history.
 pub(crate) const BURST_BYTES: usize = 32 << 20;
 
-/// What a reply counts for without its events.
+/// The estimated memory of a reply, excluding its events.
 const REPLY_BYTES: usize = 256;
 
-/// What a program is told, or why its watch has ended.
+/// The events of one revision, or the error that ended the watch.
 type Item = Result<Events, Error>;
 
-/// A watch: a stream of events, which goes on by itself when a connection or a node is lost, from the
-/// next revision, on any node, without gaps and without anything twice. Dropping it ends it.
+/// A watch, as a stream of events. If a connection or node is lost, the watch resumes on any node
+/// from the next revision, without gaps or duplicates. Dropping the stream ends the watch.
 ///
-/// Each item is what happened in one revision. One without events tells the newest revision, where
-/// [`progress_ms`](crate::Watch::progress_ms) asks for that. After an error there is nothing more. A program that
-/// stays behind for longer than the nodes keep events gets [`Error::Compacted`], which names the
-/// revision to go on from. So does one whose nodes have another store than the watch began in, made
-/// anew or restored: the keys are to be read again.
+/// Each item holds the events of one revision. An item without events is a progress report,
+/// requested with [`progress_ms`](crate::Watch::progress_ms). An error ends the stream.
+///
+/// A program that lags further than the nodes' history reaches gets [`Error::Compacted`], which
+/// names the revision to continue from. It gets the same error if the store has been recreated or
+/// restored, and must then read the keys again.
 #[derive(Debug)]
 pub struct Watching {
     events: mpsc::Receiver<Item>,
     waiting_bytes: Arc<AtomicUsize>,
     revision: u64,
-    _ending: Ending,
+    _ending: CancelOnDrop,
 }
 
 impl Watching {
-    /// The revision of the node when the watch began. Without a revision to begin from, whatever
-    /// happens behind it is told.
+    /// The node's revision when the watch began. Unless a start revision was given, the watch
+    /// reports all changes after this one.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// Waits for what happens next.
+    /// Waits for the next events.
     ///
     /// # Errors
-    /// Why the watch has ended: [`Error::Compacted`] as a rule.
+    /// The error that ended the watch, usually [`Error::Compacted`].
     pub async fn next(&mut self) -> Result<Events, Error> {
         poll_fn(|context| self.poll_next_unpin(context))
             .await
@@ -83,14 +84,14 @@ impl Stream for Watching {
     }
 }
 
-/// Ends its watch when it is dropped, also while it has not begun.
+/// Cancels its watch when dropped, even if the watch has not begun yet.
 #[derive(Debug)]
-struct Ending {
+struct CancelOnDrop {
     token: u64,
     commands: mpsc::UnboundedSender<Command>,
 }
 
-impl Drop for Ending {
+impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         drop(self.commands.send(Command::Leave(self.token)));
     }
@@ -103,10 +104,10 @@ enum Command {
     Explain { token: u64, to: oneshot::Sender<String> },
 }
 
-/// Who hears of a watch.
+/// The channels to the program that owns a watch.
 #[derive(Debug)]
 struct Listener {
-    /// Hears its revision once it has begun.
+    /// Receives the node's revision when the watch begins.
     began: Option<oneshot::Sender<Result<u64, Error>>>,
     events: mpsc::Sender<Item>,
     waiting_bytes: Arc<AtomicUsize>,
@@ -127,8 +128,8 @@ fn bytes_of(events: &Events) -> usize {
     REPLY_BYTES + entries.chain(previous).map(memory_of).sum::<usize>()
 }
 
-/// What the handles of a client share of its watches. The task begins with the first one. Its queue
-/// of commands holds no more than there are callers who wait, and watches that end.
+/// The watch state shared by a client's handles. The task starts with the first watch. Its command
+/// queue is bounded by the number of waiting callers and dropped watches.
 #[derive(Debug)]
 pub(crate) struct Watches {
     config: Config,
@@ -163,7 +164,7 @@ impl Watches {
             waiting_bytes: Arc::clone(&waiting_bytes),
             burst_bytes,
         };
-        let ending = Ending { token, commands: commands.clone() };
+        let ending = CancelOnDrop { token, commands: commands.clone() };
         drop(commands.send(Command::Follow { token, begin, to }));
         match timeout(within, beginning).await {
             Ok(Ok(revision)) => {
@@ -183,23 +184,23 @@ impl Watches {
 
 type Room = Pin<Box<dyn Future<Output = u64> + Send>>;
 
-/// The task that has the connection of a client's watches.
+/// The task that owns the connection for a client's watches.
 struct Driver {
     watcher: Watcher,
     security: Security,
     socket: Socket,
     commands: mpsc::UnboundedReceiver<Command>,
     listeners: HashMap<u64, Listener>,
-    /// Watches whose program has no room, and when it has.
+    /// One future per paused watch, which completes when its buffer has room again.
     paused: FuturesUnordered<Room>,
     origin: Instant,
-    /// How often a connection was opened.
+    /// The number of connection attempts so far.
     turn: usize,
 }
 
 enum Wake {
-    Asked(Option<Command>),
-    Happened(Event),
+    Command(Option<Command>),
+    Socket(Event),
     Room(u64),
     Due,
 }
@@ -218,24 +219,24 @@ impl Driver {
     async fn run(mut self) {
         loop {
             let wake_at = self.watcher.wake_at();
-            // Rounded up, so that what is due is due when the timer ends.
+            // Round up, so that the deadline has passed when the timer fires.
             let wake_at =
                 wake_at.map(|at| self.origin + at.since(Moment(0)) + Duration::from_micros(1));
             let wake = tokio::select! {
-                command = self.commands.recv() => Wake::Asked(command),
-                event = self.socket.event() => Wake::Happened(event),
+                command = self.commands.recv() => Wake::Command(command),
+                event = self.socket.event() => Wake::Socket(event),
                 Some(token) = self.paused.next() => Wake::Room(token),
                 () = sleep_until(wake_at) => Wake::Due,
             };
             let now = Moment(0) + self.origin.elapsed();
             match wake {
-                Wake::Asked(None) => break,
-                Wake::Asked(Some(command)) => self.asked(now, command),
+                Wake::Command(None) => break,
+                Wake::Command(Some(command)) => self.handle_commands(now, command),
                 Wake::Room(token) => self.watcher.resume(token),
                 Wake::Due => self.watcher.tick(now),
-                Wake::Happened(Event::Connected) => self.watcher.connected(now),
-                Wake::Happened(Event::Frame(frame)) => self.watcher.frame(now, &frame),
-                Wake::Happened(Event::Lost(reason)) => {
+                Wake::Socket(Event::Connected) => self.watcher.connected(now),
+                Wake::Socket(Event::Frame(frame)) => self.watcher.frame(now, &frame),
+                Wake::Socket(Event::Lost(reason)) => {
                     log::info!("the connection of the watches is lost: {reason}");
                     self.watcher.disconnected(now);
                 }
@@ -245,8 +246,8 @@ impl Driver {
         self.socket.close().await;
     }
 
-    /// Takes all commands that are there, so that they travel together.
-    fn asked(&mut self, now: Moment, command: Command) {
+    /// Handles all queued commands, so that their requests are sent in one batch.
+    fn handle_commands(&mut self, now: Moment, command: Command) {
         let mut next = Some(command);
         while let Some(command) = next {
             match command {
@@ -278,7 +279,7 @@ impl Driver {
                 }
                 WatcherAction::Disconnect => self.socket.leave(),
                 WatcherAction::Send(message) => self.socket.send(message),
-                WatcherAction::Told { token, events } => self.tell(token, events),
+                WatcherAction::Told { token, events } => self.deliver(token, events),
                 WatcherAction::Began { token, revision } => self.begin(token, Ok(revision)),
                 WatcherAction::Ended { token, failure } => self.end(token, failure.into()),
             }
@@ -292,8 +293,8 @@ impl Driver {
         }
     }
 
-    /// Tells a program, or pauses its watch until there is room.
-    fn tell(&mut self, token: u64, events: Events) {
+    /// Delivers events to the program, or pauses the watch if its buffer is full.
+    fn deliver(&mut self, token: u64, events: Events) {
         let Some(listener) = self.listeners.get(&token) else { return };
         if listener.has_room()
             && let Ok(room) = listener.events.try_reserve()
@@ -304,14 +305,14 @@ impl Driver {
             self.watcher.pause(token, &events);
             let to = listener.events.clone();
             self.paused.push(Box::pin(async move {
-                // Where nobody listens any more the watch is left anyway.
+                // This fails only if the stream was dropped, which cancels the watch anyway.
                 let _ = to.reserve_many(to.max_capacity() - ROOM / 2).await;
                 token
             }));
         }
     }
 
-    /// The program hears why, behind all that it was told.
+    /// Delivers the error that ended a watch, after all buffered events.
     fn end(&mut self, token: u64, error: Error) {
         let Some(listener) = self.listeners.remove(&token) else { return };
         match listener.began {
