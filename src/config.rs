@@ -1,15 +1,15 @@
-//! The configuration: built-in default < file < environment < flag.
+//! The configuration. Flags override the environment, which overrides the file and the defaults.
 //!
-//! The file is the same on all nodes; `--id` picks one. Everything that is wrong with it is said
-//! at once, each with its place, its reason and a way out. One table ([`keys`]) holds every key
-//! with its type, default, range and reason.
+//! All nodes use the same file, and `--id` selects one of its nodes. All errors are reported
+//! together, each with its location, its cause and a fix. One table ([`keys`]) lists every key with
+//! its type, default, range and description.
 //!
 //! # To add a key
 //!
-//! 1. [`keys::KEYS`] gets a row, and its section below a field: a test holds one against the other.
-//! 2. `cli/node/settings.rs` hands it on to the actors' settings or to Raft's; a field that nobody
-//!    reads is no error.
-//! 3. `QUORATE_REWRITE=1 cargo test -p quorate --lib config` writes it into config.toml.
+//! 1. Add a row to [`keys::KEYS`] and a field to its section below. A test checks that they match.
+//! 2. Pass the value to the actors or to Raft in `cli/node/settings.rs`. Nothing warns about an
+//!    unused field.
+//! 3. Run `QUORATE_REWRITE=1 cargo test -p quorate --lib config` to update config.toml.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -33,7 +33,7 @@ pub use environment::environment;
 pub use hosts::host_fault;
 use keys::{Kind, find};
 pub use print::{explain, print, shipped};
-use read::{Read, Set, Value};
+use read::{RawConfig, Setting, Value};
 use report::Source;
 pub use report::{ConfigErrors, Warning};
 
@@ -127,25 +127,25 @@ section!(
 /// One `[[node]]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// Its id.
+    /// The node's id.
     pub id: NodeId,
-    /// Where it serves clients.
+    /// The address on which the node listens for clients.
     pub client: String,
-    /// Where it serves the other nodes.
+    /// The address on which the node listens for other nodes.
     pub peer: String,
-    /// What clients dial.
+    /// The address that clients connect to.
     pub client_advertise: String,
-    /// What the other nodes dial.
+    /// The address that other nodes connect to.
     pub peer_advertise: String,
-    /// Where it keeps its log.
+    /// The directory for the node's data.
     pub data_dir: PathBuf,
-    /// Where this node dials another one instead of its own address.
+    /// Addresses that this node uses for other nodes instead of their advertised ones.
     pub dial: BTreeMap<NodeId, String>,
-    /// Whether it may listen on all addresses.
+    /// Whether the node may listen on all addresses without encryption.
     pub insecure_listen: bool,
 }
 
-/// A configuration that can be used.
+/// A validated configuration.
 #[derive(Clone)]
 pub struct Config {
     /// `[cluster]`.
@@ -170,11 +170,11 @@ pub struct Config {
     pub log: Log,
     /// `[metrics]`.
     pub metrics: Metrics,
-    /// The secret that the nodes share, where one is configured.
+    /// The secret that the nodes share, if one is configured.
     pub secret: Option<Vec<u8>>,
     file: String,
     folder: PathBuf,
-    values: BTreeMap<&'static str, Set>,
+    values: BTreeMap<&'static str, Setting>,
 }
 
 /// Leaves out the secret.
@@ -189,7 +189,7 @@ impl Config {
     /// the node that runs), then flags.
     ///
     /// # Errors
-    /// Everything that is wrong, at once.
+    /// All problems in the configuration.
     pub fn load(
         path: &Path,
         env: &BTreeMap<String, String>,
@@ -197,16 +197,16 @@ impl Config {
         node: Option<NodeId>,
     ) -> Result<(Self, Vec<Warning>), ConfigErrors> {
         let name = path.display().to_string();
-        let bytes = std::fs::read(path).map_err(|error| no_file(&name, &error))?;
-        let text = String::from_utf8(bytes).map_err(|error| no_text(&name, &error))?;
+        let bytes = std::fs::read(path).map_err(|error| unreadable(&name, &error))?;
+        let text = String::from_utf8(bytes).map_err(|error| not_utf8(&name, &error))?;
         let folder = path.parent().map(Path::to_owned).unwrap_or_default();
         Self::parse(&name, &text, &folder, env, flags, node)
     }
 
-    /// As [`load`](Self::load), with the file's text.
+    /// Like [`load`](Self::load), but takes the file's text.
     ///
     /// # Errors
-    /// Everything that is wrong, at once.
+    /// All problems in the configuration.
     pub fn parse(
         name: &str,
         text: &str,
@@ -219,7 +219,7 @@ impl Config {
         if let Some(problem) = secrets::unquotable(&source) {
             return Err(ConfigErrors { file: name.to_owned(), problems: vec![problem] });
         }
-        let mut read = Read::default();
+        let mut read = RawConfig::default();
         read.file(&source);
         read.environment(env);
         read.node_environment(env, node);
@@ -241,7 +241,7 @@ impl Config {
 
     fn of(
         nodes: Vec<Node>,
-        set: BTreeMap<&'static str, Set>,
+        set: BTreeMap<&'static str, Setting>,
         secret: Option<Vec<u8>>,
         file: &str,
     ) -> Self {
@@ -265,22 +265,22 @@ impl Config {
         }
     }
 
-    /// What the configuration is called: its file.
+    /// The name of the configuration file.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.file
     }
 
-    /// A file that a key names: relative to the configuration, and with a node's id where `{id}` stands.
+    /// Resolves a configured path relative to the configuration file, replacing `{id}` with `node`.
     #[must_use]
     pub fn file(&self, written: &str, node: NodeId) -> PathBuf {
         self.folder.join(written.replace("{id}", &node.to_string()))
     }
 
-    /// The node of that id.
+    /// Returns the node with this id.
     ///
     /// # Errors
-    /// A sentence that says which there are.
+    /// If there is no such node. The message lists the configured ids.
     pub fn node(&self, id: NodeId) -> Result<&Node, String> {
         self.nodes.iter().find(|node| node.id == id).ok_or_else(|| {
             let ids: Vec<String> = self.nodes.iter().map(|node| node.id.to_string()).collect();
@@ -290,7 +290,7 @@ impl Config {
 }
 
 /// The values that were set, and the defaults of the others.
-struct Values<'a>(&'a BTreeMap<&'static str, Set>);
+struct Values<'a>(&'a BTreeMap<&'static str, Setting>);
 
 impl Values<'_> {
     fn integer(&self, name: &str) -> u64 {
@@ -325,7 +325,7 @@ impl Values<'_> {
     }
 }
 
-/// The default of an integer's key.
+/// The default of an integer key.
 fn default_integer(name: &str) -> u64 {
     match find(name).map(|key| key.kind) {
         Some(Kind::Integer { default, .. }) => default,
@@ -333,8 +333,8 @@ fn default_integer(name: &str) -> u64 {
     }
 }
 
-/// Some editors save in another code than UTF-8, which shows in the first letter that is not ASCII.
-fn no_text(name: &str, error: &std::string::FromUtf8Error) -> ConfigErrors {
+/// The error for a file in another encoding. It points to the first line with invalid UTF-8.
+fn not_utf8(name: &str, error: &std::string::FromUtf8Error) -> ConfigErrors {
     let before = error.as_bytes().get(..error.utf8_error().valid_up_to()).unwrap_or_default();
     let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
     let problem = report::Problem {
@@ -348,7 +348,7 @@ fn no_text(name: &str, error: &std::string::FromUtf8Error) -> ConfigErrors {
     ConfigErrors { file: name.to_owned(), problems: vec![problem] }
 }
 
-fn no_file(name: &str, error: &std::io::Error) -> ConfigErrors {
+fn unreadable(name: &str, error: &std::io::Error) -> ConfigErrors {
     let problem = report::Problem {
         warning: false,
         offset: 0,

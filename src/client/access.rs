@@ -59,7 +59,7 @@ impl Client {
 /// Generates a token secret of 256 random bits.
 fn secret() -> Result<String, Error> {
     let mut bits = [0; 32];
-    let none = |_| Error::refused(ErrorCode::Internal, "the system gives no random bytes");
+    let none = |_| Error::refused(ErrorCode::Internal, "cannot get random bytes from the system");
     getrandom::fill(&mut bits).map_err(none)?;
     let hex: String = bits.iter().map(|byte| format!("{byte:02x}")).collect();
     Ok(format!("{PREFIX}{hex}"))

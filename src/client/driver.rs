@@ -15,7 +15,8 @@ use crate::outcomes::Reply;
 use crate::socket::{Event, Socket};
 
 /// Why `resolve` fails if the session has ended, or too many newer writes have been sent.
-const FORGOTTEN: &str = "nobody can tell any more: read what it would have written";
+const FORGOTTEN: &str =
+    "the outcome is no longer recorded: read the keys to see whether the write happened";
 
 /// A request from a client handle to the task.
 #[derive(Debug)]

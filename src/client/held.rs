@@ -149,7 +149,7 @@ impl Held {
     /// A slower release continues in the background.
     pub(crate) async fn leave(self) {
         if let Ok(Err(error)) = timeout(RELEASE_WAIT, self.release()).await {
-            log::info!("a lock is left to its lease: {error}");
+            log::info!("could not release a lock; it will expire with its lease: {error}");
         }
     }
 

@@ -4,7 +4,7 @@ use quorate_core::client::Outcome;
 use quorate_core::wire::client::Success;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::error::{Error, result};
+use crate::error::{Error, result, stopped};
 
 /// The tag passed to [`Client::submit_to`](crate::Client::submit_to), and the call's result.
 pub type Tagged = (u64, Result<Success, Error>);

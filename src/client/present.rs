@@ -62,7 +62,7 @@ impl Client {
         }
         for _ in 1..ATTEMPTS {
             match self.merge(range, &watch).await {
-                Err(error @ Error::Compacted { .. }) => log::warn!("a list begins again: {error}"),
+                Err(error @ Error::Compacted { .. }) => log::warn!("restarting a list: {error}"),
                 merged => return merged,
             }
         }

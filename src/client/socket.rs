@@ -179,10 +179,10 @@ fn read(ws: &mut Ws, context: &mut Context<'_>) -> Poll<Event> {
                 let _ = Pin::new(&mut *ws).poll_flush(context);
                 Event::Lost(match close {
                     Some(close) => format!("the node closed the connection: {}", close.reason),
-                    None => "the node said goodbye".to_owned(),
+                    None => "the node closed the connection".to_owned(),
                 })
             }
-            Some(Ok(Message::Text(_))) => Event::Lost("the node sent a text".to_owned()),
+            Some(Ok(Message::Text(_))) => Event::Lost("the node sent a text message".to_owned()),
             Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => continue,
         });
     }

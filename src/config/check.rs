@@ -1,4 +1,4 @@
-//! What cannot be, although each value by itself could.
+//! Checks beyond type and range: addresses, paths, and values that contradict each other.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,15 +9,15 @@ use quorate_core::types::NodeId;
 use quorate_core::wire::client::Limits;
 
 use super::hosts::{host_fault, origin_fault};
-use super::read::{RawNode, Read, Value};
+use super::read::{RawConfig, RawNode, Value};
 use super::report::{Problem, Source};
 use super::{Node, secrets};
 
-/// The checks over one file.
+/// Collects the problems of one configuration.
 pub(super) struct Check<'a> {
     pub(super) source: &'a Source<'a>,
     pub(super) folder: &'a Path,
-    pub(super) read: &'a Read,
+    pub(super) read: &'a RawConfig,
     pub(super) problems: Vec<Problem>,
 }
 
@@ -29,11 +29,11 @@ impl Check<'_> {
         }
     }
 
-    /// A problem with a key, shown where it was set.
+    /// Records a problem with a key, at the place where the key was set.
     fn key(&mut self, name: &str, what: String, help: String) {
         let set = self.read.values.get(name);
         let problem = match set.and_then(|set| set.span.clone()) {
-            Some(span) => self.source.told(&span, what, help),
+            Some(span) => self.source.with_help(&span, what, help),
             None => {
                 let place =
                     set.map_or_else(|| self.source.name.to_owned(), |set| set.origin.clone());
@@ -51,13 +51,13 @@ impl Check<'_> {
     }
 
     fn at(&mut self, span: &Range<usize>, what: String, help: &str) {
-        self.problems.push(self.source.told(span, what, help.to_owned()));
+        self.problems.push(self.source.with_help(span, what, help.to_owned()));
     }
 
-    /// A problem with a node's field, shown in the file or at the variable that set it.
+    /// Records a problem with a node's field, at the line or environment variable that set it.
     fn field(&mut self, raw: &RawNode, field: &str, what: String, help: &str) {
         let span = raw.fields.get(field).map_or(&raw.span, |(_, span)| span);
-        let mut problem = self.source.told(span, what, help.to_owned());
+        let mut problem = self.source.with_help(span, what, help.to_owned());
         if let Some(variable) = raw.variables.get(field) {
             problem.place = format!("environment {variable}");
         }
@@ -76,7 +76,7 @@ impl Check<'_> {
         });
     }
 
-    /// The checks of everything outside `[[node]]`.
+    /// Checks all keys outside `[[node]]`.
     pub(super) fn keys(&mut self) {
         let heartbeat = self.number("raft.heartbeat_ms");
         let election = self.number("raft.election_timeout_ms");
@@ -118,11 +118,10 @@ impl Check<'_> {
         let transfer = limits.longest_transfer().as_millis();
         if transfer > u128::from(election) {
             let what = format!(
-                "limits.request_bytes = {request} takes up to {transfer} ms on its way: nodes wait so long for \
+                "limits.request_bytes = {request} takes up to {transfer} ms to transfer: nodes wait that long for \
                  their leader, not raft.election_timeout_ms = {election}"
             );
-            let help =
-                "a leader that dies is missed later; use less, or an election timeout as long";
+            let help = "a dead leader is detected later; lower the limit, or raise the election timeout to match";
             self.warn(self.source.name.to_owned(), what, help);
         }
         if self.number("storage.preallocate_bytes") > self.number("storage.segment_bytes") {
@@ -130,7 +129,7 @@ impl Check<'_> {
             self.key(
                 "storage.preallocate_bytes",
                 what,
-                "a file is not made longer than a segment".to_owned(),
+                "use at most storage.segment_bytes".to_owned(),
             );
         }
         self.space();
@@ -140,7 +139,8 @@ impl Check<'_> {
         self.allowed("http.allowed_origins", origin_fault, "write each as https://ui.example");
     }
 
-    /// Entries are compared literally. One in another form lets nobody in, so it is only a warning.
+    /// Warns about malformed entries of an allow list. They are not errors, because entries are
+    /// compared literally and a malformed one admits nothing.
     fn allowed(&mut self, name: &str, fault: fn(&str) -> Option<&'static str>, help: &str) {
         let Some(set) = self.read.values.get(name) else { return };
         let Value::List(entries) = &set.value else { return };
@@ -150,7 +150,8 @@ impl Check<'_> {
         }
     }
 
-    /// They are asked at a node's first start only, which refuses them. Later they harm nobody.
+    /// Warns about malformed join addresses. Only a node's first start uses them, and it rejects
+    /// them itself.
     fn join(&mut self) {
         let Some(Value::List(join)) = self.read.values.get("cluster.join").map(|set| &set.value)
         else {
@@ -166,16 +167,17 @@ impl Check<'_> {
         }
     }
 
-    /// What is kept free has to hold what was accepted and is not on the disk yet.
+    /// Warns if the reserved disk space may not hold the writes that are accepted but not yet
+    /// stored.
     fn space(&mut self) {
         let free = self.number("storage.min_free_bytes");
         let waits = self.number("raft.uncommitted_bytes");
         if free > 0 && free < 2 * waits {
             let what = format!(
-                "storage.min_free_bytes = {free} is little beside raft.uncommitted_bytes = {waits}"
+                "storage.min_free_bytes = {free} is too small for raft.uncommitted_bytes = {waits}"
             );
             let help = format!(
-                "the disk could be full before what was accepted is stored; use at least {}",
+                "the disk could be full before accepted writes are stored; use at least {}",
                 2 * waits
             );
             self.warn(self.source.name.to_owned(), what, &help);
@@ -204,11 +206,11 @@ impl Check<'_> {
         let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         if name.is_empty() || name.len() > 64 || !name.chars().all(allowed) {
             let what = format!("cluster.name = \"{name}\" cannot be a cluster's name");
-            self.key("cluster.name", what, "use 1 to 64 of a-z, 0-9 and -".to_owned());
+            self.key("cluster.name", what, "use 1 to 64 characters from a-z, 0-9 and -".to_owned());
         }
     }
 
-    /// The secret, read and judged.
+    /// Reads and validates the cluster's secret.
     pub(super) fn secret(&mut self) -> Option<(PathBuf, Vec<u8>)> {
         let Some(Value::Text(file)) =
             self.read.values.get("cluster.secret_file").map(|set| &set.value)
@@ -231,7 +233,7 @@ impl Check<'_> {
         }
     }
 
-    /// The nodes, checked one by one and against each other.
+    /// Validates each node, then checks the nodes against each other.
     pub(super) fn nodes(&mut self) -> Vec<Node> {
         let raws = &self.read.nodes;
         if raws.is_empty() {
@@ -251,12 +253,12 @@ impl Check<'_> {
         }
         let ids: Vec<i64> = raws.iter().filter_map(|raw| raw.id.as_ref().map(|id| id.0)).collect();
         let nodes: Vec<Node> = raws.iter().filter_map(|raw| self.node(raw, &ids)).collect();
-        self.twice(raws);
+        self.duplicates(raws);
         if nodes.len() > 1 && nodes.len().is_multiple_of(2) {
             let all = nodes.len();
             let spare = (nodes.len() - 1) / 2;
             let what = format!("{all} voters may lose {spare}, the same as {}", all - 1);
-            self.warn(self.source.name.to_owned(), what, "an odd number serves better");
+            self.warn(self.source.name.to_owned(), what, "use an odd number of voters");
         }
         nodes
     }
@@ -289,7 +291,7 @@ impl Check<'_> {
                 "add data_dir = \"data/nN\"",
             );
         }
-        self.folder_of(raw);
+        self.data_dir(raw);
         let dial = self.dial(raw, ids);
         let [client, peer] = <[_; 2]>::try_from(addresses).ok()?;
         let [client_advertise, peer_advertise] = <[_; 2]>::try_from(advertised).ok()?;
@@ -307,9 +309,10 @@ impl Check<'_> {
         })
     }
 
-    /// No shell reads the path: `~`, `$HOME`, quotes and spaces would name a new, empty store. A
-    /// folder of such a name that exists may hold data, and stays usable.
-    fn folder_of(&mut self, raw: &RawNode) {
+    /// Rejects shell syntax in `data_dir`. No shell expands the path, so `~`, `$HOME`, quotes or
+    /// spaces would create a new, empty store. An existing directory is allowed, because it may
+    /// hold data.
+    fn data_dir(&mut self, raw: &RawNode) {
         let Some((dir, _)) = raw.fields.get("data_dir") else { return };
         let is_stray = |c: char| c.is_whitespace() || "\"'`“”„‘’\u{feff}\u{200b}".contains(c);
         let help = if dir.trim().is_empty() {
@@ -328,7 +331,7 @@ impl Check<'_> {
         }
     }
 
-    /// An address to listen on.
+    /// Validates an address to listen on.
     fn listen(&mut self, raw: &RawNode, field: &str) -> Option<String> {
         let Some((address, _)) = raw.fields.get(field) else {
             let what = format!("this node has no {field} address");
@@ -341,10 +344,10 @@ impl Check<'_> {
             self.field(raw, field, what, "write host:port");
             return None;
         }
-        if everywhere(address) {
+        if is_wildcard(address) {
             if !raw.insecure_listen && !self.is_protected(field) {
                 let what = format!("node {id} listens on {address} without encryption");
-                let help = "anyone who can reach this machine could read and write. Use a private address, or say insecure_listen = true";
+                let help = "anyone who can reach this machine could read and write. Use a private address, or set insecure_listen = true";
                 self.field(raw, field, what, help);
             }
             if !raw.fields.contains_key(&format!("{field}_advertise")) {
@@ -357,7 +360,7 @@ impl Check<'_> {
         Some(address.clone())
     }
 
-    /// Whether strangers get nothing at that address: they have no certificate.
+    /// Whether connections to this address need a trusted certificate.
     fn is_protected(&self, field: &str) -> bool {
         let set = |name| self.read.values.get(name).map(|set| &set.value);
         let required = set("tls.mode") == Some(&Value::Text("require".to_owned()));
@@ -370,8 +373,8 @@ impl Check<'_> {
         if let Err(why) = address_of(address) {
             self.field(raw, &name, format!("{name} = \"{address}\" {why}"), "write host:port");
         }
-        if everywhere(address) {
-            let what = format!("{name} = \"{address}\" leads whoever dials it to himself");
+        if is_wildcard(address) {
+            let what = format!("{name} = \"{address}\" makes every caller connect to itself");
             self.warn(self.source.place(span), what, "write the address that others reach");
         }
         Some(address.clone())
@@ -397,8 +400,8 @@ impl Check<'_> {
         dial
     }
 
-    /// Ids, addresses and directories that appear twice.
-    fn twice(&mut self, raws: &[RawNode]) {
+    /// Reports ids, addresses and directories that appear twice.
+    fn duplicates(&mut self, raws: &[RawNode]) {
         let mut seen: BTreeMap<(&str, String), usize> = BTreeMap::new();
         for raw in raws {
             let id = raw.id.iter().map(|(id, span)| (("[[node]] id", id.to_string()), None, span));
@@ -408,7 +411,7 @@ impl Check<'_> {
                     "data_dir" => "data_dir",
                     _ => return None,
                 };
-                // The same folder, however it is written.
+                // Normalize paths, so that different spellings compare equal.
                 let text = if kind == "data_dir" { plain(text) } else { text.clone() };
                 Some(((kind, text), Some(field), span))
             });
@@ -418,8 +421,8 @@ impl Check<'_> {
                     let (kind, text) = what;
                     let what = format!("{kind} {text} appears twice (first at line {first})");
                     match field {
-                        Some(field) => self.field(raw, field, what, "each node has its own"),
-                        None => self.at(span, what, "each node has its own"),
+                        Some(field) => self.field(raw, field, what, "each node needs its own"),
+                        None => self.at(span, what, "each node needs its own"),
                     }
                 } else {
                     seen.insert(what, line);
@@ -434,9 +437,9 @@ fn plain(path: &str) -> String {
     parts.collect::<PathBuf>().display().to_string()
 }
 
-/// Whether an address stands for all of the machine's, in any of its forms. A name may, too: that is
-/// judged when the node starts, since it may take a server to say.
-fn everywhere(address: &str) -> bool {
+/// Whether an address is any spelling of the wildcard address. Host names need a DNS lookup, so
+/// they are checked when the node starts.
+fn is_wildcard(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
         Some(inner) => inner.parse().is_ok_and(|ip: IpAddr| ip.to_canonical().is_unspecified()),
@@ -444,8 +447,8 @@ fn everywhere(address: &str) -> bool {
     }
 }
 
-/// Whether getaddrinfo(3) reads 0.0.0.0 in a host: it takes what inet_aton(3) takes, one to four
-/// numbers in decimal, octal or hexadecimal digits.
+/// Whether getaddrinfo(3) parses `host` as 0.0.0.0. Like inet_aton(3), it accepts one to four
+/// numbers in decimal, octal or hexadecimal.
 fn is_zero(host: &str) -> bool {
     let zero = |part: &str| {
         let digits = part.strip_prefix("0x").or(part.strip_prefix("0X")).unwrap_or(part);
@@ -454,10 +457,10 @@ fn is_zero(host: &str) -> bool {
     host.split('.').count() <= 4 && host.split('.').all(zero)
 }
 
-/// Whether a text is `host:port`.
+/// Checks that `address` has the form `host:port`.
 ///
 /// # Errors
-/// Why not.
+/// A phrase that says what is wrong with the address.
 pub fn address_of(address: &str) -> Result<(), &'static str> {
     let (host, port) = address.rsplit_once(':').ok_or("has no port")?;
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
@@ -471,13 +474,13 @@ pub fn address_of(address: &str) -> Result<(), &'static str> {
         }
     };
     if host.parse::<std::net::Ipv6Addr>().is_ok() {
-        return Err("has an address of IPv6 without its brackets");
+        return Err("has an IPv6 address without its brackets");
     }
     if !host_is_fine {
-        return Err("has no host that could be one");
+        return Err("has no host, or an invalid one");
     }
     match port.parse::<u16>() {
-        Ok(0) => Err("has port 0, which nobody could dial"),
+        Ok(0) => Err("has port 0, which cannot be connected to"),
         Ok(_) => Ok(()),
         Err(_) => Err("has no port from 1 to 65535"),
     }

@@ -1,15 +1,15 @@
-//! The environment, as far as it is ours.
+//! Reads Quorate's environment variables.
 
 use std::collections::BTreeMap;
 
 use super::read::{is_read, nearly_a_key};
 use super::report::{ConfigErrors, Problem};
 
-/// The variables that a configuration is read from. What others hold is nobody's business here, and
-/// need not be text: `watch --exec` hands on values as they are.
+/// Returns the environment variables that affect the configuration. Other variables are ignored and
+/// need not be UTF-8: `watch --exec` passes raw values in them.
 ///
 /// # Errors
-/// Where one of ours is not UTF-8.
+/// If a configuration variable is not UTF-8.
 pub fn environment() -> Result<BTreeMap<String, String>, ConfigErrors> {
     let mut ours = BTreeMap::new();
     let mut problems = Vec::new();

@@ -1,8 +1,8 @@
-//! The forms of host names and origins.
+//! Syntax checks for host names and origins.
 
 use std::net::IpAddr;
 
-/// Why a text is not a host name or an IP address.
+/// Says why `host` is not a valid host name or IP address, or returns `None` if it is valid.
 #[must_use]
 pub fn host_fault(host: &str) -> Option<&'static str> {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
@@ -20,7 +20,7 @@ pub fn host_fault(host: &str) -> Option<&'static str> {
     })
 }
 
-/// Why no browser sends this text as its `Origin`.
+/// Says why no browser would send `origin` as its `Origin`, or returns `None` if it is valid.
 pub(super) fn origin_fault(origin: &str) -> Option<&'static str> {
     let Some((scheme, address)) = origin.split_once("://") else {
         // A page that was opened from a file sends "null".

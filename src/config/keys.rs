@@ -1,44 +1,45 @@
-//! Every key of the configuration, once: its type, default, range and reason. Parsing, range
-//! errors, suggestions, `config explain`, `config print` and the shipped file come from here.
+//! The table of all configuration keys, with type, default, range and description. It drives
+//! parsing, range errors, suggestions, `config explain`, `config print` and the shipped file.
 
-/// One key.
+/// One configuration key.
 #[derive(Debug)]
 pub struct Key {
-    /// Its full name, section and key.
+    /// The full name, `section.key`.
     pub name: &'static str,
-    /// What it takes.
+    /// The type of the value, and its default.
     pub kind: Kind,
-    /// What it is for, and why the default is what it is.
+    /// The key's purpose, and the reason for its default.
     pub doc: &'static str,
-    /// Whether it may never change once the cluster runs; else a restart takes it in.
+    /// Whether the value is fixed for the cluster's life. Other keys can change with a restart.
     pub fixed: bool,
 }
 
-/// What a key takes, and its default.
+/// The type of a key's value, and its default.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
-    /// An integer with its unit, least and most.
+    /// An integer with a range and a unit.
     Integer {
         /// The default.
         default: u64,
-        /// The least.
+        /// The minimum.
         min: u64,
-        /// The most.
+        /// The maximum.
         max: u64,
-        /// What is counted.
+        /// The unit, such as "bytes".
         unit: &'static str,
     },
     /// `true` or `false`.
     Bool(bool),
-    /// One of some words; the first is the default.
+    /// One of the listed words. The first is the default.
     Choice(&'static [&'static str]),
     /// A list of strings, empty by default.
     List,
-    /// A file and its default. In it `{id}` stands for the node, so that one configuration serves all.
+    /// A file path and its default. `{id}` is replaced by the node's id, so that all nodes can
+    /// share one configuration.
     File(&'static str),
-    /// A string without a default: `Some` says that it may be left out.
+    /// A string without a default.
     Text {
-        /// Whether it may be left out.
+        /// Whether the key may be omitted.
         optional: bool,
     },
 }
@@ -55,8 +56,8 @@ const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 
-/// 10,000 puts of 256 bytes: what comes in during a failover of a second at 10,000 a second. A node
-/// under load takes 30 MiB without it, and all of this more.
+/// Room for 10,000 puts of 256 bytes, which covers a one-second failover at 10,000 writes a second.
+/// This adds to the 30 MiB that a node uses under load.
 const HISTORY: u64 = 4 * MIB;
 
 /// All keys outside `[[node]]`, in the order of the shipped file.
@@ -64,118 +65,118 @@ pub const KEYS: &[Key] = &[
     Key {
         name: "cluster.name",
         kind: Kind::Text { optional: false },
-        doc: "1 to 64 of a-z, 0-9 and -. Nodes of differently named clusters refuse each other.",
+        doc: "1 to 64 characters from a-z, 0-9 and -. Nodes with different cluster names refuse each other.",
         fixed: true,
     },
     key(
         "cluster.secret_file",
         Kind::Text { optional: true },
-        "A file with a secret of at least 32 bytes that all nodes share, readable by its owner only. With it, nodes prove themselves to each other; without it, whoever reaches a peer address can claim to be a node.",
+        "A file, readable only by its owner, with a secret of at least 32 bytes that all nodes share. Nodes use it to authenticate each other. Without it, anyone who can reach a peer address can claim to be a node.",
     ),
     key(
         "cluster.join",
         Kind::List,
-        "Client addresses, host:port, of nodes of a running cluster. A node whose data directory is empty joins that cluster instead of beginning a new one; it takes part once it is added: quorate member add.",
+        "Client addresses (host:port) of a running cluster. A node with an empty data directory joins that cluster instead of starting a new one. It takes part once you add it with `quorate member add`.",
     ),
     key(
         "cluster.first_start_wait_ms",
         int(60_000, 0, 86_400_000, "milliseconds"),
-        "How long a majority of empty nodes waits for a listed node that does not answer before it begins a new cluster without it. That node may be the one with the data.",
+        "How long a majority of empty nodes waits for an unreachable listed node before starting a new cluster without it. The missing node may be the one that has the data.",
     ),
     key(
         "raft.heartbeat_ms",
         int(100, 10, 5_000, "milliseconds"),
-        "How often the leader shows that it lives. Shorter finds a dead leader sooner and costs more messages.",
+        "The interval between the leader's heartbeats. A shorter one detects a dead leader sooner, but costs more messages.",
     ),
     key(
         "raft.election_timeout_ms",
         int(500, 30, 50_000, "milliseconds"),
-        "A follower that hears no leader for a time drawn from [x, 2x) calls an election; at least three heartbeats. 500 rides out a loaded machine's pauses and serves again within about a second. Equal on all nodes.",
+        "A follower starts an election after hearing no leader for a random time between one and two times this value. Must be at least three heartbeats, and equal on all nodes. The default tolerates a loaded machine's pauses, and fails over in about a second.",
     ),
     key(
         "raft.snapshot_entries",
         int(100_000, 1_000, u64::MAX, "entries"),
-        "A checkpoint of the state is made and the log trimmed after this many entries since the last one, or after raft.snapshot_bytes, whichever is first. Where that takes long, the next one waits nineteen times as long as it took, but for three to five times as many at most. Lower: shorter restarts, more disk work. Higher: a follower may be away longer without needing a snapshot.",
+        "A node writes a checkpoint and trims its log after this many new entries or after raft.snapshot_bytes, whichever comes first. After a slow checkpoint, the node waits nineteen times its duration before the next, unless three to five times this many entries build up. Lower values shorten restarts but cost more disk work. Higher values let a follower be away longer without needing a snapshot.",
     ),
     key(
         "raft.snapshot_bytes",
         int(64 * MIB, MIB, u64::MAX, "bytes"),
-        "A checkpoint is made and the log trimmed after this many bytes of entries, or after raft.snapshot_entries, whichever is first. Also the most bytes of the tail that is kept behind a checkpoint.",
+        "A node writes a checkpoint and trims its log after this many bytes of new entries or after raft.snapshot_entries, whichever comes first. Also limits the total size of raft.trailing_entries.",
     ),
     key(
         "raft.trailing_entries",
         int(10_000, 0, u64::MAX, "entries"),
-        "How many entries are kept on disk behind a checkpoint, so that a follower that was away for a moment needs no snapshot, whoever leads; of at most raft.snapshot_bytes in all.",
+        "How many entries each node keeps on disk although a checkpoint covers them, so that a briefly absent follower needs no snapshot. Limited to raft.snapshot_bytes in total.",
     ),
     key(
         "raft.memory_bytes",
         int(16 * MIB, MIB, u64::MAX, "bytes"),
-        "The most bytes of entries that are kept in memory once they are applied: the newest thousand, and what a member lacks. Whoever lacks more gets it from the leader's disk.",
+        "The most bytes of applied entries kept in memory: the newest thousand entries, and those that a member still needs. The leader reads older entries from its disk.",
     ),
     key(
         "raft.catch_up_bytes",
         int(4_096 * MIB, 0, u64::MAX, "bytes"),
-        "The most bytes of entries that all nodes keep on disk, though a checkpoint holds them, for a member that gets a snapshot or catches up: whatever is written meanwhile, or it would need the next snapshot. For one that is away it is no more than twice raft.snapshot_bytes, and where space is short nothing.",
+        "The most bytes of already checkpointed entries that each node keeps on disk for a member that is receiving a snapshot or catching up. Without them, that member would need another snapshot. For an unreachable member the limit is twice raft.snapshot_bytes, and none are kept if disk space is low.",
     ),
     key(
         "raft.promote_learners",
         Kind::Bool(true),
-        "Whether a learner becomes a voter by itself once it has been no more than 1,000 entries behind for 5 s.",
+        "Whether a learner is promoted to voter automatically once it has been at most 1,000 entries behind for 5 s.",
     ),
     key(
         "raft.lease_reads",
         Kind::Bool(false),
-        "Whether reads that ask for consistency \"lease\" are answered without asking a quorum, as long as a quorum has lately promised to elect nobody. Saves them a round trip, and trusts that clocks run at about the same speed: leave it off where a host pauses virtual machines, whose clocks may stand still. Equal on all nodes, as is raft.election_timeout_ms.",
+        "Whether the leader answers reads with consistency \"lease\" on its own while it holds a read lease, which is a quorum's recent promise not to elect another leader. This saves a round trip, but assumes that clocks run at about the same speed. Leave it off if virtual machines can be paused, because their clocks may stop. This key and raft.election_timeout_ms must each be equal on all nodes.",
     ),
     key(
         "raft.lease_margin_percent",
         int(20, 10, 50, "percent"),
-        "By how much a lease is shorter than the election timeout: the difference in speed of two clocks that it can bear.",
+        "How much shorter the read lease is than the election timeout. This is the difference in clock speed that lease reads tolerate.",
     ),
     key(
         "raft.transfer_on_stop_ms",
         int(2_000, 0, 60_000, "milliseconds"),
-        "How long a leader that is told to stop tries to hand leadership over first, so that nobody waits for an election; 0 does not try.",
+        "How long a stopping leader tries to transfer leadership, so that clients need not wait for an election. 0 disables the transfer.",
     ),
     key(
         "raft.batch_entries",
         int(1_024, 1, 65_536, "entries"),
-        "The most entries of one message to a follower.",
+        "The most entries in one message to a follower.",
     ),
     key(
         "raft.batch_bytes",
         int(MIB, 4 * KIB, 64 * MIB, "bytes"),
-        "The most bytes of one message to a follower; a single larger entry still goes, alone.",
+        "The most bytes in one message to a follower. A larger entry is sent in a message of its own.",
     ),
     key(
         "raft.inflight_batches",
         int(64, 1, 4_096, "batches"),
-        "How many messages with entries may be on their way to a follower.",
+        "How many messages with entries may be in flight to a follower.",
     ),
     key(
         "raft.inflight_bytes",
         int(8 * MIB, 64 * KIB, GIB, "bytes"),
-        "How many bytes of entries may be on their way to a follower.",
+        "How many bytes of entries may be in flight to a follower.",
     ),
     key(
         "raft.uncommitted_bytes",
         int(16 * MIB, 64 * KIB, GIB, "bytes"),
-        "How much may wait to be stored by a quorum; beyond it writes are answered `overloaded`, before anything is done.",
+        "How many bytes of entries may wait to be stored by a quorum. Further writes are refused as `overloaded`, and are not executed.",
     ),
     key(
         "raft.apply_bytes",
         int(256 * KIB, 64 * KIB, GIB, "bytes"),
-        "How much may be committed and handed to the state machine and not be applied yet. What is applied at once holds up a node's one thread: 256 KiB of small entries take two or three milliseconds, also while a long log is replayed.",
+        "How many bytes of committed entries the state machine may be given at a time. Applying them blocks the node's thread: 256 KiB of small entries take two or three milliseconds. The limit also holds while a long log is replayed.",
     ),
     key(
         "storage.log",
         Kind::Choice(&["segments", "sled"]),
-        "Where a node's log lives: in segments of our own, which is faster, or in sled. Only an empty node can change it.",
+        "The storage engine for the log: Quorate's own segment files, which are faster, or sled. Can be changed only on an empty node.",
     ),
     key(
         "storage.segment_bytes",
         int(64 * MIB, MIB, GIB, "bytes"),
-        "The log's files are ended at about this size.",
+        "The approximate size at which the log starts a new file.",
     ),
     key(
         "storage.preallocate_bytes",
@@ -190,23 +191,23 @@ pub const KEYS: &[Key] = &[
     key(
         "storage.min_free_bytes",
         int(256 * MIB, 0, u64::MAX, "bytes"),
-        "A leader whose data directory has less space left than this refuses writes, as `overloaded`, before the disk is full; reads go on, and writes come back by themselves once there is an eighth more. It has to hold what was accepted and not stored yet (raft.uncommitted_bytes), and twice a checkpoint's changes. 0 never refuses: then a full disk ends the node.",
+        "A leader with less free disk space than this refuses writes as `overloaded`. Reads continue, and writes resume once free space is an eighth above this value. Leave room for accepted writes that are not stored yet (raft.uncommitted_bytes), plus twice a checkpoint's changes. With 0, writes are never refused and a full disk stops the node.",
     ),
     key(
         "storage.history_bytes",
         int(HISTORY, 0, 64 * GIB, "bytes"),
-        "How much of the newest changes the store keeps, the same on every node; the leader's setting counts. A watch goes on after a lost connection or a restart, on any node, as long as its next revision is among them, and so far back keys can be read as they were. It takes this much memory, twice while somebody watches, and as much in each checkpoint. 0 keeps none, and then there are no watches.",
+        "How many bytes of recent changes the store keeps. The leader's setting applies to every node. Within this history, keys can be read at old revisions, and a watch can resume on any node after a lost connection or a restart. The history takes this much memory, twice as much while there are watches, and this much space in each checkpoint. 0 disables the history and watches.",
     ),
     key("limits.key_bytes", int(4_096, 1, 64 * KIB, "bytes"), "The longest key."),
     key(
         "limits.value_bytes",
         int(MIB, 1, 64 * MIB, "bytes"),
-        "The longest value, also after an append; 128 KiB less than the most that can be set here, so that it fits into a message.",
+        "The longest value, including the result of an append. The effective limit stays 128 KiB below this key's maximum, so that a value fits into a message.",
     ),
     key(
         "limits.request_bytes",
         int(2 * MIB, 64 * KIB, 256 * MIB, "bytes"),
-        "The longest request; at least a key, a value and 64 KiB. For each 16 KiB of it a node waits for its leader at least a millisecond, whatever raft.election_timeout_ms is.",
+        "The longest request. Must be at least limits.key_bytes + limits.value_bytes + 64 KiB. Followers wait for their leader at least 1 ms per 16 KiB of this limit, even if raft.election_timeout_ms is shorter.",
     ),
     key(
         "limits.window",
@@ -216,12 +217,12 @@ pub const KEYS: &[Key] = &[
     key(
         "limits.sessions",
         int(10_000, 1, 1_000_000, "sessions"),
-        "How many sessions the cluster keeps; beyond it a new one is answered `overloaded`.",
+        "The most sessions in the cluster. Further sessions are refused as `overloaded`.",
     ),
     key(
         "limits.connections",
         int(2_000, 1, 100_000, "connections"),
-        "How many connections of clients a node takes, for sessions or plain HTTP; beyond it requests are answered 503. Peers have their own.",
+        "The most client connections to a node, counting sessions and plain HTTP but not peers. Requests on further connections get status 503.",
     ),
     key(
         "limits.connections_per_address",
@@ -231,90 +232,102 @@ pub const KEYS: &[Key] = &[
     key(
         "limits.arriving_bytes",
         int(256 * MIB, MIB, 64 * GIB, "bytes"),
-        "How many bytes of clients' messages may be arriving and not be whole yet, on all connections together; beyond it a connection that begins a message of more than 64 KiB is ended (close code 1013). At least four requests.",
+        "The most bytes of partly received client messages, over all connections. Beyond this, a connection that starts a message of more than 64 KiB is closed with code 1013. There is always room for four requests.",
     ),
     key(
         "limits.reply_bytes",
         int(8 * MIB, 64 * KIB, GIB, "bytes"),
-        "How many bytes of replies may wait for a client's socket before its requests are no longer read.",
+        "How many bytes of replies may be queued for a client before the node stops reading its requests.",
     ),
     key(
         "limits.batch",
         int(1_024, 1, 65_536, "messages"),
-        "How many messages an actor absorbs before it acts on them although more are waiting.",
+        "The most messages that an actor takes from its mailbox before it acts on them.",
     ),
     key(
         "limits.peer_queue_bytes",
         int(64 * MIB, MIB, GIB, "bytes"),
-        "How many bytes may wait for another node's socket before that connection is given up and made anew.",
+        "How many bytes may be queued for another node before the connection is closed and reopened.",
     ),
     key(
         "limits.http_requests",
         int(1_024, 1, 65_536, "requests"),
-        "How many HTTP requests may wait for an answer; beyond it they are answered 503.",
+        "How many HTTP requests may wait for an answer. Further requests get status 503.",
     ),
     key(
         "limits.range_page_entries",
         int(1_000, 1, 1_000_000, "entries"),
-        "How many entries the answer to a `range` has at most; it says whether more follow.",
+        "The most entries in the reply to a `range`. The reply says whether more follow.",
     ),
     key(
         "limits.range_page_bytes",
         int(MIB, 4 * KIB, 64 * MIB, "bytes"),
-        "How many bytes of keys and values a page of a list or a range holds; it has at least one entry, however long.",
+        "The most bytes of keys and values in one page of a list or range. A page has at least one entry, however long.",
     ),
     key(
         "limits.txn_ops",
         int(128, 1, 1_024, "operations"),
-        "How many comparisons or operations each list of a transaction may have, with all that is nested in them.",
+        "The most comparisons or operations in each list of a transaction, including nested ones.",
     ),
     key(
         "limits.watches",
         int(10_000, 1, 1_000_000, "watches"),
-        "How many watches a node has; beyond it a new one is answered `overloaded`, and goes to another node.",
+        "The most watches on a node. Further watches are refused as `overloaded`, and the client tries another node.",
     ),
     key(
         "limits.watches_per_session",
         int(128, 1, 100_000, "watches"),
-        "How many watches a connection has.",
+        "The most watches on one connection.",
     ),
     key(
         "limits.watch_lag_events",
         int(1_000, 1, 1_000_000, "replies"),
-        "How many replies with events may wait for a connection that takes them slowly. Beyond it nothing more is kept for it; it is told the rest from the node's newest events (storage.history_bytes) once it has taken half.",
+        "How many replies with events may be queued for a slow connection. Beyond this the node stops queueing. Once the client has read half of them, it gets the rest from the history (storage.history_bytes).",
     ),
-    key("limits.watch_lag_bytes", int(4 * MIB, 64 * KIB, GIB, "bytes"), "The same, in bytes."),
+    key(
+        "limits.watch_lag_bytes",
+        int(4 * MIB, 64 * KIB, GIB, "bytes"),
+        "Like limits.watch_lag_events, but in bytes.",
+    ),
     key(
         "session.ttl_ms",
         int(60_000, 300, 86_400_000, "milliseconds"),
-        "How long a session lives without a sign of its client; at least ten election timeouts, so that no failover ends one.",
+        "How long a session lasts without hearing from its client. Must be at least ten election timeouts, so that sessions survive a failover.",
     ),
     key(
         "tls.mode",
         Kind::Choice(&["off", "accept", "require"]),
-        "Whether connections of clients and between nodes are encrypted. accept: both kinds are served, and other nodes are dialled encrypted where they can be. It is for moving a running cluster and protects nobody. require: nothing else is served. Needs certificates: quorate certs init.",
+        "Whether client and peer connections are encrypted. With accept, a node serves both TLS and plain connections, and uses TLS to other nodes if it can. This gives no protection, and is for moving a running cluster to TLS. With require, a node serves only TLS. Create the certificates with `quorate certs init`.",
     ),
     key(
         "tls.ca",
         Kind::File("certs/ca.pem"),
-        "The certificates of the CAs that are trusted. Paths are relative to this file, and {id} in them is the node's. All these files are read again when they change.",
+        "The certificates of the trusted CAs. All TLS paths are relative to this file, with {id} replaced by the node's id. The files are reloaded when they change.",
     ),
     key(
         "tls.client_cert",
         Kind::File("certs/node-{id}/client.pem"),
-        "The certificate that a node shows to clients. It names the hosts that they dial.",
+        "The certificate that a node presents to clients. It must name the hosts that clients connect to.",
     ),
-    key("tls.client_key", Kind::File("certs/node-{id}/client.key"), "Its private key."),
+    key(
+        "tls.client_key",
+        Kind::File("certs/node-{id}/client.key"),
+        "The private key of tls.client_cert.",
+    ),
     key(
         "tls.peer_cert",
         Kind::File("certs/node-{id}/peer.pem"),
-        "The certificate that a node shows to other nodes. It names the node and its cluster.",
+        "The certificate that a node presents to other nodes. It names the node and its cluster.",
     ),
-    key("tls.peer_key", Kind::File("certs/node-{id}/peer.key"), "Its private key."),
+    key(
+        "tls.peer_key",
+        Kind::File("certs/node-{id}/peer.key"),
+        "The private key of tls.peer_cert.",
+    ),
     key(
         "tls.client_certificates",
         Kind::Bool(false),
-        "Whether clients must show a certificate that a CA of tls.ca has signed: quorate certs client NAME. Without it, whoever reaches a client address can read and write.",
+        "Whether clients must present a certificate signed by a CA in tls.ca. Create one with `quorate certs client NAME`. Without this or tokens, anyone who can reach a client address can read and write.",
     ),
     key(
         "http.enabled",
@@ -324,37 +337,37 @@ pub const KEYS: &[Key] = &[
     key(
         "http.ui",
         Kind::Bool(true),
-        "Whether /ui/ shows the live picture of the cluster. Where tokens are asked for, it asks for one, too.",
+        "Whether the node serves the web UI at /ui/. If the cluster requires tokens, so does the web UI.",
     ),
     key(
         "http.allowed_hosts",
         Kind::List,
-        "Host names by which clients may address this node, beside loopback names and IP addresses. Keeps web pages of elsewhere from reaching it by a rebound name.",
+        "Host names that clients may use for this node, in addition to loopback names and IP addresses. Protects against DNS rebinding by other web sites.",
     ),
     key(
         "http.allowed_origins",
         Kind::List,
-        "Origins, such as \"https://ui.example\", whose web pages may talk to this node, beside its own.",
+        "Origins, such as \"https://ui.example\", whose web pages may call this node, in addition to the node's own origin.",
     ),
     key(
         "runtime.state_machine",
         Kind::Choice(&["node", "own"]),
-        "Which thread applies: the node's one thread, or one of its own. Sharing is faster where cores are few.",
+        "Whether the state machine runs on the node's thread or on its own. Sharing the thread is faster on machines with few cores.",
     ),
     key(
         "log.level",
         Kind::Choice(&["info", "error", "warn", "debug", "trace"]),
-        "How much a node tells. RUST_LOG overrides it, also for single modules.",
+        "How much a node logs. RUST_LOG overrides this, and can set levels per module.",
     ),
     key(
         "log.slow_sync_ms",
         int(100, 1, 60_000, "milliseconds"),
-        "A sync of the log that takes longer is worth a line.",
+        "Disk syncs of the Raft log that take longer than this are logged.",
     ),
     key(
         "metrics.enabled",
         Kind::Bool(true),
-        "Whether GET /metrics answers, on the client address.",
+        "Whether the node serves GET /metrics on its client address.",
     ),
 ];
 
@@ -364,19 +377,16 @@ pub const NODE_KEYS: &[(&str, &str)] = &[
     ("client", "host:port where clients are served: websocket sessions and HTTP."),
     ("peer", "host:port where the other nodes are served."),
     ("data_dir", "Where this node keeps its log; relative to this file. Never changes."),
-    ("client_advertise", "What clients dial, where it differs from `client`."),
-    ("peer_advertise", "What the other nodes dial, where it differs from `peer`."),
+    ("client_advertise", "The address that clients connect to, if it differs from `client`."),
+    ("peer_advertise", "The address that other nodes connect to, if it differs from `peer`."),
     (
         "dial",
         "{ 2 = \"host:port\" }: this node reaches node 2 through another address, such as a proxy.",
     ),
-    (
-        "insecure_listen",
-        "true allows to listen on all addresses although connections are not encrypted.",
-    ),
+    ("insecure_listen", "Set to true to allow listening on all addresses without encryption."),
 ];
 
-/// Sections and keys of later versions: they are refused by name, not taken for mistakes.
+/// Sections and keys reserved for later versions. They get their own error, unlike typos.
 pub const LATER: &[&str] = &[
     "auth",
     "gateway",
@@ -396,15 +406,15 @@ pub const LATER: &[&str] = &[
     "node.labels",
 ];
 
-/// The key of that name.
+/// Looks up a key by its full name.
 #[must_use]
 pub fn find(name: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| key.name == name)
 }
 
-/// The name nearest to a wrong one, among some, if one is near.
+/// The name most similar to `wrong`, if any is similar enough.
 pub fn nearest<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    // Sections are long and alike: what is compared is the key's own name.
+    // Ignore the section, because a shared prefix would make all its keys look similar.
     let own = |name: &'a str| name.rsplit('.').next().unwrap_or(name);
     let wrong = wrong.rsplit('.').next().unwrap_or(wrong).to_owned();
     names
@@ -415,7 +425,7 @@ pub fn nearest<'a>(wrong: &str, names: impl Iterator<Item = &'a str>) -> Option<
 }
 
 impl Kind {
-    /// What it takes, in words.
+    /// Describes the allowed values.
     #[must_use]
     pub fn describe(&self) -> String {
         match self {
@@ -434,7 +444,7 @@ impl Kind {
         }
     }
 
-    /// The default as TOML, where there is one.
+    /// The default as TOML, if there is one.
     #[must_use]
     pub fn default_text(&self) -> Option<String> {
         match self {
@@ -448,7 +458,7 @@ impl Kind {
     }
 }
 
-/// 1048576 as 1_048_576.
+/// Formats 1048576 as 1_048_576.
 #[must_use]
 pub fn underscored(number: u64) -> String {
     let digits = number.to_string();

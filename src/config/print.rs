@@ -1,10 +1,10 @@
-//! The configuration in words: `config explain`, `config print`, and the file that is shipped.
+//! Generates the output of `config explain` and `config print`, and the shipped config.toml.
 
 use super::keys::{KEYS, Key, NODE_KEYS, find, underscored};
 use super::read::Value;
 use super::{Config, Node};
 
-/// What a key means; `None` where there is no such key.
+/// Describes a key, or returns `None` if there is no such key.
 #[must_use]
 pub fn explain(name: &str) -> Option<String> {
     if let Some((key, doc)) = NODE_KEYS.iter().find(|(key, _)| name == format!("node.{key}")) {
@@ -21,7 +21,7 @@ pub fn explain(name: &str) -> Option<String> {
     ))
 }
 
-/// Every key with its value, and where it comes from if asked.
+/// Lists every key with its value. With `origin`, also shows where each value was set.
 #[must_use]
 pub fn print(config: &Config, origin: bool) -> String {
     let mut out = String::new();
@@ -37,7 +37,7 @@ pub fn print(config: &Config, origin: bool) -> String {
     out
 }
 
-/// A node as it can be read again, from any folder.
+/// Formats a node as TOML, with an absolute path so that it can be loaded from any directory.
 fn table(node: &Node) -> String {
     let quoted = |text: &str| toml::Value::from(text).to_string();
     let data_dir = std::path::absolute(&node.data_dir).unwrap_or_else(|_| node.data_dir.clone());
@@ -75,15 +75,15 @@ fn text(value: &Value) -> String {
     }
 }
 
-/// The file that is shipped: three nodes on this machine, with their data in `data`, every other key as a
-/// comment.
+/// Generates the shipped config.toml: three local nodes with their data under `data`, and the other
+/// keys as comments.
 #[must_use]
 pub fn shipped(data: &str) -> String {
     let mut out = String::from(
         "# Quorate: three nodes on this machine. The same file serves every node; --id picks one.\n\
          # Every key that is commented out shows its default. Units are in the names, values are integers.\n\
          # `quorate config check` says what is wrong, `quorate config explain KEY` what a key means.\n\
-         # The environment overrides: QUORATE__RAFT__HEARTBEAT_MS=50. So do flags: --set raft.heartbeat_ms=50.\n",
+         # Override a key with a variable (QUORATE__RAFT__HEARTBEAT_MS=50) or a flag (--set raft.heartbeat_ms=50).\n",
     );
     let mut section = "";
     for key in KEYS {

@@ -1,4 +1,4 @@
-//! From the file, the environment and the flags to values, each with its origin and place.
+//! Parses the file, the environment and the flags, and records where each value was set.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -22,19 +22,19 @@ pub(super) enum Value {
 
 /// A value, and where it comes from.
 #[derive(Clone, Debug)]
-pub(super) struct Set {
+pub(super) struct Setting {
     pub(super) value: Value,
     pub(super) origin: String,
-    /// Where in the file.
+    /// The value's position, if it comes from the file.
     pub(super) span: Option<Range<usize>>,
 }
 
-/// A `[[node]]` as it is written.
+/// A `[[node]]` before validation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RawNode {
     pub(super) span: Range<usize>,
     pub(super) fields: BTreeMap<String, (String, Range<usize>)>,
-    /// The variable that a field comes from, where it is not from the file.
+    /// The environment variable of each field that was not set by the file.
     pub(super) variables: BTreeMap<String, String>,
     pub(super) id: Option<(i64, Range<usize>)>,
     pub(super) dial: Vec<(String, String, Range<usize>)>,
@@ -43,19 +43,20 @@ pub(super) struct RawNode {
 
 /// Everything read so far.
 #[derive(Debug, Default)]
-pub(super) struct Read {
-    pub(super) values: BTreeMap<&'static str, Set>,
+pub(super) struct RawConfig {
+    pub(super) values: BTreeMap<&'static str, Setting>,
     pub(super) nodes: Vec<RawNode>,
     pub(super) problems: Vec<Problem>,
 }
 
-impl Read {
-    /// Takes in the file.
+impl RawConfig {
+    /// Parses the file.
     pub(super) fn file(&mut self, source: &Source<'_>) {
         let (table, errors) = DeTable::parse_recoverable(source.text);
         for error in errors {
             let span = error.span().unwrap_or(0..0);
-            let problem = source.shown(&span, "not TOML".to_owned(), error.message().to_owned());
+            let problem =
+                source.with_excerpt(&span, "not TOML".to_owned(), error.message().to_owned());
             self.problems.push(problem);
         }
         for (name, value) in table.get_ref() {
@@ -68,7 +69,7 @@ impl Read {
                 }
                 ("node", _) => {
                     let what = "nodes are written [[node]], one after the other".to_owned();
-                    self.problems.push(source.told(
+                    self.problems.push(source.with_help(
                         &name.span(),
                         what,
                         "use two brackets".to_owned(),
@@ -95,12 +96,12 @@ impl Read {
                     let (line, _) = source.position(name.span().start);
                     let origin = format!("{} line {line}", source.name);
                     let span = Some(value.span());
-                    self.values.insert(key.name, Set { value: value_, origin, span });
+                    self.values.insert(key.name, Setting { value: value_, origin, span });
                 }
                 Err(why) => {
                     let what = format!("{full} {why}");
-                    let remark = format!("it is {}", key.kind.describe());
-                    self.problems.push(source.shown(&value.span(), what, remark));
+                    let remark = format!("expected {}", key.kind.describe());
+                    self.problems.push(source.with_excerpt(&value.span(), what, remark));
                 }
             }
         }
@@ -109,7 +110,7 @@ impl Read {
     fn node(&mut self, source: &Source<'_>, node: &Spanned<DeValue<'_>>) {
         let DeValue::Table(keys) = node.get_ref() else {
             let what = "a node is a table".to_owned();
-            self.problems.push(source.told(&node.span(), what, "write [[node]]".to_owned()));
+            self.problems.push(source.with_help(&node.span(), what, "write [[node]]".to_owned()));
             return;
         };
         let mut raw = RawNode { span: node.span(), ..RawNode::default() };
@@ -132,7 +133,7 @@ impl Read {
                 }
                 _ if NODE_KEYS.iter().any(|(known, _)| *known == key) => {
                     let what = format!("node.{key} has a value of the wrong type");
-                    self.problems.push(source.shown(&span, what, node_type(key).to_owned()));
+                    self.problems.push(source.with_excerpt(&span, what, node_type(key).to_owned()));
                 }
                 _ => {
                     let names = NODE_KEYS.iter().map(|(known, _)| *known);
@@ -148,7 +149,7 @@ impl Read {
         self.nodes.push(raw);
     }
 
-    /// Takes in `QUORATE__SECTION__KEY` of the environment.
+    /// Applies the `QUORATE__SECTION__KEY` environment variables.
     pub(super) fn environment(&mut self, env: &BTreeMap<String, String>) {
         for (name, text) in env {
             let Some(path) = name.strip_prefix("QUORATE__") else {
@@ -161,8 +162,8 @@ impl Read {
         }
     }
 
-    /// Takes in `QUORATE_NODE_CLIENT` and the like, for the node that runs; checked as if the
-    /// file said it.
+    /// Applies `QUORATE_NODE_CLIENT` and similar variables to the node being started. They are
+    /// validated like values from the file.
     pub(super) fn node_environment(
         &mut self,
         env: &BTreeMap<String, String>,
@@ -185,7 +186,7 @@ impl Read {
         }
     }
 
-    /// Takes in `--set KEY=VALUE`.
+    /// Applies the `--set KEY=VALUE` flags.
     pub(super) fn flags(&mut self, flags: &[(String, String)]) {
         for (full, text) in flags {
             self.word(
@@ -214,7 +215,7 @@ impl Read {
         };
         match parse_word(key, text) {
             Ok(value) => {
-                self.values.insert(key.name, Set { value, origin, span: None });
+                self.values.insert(key.name, Setting { value, origin, span: None });
             }
             Err(why) => {
                 let default = key.kind.default_text().map(|d| format!(", default {d}"));
@@ -229,7 +230,7 @@ impl Read {
     }
 }
 
-/// The value of a variable or a flag, as a report may quote it.
+/// The value of a variable or flag, with secrets hidden so that a report can quote it.
 fn shown(key: &str, value: &str) -> String {
     let is_secret = is_secret_name(key) || quorate_net::secrets::kind_in(value).is_some();
     if is_secret { HIDDEN.to_owned() } else { quotable(value) }
@@ -249,13 +250,13 @@ fn sections() -> impl Iterator<Item = &'static str> {
 /// The keys of a node that are strings.
 const NODE_TEXTS: [&str; 5] = ["client", "peer", "data_dir", "client_advertise", "peer_advertise"];
 
-/// Whether a configuration is read from that variable of the environment.
+/// Whether this environment variable sets a configuration value.
 pub(super) fn is_read(name: &str) -> bool {
     let of_node = |field: &str| is_node_text(&field.to_ascii_lowercase());
     name.starts_with("QUORATE__") || name.strip_prefix("QUORATE_NODE_").is_some_and(of_node)
 }
 
-/// The right name of a variable that was to set a key, and lacks underscores.
+/// The correct name of a variable that has single underscores where double ones are needed.
 pub(super) fn nearly_a_key(name: &str) -> Option<String> {
     let written = name.strip_prefix("QUORATE_")?.to_ascii_lowercase();
     let key = KEYS.iter().find(|key| key.name.replace('.', "_") == written)?;
@@ -273,8 +274,8 @@ fn not_read(name: &str, right: &str) -> Problem {
     }
 }
 
-/// A warning of a variable that looks like one of a node's. Kubernetes makes some for each service,
-/// such as `QUORATE_NODE_CLIENT_PORT`: they all speak of ports or services.
+/// Warns about a misspelled `QUORATE_NODE_*` variable. Ignores names that mention ports or
+/// services, such as `QUORATE_NODE_CLIENT_PORT`, because Kubernetes sets those.
 fn nearly_read(name: &str, field: &str) -> Option<Problem> {
     let foreign = field == "id" || field.contains("port") || field.contains("service");
     let near = nearest(field, NODE_TEXTS.into_iter()).filter(|_| !foreign)?;
@@ -287,16 +288,16 @@ fn is_node_text(key: &str) -> bool {
 
 fn node_type(key: &str) -> &'static str {
     match key {
-        "id" => "it is an integer, 1 to 65535",
-        "dial" => "it is a table, such as { 2 = \"127.0.0.1:9102\" }",
-        "insecure_listen" => "it is true or false",
-        _ => "it is a string",
+        "id" => "expected an integer, 1 to 65535",
+        "dial" => "expected a table, such as { 2 = \"127.0.0.1:9102\" }",
+        "insecure_listen" => "expected true or false",
+        _ => "expected a string",
     }
 }
 
 fn later(source: &Source<'_>, span: &Range<usize>, name: &str) -> Problem {
     let what = format!("`{name}` is not in this version");
-    source.shown(span, what, "leave it out".to_owned())
+    source.with_excerpt(span, what, "leave it out".to_owned())
 }
 
 fn unknown<'a>(
@@ -316,7 +317,7 @@ fn unknown<'a>(
         }
         None => "no such key; `quorate config print` lists all".to_owned(),
     };
-    source.shown(span, format!("unknown key `{}`", quotable(name)), remark)
+    source.with_excerpt(span, format!("unknown key `{}`", quotable(name)), remark)
 }
 
 fn integer(value: &DeValue<'_>) -> Option<i64> {
@@ -338,7 +339,7 @@ fn parse(key: &Key, value: &DeValue<'_>) -> Result<Value, String> {
         (Kind::List, DeValue::Array(items)) => {
             let texts: Option<Vec<String>> =
                 items.iter().map(|item| item.get_ref().as_str().map(str::to_owned)).collect();
-            Value::List(texts.ok_or_else(|| "holds something else than strings".to_owned())?)
+            Value::List(texts.ok_or_else(|| "has an item that is not a string".to_owned())?)
         }
         _ => return Err(wrong()),
     };
@@ -358,7 +359,7 @@ fn parse_word(key: &Key, text: &str) -> Result<Value, String> {
         }
         Kind::Bool(_) => Value::Bool(text.parse().map_err(|_| "is not true or false".to_owned())?),
         Kind::Choice(_) | Kind::File(_) | Kind::Text { .. } => Value::Text(text.to_owned()),
-        // As TOML writes it.
+        // A list in TOML syntax.
         Kind::List if text.trim_start().starts_with('[') => {
             let written =
                 DeValue::parse(text.trim()).map_err(|error| error.message().to_owned())?;
@@ -380,7 +381,7 @@ fn in_range(key: &Key, value: Value) -> Result<Value, String> {
             Err(format!("= {number} is out of range"))
         }
         (Kind::Choice(words), Value::Text(text)) if !words.contains(&text.as_str()) => {
-            Err(format!("= \"{text}\" is none of its words"))
+            Err(format!("= \"{text}\" is not an allowed value"))
         }
         (Kind::File(_), Value::Text(text)) => match quorate_net::secrets::kind_in(text) {
             Some(kind) => Err(format!("holds {kind} in place of a file name")),

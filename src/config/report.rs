@@ -1,33 +1,33 @@
-//! What is wrong with a configuration: everything at once, each with its place and a way out.
+//! Reports a configuration's errors and warnings, each with its location and a suggested fix.
 
 use std::fmt;
 use std::ops::Range;
 
 use super::secrets::quotable;
 
-/// Everything that is wrong.
+/// All problems of a configuration that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigErrors {
     pub(super) file: String,
     pub(super) problems: Vec<Problem>,
 }
 
-/// Something that does not stop a node and that someone should know.
+/// A problem that does not prevent the node from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning(pub(super) Problem);
 
-/// One thing that is wrong, or worth a warning.
+/// One error or warning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Problem {
     pub(super) warning: bool,
-    /// Where in the file, for the order; what is not in the file comes last.
+    /// The offset in the file, for sorting. Problems from outside the file come last.
     pub(super) offset: usize,
-    /// Where, as in `config.toml:14:1` or `environment X="y"`.
+    /// The location, such as `config.toml:14:1` or `environment X="y"`.
     pub(super) place: String,
     pub(super) what: String,
-    /// The line with the part that is meant, and a remark behind the carets.
+    /// The offending line, with a remark after the carets.
     pub(super) excerpt: Option<Excerpt>,
-    /// What it means and what to do.
+    /// The consequence of the problem, and how to fix it.
     pub(super) help: Option<String>,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Excerpt {
     remark: String,
 }
 
-/// The file's text, for places in it.
+/// The file's name and text, used to locate problems.
 pub(super) struct Source<'a> {
     pub(super) name: &'a str,
     pub(super) text: &'a str,
@@ -60,8 +60,13 @@ impl Source<'_> {
         format!("{}:{line}:{column}", self.name)
     }
 
-    /// A problem at a place, with its line shown.
-    pub(super) fn shown(&self, span: &Range<usize>, what: String, remark: String) -> Problem {
+    /// Creates an error that quotes the offending line.
+    pub(super) fn with_excerpt(
+        &self,
+        span: &Range<usize>,
+        what: String,
+        remark: String,
+    ) -> Problem {
         let (number, column) = self.position(span.start);
         let line = quotable(self.text.lines().nth(number - 1).unwrap_or(""));
         let length = self.text.get(span.clone()).unwrap_or("").lines().next().unwrap_or("");
@@ -77,8 +82,8 @@ impl Source<'_> {
         }
     }
 
-    /// A problem at a place, with its reason below.
-    pub(super) fn told(&self, span: &Range<usize>, what: String, help: String) -> Problem {
+    /// Creates an error followed by a line of advice.
+    pub(super) fn with_help(&self, span: &Range<usize>, what: String, help: String) -> Problem {
         Problem {
             warning: false,
             offset: span.start,

@@ -19,7 +19,8 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
     }
     let metadata = path.metadata().map_err(|error| error.to_string())?;
     let mode = metadata.mode() & 0o777;
-    // Kubernetes and systemd give a service its secrets as root's files that its group may read.
+    // Kubernetes and systemd provide secrets as files owned by root and readable by the service's
+    // group.
     let forbidden = if metadata.uid() == 0 { 0o037 } else { 0o077 };
     if mode & forbidden != 0 {
         return Err(format!("may be read by others (mode {mode:o})"));
@@ -52,7 +53,7 @@ pub(super) fn quotable(line: &str) -> String {
     random.fold(line.clone(), |line, word| line.replace(word, HIDDEN))
 }
 
-/// The only problem to report for a file whose lines must not be quoted one by one.
+/// The only problem to report if the file may hold a secret, so that its lines must not be quoted.
 pub(super) fn unquotable(source: &Source<'_>) -> Option<Problem> {
     let text = source.text;
     let is_comment =
@@ -60,11 +61,15 @@ pub(super) fn unquotable(source: &Source<'_>) -> Option<Problem> {
     let mut keys = text.match_indices("PRIVATE KEY").map(|(at, _)| at);
     if let Some(at) = keys.find(|at| !is_comment(at)) {
         let help = "keep the key in a file of its own, and name that file in the configuration";
-        return Some(source.told(&(at..at), "holds a private key".to_owned(), help.to_owned()));
+        return Some(source.with_help(
+            &(at..at),
+            "holds a private key".to_owned(),
+            help.to_owned(),
+        ));
     }
     let has_sections = text.contains('[') || text.contains("cluster");
     (!has_sections && text.parse::<toml::Table>().is_err()).then(|| {
         let help = "is it the right file? `quorate config init` writes one";
-        source.told(&(0..0), "not TOML, and without [cluster]".to_owned(), help.to_owned())
+        source.with_help(&(0..0), "not TOML, and without [cluster]".to_owned(), help.to_owned())
     })
 }

@@ -1,4 +1,4 @@
-//! What is accepted, what is refused, and how the refusals read.
+//! Tests of which configurations are accepted, and of the error messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -33,7 +33,7 @@ fn parse(text: &str) -> Result<(Config, Vec<Warning>), ConfigErrors> {
     parse_with(text, &[], &[])
 }
 
-/// The report of a good file with something added.
+/// The error report for a valid file with `more` appended.
 fn report(more: &str) -> String {
     parse(&format!("{GOOD}{more}")).err().map(|errors| errors.to_string()).unwrap_or_default()
 }
@@ -132,7 +132,7 @@ fn file_then_environment_then_flag() {
 }
 
 #[test]
-fn everything_that_is_wrong_is_said_at_once_with_its_place() {
+fn all_errors_are_reported_together_with_their_locations() {
     let text = r#"[cluster]
 name = "Demo"
 colour = "red"
@@ -182,7 +182,7 @@ fn impossible_values_are_refused_with_both_ways_out() {
         ("[raft]\nheartbeat_ms = 5\n", "an integer, milliseconds, 10 to 5000"),
         ("[raft]\nheartbeat_ms = -5\n", "is negative"),
         ("[raft]\nheartbeat_ms = 1.5\n", "is a float"),
-        ("[log]\nlevel = \"loud\"\n", "is none of its words"),
+        ("[log]\nlevel = \"loud\"\n", "is not an allowed value"),
         ("[cluster]\nname = \"x\"\n", "not TOML"),
         ("[storage]\nquota_bytes = 5\n", "not in this version"),
     ] {
@@ -203,7 +203,7 @@ fn a_wrong_environment_names_the_nearest_key_and_the_default() {
 }
 
 #[test]
-fn a_secret_is_long_enough_and_its_owners_own() {
+fn a_secret_must_be_long_enough_and_private() {
     use std::os::unix::fs::PermissionsExt;
     let dir = tempfile::TempDir::new().unwrap();
     let path = dir.path().join("peer.secret");
@@ -231,7 +231,7 @@ fn warnings_do_not_stop() {
 }
 
 #[test]
-fn a_node_that_is_not_there_is_answered_with_those_that_are() {
+fn the_error_for_an_unknown_node_lists_the_configured_ids() {
     let (config, _) = parse(&shipped("data")).unwrap();
     let text = config.node(NodeId(9)).unwrap_err();
     assert_eq!(text, "config.toml has no node 9 (it has 1, 2, 3)");
@@ -247,7 +247,7 @@ fn every_key_is_explained() {
 }
 
 #[test]
-fn all_forms_of_all_addresses_need_a_word_of_consent() {
+fn every_form_of_the_wildcard_address_needs_insecure_listen() {
     let listens = |address: &str, more: &str| {
         let text = GOOD.replace("\"127.0.0.1:7101\"", &format!("\"{address}\"\n{more}"));
         parse(&text).err().map(|errors| errors.to_string()).unwrap_or_default()
@@ -275,14 +275,14 @@ fn all_forms_of_all_addresses_need_a_word_of_consent() {
 }
 
 #[test]
-fn a_variable_that_is_nearly_a_nodes_is_a_warning() {
+fn a_misspelled_node_variable_is_a_warning() {
     let warned = |name: &str| {
         let (_, warnings) = parse_with(GOOD, &[(name, "x")], &[]).unwrap();
         warnings.iter().map(ToString::to_string).collect::<String>()
     };
     let said = warned("QUORATE_NODE_DATADIR");
     assert!(said.contains("did you mean QUORATE_NODE_DATA_DIR?"), "{said}");
-    // Kubernetes says where services are.
+    // Kubernetes sets these variables for its services.
     for foreign in
         ["QUORATE_NODE_PORT", "QUORATE_NODE_CLIENT_PORT_7101_TCP", "QUORATE_NODE_SERVICE_HOST"]
     {
@@ -294,7 +294,7 @@ fn a_variable_that_is_nearly_a_nodes_is_a_warning() {
 fn an_advertised_address_that_leads_nowhere_is_a_warning() {
     let (_, warnings) = parse(&format!("{GOOD}client_advertise = \"0.0.0.0:7101\"\n")).unwrap();
     let said: Vec<String> = warnings.iter().map(ToString::to_string).collect();
-    assert!(said.len() == 1 && said[0].contains("to himself"), "{said:?}");
+    assert!(said.len() == 1 && said[0].contains("connect to itself"), "{said:?}");
 }
 
 #[test]

@@ -1,11 +1,11 @@
-//! Connections to a host by its name, of which only one address may lead anywhere: another is behind a
-//! firewall that drops packets, or is of a machine that is gone.
+//! Connections to nodes, used by other nodes and by `quorate-client`.
 //!
-//! Called by whoever dials a node: the other nodes, and programs by `quorate-client`. tokio tries the
-//! next address only when the one before has failed, which takes two minutes where packets are dropped
-//! (tcp(7), `tcp_syn_retries`), and nobody waits for a node that long.
+//! A host name may have several addresses of which only one works: the others may be firewalled, or
+//! belong to machines that are gone. tokio tries the next address only after the previous one has
+//! failed, which takes two minutes if packets are dropped (tcp(7), `tcp_syn_retries`). [`connect`]
+//! therefore tries them concurrently.
 //!
-//! [`tls`] encrypts them, and says who is at the other end.
+//! [`tls`] encrypts connections and authenticates the other end.
 
 use std::io;
 use std::net::SocketAddr;
@@ -21,22 +21,22 @@ pub mod tls;
 
 pub use stream::Stream;
 
-/// How long an address may be tried alone (RFC 8305 §5 recommends this).
-const ALONE: Duration = Duration::from_millis(250);
+/// How long to wait for one address before also trying the next (RFC 8305 §5).
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Connects to `host:port`, at the first of its addresses that answers.
 ///
-/// `turn` counts the attempts of whoever dials. Each begins with another address, for who answers at
-/// the first one may be somebody else.
+/// `turn` is the caller's count of attempts. Each attempt starts with a different address, because
+/// the first address may belong to the wrong server.
 ///
 /// # Errors
-/// When the name has no address, or none of them answers: what the last one said.
+/// If the name has no address, or none answers. Returns the last error.
 pub async fn connect(address: &str, turn: usize) -> io::Result<TcpStream> {
     connect_to(lookup_host(address).await?.collect(), turn).await
 }
 
-/// Begins with one address, and goes on to the next when that has failed or takes long; those before
-/// may still answer meanwhile.
+/// Tries the addresses in turn, starting the next when one fails or is slow. Earlier attempts keep
+/// running.
 async fn connect_to(mut addresses: Vec<SocketAddr>, turn: usize) -> io::Result<TcpStream> {
     let first = turn.checked_rem(addresses.len()).unwrap_or_default();
     addresses.rotate_left(first);
@@ -51,7 +51,7 @@ async fn connect_to(mut addresses: Vec<SocketAddr>, turn: usize) -> io::Result<T
                 Some(Err(error)) => last = error,
                 None => return Err(last),
             },
-            () = sleep(ALONE), if waiting.len() > 0 => {}
+            () = sleep(ATTEMPT_DELAY), if waiting.len() > 0 => {}
         }
     }
 }
@@ -64,8 +64,8 @@ mod tests {
 
     use super::*;
 
-    /// An address that drops packets, as long as what is returned lives: as many connections wait there
-    /// as may (listen(2)).
+    /// Returns an address that drops packets while the returned sockets live, because its listen
+    /// backlog is full (listen(2)).
     fn dropping() -> (SocketAddr, Vec<Socket>) {
         let new = || Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
         let listener = new();
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_answers_nowhere_is_refused_with_the_reason() {
+    async fn an_unreachable_host_fails_with_the_reason() {
         let (closed, listener) = listening();
         drop(listener);
         let refused = reached(&[closed, closed], 0).await.expect_err("nobody listens");

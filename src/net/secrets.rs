@@ -37,7 +37,7 @@ pub fn kind_in(text: &str) -> Option<&'static str> {
     FORMS.iter().find(|(find, _)| find(text).is_some()).map(|(_, kind)| *kind)
 }
 
-/// Where the first token is, also one that was cut short.
+/// Finds the first token, even a truncated one.
 #[must_use]
 pub fn find_token(text: &str) -> Option<Range<usize>> {
     text.match_indices("qt_").find_map(|(start, prefix)| {
@@ -62,7 +62,7 @@ fn find_pem_key(text: &str) -> Option<Range<usize>> {
 
 /// A whole PEM file in base64, as Kubernetes stores it, or a key without its first line.
 fn find_base64_key(text: &str) -> Option<Range<usize>> {
-    // "-----BEGIN", then how the DER of RSA, ECDSA and Ed25519 keys begins.
+    // The base64 of "-----BEGIN", then of the first DER bytes of RSA, ECDSA and Ed25519 keys.
     const STARTS: [&str; 6] = ["LS0tLS1CRUdJT", "MII", "MIG", "MIH", "MHcCAQ", "MC4CAQ"];
     const LINE: usize = 64;
     let run = |from: usize| text[from..].bytes().take_while(|byte| is_base64(*byte)).count();

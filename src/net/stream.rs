@@ -1,4 +1,4 @@
-//! A connection, in the clear or over TLS: whoever reads and writes it need not know which.
+//! One stream type for both plain and TLS connections.
 
 use std::io;
 use std::pin::Pin;
@@ -12,14 +12,14 @@ use tokio_rustls::TlsStream;
 /// A connection.
 #[derive(Debug)]
 pub enum Stream {
-    /// In the clear.
+    /// An unencrypted connection.
     Clear(TcpStream),
-    /// Over TLS, whose handshake is done.
+    /// A TLS connection that has completed its handshake.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
 impl Stream {
-    /// The socket below.
+    /// The underlying socket.
     #[must_use]
     pub fn tcp(&self) -> &TcpStream {
         match self {
@@ -28,13 +28,13 @@ impl Stream {
         }
     }
 
-    /// Whether it is encrypted.
+    /// Whether the connection is encrypted.
     #[must_use]
     pub fn is_encrypted(&self) -> bool {
         matches!(self, Self::Tls(_))
     }
 
-    /// The certificate that the other side has shown.
+    /// The certificate that the other side presented.
     #[must_use]
     pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
         let Self::Tls(tls) = self else { return None };

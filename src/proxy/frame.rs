@@ -1,5 +1,5 @@
-//! Websocket frames (RFC 6455 §5.2), as far as a relay needs them: where one ends, what it
-//! holds, and how to make one.
+//! The parts of websocket framing (RFC 6455 §5.2) that a proxy needs: splitting a stream into
+//! frames, reading a payload, and building a frame.
 
 use std::fmt::Write;
 
@@ -10,7 +10,7 @@ use quorate_core::wire::peer::{decode_messages, encode_message};
 /// A whole frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// The bytes as they came.
+    /// The frame's raw bytes.
     pub bytes: Bytes,
     /// Where the payload begins.
     header: usize,
@@ -19,7 +19,7 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// Takes the first frame off a buffer, if all of it is there.
+    /// Removes the first frame from a buffer, if the frame is complete.
     pub fn take(buffer: &mut BytesMut) -> Option<Self> {
         let first = *buffer.first()?;
         let second = *buffer.get(1)?;
@@ -41,8 +41,8 @@ impl Frame {
         })
     }
 
-    /// Takes the first record of TLS off a buffer (RFC 8446 §5.1). What is in it only its ends can read: they notice
-    /// one that is lost, changed or late, and end the connection.
+    /// Removes the first TLS record from a buffer (RFC 8446 §5.1). The proxy cannot read it. The
+    /// endpoints close the connection if a record is lost, changed or reordered.
     pub fn take_record(buffer: &mut BytesMut) -> Option<Self> {
         let header = 5;
         let end = header + usize::from(u16::from_be_bytes(part(buffer, 3)?));
@@ -53,7 +53,7 @@ impl Frame {
         })
     }
 
-    /// A whole binary message.
+    /// Builds a frame that holds one binary message.
     #[must_use]
     pub fn binary(payload: &[u8], mask: Option<[u8; 4]>) -> Self {
         let mut out = BytesMut::with_capacity(payload.len() + 14);
@@ -76,19 +76,19 @@ impl Frame {
         Self { bytes: out.freeze(), header, mask, opcode: 2 }
     }
 
-    /// Whether it carries data, and not the websocket's own affairs.
+    /// Whether this is a data frame rather than a control frame.
     #[must_use]
     pub fn is_data(&self) -> bool {
         self.opcode < 8
     }
 
-    /// What it holds, without the mask.
+    /// The unmasked payload.
     #[must_use]
     pub fn payload(&self) -> Vec<u8> {
         masked_with(self.bytes.get(self.header..).unwrap_or_default(), self.mask)
     }
 
-    /// The same frame with one bit of what it holds turned over; itself if it holds nothing.
+    /// A copy of the frame with one payload bit flipped. An empty frame is unchanged.
     #[must_use]
     pub fn corrupted(&self, draw: u64) -> Self {
         let mut bytes = BytesMut::from(self.bytes.as_ref());
@@ -102,14 +102,14 @@ impl Frame {
         Self { bytes: bytes.freeze(), ..*self }
     }
 
-    /// The messages between nodes that it holds; `None` if it holds something else.
+    /// The Raft messages in the frame, or `None` if it holds something else.
     #[must_use]
     pub fn messages(&self) -> Option<Vec<Message>> {
         let messages = self.is_data().then(|| decode_messages(&self.payload()).ok())??;
         (!messages.is_empty()).then_some(messages)
     }
 
-    /// A frame for one message, masked as this one is.
+    /// Builds a frame for one message, with this frame's mask.
     #[must_use]
     pub fn of_message(&self, message: &Message) -> Self {
         let mut payload = BytesMut::new();
@@ -118,7 +118,7 @@ impl Frame {
     }
 }
 
-/// The name of a message's kind, as the paper has it: `RequestVote`, `AppendEntries`.
+/// A message's name as in the Raft paper, such as `RequestVote` or `AppendEntries`.
 #[must_use]
 pub fn kind(message: &Message) -> String {
     let mut name = Name(String::new());

@@ -1,4 +1,4 @@
-//! A network of proxies: one listener for each link, rules for each direction of travel.
+//! A network of fault-injecting proxies, with one listener per link and rules per direction.
 //!
 //! ```text
 //!   node 1 ──dials──► listener (1→2) ──dials──► node 2
@@ -6,12 +6,12 @@
 //!              ◄─────────────────── frames 2→1  rules of the way 2→1
 //! ```
 //!
-//! A [`Way`] is a direction of travel between two [`Place`]s, on whichever connection: a cut of the
-//! way from 2 to 1 also swallows what node 2 answers on a connection that node 1 dialled. The
-//! unit is the whole websocket frame ([`frame`]), so that a peer is never out of step: what is
-//! lost is a message, not bytes in the middle of one.
+//! A [`Way`] is a direction between two [`Place`]s, across all their connections. Cutting the way
+//! from 2 to 1 also drops node 2's replies on a connection that node 1 opened. Faults apply to
+//! whole websocket frames ([`frame`]), so a peer loses messages, never part of one. On encrypted
+//! connections they apply to TLS records.
 //!
-//! It runs on a thread of its own, so that a test may block. Of encrypted connections the unit is the record of TLS.
+//! The proxies run on their own thread, so a test may block.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,7 +28,7 @@ mod rules;
 
 pub use rules::{Counts, Delay, Rules};
 
-/// Where frames come from and go to.
+/// A sender or receiver of frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Place {
     /// All clients together.
@@ -37,23 +37,23 @@ pub enum Place {
     Node(u64),
 }
 
-/// A direction of travel.
+/// A direction of traffic between two places.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Way {
-    /// Who sends.
+    /// The sender.
     pub from: Place,
-    /// Who receives.
+    /// The receiver.
     pub to: Place,
 }
 
 impl Way {
-    /// From one place to another.
+    /// The way from one place to another.
     #[must_use]
     pub fn new(from: Place, to: Place) -> Self {
         Self { from, to }
     }
 
-    /// Between two nodes.
+    /// The way from one node to another.
     #[must_use]
     pub fn nodes(from: u64, to: u64) -> Self {
         Self::new(Place::Node(from), Place::Node(to))
@@ -69,35 +69,35 @@ impl Way {
 /// One relayed connection.
 #[derive(Debug)]
 struct Connection {
-    /// The way of its dialler.
+    /// The direction in which the connection was opened.
     way: Way,
-    /// Set to end it.
+    /// Set to true to close the connection.
     ended: watch::Sender<bool>,
-    /// What is said on it is not heard: forward, and back.
+    /// Whether traffic is dropped in each direction: forward, then back.
     silenced: watch::Sender<[bool; 2]>,
 }
 
-/// What all connections share.
+/// The state shared by all connections.
 #[derive(Debug)]
 struct Shared {
     seed: u64,
-    state: Mutex<State>,
-    /// Told after each change of a rule.
+    state: Mutex<NetState>,
+    /// Notified after each change of a rule.
     changed: watch::Sender<u64>,
     next: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct NetState {
     rules: BTreeMap<Way, Rules>,
     counts: BTreeMap<Way, Counts>,
-    /// Old frames that are to be sent again, by way.
+    /// How many old frames to replay on each way.
     replays: BTreeMap<Way, u64>,
     connections: BTreeMap<u64, Arc<Connection>>,
 }
 
 impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, NetState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -109,7 +109,7 @@ impl Shared {
         add(self.state().counts.entry(way).or_default());
     }
 
-    fn tell(&self) {
+    fn notify(&self) {
         self.changed.send_modify(|version| *version += 1);
     }
 }
@@ -124,10 +124,10 @@ pub struct Net {
 }
 
 impl Net {
-    /// A network without links. The seed decides every draw.
+    /// Starts a network without links. The seed determines all random choices.
     ///
     /// # Panics
-    /// When the system has no thread to give.
+    /// If the thread cannot be started.
     #[must_use]
     pub fn start(seed: u64) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -143,10 +143,10 @@ impl Net {
         Self { shared, runtime: handle, _stop: stop }
     }
 
-    /// Adds a link: the address that `from` is to dial in place of `target`.
+    /// Adds a link, and returns the address that `from` must connect to instead of `target`.
     ///
     /// # Panics
-    /// When the system has no port to give.
+    /// If no port is free.
     #[must_use]
     pub fn link(&self, from: Place, to: Place, target: &str) -> String {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -169,22 +169,22 @@ impl Net {
     /// Replaces the rules of a way.
     pub fn set(&self, way: Way, rules: Rules) {
         self.shared.state().rules.insert(way, rules);
-        self.shared.tell();
+        self.shared.notify();
     }
 
     /// Changes the rules of a way.
     pub fn change(&self, way: Way, change: impl FnOnce(&mut Rules)) {
         change(self.shared.state().rules.entry(way).or_default());
-        self.shared.tell();
+        self.shared.notify();
     }
 
     /// Replaces all rules: ways that are not named have none.
     pub fn set_all(&self, rules: BTreeMap<Way, Rules>) {
         self.shared.state().rules = rules;
-        self.shared.tell();
+        self.shared.notify();
     }
 
-    /// Nothing is cut, held, lost or late any more.
+    /// Removes all faults.
     pub fn heal(&self) {
         for connection in self.shared.state().connections.values() {
             connection.silenced.send_replace([false, false]);
@@ -210,7 +210,7 @@ impl Net {
         }
     }
 
-    /// Breaks the connections that were dialled on a way; how many.
+    /// Breaks the connections that were opened along `way`, and returns their number.
     pub fn reset(&self, way: Way) -> usize {
         let hit = self.connections(way);
         for connection in &hit {
@@ -219,7 +219,7 @@ impl Net {
         hit.len()
     }
 
-    /// Breaks one connection that was dialled on a way, by chance; whether there is one.
+    /// Breaks one connection opened along `way`, chosen by `draw`. Returns false if there is none.
     pub fn reset_one(&self, way: Way, draw: u64) -> bool {
         self.pick(way, draw).is_some_and(|connection| {
             connection.ended.send_replace(true);
@@ -227,8 +227,8 @@ impl Net {
         })
     }
 
-    /// What is said on one connection is not heard any more, forward or back, until all heals or
-    /// the connection ends; whether there is one.
+    /// Drops one connection's traffic in the given directions, until the network is healed or the
+    /// connection ends. Returns false if there is no connection.
     pub fn silence_one(&self, way: Way, draw: u64, forward: bool, back: bool) -> bool {
         self.pick(way, draw).is_some_and(|connection| {
             connection.silenced.send_replace([forward, back]);
@@ -236,19 +236,19 @@ impl Net {
         })
     }
 
-    /// Frames that have passed a way on its newest connection pass again, the oldest first.
+    /// Resends frames that already passed along `way` on its newest connection, oldest first.
     pub fn replay(&self, way: Way, frames: u64) {
         self.shared.state().replays.insert(way, frames);
-        self.shared.tell();
+        self.shared.notify();
     }
 
-    /// What a way has seen.
+    /// The traffic counters of a way.
     #[must_use]
     pub fn counts(&self, way: Way) -> Counts {
         self.shared.state().counts.get(&way).cloned().unwrap_or_default()
     }
 
-    /// What the ways between nodes have seen, all together.
+    /// The summed traffic counters of all ways between nodes.
     #[must_use]
     pub fn total(&self) -> Counts {
         let state = self.shared.state();

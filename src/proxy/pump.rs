@@ -1,5 +1,5 @@
-//! One direction of one connection: reads frames, decides what becomes of each, writes them
-//! when their time has come.
+//! Relays one direction of one connection: reads frames, applies the rules to each, and writes them
+//! when they are due.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -17,40 +17,40 @@ use super::frame::{Frame, kind};
 use super::rules::Rules;
 use super::{Connection, Shared, Way};
 
-/// More than this is not read ahead: then the sender waits.
+/// The most bytes to buffer. Beyond this the sender has to wait.
 const AHEAD_BYTES: usize = 64 << 20;
 
-/// The most frames that are kept to be sent again.
+/// The most frames kept for replay.
 const KEPT_FRAMES: usize = 256;
 
-/// What TLS begins with. No method of HTTP does.
+/// The first byte of a TLS handshake. No HTTP method starts with it.
 const HANDSHAKE: u8 = 0x16;
 
-/// What is being read.
+/// How the incoming bytes are split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    /// The lines of HTTP before the frames.
+enum Framing {
+    /// The HTTP head that precedes the frames.
     Head,
-    /// Frames.
+    /// Websocket frames.
     Frames,
-    /// Records of TLS.
+    /// TLS records.
     Records,
-    /// Bytes, since nobody asked for a websocket.
+    /// Raw bytes, because the connection is not a websocket.
     Raw,
 }
 
-/// How a frame goes its way.
+/// Which rules apply to a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Manner {
-    /// By the rules for everything.
+enum Treatment {
+    /// Only the general rules.
     Plain,
-    /// It waits until its kind is let go.
+    /// The frame waits until its kind of message is released.
     Held,
-    /// It is a reply between nodes.
+    /// The frame is a reply between nodes, so `late_replies` applies too.
     Reply,
 }
 
-/// One direction.
+/// The relay for one direction of a connection.
 pub(super) struct Pump {
     shared: Arc<Shared>,
     way: Way,
@@ -60,19 +60,19 @@ pub(super) struct Pump {
     silenced: watch::Receiver<[bool; 2]>,
     is_forward: bool,
     random: Random,
-    stage: Stage,
+    framing: Framing,
     buffer: BytesMut,
-    /// What is under way, by the time at which it arrives and its number.
+    /// The frames in transit, by delivery time and sequence number.
     queue: BTreeMap<(Instant, u64), Bytes>,
     queued_bytes: usize,
     next: u64,
-    /// What waits for a rule to be over.
+    /// The frames held until a rule is lifted.
     held: VecDeque<Bytes>,
     /// The number of the newest frame that was written.
     newest: u64,
-    /// When the latest frame in order arrives.
+    /// The delivery time of the last frame that must stay in order.
     latest: Instant,
-    /// When the line is free again.
+    /// When the bandwidth limit allows the next frame.
     free: Instant,
     kept: VecDeque<Bytes>,
 }
@@ -97,7 +97,7 @@ impl Pump {
             silenced: connection.silenced.subscribe(),
             is_forward,
             random: Random::new(shared.seed ^ stream.wrapping_mul(0x9E37_79B9_7F4A_7C15)),
-            stage: Stage::Head,
+            framing: Framing::Head,
             buffer: BytesMut::with_capacity(8 << 10),
             queue: BTreeMap::new(),
             queued_bytes: 0,
@@ -110,7 +110,7 @@ impl Pump {
         }
     }
 
-    /// Until either end is gone or a rule breaks the connection.
+    /// Runs until either end closes or a rule breaks the connection.
     pub(super) async fn run(mut self) {
         let mut is_open = true;
         while is_open || !self.queue.is_empty() || self.is_stuck() {
@@ -134,7 +134,7 @@ impl Pump {
         }
     }
 
-    /// An end that nobody may hear of yet: what is cut or held up is silent.
+    /// Whether a close must be withheld, because a cut or blocked way delivers nothing.
     fn is_stuck(&self) -> bool {
         let rules = self.shared.rules(self.way);
         self.is_cut(&rules) || rules.clogged || !self.held.is_empty()
@@ -145,31 +145,31 @@ impl Pump {
         rules.cut || if self.is_forward { forward } else { back }
     }
 
-    /// Takes everything whole off the buffer. An error breaks the connection.
+    /// Processes all complete frames in the buffer. An error breaks the connection.
     fn take(&mut self) -> Result<(), Broken> {
         let rules = self.shared.rules(self.way);
         loop {
-            match self.stage {
-                Stage::Head if self.buffer.first() == Some(&HANDSHAKE) => {
-                    self.stage = Stage::Records;
+            match self.framing {
+                Framing::Head if self.buffer.first() == Some(&HANDSHAKE) => {
+                    self.framing = Framing::Records;
                 }
-                Stage::Records => {
+                Framing::Records => {
                     let Some(record) = Frame::take_record(&mut self.buffer) else { return Ok(()) };
-                    self.decide(&rules, &record, Manner::Plain)?;
+                    self.decide(&rules, &record, Treatment::Plain)?;
                 }
-                Stage::Head => {
+                Framing::Head => {
                     let Some(end) = end_of_head(&self.buffer) else { return Ok(()) };
                     let head = self.buffer.split_to(end).freeze();
                     let is_websocket = starts_websocket(&head);
-                    self.stage = if is_websocket { Stage::Frames } else { Stage::Raw };
-                    self.pass(&rules, &head, Manner::Plain);
+                    self.framing = if is_websocket { Framing::Frames } else { Framing::Raw };
+                    self.pass(&rules, &head, Treatment::Plain);
                 }
-                Stage::Raw if self.buffer.is_empty() => return Ok(()),
-                Stage::Raw => {
+                Framing::Raw if self.buffer.is_empty() => return Ok(()),
+                Framing::Raw => {
                     let bytes = self.buffer.split().freeze();
-                    self.pass(&rules, &bytes, Manner::Plain);
+                    self.pass(&rules, &bytes, Treatment::Plain);
                 }
-                Stage::Frames => {
+                Framing::Frames => {
                     let Some(frame) = Frame::take(&mut self.buffer) else { return Ok(()) };
                     self.take_frame(&rules, &frame)?;
                 }
@@ -182,7 +182,7 @@ impl Pump {
             && matches!(self.way.to, super::Place::Node(_));
         let messages = if between_nodes { frame.messages() } else { None };
         let Some(messages) = messages else {
-            return self.decide(rules, frame, Manner::Plain);
+            return self.decide(rules, frame, Treatment::Plain);
         };
         let kinds: Vec<String> = messages.iter().map(kind).collect();
         self.shared.count(self.way, |counts| {
@@ -191,24 +191,24 @@ impl Pump {
             }
         });
         if rules.hold.is_empty() && rules.late_replies.is_none() {
-            return self.decide(rules, frame, Manner::Plain);
+            return self.decide(rules, frame, Treatment::Plain);
         }
-        // Only some messages are held or late: each one travels alone.
+        // Only some kinds of message are held or delayed, so each gets its own frame.
         for (message, kind) in messages.iter().zip(&kinds) {
-            let manner = match kind {
-                kind if rules.hold.contains(kind) => Manner::Held,
-                kind if kind.ends_with("Reply") => Manner::Reply,
-                _ => Manner::Plain,
+            let treatment = match kind {
+                kind if rules.hold.contains(kind) => Treatment::Held,
+                kind if kind.ends_with("Reply") => Treatment::Reply,
+                _ => Treatment::Plain,
             };
-            self.decide(rules, &frame.of_message(message), manner)?;
+            self.decide(rules, &frame.of_message(message), treatment)?;
         }
         Ok(())
     }
 
-    /// Draws what becomes of a frame.
-    fn decide(&mut self, rules: &Rules, frame: &Frame, manner: Manner) -> Result<(), Broken> {
+    /// Applies the random faults to a frame.
+    fn decide(&mut self, rules: &Rules, frame: &Frame, treatment: Treatment) -> Result<(), Broken> {
         if !frame.is_data() {
-            self.pass(rules, &frame.bytes, manner);
+            self.pass(rules, &frame.bytes, treatment);
             return Ok(());
         }
         if self.hits(rules.reset_millionths) {
@@ -224,10 +224,10 @@ impl Pump {
             bytes = frame.corrupted(self.random.below(u64::MAX)).bytes;
             self.shared.count(self.way, |counts| counts.corrupted += 1);
         }
-        self.pass(rules, &bytes, manner);
+        self.pass(rules, &bytes, treatment);
         if self.hits(rules.double_millionths) {
             self.shared.count(self.way, |counts| counts.doubled += 1);
-            self.pass(rules, &bytes, manner);
+            self.pass(rules, &bytes, treatment);
         }
         if self.kept.len() == KEPT_FRAMES {
             self.kept.pop_front();
@@ -236,14 +236,14 @@ impl Pump {
         Ok(())
     }
 
-    /// Puts bytes under way, unless they vanish or wait.
-    fn pass(&mut self, rules: &Rules, bytes: &Bytes, manner: Manner) {
+    /// Schedules bytes for delivery, unless a rule drops or holds them.
+    fn pass(&mut self, rules: &Rules, bytes: &Bytes, treatment: Treatment) {
         if self.is_cut(rules) {
             self.shared.count(self.way, |counts| counts.dropped += 1);
             return;
         }
         self.queued_bytes += bytes.len();
-        if rules.clogged || manner == Manner::Held {
+        if rules.clogged || treatment == Treatment::Held {
             self.shared.count(self.way, |counts| counts.held += 1);
             self.held.push_back(bytes.clone());
             return;
@@ -255,11 +255,11 @@ impl Pump {
             self.free = self.free.max(now) + Duration::from_micros(micros);
             at = at.max(self.free);
         }
-        let late = rules.late_replies.filter(|_| manner == Manner::Reply);
+        let late = rules.late_replies.filter(|_| treatment == Treatment::Reply);
         let late = late.filter(|(share, _)| self.hits(*share));
         if let Some((_, delay)) = late {
             at += delay.draw(&mut self.random);
-        } else if !rules.unordered || self.stage != Stage::Frames {
+        } else if !rules.unordered || self.framing != Framing::Frames {
             at = at.max(self.latest);
             self.latest = at;
         }
@@ -271,7 +271,7 @@ impl Pump {
         self.queue.insert((at, self.next), bytes);
     }
 
-    /// Lets go what no rule holds any more, and sends old frames again if that is asked for.
+    /// Releases frames that are no longer held, and replays old frames if requested.
     fn rules_changed(&mut self) {
         let rules = self.shared.rules(self.way);
         if !rules.clogged && rules.hold.is_empty() {
@@ -293,7 +293,7 @@ impl Pump {
         self.shared.count(self.way, |counts| counts.replayed += frames as u64);
     }
 
-    /// Writes everything whose time has come.
+    /// Writes all frames that are due.
     async fn write_due(&mut self) -> io::Result<()> {
         while let Some(first) = self.queue.first_entry()
             && first.key().0 <= Instant::now()
@@ -326,7 +326,7 @@ fn end_of_head(buffer: &[u8]) -> Option<usize> {
     buffer.windows(4).position(|four| four == b"\r\n\r\n").map(|place| place + 4)
 }
 
-/// Whether the lines of HTTP ask for a websocket, or grant one.
+/// Whether an HTTP head requests or accepts a websocket upgrade.
 fn starts_websocket(head: &[u8]) -> bool {
     String::from_utf8_lossy(head).to_ascii_lowercase().contains("upgrade: websocket")
 }

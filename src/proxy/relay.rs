@@ -1,4 +1,4 @@
-//! One connection: dials on, and pumps both directions until either ends.
+//! Relays one connection: connects to the target, and pumps both directions until either ends.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use super::pump::Pump;
 use super::{Connection, Shared, Way};
 
-/// Relays a connection that was accepted until it ends.
+/// Relays an accepted connection until it ends.
 pub(super) async fn relay(
     shared: Arc<Shared>,
     number: u64,
@@ -16,7 +16,7 @@ pub(super) async fn relay(
     dialler: TcpStream,
     target: String,
 ) {
-    // Where nobody listens, the dialler sees its connection end at once.
+    // If the target is not listening, the incoming connection is closed at once.
     let Ok(acceptor) = TcpStream::connect(&target).await else { return };
     let _ = (dialler.set_nodelay(true), acceptor.set_nodelay(true));
     let (ended, _) = watch::channel(false);

@@ -1,29 +1,29 @@
-//! What happens to the frames of one way, and what has happened.
+//! The fault rules and traffic counters of one way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_core::raft::Random;
 
-/// How much later something is.
+/// A distribution of delays.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Delay {
-    /// Not at all.
+    /// No delay.
     #[default]
     None,
-    /// By so much.
+    /// A fixed delay.
     Fixed(Duration),
-    /// By something between the two.
+    /// Uniformly distributed between the two bounds.
     Uniform(Duration, Duration),
-    /// By something with this mean, without memory.
+    /// Exponentially distributed with this mean.
     Exponential(Duration),
-    /// By the first, and by something up to a draw that is itself up to the second: mostly
-    /// short, at times long.
+    /// The first duration plus a random extra, whose upper bound is itself random up to the second.
+    /// Most delays are short, and a few are long.
     Nested(Duration, Duration),
 }
 
 impl Delay {
-    /// Draws one.
+    /// Samples a delay.
     #[must_use]
     pub fn draw(self, random: &mut Random) -> Duration {
         match self {
@@ -39,7 +39,7 @@ impl Delay {
                 low + Delay::Uniform(Duration::ZERO, width).draw(random)
             }
             Delay::Exponential(mean) => {
-                // Of 2^20 steps, none at zero, where the logarithm has no end.
+                // One of 2^20 steps, excluding zero, whose logarithm is infinite.
                 #[expect(clippy::cast_precision_loss, reason = "below 2^53")]
                 let share = (random.below(1 << 20) + 1) as f64 / f64::from(1 << 20);
                 mean.mul_f64(-share.ln())
@@ -52,43 +52,43 @@ impl Delay {
     }
 }
 
-/// What happens to the frames of one way. Shares are of a million data frames; what belongs to
-/// the websocket itself (ping, close) is only cut, held up and slowed.
+/// The faults of one way. Rates are per million data frames. Control frames (ping, close) can only
+/// be cut, held and delayed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
-    /// Everything vanishes, and the connection stays.
+    /// Drops all frames but keeps the connection open.
     pub cut: bool,
-    /// Everything waits, in its order, until this is over.
+    /// Holds all frames, in order, until the rule is lifted.
     pub clogged: bool,
-    /// Messages of these kinds ([`super::frame::kind`]) wait until this is over; others pass.
+    /// Holds messages of these kinds ([`super::frame::kind`]) until the rule is lifted.
     pub hold: BTreeSet<String>,
-    /// How long frames are under way.
+    /// The delay of each frame.
     pub delay: Delay,
-    /// Each frame goes its own way: a later one may overtake an earlier one.
+    /// Delays each frame independently, so that frames may be reordered.
     pub unordered: bool,
-    /// How many of the replies between nodes are late, by how much more, and overtaken.
+    /// The rate of late replies between nodes, and their extra delay. Other frames overtake them.
     pub late_replies: Option<(u64, Delay)>,
-    /// How many vanish.
+    /// The rate of dropped frames.
     pub drop_millionths: u64,
-    /// How many arrive twice.
+    /// The rate of duplicated frames.
     pub double_millionths: u64,
-    /// How many have a byte that is wrong.
+    /// The rate of corrupted frames.
     pub corrupt_millionths: u64,
-    /// At how many the connection breaks.
+    /// The rate of frames at which the connection breaks.
     pub reset_millionths: u64,
-    /// How many bytes fit through in a second.
+    /// The bandwidth limit.
     pub bytes_per_second: Option<u64>,
 }
 
 impl Rules {
-    /// Everything vanishes.
+    /// Rules that drop all frames.
     #[must_use]
     pub fn cut() -> Self {
         Self { cut: true, ..Self::default() }
     }
 
-    /// The course's unreliable network, one direction: up to 26 ms late, each frame on its own
-    /// way, one of ten lost.
+    /// One direction of the unreliable network in MIT's 6.5840 labs: each frame is delayed
+    /// independently by up to 26 ms, and one in ten is lost.
     #[must_use]
     pub fn unreliable() -> Self {
         Self {
@@ -99,16 +99,16 @@ impl Rules {
         }
     }
 
-    /// The course's long reordering: of the replies, two of three are 0.2 to 2.2 s late, by 0.7 s
-    /// in the mean. Requests are not: with both ways that slow, an election takes longer than any
-    /// node waits before it begins another, and Raft promises nothing (section 5.6 of the paper).
+    /// The "long reordering" of MIT's 6.5840 labs: two replies in three are delayed by 0.2 to 2.2
+    /// s, 0.7 s on average. Requests get no extra delay. If they did, every election would outlast
+    /// the election timeout, and Raft would not guarantee progress (Raft §5.6).
     #[must_use]
     pub fn long_reordering() -> Self {
         let delay = Delay::Nested(Duration::from_millis(200), Duration::from_millis(1_999));
         Self { late_replies: Some((666_667, delay)), ..Self::unreliable() }
     }
 
-    /// Both rules at once: the worse of each.
+    /// Merges `other` into these rules, keeping the worse of each fault.
     pub fn add(&mut self, other: &Rules) {
         self.cut |= other.cut;
         self.clogged |= other.clogged;
@@ -125,16 +125,16 @@ impl Rules {
     }
 }
 
-/// What a way has seen.
+/// The traffic counters of one way.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Frames that were passed on.
     pub frames: u64,
     /// Bytes that were passed on, with the frames' headers.
     pub bytes: u64,
-    /// Messages between nodes that were read, by kind, whatever became of them.
+    /// Messages between nodes by kind, including those that were not delivered.
     pub messages: BTreeMap<String, u64>,
-    /// Frames that vanished.
+    /// Frames that were dropped.
     pub dropped: u64,
     /// Frames that were passed on twice.
     pub doubled: u64,
@@ -142,7 +142,7 @@ pub struct Counts {
     pub overtook: u64,
     /// Frames with a wrong byte.
     pub corrupted: u64,
-    /// Frames that were held until a rule was over.
+    /// Frames that were held until a rule was lifted.
     pub held: u64,
     /// Frames that were passed on again much later.
     pub replayed: u64,
@@ -151,7 +151,7 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Adds others.
+    /// Adds `other` to these counters.
     pub fn add(&mut self, other: &Counts) {
         for (kind, count) in &other.messages {
             *self.messages.entry(kind.clone()).or_default() += count;

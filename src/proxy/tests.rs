@@ -15,7 +15,7 @@ use super::*;
 
 const THERE: Way = Way { from: Place::Node(1), to: Place::Node(2) };
 
-/// A dialler and an acceptor that notes what it hears and repeats it, with a proxy in between.
+/// A client and an echo server that records what it receives, with a proxy in between.
 struct Pair {
     net: Net,
     socket: WebSocketStream<MaybeTlsStream<TcpStream>>,
@@ -89,7 +89,7 @@ async fn frames_pass_both_ways_and_are_counted() {
     assert_eq!(pair.answer().await.unwrap(), b"hello");
     pair.say(&vec![9; 100_000]).await;
     assert_eq!(pair.hear().await.unwrap().len(), 100_000);
-    // The head of HTTP counts as a frame.
+    // The HTTP head counts as a frame.
     let counts = pair.net.counts(THERE);
     assert!(counts.frames == 3 && counts.bytes > 100_000, "{counts:?}");
     assert!(pair.net.counts(THERE.back()).frames >= 2);

@@ -1,5 +1,5 @@
-//! What a certificate says beyond what rustls looks at: when it ends, and which member of which cluster
-//! it is for.
+//! Reads the parts of a certificate that rustls does not expose: its expiry, and the cluster member
+//! that it names.
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -7,10 +7,10 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 const SEQUENCE: u8 = 0x30;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
-/// The version, the one field before the serial number, which may be left out.
+/// The tag of the optional version field, which precedes the serial number.
 const VERSION: u8 = 0xa0;
 
-/// When a certificate ends, in seconds since 1970.
+/// When a certificate expires, in seconds since 1970.
 #[must_use]
 pub fn end(certificate: &CertificateDer<'_>) -> Option<u64> {
     // RFC 5280 §4.1: Certificate { tbsCertificate { version, serialNumber, signature, issuer, validity ..
@@ -25,16 +25,16 @@ pub fn end(certificate: &CertificateDer<'_>) -> Option<u64> {
     seconds(element(&mut validity)?)
 }
 
-/// The name that a member's certificate bears, as a URI.
+/// The URI that identifies a member in its certificate.
 #[must_use]
 pub fn member_name(cluster: &str, node: u64) -> String {
     format!("quorate://{cluster}/node/{node}")
 }
 
-/// Whether a certificate is of that member.
+/// Checks that a certificate belongs to this member.
 ///
 /// # Errors
-/// Whose it is instead.
+/// If it does not. The message says which member the certificate names.
 pub fn judge_member(
     certificate: &CertificateDer<'_>,
     cluster: &str,
@@ -53,10 +53,10 @@ pub fn judge_member(
     ))
 }
 
-/// Whether one of the CAs in a file of PEM has signed a certificate, which is valid now.
+/// Checks that a certificate is valid now and signed by one of the CAs in the PEM text `cas`.
 ///
 /// # Errors
-/// Why not.
+/// The reason why verification failed.
 pub fn judge_issuer(certificate: &CertificateDer<'_>, cas: &[u8]) -> Result<(), String> {
     let cas: Vec<_> = CertificateDer::pem_slice_iter(cas).filter_map(Result::ok).collect();
     let anchors: Vec<_> =
@@ -69,7 +69,7 @@ pub fn judge_issuer(certificate: &CertificateDer<'_>, cas: &[u8]) -> Result<(), 
     judged.map(drop).map_err(|error| error.to_string())
 }
 
-/// A day, as in 2027-03-01, from seconds since 1970.
+/// Formats seconds since 1970 as a date, such as 2027-03-01.
 #[must_use]
 pub fn day(seconds: u64) -> String {
     let (year, month, day) = date(seconds);
@@ -92,12 +92,12 @@ pub fn date(seconds: u64) -> (u64, u8, u8) {
     (year + era * 400 + u64::from(month <= 2), small(month), small(day))
 }
 
-/// Whether DER is as long as its first bytes say.
+/// Whether the DER data is as long as its header declares.
 pub(super) fn is_whole(mut der: &[u8]) -> bool {
     within(&mut der, SEQUENCE).is_some()
 }
 
-/// The next element of DER: its tag and its content.
+/// Takes the next DER element, and returns its tag and content.
 fn element<'a>(rest: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
     let (&[tag, short], after) = rest.split_first_chunk::<2>()?;
     let (length, after) = if short < 0x80 {
@@ -118,7 +118,7 @@ fn within<'a>(rest: &mut &'a [u8], wanted: u8) -> Option<&'a [u8]> {
     element(rest).filter(|(tag, _)| *tag == wanted).map(|(_, content)| content)
 }
 
-/// RFC 5280 §4.1.2.5: both end in seconds and `Z`.
+/// Parses a time into seconds since 1970. Both formats end in seconds and `Z` (RFC 5280 §4.1.2.5).
 fn seconds((tag, text): (u8, &[u8])) -> Option<u64> {
     let text = std::str::from_utf8(text).ok()?.strip_suffix('Z')?;
     let (year, rest) = match tag {
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_has_no_end() {
+    fn invalid_der_has_no_expiry() {
         for bytes in [&[][..], &[0x30], &[0x30, 0x84, 0xff, 0xff, 0xff, 0xff], &[0x30, 0x02, 1, 2]]
         {
             assert_eq!(end(&CertificateDer::from(bytes)), None);

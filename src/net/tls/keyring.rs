@@ -1,5 +1,5 @@
-//! Certificates and keys from files, which may change while they are used: new connections go by the new
-//! ones, and those that stand stay.
+//! Certificates and keys that can be reloaded from their files. New connections use the new files,
+//! and existing connections stay open.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -22,70 +22,70 @@ use super::pem::{self, Content};
 /// A certificate and its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pair {
-    /// The certificate, and what leads from it to the CA, as PEM.
+    /// The PEM file with the certificate and any intermediate CAs.
     pub certificate: PathBuf,
     /// Its private key, as PEM.
     pub key: PathBuf,
 }
 
-/// Where a keyring comes from.
+/// The files that a keyring is loaded from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
-    /// Whose certificates are trusted: one or more, as PEM.
+    /// The PEM file with one or more trusted CAs.
     pub ca: PathBuf,
-    /// What this side shows.
+    /// The certificate that this side presents, and its key.
     pub own: Option<Pair>,
 }
 
 /// What a keyring is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Dials hosts, whose certificates must name them.
+    /// Connects to hosts, and checks that each certificate names its host.
     Client,
-    /// Answers clients.
+    /// Accepts connections from clients.
     Server {
-        /// Whether they must show a certificate.
+        /// Whether clients must present a certificate.
         clients_prove: bool,
     },
-    /// Dials members and answers them. Whose a certificate is stands in it, not where it is dialled:
-    /// [`certificate::judge_member`] is for after the handshake.
+    /// Connects to members and accepts their connections. A member is identified by its
+    /// certificate, not its address: call [`certificate::judge_member`] after the handshake.
     Member,
 }
 
-/// When a certificate ends.
+/// When a certificate expires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct End {
-    /// The file that holds it.
+    /// The certificate's file.
     pub file: PathBuf,
     /// Seconds since 1970.
     pub at: u64,
 }
 
-/// Certificates and keys, as the files were last read.
+/// The most recently loaded certificates and keys.
 #[derive(Debug)]
 pub struct Keyring {
     files: Files,
     role: Role,
-    held: RwLock<Held>,
+    loaded: RwLock<Loaded>,
 }
 
 #[derive(Debug)]
-struct Held {
-    read: Read,
+struct Loaded {
+    read: PemFiles,
     client: Arc<ClientConfig>,
     server: Option<Arc<ServerConfig>>,
     ends: Vec<End>,
 }
 
-/// The files as strict PEM: what makes a keyring another one.
+/// The files' contents as strict PEM, compared to detect changes.
 #[derive(PartialEq, Eq)]
-struct Read {
+struct PemFiles {
     ca: Vec<u8>,
     own: Option<(Vec<u8>, Vec<u8>)>,
 }
 
-/// A key is never written anywhere.
-impl std::fmt::Debug for Read {
+/// Never prints the private key.
+impl std::fmt::Debug for PemFiles {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(out, "{} bytes of CA", self.ca.len())
     }
@@ -95,65 +95,66 @@ impl Keyring {
     /// Reads the files.
     ///
     /// # Errors
-    /// Which one cannot be used, and why.
+    /// Names the file that cannot be used, and says why.
     pub fn open(files: Files, role: Role) -> Result<Self, String> {
-        let held = RwLock::new(Held::of(Read::of(&files)?, &files, role)?);
-        Ok(Self { files, role, held })
+        let loaded = RwLock::new(Loaded::of(PemFiles::of(&files)?, &files, role)?);
+        Ok(Self { files, role, loaded })
     }
 
-    /// Reads the files again; whether anything has changed. Where they cannot be used, as while they are
-    /// being replaced, everything stays as it was.
+    /// Reloads the files and returns whether they changed. If they cannot be used, as while they
+    /// are being replaced, the keyring keeps its old contents.
     ///
     /// # Errors
-    /// As [`Keyring::open`].
+    /// See [`Keyring::open`].
     pub fn refresh(&self) -> Result<bool, String> {
-        let read = Read::of(&self.files)?;
-        if self.held(|held| held.read == read) {
+        let read = PemFiles::of(&self.files)?;
+        if self.loaded(|loaded| loaded.read == read) {
             return Ok(false);
         }
-        let held = Held::of(read, &self.files, self.role)?;
-        *self.held.write().unwrap_or_else(PoisonError::into_inner) = held;
+        let loaded = Loaded::of(read, &self.files, self.role)?;
+        *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
         Ok(true)
     }
 
-    /// Where it comes from.
+    /// The files that the keyring is loaded from.
     #[must_use]
     pub fn files(&self) -> &Files {
         &self.files
     }
 
-    /// What a connection that is dialled now goes by.
+    /// The current TLS configuration for outgoing connections.
     #[must_use]
     pub fn client(&self) -> Arc<ClientConfig> {
-        self.held(|held| Arc::clone(&held.client))
+        self.loaded(|loaded| Arc::clone(&loaded.client))
     }
 
-    /// What a connection that is accepted now goes by; `None` without a certificate to show.
+    /// The current TLS configuration for incoming connections; `None` without a certificate.
     #[must_use]
     pub fn server(&self) -> Option<Arc<ServerConfig>> {
-        self.held(|held| held.server.clone())
+        self.loaded(|loaded| loaded.server.clone())
     }
 
-    /// The certificate that this side shows.
+    /// The certificate that this side presents.
     #[must_use]
     pub fn own(&self) -> Option<CertificateDer<'static>> {
-        let own = |held: &Held| CertificateDer::from_pem_slice(&held.read.own.as_ref()?.0).ok();
-        self.held(own)
+        let own =
+            |loaded: &Loaded| CertificateDer::from_pem_slice(&loaded.read.own.as_ref()?.0).ok();
+        self.loaded(own)
     }
 
-    /// When its certificates end; of the CAs in a file the last one counts, since the others are on their
-    /// way out.
+    /// When the certificates expire. Of several CAs only the last to expire is listed, because the
+    /// others are being phased out.
     #[must_use]
     pub fn ends(&self) -> Vec<End> {
-        self.held(|held| held.ends.clone())
+        self.loaded(|loaded| loaded.ends.clone())
     }
 
-    /// Whether the chain that this side shows fails to lead to a CA that it trusts itself.
+    /// Whether this side's own certificate is signed by a CA that it does not trust.
     #[must_use]
     pub fn has_unknown_issuer(&self) -> bool {
-        let error = self.held(|held| {
-            let roots = roots(&held.read.ca, &self.files.ca).ok()?;
-            let chain = certificates(&held.read.own.as_ref()?.0);
+        let error = self.loaded(|loaded| {
+            let roots = roots(&loaded.read.ca, &self.files.ca).ok()?;
+            let chain = certificates(&loaded.read.own.as_ref()?.0);
             let (first, rest) = chain.split_first()?;
             let first = ParsedCertificate::try_from(first).ok()?;
             let algorithms = provider().signature_verification_algorithms.all;
@@ -164,12 +165,12 @@ impl Keyring {
         matches!(why, CertificateError::UnknownIssuer | CertificateError::BadSignature)
     }
 
-    fn held<T>(&self, look: impl FnOnce(&Held) -> T) -> T {
-        look(&self.held.read().unwrap_or_else(PoisonError::into_inner))
+    fn loaded<T>(&self, inspect: impl FnOnce(&Loaded) -> T) -> T {
+        inspect(&self.loaded.read().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-impl Read {
+impl PemFiles {
     fn of(files: &Files) -> Result<Self, String> {
         let certificates = |file| pem::read(file, Content::Certificates).map(String::into_bytes);
         let ca = certificates(&files.ca)?;
@@ -180,12 +181,12 @@ impl Read {
     }
 }
 
-impl Held {
-    fn of(read: Read, files: &Files, role: Role) -> Result<Self, String> {
+impl Loaded {
+    fn of(read: PemFiles, files: &Files, role: Role) -> Result<Self, String> {
         let provider = provider();
         let roots = Arc::new(roots(&read.ca, &files.ca)?);
         let own = match (&read.own, &files.own) {
-            (Some((chain, key)), Some(pair)) => Some(own(chain, key, pair)?),
+            (Some((chain, key)), Some(pair)) => Some(identity(chain, key, pair)?),
             _ => None,
         };
         let named = |error: Error| match &files.own {
@@ -199,14 +200,14 @@ impl Held {
         let server = match (role, own) {
             (Role::Client, _) | (_, None) => None,
             (_, Some(own)) => {
-                Some(Arc::new(server(role, &provider, &roots, own, &files.ca)?.map_err(named)?))
+                Some(Arc::new(server(role, &provider, &roots, own, &files.ca, named)?))
             }
         };
         Ok(Self { read, client: Arc::new(client), server, ends })
     }
 }
 
-fn ends(read: &Read, files: &Files) -> Vec<End> {
+fn ends(read: &PemFiles, files: &Files) -> Vec<End> {
     let of = |pem: &[u8]| {
         let all = CertificateDer::pem_slice_iter(pem).filter_map(Result::ok);
         all.filter_map(|certificate| certificate::end(&certificate)).collect::<Vec<_>>()
@@ -217,15 +218,15 @@ fn ends(read: &Read, files: &Files) -> Vec<End> {
     own.into_iter().chain(ca).map(|(file, at)| End { file: file.clone(), at }).collect()
 }
 
-/// What encrypts. Its one reason to be deprecated is that it knows no key exchange that withstands quantum
-/// computers; those that do need a C++ compiler and cmake.
+/// The cryptography provider. It is deprecated only because it has no post-quantum key exchange;
+/// providers that have one need a C++ compiler and cmake.
 #[must_use]
 #[expect(deprecated, reason = "ring is small and builds with what links Rust")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-type Own = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
+type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
 /// The certificates of a text that [`pem::read`] has checked.
 fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
@@ -242,7 +243,7 @@ fn roots(pem: &[u8], file: &Path) -> Result<RootCertStore, String> {
     Ok(roots)
 }
 
-fn own(chain: &[u8], key: &[u8], pair: &Pair) -> Result<Own, String> {
+fn identity(chain: &[u8], key: &[u8], pair: &Pair) -> Result<Identity, String> {
     let chain_file = pair.certificate.display();
     let key_file = pair.key.display();
     let unsupported = || {
@@ -280,14 +281,14 @@ fn client(
     role: Role,
     provider: &Arc<CryptoProvider>,
     roots: &Arc<RootCertStore>,
-    own: Option<&Own>,
+    own: Option<&Identity>,
 ) -> Result<ClientConfig, Error> {
     let builder = ClientConfig::builder_with_provider(Arc::clone(provider));
     let builder = builder.with_safe_default_protocol_versions()?;
     let builder = if role == Role::Member {
         let roots = Arc::clone(roots);
         let provider = Arc::clone(provider);
-        let members = Arc::new(Members { roots, provider });
+        let members = Arc::new(MemberVerifier { roots, provider });
         builder.dangerous().with_custom_certificate_verifier(members)
     } else {
         builder.with_root_certificates(Arc::clone(roots))
@@ -302,9 +303,10 @@ fn server(
     role: Role,
     provider: &Arc<CryptoProvider>,
     roots: &Arc<RootCertStore>,
-    (chain, key): Own,
+    (chain, key): Identity,
     ca: &Path,
-) -> Result<Result<ServerConfig, Error>, String> {
+    name_files: impl FnOnce(Error) -> String,
+) -> Result<ServerConfig, String> {
     let builder = ServerConfig::builder_with_provider(Arc::clone(provider));
     let builder = builder.with_safe_default_protocol_versions().map_err(|e| e.to_string())?;
     let builder = if role == (Role::Server { clients_prove: false }) {
@@ -316,18 +318,19 @@ fn server(
         let verifier = verifier.map_err(|error| format!("{}: {error}", ca.display()))?;
         builder.with_client_cert_verifier(verifier)
     };
-    Ok(builder.with_single_cert(chain, key))
+    builder.with_single_cert(chain, key).map_err(name_files)
 }
 
-/// Takes every certificate of the CA, whatever host it is met at: members are dialled through proxies, and
-/// at addresses that change.
+/// Accepts any certificate signed by a trusted CA, without checking the host name, because members
+/// are reached through proxies and at changing addresses. rustls calls such a verifier dangerous.
+/// It is safe here because the member's name in the certificate is checked after the handshake.
 #[derive(Debug)]
-struct Members {
+struct MemberVerifier {
     roots: Arc<RootCertStore>,
     provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for Members {
+impl ServerCertVerifier for MemberVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,

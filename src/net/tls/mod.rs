@@ -1,5 +1,5 @@
-//! TLS, as clients and nodes speak it: who dials checks the certificate of whoever answers, and nodes
-//! check each other's.
+//! TLS for clients and nodes. The connecting side verifies the server's certificate, and nodes
+//! verify each other's.
 
 use std::io;
 use std::sync::Arc;
@@ -21,26 +21,26 @@ pub use keyring::{End, Files, Keyring, Pair, Role, provider};
 pub use reason::{plain, speaks_no_tls};
 pub use rustls::pki_types::CertificateDer;
 
-/// How whoever dials protects his connections.
+/// How outgoing connections are protected.
 #[derive(Clone, Debug, Default)]
 pub enum Security {
-    /// Not at all.
+    /// No encryption.
     #[default]
     Clear,
-    /// By TLS.
+    /// TLS.
     Tls {
-        /// Who is trusted.
+        /// The trusted CAs, and this side's certificate.
         keyring: Arc<Keyring>,
-        /// Whether a host that speaks no TLS is spoken to in the clear. Whoever is on the way can bring that
-        /// about, so it is for a cluster that moves to TLS.
+        /// Whether to fall back to an unencrypted connection if the host does not speak TLS. An
+        /// attacker on the path can force this, so use it only while moving a cluster to TLS.
         or_clear: bool,
     },
 }
 
-/// Connects to `host:port` as [`connect`] does, and protects the connection.
+/// Connects to `host:port` like [`connect`], then applies `security`.
 ///
 /// # Errors
-/// As [`connect`], and where the certificate is refused: why, and what helps.
+/// See [`connect`]. If a certificate is rejected, the error says why and how to fix it.
 pub async fn dial(address: &str, turn: usize, security: &Security) -> io::Result<Stream> {
     let tcp = connect(address, turn).await?;
     tcp.set_nodelay(true)?;
@@ -62,7 +62,7 @@ async fn encrypt(tcp: TcpStream, address: &str, keyring: &Keyring) -> io::Result
     Ok(Stream::Tls(Box::new(stream.into())))
 }
 
-/// Whom the certificate of an address must name: its host.
+/// The host part of an address, which the certificate must name.
 fn name_of(address: &str) -> io::Result<ServerName<'static>> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();

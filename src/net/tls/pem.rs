@@ -1,4 +1,4 @@
-//! Reads certificates and keys from files as editors, YAML and secret stores leave them.
+//! Reads certificates and keys, tolerating the changes that editors, YAML and secret stores make.
 //!
 //! rustls skips a section whose first line is not exact, and its errors quote the file. So the
 //! sections are found here and passed on in the strict form. No error quotes a file's content.
@@ -11,7 +11,7 @@ use rustls::pki_types::pem::{PemObject, SectionKind};
 
 use crate::secrets;
 
-/// Far more than the bundle of all public CAs.
+/// The size limit for a file: far more than the bundle of all public CAs.
 const LONGEST_BYTES: u64 = 16 << 20;
 const DASHES: &str = "-----";
 const KEY_LABELS: [&str; 3] = ["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"];
@@ -103,7 +103,8 @@ fn sections(text: &str) -> Result<Vec<Section<'_>>, &'static str> {
 }
 
 impl Section<'_> {
-    /// Its label for rustls; `None` where it holds something else. A certificate is never skipped.
+    /// The section's label for rustls, or `None` if it does not hold `content`. An unsupported
+    /// certificate is an error, and is never skipped.
     fn label_for(&self, content: Content) -> Result<Option<&str>, &'static str> {
         match (content, self.label) {
             (Content::Certificates, "CERTIFICATE" | "X509 CERTIFICATE") => Ok(Some("CERTIFICATE")),
@@ -134,7 +135,7 @@ impl Section<'_> {
         }
     }
 
-    /// What it holds, for a file that lacks what is wanted.
+    /// Describes the section, for the error about a file that lacks the expected content.
     fn instead(&self) -> Option<&'static str> {
         Some(match self.label {
             "ENCRYPTED PRIVATE KEY" => ENCRYPTED,
@@ -154,7 +155,7 @@ impl Section<'_> {
     }
 }
 
-/// What a file without a usable section is, by its first bytes.
+/// Guesses the format of a file without a usable section from its first bytes.
 fn not_pem(bytes: &[u8], content: Content) -> &'static str {
     let is_binary = std::str::from_utf8(bytes).is_err();
     match (bytes.trim_ascii(), content) {

@@ -1,10 +1,10 @@
-//! Why TLS did not come about, in words that lead on.
+//! Explains why a TLS handshake failed, and how to fix it.
 
 use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error};
 
-/// An error of a connection in plain words; one that has nothing to do with TLS as it is.
+/// Explains a TLS error in plain words. Other errors keep their own text.
 #[must_use]
 pub fn plain(error: &io::Error) -> String {
     match inside(error) {
@@ -19,7 +19,7 @@ pub fn speaks_no_tls(error: &io::Error) -> bool {
     matches!(inside(error), Some(Error::InvalidMessage(_)))
 }
 
-/// tokio-rustls hands on what rustls says inside of an `io::Error`.
+/// Extracts the rustls error that tokio-rustls wraps in an `io::Error`.
 fn inside(error: &io::Error) -> Option<&Error> {
     error.get_ref()?.downcast_ref()
 }
@@ -44,7 +44,8 @@ fn refused(why: &CertificateError) -> String {
         E::NotValidYet | E::NotValidYetContext { .. } => {
             "its certificate is not valid yet: are the clocks of both machines right?".to_owned()
         }
-        // A CA that was made anew bears the name of the one before, and only the signature tells.
+        // A recreated CA has the same name as the old one, so the mismatch shows as a bad
+        // signature.
         E::UnknownIssuer | E::BadSignature => {
             "its certificate is not signed by a CA that is trusted here: name the cluster's ca.pem (--ca, QUORATE_CA, \
              tls.ca)"
@@ -63,7 +64,8 @@ fn refused(why: &CertificateError) -> String {
     }
 }
 
-/// What the other side said of this one's certificate. With TLS 1.3 it comes after the handshake.
+/// Explains the other side's alert about our certificate. With TLS 1.3 it arrives after the
+/// handshake.
 fn alerted(alert: AlertDescription) -> String {
     match alert {
         AlertDescription::CertificateRequired | AlertDescription::HandshakeFailure => {

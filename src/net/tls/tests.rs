@@ -1,4 +1,4 @@
-//! Two ends of a connection, with certificates that are made here.
+//! Tests of both ends of a TLS connection, with generated certificates.
 
 use std::path::Path;
 
@@ -44,7 +44,7 @@ fn keyring(ca: &Path, own: Option<&Pair>, role: Role) -> Arc<Keyring> {
     Arc::new(Keyring::open(files, role).expect("files that fit"))
 }
 
-/// Dials a server and sends a byte there and back; what went wrong, as it is told.
+/// Connects to a server and echoes one byte. On failure, returns the message that a user would see.
 async fn echoed(server: &Arc<Keyring>, client: &Arc<Keyring>) -> Result<Stream, String> {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("its address").to_string();
@@ -69,7 +69,7 @@ async fn echoed(server: &Arc<Keyring>, client: &Arc<Keyring>) -> Result<Stream, 
 }
 
 #[tokio::test]
-async fn what_is_refused_is_refused_with_the_reason_and_a_command() {
+async fn a_rejected_certificate_is_explained_with_a_fix() {
     let dir = tempfile::tempdir().expect("a directory");
     let ours = dir.path().join("ca.pem");
     let theirs = dir.path().join("other.pem");
