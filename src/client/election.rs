@@ -49,7 +49,8 @@ impl Client {
 }
 
 impl Election {
-    /// How long the others wait for a leader that died. Default: 10 s, [`LEASE_TTL`](crate::LEASE_TTL).
+    /// Sets how long the other candidates wait for a dead leader. Default: 10 s,
+    /// [`LEASE_TTL`](crate::LEASE_TTL).
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.line.ttl = ttl;
         self

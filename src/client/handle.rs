@@ -263,7 +263,7 @@ impl Client {
     /// # async fn example(client: &quorate_client::Client) -> Result<(), quorate_client::Error> {
     /// let mut added = client.increment("orders", 1).await.map(drop);
     /// while let Err(error @ quorate_client::Error::Unknown { .. }) = added {
-    ///     added = client.resolve(&error).await.map(drop); // adds 1 in total, however often it runs
+    ///     added = client.resolve(&error).await.map(drop); // never increments twice
     /// }
     /// # added
     /// # }

@@ -200,8 +200,9 @@ impl Line {
         self.client.read_whole_range(Range::of(KeyRange::prefix(self.prefix.clone()))).await
     }
 
-    /// Older nodes accepted places without a lease. The owner may be alive and hold the lock, so the
-    /// place goes back on the lease that its key names, and is removed only if there is no such lease.
+    /// Repairs a key without a lease, which older nodes accepted. Its owner may still hold the
+    /// lock, so the key is attached to the lease in its name, and deleted only if that lease is
+    /// gone.
     async fn repair(&self, place: &KeyValue) -> Result<(), Error> {
         let unchanged = Txn::new().if_mod_revision(place.key.clone(), place.mod_revision);
         let digits = String::from_utf8_lossy(&place.key[self.prefix.len()..]);

@@ -97,7 +97,8 @@ impl Lock {
         self
     }
 
-    /// How long the others wait for a holder that died. Default: 10 s, [`LEASE_TTL`](crate::LEASE_TTL).
+    /// Sets how long other clients wait for a dead holder. Default: 10 s,
+    /// [`LEASE_TTL`](crate::LEASE_TTL).
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.line.ttl = ttl;
         self

@@ -40,12 +40,13 @@ pub struct Present {
 }
 
 impl Client {
-    /// Reads the keys of a watch at one revision, and watches them from the next one. It works however
-    /// short the nodes' history is. Previous entries that are too long to send are left out.
+    /// Reads the keys of a watch at one revision, and watches them from the next. This works
+    /// however short the nodes' history is. Previous entries that are too long to send are left
+    /// out.
     ///
     /// # Errors
     /// See [`Client::watch`]; `bad_request` for a watch with `from_revision` or `filters`;
-    /// [`Error::Compacted`] if these keys keep changing faster than this client receives the changes.
+    /// [`Error::Compacted`] if the keys keep changing faster than this client receives the changes.
     pub async fn list_and_watch(&self, watch: Watch) -> Result<Present, Error> {
         if watch.from_revision != 0 || !watch.filters.is_empty() {
             let text =

@@ -292,7 +292,8 @@ impl Scan {
         self.entries.try_collect().await
     }
 
-    /// The revision of the first page; 0 before it is read. A watch from the next one misses no change.
+    /// The revision of the first page, or 0 before it is read. A watch from the next revision
+    /// misses no change.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.at.revision.load(Ordering::Relaxed)

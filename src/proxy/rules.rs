@@ -87,7 +87,7 @@ impl Rules {
         Self { cut: true, ..Self::default() }
     }
 
-    /// One direction of the unreliable network in MIT's 6.5840 labs: each frame is delayed
+    /// One direction of the unreliable network in MIT's 6.824 labs: each frame is delayed
     /// independently by up to 26 ms, and one in ten is lost.
     #[must_use]
     pub fn unreliable() -> Self {
@@ -99,7 +99,7 @@ impl Rules {
         }
     }
 
-    /// The "long reordering" of MIT's 6.5840 labs: two replies in three are delayed by 0.2 to 2.2
+    /// The "long reordering" of MIT's 6.824 labs: two replies in three are delayed by 0.2 to 2.2
     /// s, 0.7 s on average. Requests get no extra delay. If they did, every election would outlast
     /// the election timeout, and Raft would not guarantee progress (Raft §5.6).
     #[must_use]

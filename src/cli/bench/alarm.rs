@@ -1,5 +1,5 @@
-//! An alarm for the open loop. The runtime's own timer goes in steps of a millisecond and is late by
-//! up to one, which would be measured as the cluster's.
+//! A precise timer for the open loop. The runtime's own timer fires up to a millisecond late, which
+//! would be counted as the cluster's latency.
 
 use std::io;
 use std::time::Duration;
@@ -9,7 +9,7 @@ pub(super) use kernel::Alarm;
 #[cfg(not(target_os = "linux"))]
 pub(super) use runtime::Alarm;
 
-/// An alarm of the kernel's: some ten microseconds late.
+/// An alarm based on timerfd, which is only tens of microseconds late.
 #[cfg(target_os = "linux")]
 mod kernel {
     use std::os::fd::OwnedFd;
@@ -22,26 +22,26 @@ mod kernel {
 
     use super::{Duration, io};
 
-    /// One alarm.
+    /// A one-shot timer.
     pub(in super::super) struct Alarm(AsyncFd<OwnedFd>);
 
     impl Alarm {
         /// # Errors
-        /// The kernel's.
+        /// If the kernel cannot create the timer.
         pub(in super::super) fn new() -> io::Result<Self> {
             let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
             let timer = timerfd_create(TimerfdClockId::Monotonic, flags)?;
             #[expect(
                 deprecated,
-                reason = "its heir is unsafe, as `AsFd` may lie; OwnedFd's does not"
+                reason = "its replacement is unsafe, as `AsFd` may lie; OwnedFd's does not"
             )]
             let registered = AsyncFd::new(timer)?;
             Ok(Self(registered))
         }
 
-        /// Sets it; what it was set to before is forgotten.
+        /// Sets the alarm, replacing any earlier time.
         pub(in super::super) fn set(&mut self, after: Duration) -> io::Result<()> {
-            // Zero would mean never.
+            // A zero duration would disarm the timer.
             let value = Timespec::try_from(after.max(Duration::from_nanos(1)));
             let it_value = value.map_err(io::Error::other)?;
             let it_interval = Timespec { tv_sec: 0, tv_nsec: 0 };
@@ -50,7 +50,7 @@ mod kernel {
             Ok(())
         }
 
-        /// Waits until it rings. May be dropped, and it rings still.
+        /// Waits until the alarm fires. Dropping the future leaves the alarm set.
         pub(in super::super) async fn rung(&mut self) -> io::Result<()> {
             loop {
                 let mut guard = self.0.readable().await?;
@@ -58,7 +58,7 @@ mod kernel {
                 let read = guard.try_io(|fd| Ok(rustix::io::read(fd, &mut count)?));
                 match read {
                     Ok(read) => return read.map(drop),
-                    // It was set again since.
+                    // The alarm was reset after it became readable.
                     Err(_) => continue,
                 }
             }
@@ -66,7 +66,7 @@ mod kernel {
     }
 }
 
-/// The runtime's timer, where the kernel has no such alarm.
+/// A fallback to the runtime's timer, for systems without timerfd.
 #[cfg(not(target_os = "linux"))]
 mod runtime {
     use super::{Duration, io};

@@ -1,4 +1,4 @@
-//! `--compare`: this run beside an earlier one of the same kind.
+//! `--compare`: compares this run with an earlier one that had the same settings.
 
 use std::path::Path;
 
@@ -8,8 +8,7 @@ use super::settings::Settings;
 use crate::cli::args::word;
 use crate::cli::output::{Failed, exit};
 
-/// What must be equal for two runs to be of one kind: where it is in the JSON, and its name. How long
-/// they ran may differ.
+/// The settings that must be equal in both runs, as JSON pointer and name. The duration may differ.
 const SHAPE: [(&str, &str); 11] = [
     ("/operation", "operation"),
     ("/clients", "clients"),
@@ -24,7 +23,7 @@ const SHAPE: [(&str, &str); 11] = [
     ("/settings/arrivals", "arrivals"),
 ];
 
-/// What is compared: where it is in the JSON, its name there, and its name for people.
+/// The compared figures, as JSON pointer, JSON key and display name.
 const FIGURES: [(&str, &str, &str); 7] = [
     ("/per_second", "per_second", "per second"),
     ("/latency_ms/mean", "mean_ms", "mean, ms"),
@@ -35,15 +34,15 @@ const FIGURES: [(&str, &str, &str); 7] = [
     ("/latency_ms/max", "max_ms", "max, ms"),
 ];
 
-/// What an earlier run printed.
+/// The JSON output of an earlier run.
 #[derive(Debug)]
 pub(super) struct Earlier(Value);
 
 impl Earlier {
-    /// Reads it before anything is measured.
+    /// Reads and validates the file, before the benchmark starts.
     ///
     /// # Errors
-    /// Where it cannot be read, is no such output, or is of another kind of run.
+    /// If the file is unreadable, is not benchmark output, or has different settings.
     pub(super) fn read(path: &Path, settings: &Settings) -> Result<Self, Failed> {
         let name = path.display().to_string();
         let text = std::fs::read_to_string(path).map_err(|error| Failed::file(&name, &error))?;
@@ -83,7 +82,7 @@ fn shape(settings: &Settings) -> Value {
     })
 }
 
-/// What differs. What the earlier run does not tell, as those of older builds, is taken as equal.
+/// Lists the settings that differ. Settings missing from an older version's output count as equal.
 fn differences(old: &Value, new: &Value) -> Vec<String> {
     let differs = |(place, name): &(&str, &str)| {
         let old = old.pointer(place)?;
@@ -111,7 +110,7 @@ struct Figure {
 }
 
 impl Figure {
-    /// New by old; `None` where there was nothing.
+    /// The new value divided by the old, or `None` if the old value is zero.
     fn ratio(&self) -> Option<f64> {
         (self.old > 0.0).then(|| self.new / self.old)
     }
@@ -168,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_builds_output_is_compared_by_what_it_tells() {
+    fn settings_missing_from_older_output_are_ignored() {
         let mut old = of("put");
         old["settings"] = Value::Null;
         assert_eq!(differences(&old, &of("put --keys 7")), [""; 0]);

@@ -1,4 +1,4 @@
-//! Which key comes next, and its bytes.
+//! Generates the benchmark's keys.
 
 use bytes::{Bytes, BytesMut};
 use rand::rngs::SmallRng;
@@ -10,10 +10,10 @@ use crate::cli::args::Distribution;
 
 /// The exponent of the zipf distribution, as in YCSB.
 const EXPONENT: f64 = 0.99;
-/// The bytes of keys that are allocated at a time.
+/// The size of each allocation for keys.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// A sequence of keys. Two of the same settings are equal.
+/// A sequence of keys, determined by the settings and the seed.
 #[derive(Debug)]
 pub(super) struct Keys {
     count: u64,
@@ -39,7 +39,7 @@ impl Keys {
             Distribution::Zipf => {
                 #[expect(clippy::cast_precision_loss, reason = "at most 10^9")]
                 let count = settings.keys as f64;
-                // It refuses counts below 1 only, and the settings do so before.
+                // This fails only for a count below 1, which the settings have already rejected.
                 Zipf::new(count, EXPONENT).map_or(Choice::Uniform, Choice::Zipf)
             }
         };
@@ -74,7 +74,7 @@ impl Keys {
         }
     }
 
-    /// The bytes of a key, all of one length. Many share an allocation.
+    /// Formats a key at the configured length. Many keys share one allocation.
     pub(super) fn bytes(&mut self, mut number: u64) -> Bytes {
         let length = self.length;
         if self.chunk.capacity() < length {

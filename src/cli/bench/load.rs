@@ -1,12 +1,12 @@
-//! The load: one loop that gives the requests of all clients to their connections and takes all
-//! their outcomes from one queue.
+//! The load generator: one loop that submits all clients' requests and reads their outcomes from
+//! one queue.
 //!
-//! Closed: each answer lets its client's next request go, so that a fixed number is under way. Open:
-//! requests are due by a schedule; one that is due and finds no room waits, and its time counts all
-//! the same.
+//! In a closed loop, each reply triggers its client's next request, so a fixed number is in flight.
+//! In an open loop, requests follow a schedule. A request that is due waits if too many are in
+//! flight, and the wait counts towards its latency.
 //!
-//! It takes no more than a look at the clock for a batch of outcomes, and a place in a table for a
-//! request: at some 100,000 requests a second the generator is what costs most.
+//! The loop reads the clock once per batch of outcomes and uses one table slot per request, because
+//! at about 100,000 requests a second the generator is the largest cost.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -15,18 +15,18 @@ use indicatif::ProgressBar;
 use quorate_client::{Client, Outcomes, Tagged};
 
 use super::alarm::Alarm;
-use super::record::{Record, Span};
+use super::record::{Measurements, Span};
 use super::schedule::Schedule;
 use super::settings::Settings;
 use super::workload::{Asked, Workload};
 use crate::cli::output::Failed;
 
-/// An alarm sooner than this, in nanoseconds, costs more than it tells.
+/// The shortest alarm, in nanoseconds. More precision is not worth the cost.
 const TICK: u64 = 50_000;
-/// Outcomes that are taken at once.
+/// The most outcomes taken at once.
 const BATCH: usize = 4_096;
 
-/// A request that is under way.
+/// A request in flight.
 #[derive(Clone, Copy, Debug, Default)]
 struct Request {
     due: u64,
@@ -34,20 +34,20 @@ struct Request {
     asked: Asked,
 }
 
-/// Who may send, what is under way, what was measured. Times are nanoseconds since `origin`.
+/// The state of the load generator. Times are nanoseconds since `origin`.
 pub(super) struct Load<'a> {
     clients: &'a [Client],
     workload: Workload,
     outcomes: Outcomes,
     requests: Vec<Request>,
-    /// Places in `requests` that are free.
+    /// The free slots of `requests`.
     free: Vec<usize>,
-    /// How many more each client may send.
+    /// How many more requests each client may send.
     room: Vec<usize>,
     /// The client whose turn it is in an open loop.
     turn: usize,
     origin: Instant,
-    record: Record,
+    record: Measurements,
 }
 
 impl<'a> Load<'a> {
@@ -68,15 +68,15 @@ impl<'a> Load<'a> {
             room: (0..clients.len()).map(|number| settings.share(number)).collect(),
             turn: 0,
             origin,
-            record: Record::new(span),
+            record: Measurements::new(span),
         }
     }
 
-    /// Runs until the time is up and what is under way has ended.
+    /// Runs until the time is up and all requests in flight have ended.
     ///
     /// # Errors
-    /// Where the system gives no timer.
-    pub(super) async fn run(mut self, schedule: Option<Schedule>) -> io::Result<Record> {
+    /// If the timer cannot be created.
+    pub(super) async fn run(mut self, schedule: Option<Schedule>) -> io::Result<Measurements> {
         match schedule {
             None => self.closed().await,
             Some(schedule) => self.open(schedule).await?,
@@ -92,7 +92,7 @@ impl<'a> Load<'a> {
             }
         }
         let mut taken = Vec::with_capacity(BATCH);
-        while self.under_way() > 0 {
+        while self.in_flight() > 0 {
             self.outcomes.take(&mut taken, BATCH).await;
             let now = self.now();
             for outcome in taken.drain(..) {
@@ -112,7 +112,7 @@ impl<'a> Load<'a> {
         let until = self.record.span.until;
         loop {
             let now = self.now();
-            // What is late when the time is up is told, and not sent any more.
+            // Requests still unsent when the time is up are counted, but not sent.
             while now < until && schedule.next() <= now && !self.free.is_empty() {
                 let due = schedule.next();
                 self.send_in_turn(due);
@@ -120,10 +120,10 @@ impl<'a> Load<'a> {
                 schedule.advance();
             }
             self.note_the_end(now);
-            if now >= until && self.under_way() == 0 {
+            if now >= until && self.in_flight() == 0 {
                 break;
             }
-            // Without room the next one waits for an answer, not for its time.
+            // Without a free slot, the next request waits for a reply rather than for the alarm.
             let next = schedule.next().max(now + TICK).min(until);
             let wakes = now < until && !self.free.is_empty();
             if wakes && set_to != Some(schedule.next()) {
@@ -150,18 +150,19 @@ impl<'a> Load<'a> {
         nanos(self.origin.elapsed())
     }
 
-    fn under_way(&self) -> usize {
+    fn in_flight(&self) -> usize {
         self.requests.len() - self.free.len()
     }
 
-    /// What was under way when the time was up.
+    /// Records how many requests were in flight when the time ran out.
     fn note_the_end(&mut self, now: u64) {
         if now >= self.record.span.until && self.record.unanswered.is_none() {
-            self.record.unanswered = Some(self.under_way() as u64);
+            self.record.unanswered = Some(self.in_flight() as u64);
         }
     }
 
-    /// Sends from the next client that has room. There is one: room is shared out in full.
+    /// Sends from the next client that has room. One must exist, because every slot belongs to a
+    /// client.
     fn send_in_turn(&mut self, due: u64) {
         while self.room.get(self.turn).is_none_or(|room| *room == 0) {
             self.turn = (self.turn + 1) % self.clients.len();
@@ -178,7 +179,7 @@ impl<'a> Load<'a> {
         self.clients[client].submit_to(&self.outcomes, place as u64, op, None);
     }
 
-    /// Counts an outcome; whose it was.
+    /// Records an outcome, and returns the index of its client.
     fn ended(&mut self, (tag, result): Tagged, now: u64) -> usize {
         let place = usize::try_from(tag).expect("tags are places in memory");
         let Request { due, client, asked } = self.requests[place];
@@ -193,7 +194,7 @@ impl<'a> Load<'a> {
 /// Writes every key once.
 ///
 /// # Errors
-/// The first write's that failed.
+/// The error of the first failed write.
 pub(super) async fn fill(
     settings: &Settings,
     clients: &[Client],
@@ -202,19 +203,19 @@ pub(super) async fn fill(
 ) -> Result<(), Failed> {
     let mut outcomes = Outcomes::new();
     let mut taken = Vec::new();
-    let mut under_way = 0;
+    let mut in_flight = 0;
     let mut keys = (0..settings.keys).zip(clients.iter().cycle());
     loop {
-        while under_way < settings.outstanding
+        while in_flight < settings.outstanding
             && let Some((key, client)) = keys.next()
         {
             client.submit_to(&outcomes, key, workload.put(key), None);
-            under_way += 1;
+            in_flight += 1;
         }
-        if under_way == 0 {
+        if in_flight == 0 {
             return Ok(());
         }
-        under_way -= outcomes.take(&mut taken, BATCH).await;
+        in_flight -= outcomes.take(&mut taken, BATCH).await;
         bar.inc(taken.len() as u64);
         for (key, result) in taken.drain(..) {
             workload.filled(key, &result?);

@@ -1,6 +1,5 @@
-//! What this machine itself takes for what requests wait for: a sync of the disk, and the waking of a
-//! thread that sleeps. Figures of two machines, or of a quiet and a busy hour, cannot be compared
-//! without them.
+//! Measures how long this machine takes to sync its disk and to wake a sleeping thread. Requests
+//! wait for both, so these times are needed to compare runs on different or busy machines.
 
 use std::path::Path;
 use std::thread;
@@ -11,24 +10,24 @@ use serde_json::{Value, json};
 use crate::cli::fsync::Times;
 use crate::store::sync_time::{Space, is_in_memory};
 
-/// So often is each measured, and no longer than `WITHIN`.
+/// The number of samples per measurement. Sampling of syncs also stops after `WITHIN`.
 const TIMES: u32 = 200;
 const WITHIN: Duration = Duration::from_millis(500);
 
-/// What the machine takes.
+/// The machine's baseline timings.
 #[derive(Debug)]
 pub(super) struct Machine {
     directory: String,
     in_memory: bool,
-    /// Or why it could not be measured.
+    /// The sync times, or why they could not be measured.
     syncs: Result<Times, String>,
-    /// The median, in microseconds.
+    /// The median time to wake a thread, in microseconds.
     wake_micros: f64,
     cores: usize,
 }
 
 impl Machine {
-    /// Measures it; to be done while the machine is otherwise idle.
+    /// Measures the machine. Call this while it is otherwise idle.
     pub(super) fn measure(directory: Option<&Path>) -> Self {
         let temporary = std::env::temp_dir();
         let directory = directory.unwrap_or(&temporary);
@@ -54,11 +53,11 @@ impl Machine {
     pub(super) fn line(&self) -> String {
         let Self { directory, cores, wake_micros, .. } = self;
         let syncs = match &self.syncs {
-            Err(why) => format!("of a sync nothing is known: {directory}: {why}"),
+            Err(why) => format!("nothing is known about syncs: {directory}: {why}"),
             Ok(times) => {
                 let p50 = times.millis(0.5);
                 let p99 = times.millis(0.99);
-                let memory = if self.in_memory { ", which is memory and no disk" } else { "" };
+                let memory = if self.in_memory { ", which is memory, not a disk" } else { "" };
                 format!("sync of 4 KiB p50 {p50:.3} ms, p99 {p99:.2} ms in {directory}{memory}")
             }
         };
@@ -66,7 +65,7 @@ impl Machine {
     }
 }
 
-/// How long it takes from the call that wakes a sleeping thread until that runs.
+/// Samples the time from waking a sleeping thread until the thread runs.
 fn wakes() -> Vec<Duration> {
     let (sender, receiver) = std::sync::mpsc::sync_channel::<Instant>(1);
     let sleeper = thread::spawn(move || {
@@ -74,7 +73,7 @@ fn wakes() -> Vec<Duration> {
         times.collect::<Vec<_>>()
     });
     for _ in 0..TIMES {
-        // It is asleep again by then.
+        // Give the thread time to fall asleep again.
         thread::sleep(Duration::from_millis(1));
         if sender.send(Instant::now()).is_err() {
             break;

@@ -1,9 +1,9 @@
 //! `bench`: how many requests a second a cluster answers, and how long each of them takes.
 //!
-//! The load is closed or open (`load`), of keys and operations as asked (`workload`, `keys`,
-//! `schedule`). What is measured (`record`) is printed (`report`) beside what the machine itself
-//! takes (`machine`) and what the nodes and this process used (`servers`). `docs/measuring.md` says
-//! how to read it. It leaves out other load than on single keys, and generators on several machines.
+//! `load` runs a closed or open loop of the requests defined by `workload`, `keys` and `schedule`.
+//! `record` collects the measurements. `report` prints them with the machine's baseline (`machine`)
+//! and the nodes' resource use (`servers`). `docs/measuring.md` explains the output. Range
+//! operations and load from several machines are not supported.
 
 mod alarm;
 mod compare;
@@ -31,23 +31,23 @@ use crate::process::cpu_seconds;
 use compare::Earlier;
 use load::Load;
 use machine::Machine;
-use record::Record;
+use record::Measurements;
 use report::{Generator, Report};
 use schedule::Schedule;
 use servers::{Readings, Servers};
 use settings::Settings;
 use workload::Workload;
 
-/// The choice of keys and of times is the same in each run.
+/// A fixed seed, so that every run uses the same keys and arrival times.
 const SEED: u64 = 7;
-/// The bar moves so often.
+/// How often the progress bar is updated.
 const BAR_STEP: Duration = Duration::from_millis(200);
 
-/// `bench`
+/// Runs `quorate bench`.
 ///
 /// # Errors
-/// When the arguments cannot be, the file to compare with is of another kind of run, no client can
-/// connect, or no request succeeds.
+/// If the arguments are invalid, the run to compare with had other settings, no client can connect,
+/// or no request succeeds.
 pub async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Failed> {
     if args.what == BenchWhat::Watch {
         return watch::bench(common, args).await;
@@ -62,15 +62,15 @@ pub async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Failed> {
         load::fill(&settings, &clients, &mut workload, &bar).await?;
         bar.finish_and_clear();
     }
-    let (record, meanwhile) = measure(common, &settings, &clients, workload).await?;
+    let (record, usage) = measure(common, &settings, &clients, workload).await?;
     for client in clients {
         // A session that is not closed expires.
         let _ = client.close().await;
     }
     let answered = record.each_second.iter().sum();
-    let servers = Servers::between(&meanwhile.before, &meanwhile.after, answered);
+    let servers = Servers::between(&usage.before, &usage.after, answered);
     let generator = Generator {
-        cpu_seconds: meanwhile.own_cpu_seconds,
+        cpu_seconds: usage.own_cpu_seconds,
         seconds: settings.time.as_secs_f64(),
         requests: answered,
     };
@@ -78,12 +78,12 @@ pub async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Failed> {
         .print(common, earlier.as_ref())
 }
 
-/// Connects every client, and looks whether the cluster takes such keys and values.
+/// Connects all clients, and checks the key and value sizes against the cluster's limits.
 async fn connect(common: &Common, settings: &Settings) -> Result<Vec<Client>, Failed> {
     let mut clients = Vec::new();
     for number in 0..settings.clients {
         let window = settings.share(number) as u64;
-        // While keys are filled in, one client may have all of it to send.
+        // During the prefill, all outstanding requests may belong to one client.
         let queue = settings.outstanding.max(1_024);
         clients.push(builder(common)?.window(window).queue(queue).connect().await?);
     }
@@ -93,8 +93,8 @@ async fn connect(common: &Common, settings: &Settings) -> Result<Vec<Client>, Fa
     Ok(clients)
 }
 
-/// What was used while the measured part ran.
-struct Meanwhile {
+/// Resource use during the measured interval.
+struct Usage {
     before: Readings,
     after: Readings,
     own_cpu_seconds: f64,
@@ -105,7 +105,7 @@ async fn measure(
     settings: &Settings,
     clients: &[Client],
     workload: Workload,
-) -> Result<(Record, Meanwhile), Failed> {
+) -> Result<(Measurements, Usage), Failed> {
     let members = match clients.first() {
         Some(client) => client.members().await.unwrap_or_default(),
         None => Vec::new(),
@@ -114,18 +114,18 @@ async fn measure(
     let schedule = Schedule::of(settings, SEED);
     let load = Load::new(settings, clients, workload, origin).run(schedule);
     let bar = bar(common, (settings.warm_up + settings.time).as_secs(), "");
-    let (record, meanwhile) = tokio::join!(load, observe(settings, &members, origin, &bar));
+    let (record, usage) = tokio::join!(load, observe(settings, &members, origin, &bar));
     bar.finish_and_clear();
-    Ok((record.map_err(|error| Failed::file("the timer", &error))?, meanwhile))
+    Ok((record.map_err(|error| Failed::file("the timer", &error))?, usage))
 }
 
-/// Shows how far it is, and reads what the nodes and this process use in the measured part.
+/// Shows progress, and samples the resource use of the nodes and of this process.
 async fn observe(
     settings: &Settings,
     members: &[MemberInfo],
     origin: Instant,
     bar: &ProgressBar,
-) -> Meanwhile {
+) -> Usage {
     bar.set_message(format!("{}, warming up", word(settings.what)));
     wait(origin, settings.warm_up, bar).await;
     let before = Readings::take(members).await;
@@ -133,7 +133,7 @@ async fn observe(
     bar.set_message(format!("{}, measuring", word(settings.what)));
     wait(origin, settings.warm_up + settings.time, bar).await;
     let own_cpu_seconds = cpu_seconds() - own;
-    Meanwhile { before, after: Readings::take(members).await, own_cpu_seconds }
+    Usage { before, after: Readings::take(members).await, own_cpu_seconds }
 }
 
 async fn wait(origin: Instant, until: Duration, bar: &ProgressBar) {
@@ -147,7 +147,7 @@ async fn wait(origin: Instant, until: Duration, bar: &ProgressBar) {
     }
 }
 
-/// A bar on stderr; hidden where nobody watches.
+/// A progress bar on stderr, hidden for quiet or JSON output.
 fn bar(common: &Common, length: u64, message: &'static str) -> ProgressBar {
     let bar = ProgressBar::new(length).with_message(message);
     if let Ok(style) = ProgressStyle::with_template("{msg:>20} {bar:30} {pos} of {len}") {

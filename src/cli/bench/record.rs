@@ -1,4 +1,4 @@
-//! What was measured: times, counts, the rate over time.
+//! The measurements of a run: latencies, counts, and the rate over time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,19 +7,19 @@ use hdrhistogram::Histogram;
 use quorate_client::Error;
 use serde_json::{Value, json};
 
-/// The longest time that is told apart: an hour, in nanoseconds.
+/// The histograms' upper bound: one hour, in nanoseconds.
 const LONGEST: u64 = 3_600_000_000_000;
 
-/// What became of a request.
+/// The outcome of a request.
 #[derive(Debug)]
 pub(super) enum Ended {
-    /// As asked.
+    /// The request succeeded.
     Done,
-    /// A read, of a key that is not there.
+    /// A read found no key.
     NotFound,
-    /// A conditional write whose condition did not hold: an answer like others, and nothing written.
+    /// A conditional write's condition was false. It counts as answered, although it wrote nothing.
     Conflict,
-    /// It failed, or its outcome is unknown.
+    /// The request failed, or its outcome is unknown.
     Failed(Error),
 }
 
@@ -36,9 +36,9 @@ impl Span {
     }
 }
 
-/// What became of the requests that were due in the span. Times are in nanoseconds.
+/// The results of the requests that were due in the span. Times are in nanoseconds.
 #[derive(Debug)]
-pub(super) struct Record {
+pub(super) struct Measurements {
     pub(super) span: Span,
     /// How long reads took, from when they were due.
     pub(super) reads: Histogram<u64>,
@@ -48,16 +48,16 @@ pub(super) struct Record {
     pub(super) lateness: Histogram<u64>,
     pub(super) not_found: u64,
     pub(super) conflicts: u64,
-    /// By the word for it.
+    /// The number of failures, by error code.
     pub(super) failures: BTreeMap<&'static str, u64>,
     pub(super) last_error: Option<String>,
-    /// Due in the span, and not sent by its end.
+    /// Requests that were due in the span but not sent before it ended.
     pub(super) unsent: u64,
-    /// Under way when the time was up; they are waited for and counted.
+    /// Requests in flight when the time ran out. They are awaited and counted.
     pub(super) unanswered: Option<u64>,
-    /// How many were answered in each second of the span.
+    /// How many requests were answered in each second of the span.
     pub(super) each_second: Vec<u64>,
-    /// When the last one was answered, or when the span ended.
+    /// The time of the last reply or the end of the span, whichever is later.
     pub(super) ended: u64,
 }
 
@@ -66,7 +66,7 @@ pub(super) fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, LONGEST, 3).expect("1 and an hour are bounds, 3 is a precision")
 }
 
-impl Record {
+impl Measurements {
     pub(super) fn new(span: Span) -> Self {
         let seconds = span.until.saturating_sub(span.from).div_ceil(1_000_000_000);
         Self {
@@ -124,17 +124,17 @@ impl Record {
         self.last_error = Some(error.to_string());
     }
 
-    /// How many were answered, conflicts included.
+    /// How many requests were answered, including conflicts.
     pub(super) fn completed(&self) -> u64 {
         self.reads.len() + self.writes.len()
     }
 
-    /// How many failed, or are unknown.
+    /// How many requests failed or have an unknown outcome.
     pub(super) fn failed_in_all(&self) -> u64 {
         self.failures.values().sum()
     }
 
-    /// From the span's begin until the last answer to what was due in it.
+    /// The time from the start of the span until the last of its requests was answered.
     pub(super) fn took(&self) -> Duration {
         Duration::from_nanos(self.ended.saturating_sub(self.span.from))
     }
@@ -150,13 +150,13 @@ impl Record {
         all
     }
 
-    /// The second of the span in which the fewest were answered, from 1, and how many.
+    /// The second with the fewest replies, counted from 1, and its number of replies.
     pub(super) fn worst_second(&self) -> Option<(usize, u64)> {
         (1..).zip(self.each_second.iter().copied()).min_by_key(|(_, count)| *count)
     }
 }
 
-/// The percentiles that are told, by their names in JSON and for people.
+/// The reported percentiles, as JSON key, display name and quantile.
 pub(super) const PERCENTILES: [(&str, &str, f64); 5] = [
     ("p50", "p50", 0.5),
     ("p90", "p90", 0.9),
@@ -171,7 +171,7 @@ pub(super) fn float(number: u64) -> f64 {
     number as f64
 }
 
-/// Times in milliseconds, by the names of `PERCENTILES`, `min` and `mean`.
+/// Latencies in milliseconds, keyed by `min`, `mean` and the names in `PERCENTILES`.
 pub(super) fn latency_json(times: &Histogram<u64>) -> Value {
     let mut all = json!({"min": float(times.min()) / 1e6, "mean": times.mean() / 1e6});
     for (name, _, quantile) in PERCENTILES {
@@ -186,8 +186,8 @@ mod tests {
 
     const SECOND: u64 = 1_000_000_000;
 
-    fn record() -> Record {
-        Record::new(Span { from: SECOND, until: 3 * SECOND })
+    fn record() -> Measurements {
+        Measurements::new(Span { from: SECOND, until: 3 * SECOND })
     }
 
     #[test]
@@ -203,7 +203,7 @@ mod tests {
         record.ended(SECOND, SECOND, false, &Ended::Failed(error));
         assert_eq!((record.completed(), record.failed_in_all()), (3, 1));
         assert_eq!((record.not_found, record.conflicts), (1, 1));
-        // The late answer is in no second, but its time counts, and the measurement took so long.
+        // The late reply is outside the per-second counts, but adds to latency and duration.
         assert_eq!((record.each_second.as_slice(), record.took().as_secs()), (&[1, 1][..], 4));
         assert!(record.writes.max() >= 3 * SECOND);
         assert_eq!(record.failures, BTreeMap::from([("unreachable", 1)]));
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn times_beyond_an_hour_count_as_the_longest() {
-        let mut record = Record::new(Span { from: 0, until: SECOND });
+        let mut record = Measurements::new(Span { from: 0, until: SECOND });
         record.ended(1, u64::MAX, false, &Ended::Done);
         assert!(record.writes.max() >= LONGEST);
     }

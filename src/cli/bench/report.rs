@@ -1,25 +1,25 @@
-//! What is printed.
+//! Prints a benchmark's results as text or JSON.
 
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
 use super::compare::Earlier;
 use super::machine::Machine;
-use super::record::{PERCENTILES, Record, float, latency_json};
+use super::record::{Measurements, PERCENTILES, float, latency_json};
 use super::servers::Servers;
 use super::settings::Settings;
 use super::sparkline::sparkline;
 use crate::cli::args::{BenchWhat, Common, word};
 use crate::cli::output::{Failed, exit, print_line};
 
-/// A generator that uses more of its one core than this is what was measured.
+/// Above this share of one core, the generator is the bottleneck rather than the cluster.
 const BUSY_PERCENT: f64 = 90.0;
 
-/// What this process used in the measured part.
+/// This process's CPU use during the measured interval.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Generator {
     pub(super) cpu_seconds: f64,
-    /// How long that part was.
+    /// The length of the interval.
     pub(super) seconds: f64,
     /// How many requests were answered meanwhile.
     pub(super) requests: u64,
@@ -39,17 +39,17 @@ impl Generator {
 #[derive(Debug)]
 pub(super) struct Report<'a> {
     pub(super) settings: &'a Settings,
-    pub(super) record: Record,
+    pub(super) record: Measurements,
     pub(super) machine: Machine,
     pub(super) servers: Servers,
     pub(super) generator: Generator,
 }
 
 impl Report<'_> {
-    /// Prints it.
+    /// Prints the report.
     ///
     /// # Errors
-    /// Where no request succeeded: 69.
+    /// If no request succeeded, with exit status 69.
     pub(super) fn print(&self, common: &Common, earlier: Option<&Earlier>) -> Result<(), Failed> {
         let mut json = self.json();
         let compared = earlier.map(|earlier| earlier.beside(&json));
@@ -169,7 +169,11 @@ impl Report<'_> {
             .generator
             .micros()
             .map_or(String::new(), |micros| format!(" ({micros:.1} us each)"));
-        let note = if percent > BUSY_PERCENT { ": it is what limits, not the cluster" } else { "" };
+        let note = if percent > BUSY_PERCENT {
+            ": the generator is the bottleneck, not the cluster"
+        } else {
+            ""
+        };
         format!(
             "generator  {:.2} s CPU{each}, {percent:.0} % of its one core{note}",
             self.generator.cpu_seconds

@@ -1,5 +1,4 @@
-//! When the requests of an open loop are due. It does not ask what became of those before: that is
-//! what makes the loop open.
+//! The schedule of an open loop. Requests become due whether or not earlier ones were answered.
 
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -9,7 +8,7 @@ use super::record::float;
 use super::settings::Settings;
 use crate::cli::args::Arrivals;
 
-/// In nanoseconds.
+/// One second, in nanoseconds.
 const SECOND: u128 = 1_000_000_000;
 
 /// Times at which requests are due, in nanoseconds since the start of the load, rising.
@@ -22,9 +21,9 @@ pub(super) struct Schedule {
 
 #[derive(Debug)]
 enum Times {
-    /// How many were due before the next one.
+    /// Even intervals. Holds the number of requests so far.
     Constant(u64),
-    /// The next one is due then, to parts of a nanosecond.
+    /// Poisson arrivals. Holds the next due time, with fractions of a nanosecond.
     Random(f64, SmallRng),
 }
 
@@ -43,7 +42,7 @@ impl Schedule {
         self.next
     }
 
-    /// Goes on to the one after it.
+    /// Advances to the following request.
     pub(super) fn advance(&mut self) {
         match &mut self.times {
             Times::Constant(count) => {
@@ -65,7 +64,8 @@ impl Schedule {
         }
     }
 
-    /// How many more are due from `from` on and before `until`; random ones as many as are expected.
+    /// How many remaining requests are due in `[from, until)`. For random arrivals this is the
+    /// expected number.
     pub(super) fn left(&self, from: u64, until: u64) -> u64 {
         let before = |time: u64| (u128::from(time) * u128::from(self.rate)).div_ceil(SECOND);
         let left = before(until).saturating_sub(before(from.max(self.next)));
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_can_be_told_without_going_there() {
+    fn remaining_requests_are_counted_without_iterating() {
         let mut schedule = Schedule::of(&parsed("put --rate 100").unwrap(), 7).unwrap();
         assert_eq!(schedule.left(0, SECOND), 100);
         for _ in 0..40 {

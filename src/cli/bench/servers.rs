@@ -1,5 +1,5 @@
-//! What the nodes used while they were measured, as their `/metrics` tell. A node that does not say is
-//! unknown, and no failure.
+//! The nodes' CPU and memory use during a run, read from their `/metrics`. A node that does not
+//! answer is reported as unknown, and does not fail the run.
 
 use std::time::Duration;
 
@@ -10,21 +10,21 @@ use super::record::float;
 use crate::cli::connect::http_get;
 
 /// How long a node may take to answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a node said at a moment.
+/// One sample of a node's metrics.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Reading {
     cpu_seconds: f64,
     resident_bytes: Option<f64>,
 }
 
-/// What all nodes said at a moment.
+/// One sample from each node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Readings(Vec<(u64, String, Option<Reading>)>);
 
 impl Readings {
-    /// Asks all members, at once.
+    /// Queries all members concurrently.
     pub(super) async fn take(members: &[MemberInfo]) -> Self {
         let ask = |member: &MemberInfo| {
             let address = member.client.clone();
@@ -42,7 +42,7 @@ impl Readings {
 
 fn ask(address: &str) -> Option<Reading> {
     let request = http_get(address, "/metrics").config();
-    let mut answer = request.timeout_global(Some(PATIENCE)).build().call().ok()?;
+    let mut answer = request.timeout_global(Some(TIMEOUT)).build().call().ok()?;
     read(&answer.body_mut().read_to_string().ok()?)
 }
 
@@ -56,17 +56,17 @@ fn read(text: &str) -> Option<Reading> {
     Some(Reading { cpu_seconds, resident_bytes: value("process_resident_memory_bytes") })
 }
 
-/// What one node used, if it is known.
+/// One node's resource use, if known.
 #[derive(Clone, Debug)]
 struct Used {
     node: u64,
     address: String,
     cpu_seconds: Option<f64>,
-    /// At the end.
+    /// The resident memory at the end of the run.
     resident_bytes: Option<f64>,
 }
 
-/// What the nodes used between two moments.
+/// The nodes' resource use between two samples.
 #[derive(Clone, Debug)]
 pub(super) struct Servers {
     nodes: Vec<Used>,
@@ -85,7 +85,7 @@ impl Servers {
             Used {
                 node: *node,
                 address: address.clone(),
-                // One that was started anew meanwhile has counted from zero.
+                // A node that restarted in between has reset its counter.
                 cpu_seconds: cpu.filter(|seconds| *seconds >= 0.0),
                 resident_bytes: now.and_then(|now| now.resident_bytes),
             }
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_unknown_that_did_not_say_or_began_anew() {
+    fn a_silent_or_restarted_node_is_unknown() {
         let before = readings(&[Some(1.0), Some(2.0), None, Some(9.0)]);
         let after = readings(&[Some(4.0), None, Some(1.0), Some(0.5)]);
         let servers = Servers::between(&before, &after, 1_000_000);

@@ -1,18 +1,21 @@
-//! What a benchmark is asked to do, checked.
+//! Validation of the benchmark's arguments.
 
 use std::time::Duration;
 
 use quorate_client::{Consistency, Limits};
 use serde_json::{Value, json};
 
-use super::workload::APPENDED_BYTES;
 use crate::cli::args::{Arrivals, BenchArgs, BenchConsistency, BenchWhat, Distribution, word};
 use crate::cli::output::Failed;
 
-/// What keys begin with, the first for which there is room: nobody's own keys are to be written over.
+/// Key prefixes that keep the benchmark from overwriting real data. The first that fits is used.
 const PREFIXES: [&str; 4] = ["bench/", "b/", "b", ""];
 
-/// What a benchmark does.
+/// The size at which `append` resets a value. Appending to longer values costs more, and the load
+/// should be the same throughout a run.
+pub(super) const APPENDED_BYTES: u64 = 64 << 10;
+
+/// The validated settings of a benchmark.
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
     pub(super) what: BenchWhat,
@@ -34,7 +37,7 @@ pub(super) struct Settings {
 
 impl Settings {
     /// # Errors
-    /// What cannot be done, and what can.
+    /// If an argument is invalid. The message says which values are allowed.
     pub(super) fn of(args: &BenchArgs) -> Result<Self, Failed> {
         between("--clients", args.clients as u64, 1, 10_000)?;
         between("--outstanding", args.outstanding as u64, 1, 1_000_000)?;
@@ -86,10 +89,10 @@ impl Settings {
         })
     }
 
-    /// Whether the cluster takes such keys and values.
+    /// Checks the key and value sizes against the cluster's limits.
     ///
     /// # Errors
-    /// What it does not take.
+    /// If a size exceeds its limit.
     pub(super) fn fit(&self, limits: &Limits) -> Result<(), Failed> {
         let key = ("--key-bytes", self.key_bytes as u64, limits.key_bytes, "key_bytes");
         let value = ("--value-bytes", self.value_bytes as u64, limits.value_bytes, "value_bytes");
@@ -102,7 +105,7 @@ impl Settings {
         Ok(())
     }
 
-    /// How many requests client `number` may have under way.
+    /// How many requests client `number` may have in flight.
     pub(super) fn share(&self, number: usize) -> usize {
         self.outstanding / self.clients + usize::from(number < self.outstanding % self.clients)
     }
@@ -112,7 +115,7 @@ impl Settings {
         self.what == BenchWhat::Get || self.what == BenchWhat::Mixed && self.reads > 0
     }
 
-    /// Those that decide what is measured, as JSON; those that do not apply are null.
+    /// The settings that affect the result, as JSON. Those that do not apply are null.
     pub(super) fn json(&self) -> Value {
         let mixed = self.what == BenchWhat::Mixed;
         json!({
@@ -126,7 +129,7 @@ impl Settings {
         })
     }
 
-    /// What is done, for people.
+    /// A one-line summary of the settings.
     pub(super) fn words(&self) -> String {
         let plural = |count, one| format!("{count} {one}{}", if count == 1 { "" } else { "s" });
         let clients = plural(self.clients as u64, "client");
@@ -157,7 +160,7 @@ fn between(flag: &str, value: u64, least: u64, most: u64) -> Result<(), Failed> 
     Err(Failed::usage(format!("{flag} {value} is not between {least} and {most}")))
 }
 
-/// The settings of these words, for the tests beside this file.
+/// Parses a command line into settings, for the benchmark's unit tests.
 #[cfg(test)]
 pub(super) fn parsed(words: &str) -> Result<Settings, Failed> {
     use crate::cli::args::{Cli, Command};

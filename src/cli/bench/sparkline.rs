@@ -2,12 +2,12 @@
 
 use super::record::float;
 
-/// The most bars.
+/// The most bars in a line.
 const COLUMNS: usize = 60;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// A bar for each number, or for the mean of several where there are many. The highest is full, and
-/// none is without a bar.
+/// Draws a bar for each number, averaging neighbours if there are too many. The highest value gets
+/// a full bar, and zero gets the lowest.
 pub(super) fn sparkline(numbers: &[u64]) -> String {
     let together = numbers.len().div_ceil(COLUMNS).max(1);
     let mean = |some: &[u64]| float(some.iter().sum()) / float(some.len() as u64);

@@ -1,5 +1,5 @@
-//! `bench watch`: many watchers of one prefix, and a writer. How many events a second arrive, and how
-//! long each takes from where it is written to where it is told.
+//! `bench watch`: one writer and many watchers of one prefix. Measures events per second, and the
+//! latency from each write to its event.
 
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
@@ -18,25 +18,25 @@ use crate::cli::connect::builder;
 use crate::cli::output::{Failed, exit, print_line};
 use crate::process::cpu_seconds;
 
-/// What is watched, and written.
+/// The prefix of the keys that are written and watched.
 const PREFIX: &str = "bench-watch/";
 /// The most watches that share a connection; a node's limit is 128 by default.
 const SHARED: usize = 100;
-/// Writes a second where nothing is said.
+/// The default number of writes per second.
 const RATE: u64 = 100;
-/// How long the last events may take.
+/// How long to wait for the last events.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// What was written, and what arrived of it.
+/// The writes sent and the events received.
 struct Tally {
-    /// When each write was sent, by its number, which its value begins with.
+    /// When each write was sent, indexed by the number at the start of its value.
     sent: RefCell<Vec<Instant>>,
     latency: RefCell<Histogram<u64>>,
     delivered: Cell<u64>,
     last: Cell<Instant>,
 }
 
-/// `bench watch`
+/// Runs `quorate bench watch`.
 ///
 /// # Errors
 /// When the watches do not begin, or the writer fails.
@@ -44,7 +44,7 @@ pub(super) async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Faile
     let watchers = args.watchers;
     let rate = args.rate.unwrap_or(RATE);
     if watchers == 0 || args.value_bytes < size_of::<u64>() || rate == 0 {
-        let text = "`bench watch` wants a watcher, a write a second and 8 bytes of value";
+        let text = "`bench watch` needs at least one watcher, one write a second and 8-byte values";
         return Err(Failed::usage(text));
     }
     let connections = args.clients.max(watchers.div_ceil(SHARED)).min(watchers);
@@ -67,7 +67,7 @@ pub(super) async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Faile
     let begun = Instant::now();
     let written = tokio::select! {
         written = write(&writer, args, rate, &tally) => written?,
-        failed = hear(watching, &tally) => return Err(failed.into()),
+        failed = receive(watching, &tally) => return Err(failed.into()),
     };
     let took = tally.last.get().duration_since(begun).as_secs_f64();
     let own = cpu_seconds() - own;
@@ -108,26 +108,26 @@ async fn begin(clients: &[Client], watchers: usize) -> Result<Vec<Watching>, Fai
     Ok(begun.into_iter().collect::<Result<_, Error>>()?)
 }
 
-/// Writes at the rate, then waits for what is on its way; how many writes.
+/// Writes at the given rate, then waits for the remaining events. Returns the number of writes.
 async fn write(writer: &Client, args: &BenchArgs, rate: u64, tally: &Tally) -> Result<u64, Failed> {
     let begun = Instant::now();
     let time = Duration::from_secs(args.seconds);
     let mut ticks =
         tokio::time::interval(Duration::from_secs(1) / u32::try_from(rate).unwrap_or(1));
-    let mut under_way = Vec::new();
+    let mut in_flight = Vec::new();
     while begun.elapsed() < time {
         ticks.tick().await;
-        let number = under_way.len() as u64;
+        let number = in_flight.len() as u64;
         let mut value = number.to_be_bytes().to_vec();
         value.resize(args.value_bytes, b'x');
         tally.sent.borrow_mut().push(Instant::now());
         let key = format!("{PREFIX}{}", number % args.keys.max(1));
         let put =
             quorate_client::Put { key: key.into(), value: value.into(), ..Default::default() };
-        under_way.push(writer.submit(quorate_client::Op::Put(put), None));
+        in_flight.push(writer.submit(quorate_client::Op::Put(put), None));
     }
-    let written = under_way.len() as u64;
-    for write in under_way {
+    let written = in_flight.len() as u64;
+    for write in in_flight {
         write.await?;
     }
     let waits = Instant::now();
@@ -138,21 +138,21 @@ async fn write(writer: &Client, args: &BenchArgs, rate: u64, tally: &Tally) -> R
     Ok(written)
 }
 
-/// Counts what the watchers are told; ends only when one of them fails.
-async fn hear(watching: Vec<Watching>, tally: &Tally) -> Error {
+/// Counts the events that the watchers receive. Returns only when a watch fails.
+async fn receive(watching: Vec<Watching>, tally: &Tally) -> Error {
     let mut all = select_all(watching);
-    while let Some(told) = all.next().await {
-        match told {
-            Ok(told) => count(&told, tally),
+    while let Some(events) = all.next().await {
+        match events {
+            Ok(events) => count(&events, tally),
             Err(error) => return error,
         }
     }
     Error::Unreachable { reason: "the watches have ended".to_owned() }
 }
 
-fn count(told: &Events, tally: &Tally) {
+fn count(events: &Events, tally: &Tally) {
     let now = Instant::now();
-    for event in &told.events {
+    for event in &events.events {
         let number = event.entry.value.first_chunk().map(|number| u64::from_be_bytes(*number));
         let number = number.and_then(|number| usize::try_from(number).ok());
         let sent = tally.sent.borrow();

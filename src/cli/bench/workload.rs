@@ -1,4 +1,4 @@
-//! What is asked: which operation, of which key, and what its answer tells the next one.
+//! Generates the benchmark's operations, and tracks the revisions that later operations depend on.
 
 use std::collections::HashMap;
 
@@ -10,14 +10,10 @@ use rand::{Rng, RngExt, SeedableRng};
 
 use super::keys::Keys;
 use super::record::Ended;
-use super::settings::Settings;
+use super::settings::{APPENDED_BYTES, Settings};
 use crate::cli::args::BenchWhat;
 
-/// Values do not grow beyond this by `append`: adding to a longer one costs more, and what is
-/// measured is to stay the same from the first second to the last.
-pub(super) const APPENDED_BYTES: u64 = 64 << 10;
-
-/// A request, as its answer will be judged.
+/// The details of a request that are needed to interpret its reply.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Asked {
     /// The key's number.
@@ -31,7 +27,8 @@ pub(super) struct Workload {
     settings: Settings,
     keys: Keys,
     value: Bytes,
-    /// Of `cas` and `txn`: each key's revision as it was seen last. Of `append`: keys that are full.
+    /// For `cas` and `txn`, the last known revision of each key. For `append`, the keys that are
+    /// full.
     revisions: HashMap<u64, u64>,
 }
 
@@ -66,7 +63,7 @@ impl Workload {
         Op::Put(Put { key, value, ..Put::default() })
     }
 
-    /// A key was written before the load began.
+    /// Records the revision of a key written by the prefill.
     pub(super) fn filled(&mut self, key: u64, written: &Success) {
         if let (BenchWhat::Cas | BenchWhat::Txn, Success::Put { revision, .. }) =
             (self.settings.what, written)
@@ -88,7 +85,7 @@ impl Workload {
             BenchWhat::Append => {
                 let key = self.keys.bytes(number);
                 let value = self.value.clone();
-                // The answer to the append that filled it asked for this.
+                // An earlier append filled this value, so reset it.
                 if self.revisions.remove(&number).is_some() {
                     return Op::Put(Put { key, value, ..Put::default() });
                 }
@@ -101,7 +98,7 @@ impl Workload {
                 Op::CompareAndSwap(CompareAndSwap { key, expect, value })
             }
             BenchWhat::Txn => {
-                // No condition is about the second key, so that none is broken by it.
+                // No condition refers to the second key, so writing it causes no conflicts.
                 let key = self.keys.bytes(number);
                 let other = [&key[..], b"+"].concat();
                 Txn::new()
@@ -119,7 +116,7 @@ impl Workload {
         self.revisions.get(&key).copied().unwrap_or(0)
     }
 
-    /// Judges an answer, and learns from it.
+    /// Classifies a reply, and records the key's revision.
     pub(super) fn answered(&mut self, asked: Asked, answer: Result<Success, Error>) -> Ended {
         match answer {
             Err(error) => Ended::Failed(error),
@@ -201,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_has_grown_long_is_begun_anew() {
+    fn a_full_value_is_reset() {
         let mut workload = workload("append --keys 1");
         let mut next = |length| {
             let (asked, op) = workload.next();
@@ -213,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_of_what_is_not_there_is_told_apart() {
+    fn a_missing_key_is_counted_as_not_found() {
         let mut workload = workload("get");
         let (asked, _) = workload.next();
         let nothing = Ok(Success::Get { revision: 1, index: 1, entry: None });

@@ -1,8 +1,8 @@
-//! The book of calls: which wait to be sent, which are unanswered, and in what order.
+//! The book of calls: tracks which calls are unsent or unanswered, and in what order to send them.
 //!
-//! A call is named by its token for the caller and by its id on the wire. It is in exactly one of
-//! three places: `fresh` (no id), `resend` (a write with an id, to be sent again), or waiting for an
-//! answer. `unanswered` has every id that may not be acknowledged yet.
+//! The caller knows a call by its token, and the node knows it by its id. Each call is in exactly
+//! one state: `fresh` (no id yet), `resend` (a write with an id, to be sent again), or waiting for
+//! a reply. `unanswered` holds every id that must not be acknowledged yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,31 +12,31 @@ use super::room::Room;
 use crate::types::Moment;
 use crate::wire::client::{ErrorCode, Failure, Op};
 
-/// A write that was refused is not sent again with less time left than this, or than a quarter of
-/// what it had: an answer that came too late would make unknown what is certain.
+/// A refused write is not resent this close to its deadline (at most a quarter of its total time).
+/// A late reply would turn a certain "not executed" into "unknown".
 const LAST_CHANCE: Duration = Duration::from_millis(100);
 
-/// The token of a write of the session's own, which goes before all others and alone.
+/// The token of the session's internal first write, which is sent alone before all others.
 pub(super) const FIRST: u64 = 0;
 
 /// A call that has not ended.
 #[derive(Debug)]
 pub(super) struct Call {
-    /// What is asked.
+    /// The requested operation.
     pub(super) op: Op,
-    /// When it must end.
+    /// When the call times out.
     deadline: Moment,
-    /// From when on it is not risked again what a refusal has made certain.
+    /// From this time on, a write that was certainly not executed is not resent.
     last_chance: Moment,
     /// The newest refusal.
     refusal: Option<Box<Failure>>,
-    /// Its id on the wire; a write keeps it.
+    /// The request id. A write keeps it across retries.
     id: Option<u64>,
     /// Sent on this connection and not answered.
     waiting: bool,
-    /// A write of which an earlier sending may have been executed.
+    /// Whether an earlier attempt of this write may have been executed.
     doubt: bool,
-    /// Of a write: how long its keys and values are.
+    /// The size of a write's keys and values; 0 for other calls.
     bytes: u64,
 }
 
@@ -46,14 +46,14 @@ impl Call {
     }
 }
 
-/// To whom an id belongs.
+/// The kind of request that an id was assigned to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Owner {
     /// The call with this token.
     Call(u64),
     /// A ping that keeps the session alive.
     Ping,
-    /// A write whose caller has been told that its outcome is unknown.
+    /// A write that has already been reported to its caller as unknown.
     GivenUp,
 }
 
@@ -61,14 +61,14 @@ pub(super) enum Owner {
 #[derive(Debug)]
 pub(super) struct Book {
     calls: BTreeMap<u64, Call>,
-    /// Tokens, in the order in which they were submitted.
+    /// The tokens of calls without an id, in order of submission.
     fresh: BTreeSet<u64>,
     /// Ids and tokens of writes to be sent again, in the order of their ids.
     resend: BTreeMap<u64, u64>,
-    /// They are being sent: nothing that was sent behind them is under way.
+    /// Whether resending may proceed, because no later write is still in flight.
     resends: bool,
     unanswered: BTreeMap<u64, Owner>,
-    /// Of each unanswered or given up write: how many writes had ids before it.
+    /// For each unanswered or given-up write, the number of writes that got an id before it.
     ordinals: BTreeMap<u64, u64>,
     deadlines: BTreeSet<(Moment, u64)>,
     /// How many calls wait for an answer on this connection.
@@ -118,7 +118,7 @@ impl Book {
         token
     }
 
-    /// Takes the session's own write, which has all the time in the world.
+    /// Adds the session's internal first write, which has no deadline.
     pub(super) fn add_first(&mut self, op: Op) {
         let refusal = None;
         let id = None;
@@ -163,7 +163,7 @@ impl Book {
         }
     }
 
-    /// Takes up a write that was given up, to be sent again; nothing where its id has been acknowledged.
+    /// Queues a given-up write to be resent. Returns `None` if its id has been acknowledged.
     pub(super) fn take_up(
         &mut self,
         id: u64,
@@ -185,7 +185,7 @@ impl Book {
         Some(token)
     }
 
-    /// The id needs no more answer.
+    /// Marks an id as no longer needing a reply.
     pub(super) fn settle(&mut self, id: u64) {
         self.unanswered.remove(&id);
         self.ordinals.remove(&id);
@@ -198,7 +198,7 @@ impl Book {
         self.unanswered.get(&id).copied()
     }
 
-    /// Every id up to this one needs no more answer.
+    /// The highest id up to which no request needs a reply.
     pub(super) fn acked(&self) -> u64 {
         let first = self.unanswered.keys().next();
         first.map_or(self.next_id, |id| *id) - 1
@@ -208,19 +208,19 @@ impl Book {
         self.next_id
     }
 
-    /// No id from now on is below this one.
+    /// Ensures that all future ids are at least `id`.
     pub(super) fn go_on_from(&mut self, id: u64) {
         self.next_id = self.next_id.max(id);
     }
 
-    /// The next call to be sent, with its id. Writes to be sent again come first, together and in
-    /// the order of their ids: nothing is sent until the fate of those behind them is known.
+    /// The id and token of the next call to send. Resends come first, together and in id order.
+    /// Nothing is sent until the writes that followed them have been answered.
     pub(super) fn next(&mut self, window: u64) -> Option<(u64, u64)> {
         if self.awaits(FIRST) {
             return None;
         }
         if !self.resend.is_empty() {
-            self.resends = self.resends || !self.awaits_behind_refused();
+            self.resends = self.resends || !self.awaits_write_after_refused();
             let next = self.resend.first_key_value().map(|(_, token)| *token);
             if !self.resends || !next.is_some_and(|token| self.has_bytes_for(token)) {
                 return None;
@@ -248,12 +248,12 @@ impl Book {
         Some((id, token))
     }
 
-    /// Whether a write is under way that was sent behind one that is to be sent again: the node will
-    /// refuse it, too.
-    fn awaits_behind_refused(&self) -> bool {
+    /// Whether a write is in flight that was sent after one that must be resent. The node will
+    /// refuse that write too.
+    fn awaits_write_after_refused(&self) -> bool {
         let Some((lowest, _)) = self.resend.first_key_value() else { return false };
-        let mut behind = self.unanswered.range(lowest..).rev();
-        behind.any(|(_, owner)| match owner {
+        let mut later = self.unanswered.range(lowest..).rev();
+        later.any(|(_, owner)| match owner {
             Owner::Call(token) => {
                 self.calls.get(token).is_some_and(|call| call.waiting && call.op.is_write())
             }
@@ -280,7 +280,7 @@ impl Book {
         id
     }
 
-    /// Whether another write fits in the window; those given up make place where they must.
+    /// Whether another write fits in the window. Given-up writes are evicted to make room.
     fn has_room(&mut self, window: u64) -> bool {
         while let Some((id, ordinal)) = self.ordinals.first_key_value() {
             if self.writes - ordinal < window.max(1) {
@@ -295,7 +295,7 @@ impl Book {
         true
     }
 
-    /// A ping's id; nothing while one is unanswered.
+    /// Assigns an id to a new ping, unless a ping is already unanswered.
     pub(super) fn ping(&mut self) -> Option<u64> {
         if self.ping.is_some() {
             return None;
@@ -308,8 +308,8 @@ impl Book {
         self.ping.is_some()
     }
 
-    /// The call is to be sent again: a write under its id, anything else as if never sent.
-    /// `doubt`: this sending may have been executed.
+    /// Queues a call to be sent again. A write keeps its id, and other calls get a new one. `doubt`
+    /// says that the last attempt may have been executed.
     pub(super) fn retry(&mut self, token: u64, doubt: bool) {
         let Some(call) = self.calls.get_mut(&token) else { return };
         if std::mem::take(&mut call.waiting) {
@@ -328,7 +328,7 @@ impl Book {
         }
     }
 
-    /// The call was refused: as [`Book::retry`], without new doubt.
+    /// Records a refusal, and retries the call like [`Book::retry`]. This attempt was not executed.
     pub(super) fn refuse(&mut self, token: u64, failure: &Failure) {
         if let Some(call) = self.calls.get_mut(&token) {
             call.refusal = Some(Box::new(failure.clone()));
@@ -340,7 +340,7 @@ impl Book {
         self.retry(token, false);
     }
 
-    /// The bytes of the writes before this one that a node has taken and not answered.
+    /// The bytes of earlier writes that the node has accepted and not yet answered.
     fn taken_before(&self, id: u64) -> u64 {
         let before = self.unanswered.range(..id).filter_map(|(_, owner)| match owner {
             Owner::Call(token) => self.calls.get(token).filter(|call| call.waiting),
@@ -349,15 +349,16 @@ impl Book {
         before.map(|call| call.bytes).sum()
     }
 
-    /// Why a write is better not sent again, as it was certainly not executed and there is little
-    /// time left for another answer.
+    /// Returns a write's last refusal if the write should not be resent: it was certainly not
+    /// executed, and there is too little time left for another reply.
     pub(super) fn too_late(&self, token: u64, now: Moment) -> Option<&Failure> {
         let call = self.calls.get(&token)?;
         let risked = call.op.is_write() && !call.doubt && now >= call.last_chance;
         call.refusal.as_deref().filter(|_| risked)
     }
 
-    /// The connection is gone: what waits is to be sent again, in doubt. Gives the writes.
+    /// Requeues all waiting calls after a lost connection. Returns the writes, which are now in
+    /// doubt.
     pub(super) fn lose(&mut self) -> Vec<u64> {
         if let Some(id) = self.ping.take() {
             self.settle(id);
@@ -370,8 +371,8 @@ impl Book {
         waiting.into_iter().filter(|token| self.in_doubt(*token)).collect()
     }
 
-    /// The session is gone: what is certainly not executed is as if never sent, the ids of the
-    /// rest mean nothing any more. Call it when nothing waits or is in doubt.
+    /// Discards all ids after the session has ended, so that the remaining calls are sent as new.
+    /// No call may be waiting or in doubt.
     pub(super) fn renew(&mut self) {
         for token in std::mem::take(&mut self.resend).into_values() {
             if let Some(call) = self.calls.get_mut(&token) {
@@ -400,12 +401,12 @@ impl Book {
         self.calls.get(&token).is_some_and(|call| call.waiting)
     }
 
-    /// Whether an earlier sending of the call, which has an answer now, may have been executed.
+    /// Whether an attempt before the latest one may have been executed.
     pub(super) fn was_in_doubt(&self, token: u64) -> bool {
         self.calls.get(&token).is_some_and(|call| call.doubt)
     }
 
-    /// The call of which the deadline has passed.
+    /// A call whose deadline has passed, if any.
     pub(super) fn due(&self, now: Moment) -> Option<u64> {
         self.deadlines.first().filter(|(deadline, _)| *deadline <= now).map(|(_, token)| *token)
     }

@@ -1,4 +1,4 @@
-//! The connection: where to, when, for how long, and what is sent over it.
+//! A session's connection: choosing a node, backing off, sending requests, and leaving the node.
 
 use std::time::Duration;
 
@@ -8,35 +8,35 @@ use super::{Action, Config, Outcome, Session, Trouble};
 use crate::types::Moment;
 use crate::wire::client::{ErrorCode, Expect, Failure, Hello, Limits, Op, Success, encode_request};
 
-/// Addresses are learned up to this many.
+/// The client stops learning addresses once it knows this many.
 const MAX_ENDPOINTS: usize = 64;
-/// What a request's frame and id add to its operation at most, in bytes.
+/// The most bytes that framing and id add to a request's operation.
 const ENVELOPE_BYTES: u64 = 64;
 
-/// However short the life of a session, it is not pinged more often.
+/// The shortest interval between pings, however short the session's time to live.
 const MIN_PING_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How far the connection is.
+/// The state of the connection.
 #[derive(Debug)]
 pub(super) enum Link {
-    /// None; the next one is not opened before `until`.
+    /// Not connected. The next attempt starts no earlier than `until`.
     Idle { until: Moment },
     /// Being opened.
     Connecting { address: String },
-    /// `hello` is sent.
+    /// Waiting for the reply to `hello`.
     Greeting { address: String },
     /// In use, or about to be left.
     Open { address: String, leaving: Option<Leaving> },
 }
 
-/// A node is left once what is under way has been answered.
+/// A plan to leave the node once the requests in flight have been answered.
 #[derive(Debug)]
 pub(super) struct Leaving {
-    /// When it is left at the latest.
+    /// When to leave even if replies are missing.
     pub(super) until: Moment,
-    /// Where to go.
+    /// The address to connect to next.
     pub(super) next: Option<String>,
-    /// Whether the session is to be made anew.
+    /// Whether a new session is needed.
     pub(super) expired: bool,
 }
 
@@ -57,15 +57,15 @@ pub(super) struct Route {
     endpoints: Vec<String>,
     /// The endpoint to try next.
     cursor: usize,
-    /// A leader that was hinted at; tried before the endpoints.
+    /// The leader's address from a redirect. It is tried before the endpoints.
     hint: Option<String>,
-    /// Where it was tried since the last pause.
+    /// The addresses tried since the last pause.
     tried: Vec<String>,
-    /// Leaders that were gone to at once since something last succeeded.
+    /// The redirects followed without a pause since the last success.
     followed: Vec<String>,
-    /// Pauses since something last succeeded.
+    /// The number of pauses since the last success.
     pauses: u32,
-    /// The state of the generator of jitter (splitmix64).
+    /// The state of the jitter's random generator (splitmix64).
     chance: u64,
 }
 
@@ -104,8 +104,8 @@ impl Route {
         self.pauses = 0;
     }
 
-    /// Whether a leader that was hinted at is gone to without a pause: once each, since two nodes may send
-    /// clients to each other for as long as they elect one.
+    /// Whether to follow a redirect without a pause. Each address gets one such attempt, because
+    /// two nodes may redirect to each other during an election.
     fn follows(&mut self, hint: &str) -> bool {
         let is_new = self.followed.len() < MAX_ENDPOINTS
             && !self.followed.iter().any(|followed| followed == hint);
@@ -123,7 +123,7 @@ impl Route {
         next
     }
 
-    /// The next one in turn that was not tried since the last pause, if there is one.
+    /// The next endpoint in turn, preferring those not tried since the last pause.
     fn next_endpoint(&mut self) -> String {
         let count = self.endpoints.len();
         let mut in_turn = (self.cursor..self.cursor + count).map(|place| place % count);
@@ -142,7 +142,7 @@ impl Route {
         (0..self.endpoints.len()).any(|place| !self.was_tried(place))
     }
 
-    /// A pause between half and the whole of what doubles each time.
+    /// The next backoff: a random time between half and all of a limit that doubles with each call.
     pub(super) fn pause(&mut self, config: &Config) -> Duration {
         self.tried.clear();
         let full = config.backoff_min * (1 << self.pauses.min(16));
@@ -162,7 +162,7 @@ impl Session {
         !self.ended || !self.book.is_empty()
     }
 
-    /// Opens a connection where one is due.
+    /// Opens a connection if one is needed and the pause is over.
     pub(super) fn open(&mut self) {
         let Link::Idle { until } = self.link else { return };
         if until > self.now || !self.is_wanted() {
@@ -174,7 +174,7 @@ impl Session {
         self.actions.push_back(Action::Connect { address });
     }
 
-    /// Says `hello` over the connection that stands now.
+    /// Sends `hello` on the newly established connection.
     pub(super) fn greet(&mut self) {
         let Link::Connecting { address } = &self.link else { return };
         self.link = Link::Greeting { address: address.clone() };
@@ -187,7 +187,7 @@ impl Session {
         self.actions.push_back(Action::Send(out.freeze()));
     }
 
-    /// Sends all that is ready, in as few messages as the limit allows.
+    /// Sends all calls that are ready, in as few messages as the size limit allows.
     pub(super) fn flush(&mut self) {
         if !matches!(self.link, Link::Open { leaving: None, .. }) || self.pause_until > self.now {
             return;
@@ -203,7 +203,7 @@ impl Session {
                 let message = format!("too little time is left to try again; {failure}");
                 let failure = Failure { message, ..failure.clone() };
                 self.finish(token, Outcome::NotExecuted(failure));
-                // The node is to know at once that it need not await this one.
+                // Acknowledge the id now, so that the node stops waiting for this write.
                 acked = self.book.acked();
                 continue;
             }
@@ -238,10 +238,10 @@ impl Session {
         self.config.request_bytes.min(limits.request_bytes)
     }
 
-    /// Why a call is refused at once.
+    /// The reason to refuse a call without sending it, if there is one.
     pub(super) fn refusal(&self, op: &Op) -> Option<Failure> {
         if matches!(op, Op::Hello(_)) {
-            let message = "hello: the session says it by itself";
+            let message = "hello: the session sends it automatically";
             return Some(Failure::new(ErrorCode::BadRequest, message));
         }
         if matches!(op, Op::Watch(_)) {
@@ -261,14 +261,14 @@ impl Session {
         })
     }
 
-    /// No call is sent for a while, which grows with each refusal.
+    /// Stops sending for a time that grows with each refusal.
     pub(super) fn pause(&mut self) {
         if self.pause_until <= self.now {
             self.pause_until = self.now + self.route.pause(&self.config);
         }
     }
 
-    /// The node is to be left for `next`, or for the next endpoint.
+    /// Plans to leave this node for `next`, or for the next endpoint.
     pub(super) fn leave(&mut self, next: Option<String>, expired: bool) {
         let until = self.now + self.config.drain;
         let Link::Open { leaving, .. } = &mut self.link else { return };
@@ -279,9 +279,10 @@ impl Session {
         }
     }
 
-    /// Goes to `next`, at once where it is another leader than before, or to the next endpoint: at once where
-    /// there was nobody at the last one, and else after a pause that grows.
-    fn move_on(&mut self, next: Option<String>, nobody: bool) {
+    /// Switches to `next`, or to the next endpoint. The switch is immediate if `next` is a new
+    /// leader, or if the last node was unreachable and an untried endpoint remains. Otherwise it
+    /// follows a growing pause.
+    fn move_on(&mut self, next: Option<String>, unreachable: bool) {
         if self.link.address().is_some() {
             self.actions.push_back(Action::Disconnect);
         }
@@ -290,9 +291,9 @@ impl Session {
         }
         let at_once = match next.as_deref() {
             Some(leader) => self.route.follows(leader),
-            None => nobody && self.route.has_fresh(),
+            None => unreachable && self.route.has_fresh(),
         };
-        // A pause that began with the refusal is the one before the next node, too.
+        // A pause started by the refusal also serves as the pause before the next node.
         if !at_once && self.pause_until <= self.now {
             self.pause_until = self.now + self.route.pause(&self.config);
         }
@@ -310,9 +311,9 @@ impl Session {
         self.move_on(next, false);
     }
 
-    /// The connection is gone by itself.
+    /// Handles a connection that failed or was closed by the node.
     pub(super) fn lose(&mut self, reason: &str) {
-        let nobody = matches!(self.link, Link::Connecting { .. });
+        let unreachable = matches!(self.link, Link::Connecting { .. });
         let (next, expired) = match &mut self.link {
             Link::Idle { .. } => return,
             Link::Open { leaving: Some(leaving), .. } => (leaving.next.take(), leaving.expired),
@@ -326,13 +327,13 @@ impl Session {
             self.cause = Some((self.now, if is_redirect { lost } else { failure.message }));
         }
         self.link = Link::Idle { until: self.now };
-        if nobody {
+        if unreachable {
             return self.move_on(None, true);
         }
         self.part(next, expired);
     }
 
-    /// Leaves; where only the session has expired, for the same node.
+    /// Disconnects. If only the session has expired, reconnects to the same node.
     pub(super) fn part(&mut self, next: Option<String>, expired: bool) {
         let here = if expired { self.link.address().map(str::to_owned) } else { None };
         self.depart(next.or(here));
@@ -341,7 +342,7 @@ impl Session {
         }
     }
 
-    /// Leaves a node that is silent, or that has answered all it will.
+    /// Leaves a silent node, or completes a planned departure once no more replies are expected.
     pub(super) fn check_link(&mut self) {
         let silent = self.heard + self.silence() <= self.now;
         match &mut self.link {
@@ -373,7 +374,7 @@ impl Session {
         self.depart(None);
     }
 
-    /// Forgets a session that is no more. What may have been executed in it stays unknown.
+    /// Forgets a session that has ended. Writes that may have been executed in it stay unknown.
     pub(super) fn renew(&mut self, reason: &str) {
         for token in self.book.tokens() {
             if self.book.in_doubt(token) {
@@ -391,7 +392,7 @@ impl Session {
         }
     }
 
-    /// When the session needs a sign of life.
+    /// When the next ping is due.
     pub(super) fn ping_at(&self) -> Option<Moment> {
         let pings = self.session.is_some_and(|session| session != 0) && !self.book.is_pinging();
         let third = Duration::from_millis(self.limits().session_ttl_ms / 3).max(MIN_PING_INTERVAL);
@@ -415,8 +416,8 @@ impl Session {
     }
 }
 
-/// The bytes of an operation's keys and values, which are all that can be long. Of a transaction it
-/// is those of its operations: what is compared is rarely more.
+/// The size of an operation's keys and values, the only parts that can be long. For a transaction
+/// this ignores the comparisons, which are rarely larger than the operations.
 pub(super) fn payload_bytes(op: &Op) -> u64 {
     let key = op.key().map_or(0, |key| key.len() as u64);
     let value = |bytes: &Bytes| bytes.len() as u64;

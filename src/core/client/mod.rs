@@ -1,11 +1,11 @@
 //! A client's session without I/O: ids, retries, failover.
 //!
-//! Called by `quorate-client`'s driver task, and by the simulator. It is told what happened
-//! ([`Session::connected`], [`Session::frame`], [`Session::disconnected`], [`Session::tick`]) and
-//! what the caller wants ([`Session::submit`]), and says through [`Session::poll`] what to do.
-//! **After each event, carry out actions until `poll` gives `None`, then wait until
-//! [`Session::wake_at`] at the latest.** Between events submit as much as there is: what is ready
-//! when `poll` is called travels in one message.
+//! Used by `quorate-client`'s driver task and by the simulator. The driver reports events
+//! ([`Session::connected`], [`Session::frame`], [`Session::disconnected`], [`Session::tick`]),
+//! submits calls ([`Session::submit`]), and gets its actions from [`Session::poll`]. **After each
+//! event, carry out actions until `poll` returns `None`, then wait no later than
+//! [`Session::wake_at`].** Submit all available calls before polling, so that they are sent in one
+//! message.
 //!
 //! ```text
 //!            submit ──► fresh ──── id given, sent ───► waiting ──── answered ───► Complete
@@ -15,34 +15,34 @@
 //!                         └──────── same id ───────────► waiting
 //! ```
 //!
-//! # What it promises
-//! * Ids rise strictly. A write keeps its id until it has an answer, on whichever node, so it is
-//!   executed at most once; a retried read is a new read and takes a new id.
-//! * Each call is completed exactly once, at its deadline at the latest.
-//! * [`Outcome::NotExecuted`] and [`Outcome::Unreachable`] are certain for all time.
-//!   A write that was sent and for which there is no certain answer is [`Outcome::Unknown`].
-//! * A lost write of a sessionless connection is never sent again.
-//! * No request of a session goes to another store than the one that the session was made in.
-//! * Writes take effect in the order in which they were submitted ([`crate::order`]), except for one
-//!   that ends as [`Outcome::Unknown`]: it may yet be executed, behind later ones. It is sent again only
-//!   where the caller asks what became of it ([`Session::resolve`]).
+//! # Guarantees
+//! * Ids strictly increase. A write keeps its id on every node until it is answered, so it is
+//!   executed at most once. A retried read gets a new id.
+//! * Each call completes exactly once, no later than its deadline.
+//! * [`Outcome::NotExecuted`] and [`Outcome::Unreachable`] are final. A write that was sent and has
+//!   no definite reply is [`Outcome::Unknown`].
+//! * A sessionless client never resends a lost write.
+//! * A session's requests go only to the store in which the session was created.
+//! * Writes take effect in order of submission ([`crate::order`]). The exception is a write that
+//!   ends as [`Outcome::Unknown`], which may still be executed after newer ones. It is resent only
+//!   by [`Session::resolve`].
 //!
 //! # Decisions
-//! * A write that is given up at its deadline is not sent again, but its id is held back from
-//!   `acked` so that its fate stays known to the cluster, until it is answered late or the window
-//!   needs its place.
-//! * A write that was refused, and so certainly not executed, is not sent again when little time is
-//!   left: an answer that came too late would make its outcome unknown.
-//! * What was refused or lost is sent again before anything new, together and in the order of the ids:
-//!   so first the answers to the writes behind it are awaited, which are refused as well.
-//! * The window spans from the oldest unanswered write to the newest one, answered or not. So a
-//!   node that keeps the replies of the last `window` writes has those of all that may be retried.
-//! * A client that must leave a node, for another or for a new session, first waits shortly for
-//!   the answers that are under way, so that fewer writes are in doubt.
-//! * Where a node had no room, no more bytes of writes are under way than it took, and slowly more.
-//! * One pause for all: a node that is overloaded or without a leader is left alone by everything.
+//! * A write that times out is not resent. Its id is withheld from `acked`, so that the cluster
+//!   remembers its outcome until a late reply arrives or the window needs the slot.
+//! * A refused write is not resent shortly before its deadline, because a late reply would turn a
+//!   certain "not executed" into "unknown".
+//! * Refused or lost writes are resent before new ones, together and in id order. The client first
+//!   waits for the replies to later writes, which the node refuses too.
+//! * The window spans from the oldest unanswered write to the newest write. A node that keeps the
+//!   replies of the last `window` writes can therefore answer every retry.
+//! * Before changing its node or session, the client waits briefly for outstanding replies, so that
+//!   fewer writes are in doubt.
+//! * After an `overloaded` refusal, the client limits its bytes in flight to the amount that the
+//!   node accepted, then raises the limit slowly.
+//! * All calls share one backoff, so an overloaded or leaderless node gets no requests during it.
 //!
-//! It leaves out the socket, the clock and true randomness: jitter comes from a seed.
+//! This module has no socket, clock or true randomness: jitter comes from a seed.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -66,7 +66,7 @@ mod tests;
 mod unfinished;
 mod watching;
 
-/// How long an earlier trouble is still named when a call fails.
+/// How long an earlier failure is still mentioned in a call's error.
 const CAUSE_AGE: Duration = Duration::from_secs(3);
 
 /// How a session behaves. All durations are measured on the caller's clock.
@@ -74,35 +74,35 @@ const CAUSE_AGE: Duration = Duration::from_secs(3);
 pub struct Config {
     /// Client addresses of nodes, `host:port`, tried in turn. At least one.
     pub endpoints: Vec<String>,
-    /// Stay with the endpoints as given: follow no hint, and let `not_leader` be the answer.
+    /// Stay on the given endpoints, and return `not_leader` instead of following redirects.
     pub pinned: bool,
-    /// Without a session: no write is sent twice once it may have been executed.
+    /// Connect without a session, so a write that may have been executed is never resent.
     pub sessionless: bool,
     /// A session to resume instead of making one.
     pub resume: Option<Resume>,
-    /// The microseconds since 1970, by which a program that resumes a session tells its requests from
-    /// those of the ones before it.
+    /// Microseconds since 1970. A program that resumes a session starts its ids here, so that they
+    /// differ from those of the session's earlier users.
     pub wall_clock: Option<u64>,
-    /// How many writes, and how many calls in all, may be unanswered; the node's own limit counts
+    /// The most unanswered writes, and the most unanswered calls in total. The node's limit applies
     /// if it is lower.
     pub window: u64,
     /// How many calls may wait to be sent; more are refused as overloaded.
     pub queue: usize,
-    /// The longest message, in bytes; the node's own limit counts if it is lower, which it is by default.
+    /// The longest message, in bytes. The node's limit applies if it is lower, as it is by default.
     pub request_bytes: u64,
     /// A bearer token for `hello`.
     pub token: Option<String>,
     /// The client's `name/version`, for the node's log.
     pub client_name: Option<String>,
-    /// A connection that owes an answer and is silent for this long is abandoned.
+    /// How long a connection may be silent while a reply is outstanding, before it is closed.
     pub silence: Duration,
-    /// How long answers are awaited before a node is left.
+    /// How long to wait for outstanding replies before leaving a node.
     pub drain: Duration,
     /// The first pause after a refusal; it doubles with each further one.
     pub backoff_min: Duration,
     /// The longest pause.
     pub backoff_max: Duration,
-    /// Decides the jitter of pauses.
+    /// The seed for the jitter of pauses.
     pub seed: u64,
 }
 
@@ -143,55 +143,55 @@ impl Default for Config {
     }
 }
 
-/// A session that an earlier process made.
+/// Identifies a session that an earlier process created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resume {
-    /// Its number.
+    /// The session's number.
     pub session: u64,
-    /// An id above every one that was used in it. Nodes tell one, too, and the higher counts.
+    /// An id above all ids used in the session. The node reports one too, and the higher is used.
     pub next_id: u64,
 }
 
-/// What a call ends with.
+/// The outcome of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was executed, once.
+    /// The call was executed, once.
     Done(Success),
-    /// It was not and never will be; the failure says why. A read that failed is one, too.
+    /// The call was not executed and never will be. This includes all failed reads.
     NotExecuted(Failure),
-    /// It was not and never will be, because no node could be reached in time.
+    /// No node could be reached in time. The call was not executed and never will be.
     Unreachable {
-        /// What stood in the way.
+        /// Why no node could be reached.
         reason: String,
     },
     /// A write that was sent and may have been executed, or not.
     Unknown {
-        /// The session it was sent in; 0 where sessionless.
+        /// The write's session, or 0 for a sessionless client.
         session: u64,
-        /// Its id there.
+        /// The write's request id in that session.
         id: u64,
-        /// What stood in the way of an answer.
+        /// Why no reply arrived.
         reason: String,
     },
 }
 
-/// What is to be done, in this order.
+/// An action for the driver. Actions must be carried out in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Open a connection, then say [`Session::connected`] or [`Session::disconnected`].
+    /// Open a connection, then call [`Session::connected`] or [`Session::disconnected`].
     Connect {
         /// The node's client address.
         address: String,
     },
-    /// Close the connection, or stop opening it. Nothing more of it may be reported.
+    /// Close the connection, or stop opening it. Report no more events from it.
     Disconnect,
     /// Send a binary message.
     Send(Bytes),
     /// A call has ended.
     Complete {
-        /// What [`Session::submit`] gave.
+        /// The token that [`Session::submit`] returned.
         token: u64,
-        /// How it ended.
+        /// The call's outcome.
         outcome: Outcome,
     },
 }
@@ -204,30 +204,30 @@ pub struct Session {
     book: Book,
     link: Link,
     route: Route,
-    /// The session's number, once made; 0 where sessionless.
+    /// The session's number once it is created, or 0 for a sessionless client.
     session: Option<u64>,
-    /// What the newest `hello` was answered with.
+    /// The reply to the latest `hello`.
     welcome: Option<Welcome>,
     store: stores::Store,
     unfinished: unfinished::Unfinished,
-    /// The session is another program's, and has not been taken up yet.
+    /// Whether the session comes from another program and has not been taken over yet.
     inherits: bool,
-    /// Nothing is sent before.
+    /// Nothing is sent before this time.
     pause_until: Moment,
-    /// When the node was last heard, or last began to owe an answer.
+    /// When the current silence began: at the node's last message, or at the first request since.
     heard: Moment,
-    /// When the session last gave a sign of life.
+    /// When the client last sent something that keeps the session alive.
     alive: Moment,
-    /// Said goodbye or cannot be greeted: no connection until something is submitted.
+    /// Set after `bye` or a rejected `hello`. The client stays disconnected until the next call.
     ended: bool,
-    /// The newest refusal or loss, to explain a deadline that passes.
+    /// The latest refusal or lost connection, used to explain a timeout.
     trouble: Option<Trouble>,
-    /// An earlier trouble that explains more than the last node in turn may, and when it came.
+    /// An earlier failure and its time, which may explain a timeout better than `trouble` does.
     cause: Option<(Moment, String)>,
     actions: VecDeque<Action>,
 }
 
-/// What stands in the way.
+/// Why calls are making no progress.
 #[derive(Clone, Debug)]
 enum Trouble {
     /// A node refused.
@@ -268,7 +268,8 @@ impl Session {
         }
     }
 
-    /// Takes a call that must end by `deadline`, and gives the token that its completion bears.
+    /// Submits a call that must end by `deadline`. Returns the token that identifies its
+    /// completion.
     pub fn submit(&mut self, now: Moment, op: Op, deadline: Moment) -> u64 {
         self.advance(now);
         self.ended = false;
@@ -280,13 +281,13 @@ impl Session {
         token
     }
 
-    /// The connection stands.
+    /// Reports that the connection is established.
     pub fn connected(&mut self, now: Moment) {
         self.advance(now);
         self.greet();
     }
 
-    /// A binary message has come.
+    /// Handles a binary message from the node.
     pub fn frame(&mut self, now: Moment, frame: &Bytes) {
         self.now = self.now.max(now);
         self.heard = self.now;
@@ -294,14 +295,14 @@ impl Session {
         self.advance(now);
     }
 
-    /// The connection is gone, or could not be made.
+    /// Reports that the connection was lost or could not be opened.
     pub fn disconnected(&mut self, now: Moment, reason: &str) {
         self.now = self.now.max(now);
         self.lose(reason);
         self.advance(now);
     }
 
-    /// Time has passed; due at [`Session::wake_at`], and harmless at any time.
+    /// Advances the time. Call this at [`Session::wake_at`]; extra calls are harmless.
     pub fn tick(&mut self, now: Moment) {
         self.advance(now);
     }
@@ -333,32 +334,32 @@ impl Session {
         [by_link, self.book.first_deadline()].into_iter().flatten().min()
     }
 
-    /// The session's number, once there is one; 0 where sessionless.
+    /// The session's number once it is created, or 0 for a sessionless client.
     #[must_use]
     pub fn session(&self) -> Option<u64> {
         self.session
     }
 
-    /// An id above every one that was used; what [`Resume`] needs.
+    /// An id above all ids used so far, for [`Resume`].
     #[must_use]
     pub fn next_id(&self) -> u64 {
         self.book.next_id()
     }
 
-    /// What the newest `hello` was answered with.
+    /// The reply to the latest `hello`.
     #[must_use]
     pub fn welcome(&self) -> Option<&Welcome> {
         self.welcome.as_ref()
     }
 
-    /// The address that is connected, or being connected to.
+    /// The address that the client is connected or connecting to.
     #[must_use]
     pub fn address(&self) -> Option<&str> {
         self.link.address()
     }
 
-    /// How long a node that owes an answer may be silent: at least as long as it may be busy with the
-    /// longest request, which a quorum has to store, too.
+    /// How long a node may be silent while a reply is outstanding. This allows time to transfer the
+    /// longest request to the node and on to a quorum.
     fn silence(&self) -> Duration {
         self.config.silence.max(2 * self.limits().longest_transfer())
     }
@@ -373,7 +374,7 @@ impl Session {
     }
 
     fn complete(&mut self, token: u64, outcome: Outcome) {
-        // Nobody waits for the session's own write.
+        // No caller waits for the session's internal write.
         if token != book::FIRST {
             self.actions.push_back(Action::Complete { token, outcome });
         }
@@ -389,7 +390,7 @@ impl Session {
         self.complete(token, outcome);
     }
 
-    /// What has fallen due by `now`.
+    /// Handles the deadlines, silence checks and pings that are due by `now`.
     fn advance(&mut self, now: Moment) {
         self.now = self.now.max(now);
         while let Some(token) = self.book.due(self.now) {

@@ -1,4 +1,4 @@
-//! What answers mean: which call ends, which is sent again, and whether the node is left.
+//! Handles replies: completes or retries each call, and decides whether to leave the node.
 
 use bytes::Bytes;
 
@@ -14,13 +14,13 @@ impl Session {
         for reply in Replies::new(frame) {
             match reply {
                 Ok(reply) => self.reply(reply),
-                Err(malformed) => return self.lose_to(&malformed.to_string()),
+                Err(malformed) => return self.protocol_error(&malformed.to_string()),
             }
         }
     }
 
-    /// The node does not speak the protocol.
-    fn lose_to(&mut self, reason: &str) {
+    /// Leaves a node that has violated the protocol.
+    fn protocol_error(&mut self, reason: &str) {
         let address = self.link.address().unwrap_or_default();
         self.trouble = Some(Trouble::Lost(format!("{address}: {reason}")));
         self.depart(None);
@@ -40,7 +40,7 @@ impl Session {
                     self.book.settle(reply.id);
                     match reply.result {
                         Ok(_) => self.route.succeeded(),
-                        Err(failure) => self.hold(failure),
+                        Err(failure) => self.back_off(failure),
                     }
                 }
                 Some(Owner::Call(token)) => match reply.result {
@@ -53,7 +53,7 @@ impl Session {
 
     fn greeted(&mut self, reply: RawReply) {
         if reply.id != 0 {
-            return self.lose_to("an answer came before hello's");
+            return self.protocol_error("an answer came before hello's");
         }
         let ok = match reply.result {
             Ok(ok) => ok,
@@ -61,8 +61,8 @@ impl Session {
         };
         match decode_success(&Op::Hello(Hello::default()), &ok) {
             Ok(Success::Hello(welcome)) => self.welcomed(welcome),
-            Ok(_) => self.lose_to("hello was answered by something else"),
-            Err(what) => self.lose_to(&format!("hello's answer: {what}")),
+            Ok(_) => self.protocol_error("hello was answered by something else"),
+            Err(what) => self.protocol_error(&format!("hello's answer: {what}")),
         }
     }
 
@@ -112,7 +112,7 @@ impl Session {
         }
     }
 
-    /// No retry will help: every call ends, and nothing is tried before the next one.
+    /// Fails all calls because retrying cannot help, and stays disconnected until the next call.
     fn turned_away(&mut self, failure: &Failure) {
         for token in self.book.tokens() {
             self.not_executed(token, failure.clone());
@@ -120,7 +120,7 @@ impl Session {
         self.ended = true;
     }
 
-    /// Another address than this one where the leader is said to be.
+    /// The leader's address from a refusal, unless the client is pinned or already connected to it.
     fn hint(&self, failure: &Failure) -> Option<String> {
         let address = failure.leader.as_ref().map(|leader| leader.address.clone())?;
         (!self.config.pinned && self.link.address() != Some(&address)).then_some(address)
@@ -134,7 +134,7 @@ impl Session {
             Ok(success) => {
                 if is_write && let Some(failure) = self.foreign(id, &success) {
                     self.give_up(token, &failure.to_string());
-                    return self.hold(failure);
+                    return self.back_off(failure);
                 }
                 self.learn(&success);
                 self.finish(token, Outcome::Done(success));
@@ -170,14 +170,14 @@ impl Session {
             ErrorCode::NotLeader if self.config.pinned => self.not_executed(token, failure),
             ErrorCode::NotLeader | ErrorCode::NoLeader | ErrorCode::Overloaded => {
                 self.book.refuse(token, &failure);
-                self.hold(failure);
+                self.back_off(failure);
             }
             ErrorCode::UnknownOutcome | ErrorCode::Timeout => {
                 if is_write && self.config.sessionless {
                     self.give_up(token, &failure.to_string());
                 } else {
                     self.book.retry(token, true);
-                    self.hold(failure);
+                    self.back_off(failure);
                 }
             }
             ErrorCode::SessionExpired if self.config.sessionless => {
@@ -185,16 +185,16 @@ impl Session {
             }
             ErrorCode::SessionExpired => {
                 self.book.retry(token, false);
-                self.hold(failure);
+                self.back_off(failure);
             }
             ErrorCode::StaleRequest | ErrorCode::Internal if is_write => {
                 self.give_up(token, &failure.to_string());
             }
-            // Tokens change and nodes are upgraded: an earlier sending may have been taken.
+            // Tokens change and nodes are upgraded, so an earlier attempt may have been accepted.
             ErrorCode::Unauthenticated | ErrorCode::PermissionDenied | ErrorCode::Unsupported => {
                 self.not_executed(token, failure);
             }
-            // Refused for what the request is: an earlier sending was refused likewise.
+            // The request itself is at fault, so any earlier attempt was refused too.
             ErrorCode::StaleRequest
             | ErrorCode::Internal
             | ErrorCode::BadRequest
@@ -204,7 +204,8 @@ impl Session {
         }
     }
 
-    /// This sending was not executed; an earlier one may have been.
+    /// Ends a call whose latest attempt was not executed. The outcome is unknown if an earlier
+    /// attempt may have been.
     pub(super) fn not_executed(&mut self, token: u64, failure: Failure) {
         if self.book.was_in_doubt(token) {
             self.give_up(token, &failure.to_string());
@@ -213,8 +214,8 @@ impl Session {
         }
     }
 
-    /// Waits, or goes elsewhere, as the refusal asks.
-    fn hold(&mut self, failure: Failure) {
+    /// Backs off or switches nodes, depending on the refusal.
+    fn back_off(&mut self, failure: Failure) {
         match failure.code {
             ErrorCode::NotLeader | ErrorCode::NoLeader => {
                 let next = self.hint(&failure);

@@ -1,10 +1,10 @@
-//! How many bytes of writes a client has under way. There is no bound, until a node had no room for
-//! them: to send again and again what will be refused takes the network's time and the node's.
+//! Limits the bytes of writes that a client has in flight. There is no limit until a node reports
+//! overload. After that, resending more than the node accepts would waste bandwidth and its time.
 
-/// Less than this is always sent, whatever was refused.
+/// The limit never falls below this.
 const LEAST_BYTES: u64 = 1 << 20;
 
-/// What is under way, and how much may be.
+/// The bytes in flight, and their limit.
 #[derive(Debug, Default)]
 pub(super) struct Room {
     under_way: u64,
@@ -12,7 +12,7 @@ pub(super) struct Room {
 }
 
 impl Room {
-    /// Whether a write of so many bytes may be sent. One always may.
+    /// Whether a write of this size may be sent. One write is always allowed.
     pub(super) fn has(&self, bytes: u64) -> bool {
         self.most.is_none_or(|most| self.under_way == 0 || self.under_way + bytes <= most)
     }
@@ -21,7 +21,7 @@ impl Room {
         self.under_way += bytes;
     }
 
-    /// It is not under way any more. Where it was answered there may be more room than is known.
+    /// Records that a write is no longer in flight. An answered write raises the limit a little.
     pub(super) fn ended(&mut self, bytes: u64, answered: bool) {
         self.under_way -= bytes;
         if answered {
@@ -29,7 +29,7 @@ impl Room {
         }
     }
 
-    /// A node refused a write, and had taken so many bytes of those before it.
+    /// Sets the limit to the bytes that the node had accepted when it refused a write.
     pub(super) fn refused(&mut self, taken: u64) {
         self.most = Some(taken.max(LEAST_BYTES));
     }

@@ -1,30 +1,31 @@
-//! A session belongs to the store that it was made in. Nodes that have another one, made anew or
-//! restored at the same addresses, may have a session of the same number, which is somebody else's:
-//! what is sent there is answered with replies to requests of others, and not executed.
+//! Keeps a session within the store in which it was created. A store that was recreated or restored
+//! at the same addresses may have another client's session with the same number. Requests sent
+//! there would get that client's stored replies instead of being executed.
 //!
-//! Numbers that are drawn prevent that, and nodes tell their store's number beside. Those of version
-//! 0.1.0 do neither; there a revision that lies below what was told already is the sign.
+//! Random session numbers prevent this, and nodes also report their store's number. Version 0.1.0
+//! does neither, so there a revision that goes backwards reveals a different store.
 
 use super::Session;
 use crate::wire::client::{ErrorCode, Failure, Op, Success, Transaction};
 
-/// What is known of the store.
+/// What the client knows about the store.
 #[derive(Debug, Default)]
 pub(super) struct Store {
-    /// Its number; 0 before a node has told one.
+    /// The store's number, or 0 until a node reports it.
     number: u64,
-    /// The newest revision that was told of it.
+    /// The highest revision seen in a reply.
     revision: u64,
-    /// What is sent under this id or a later one has at least this revision.
+    /// `(id, revision)`: replies to this id and later ones must have at least this revision.
     floor: (u64, u64),
 }
 
-/// Where the wall clock lies behind the ids that were executed, a session that is taken up from another
-/// program goes on so far behind them. What that program still has under way has ids in between.
-const APART: u64 = 1 << 32;
+/// How many ids to skip when resuming another program's session, if the wall clock is below the ids
+/// already used. That program's requests still in flight have ids within this gap.
+const ID_GAP: u64 = 1 << 32;
 
 impl Session {
-    /// A node has taken up the session, and tells its store. Whether that is another one.
+    /// Records the store number from a reply to `hello`. Returns whether the session belongs to a
+    /// different store.
     pub(super) fn meets_another_store(&mut self, number: u64) -> bool {
         let before = self.store.number;
         if number != 0 {
@@ -35,12 +36,11 @@ impl Session {
         resumed && before != 0 && before != self.store.number
     }
 
-    /// A node tells an id above all that were executed in the session. What a program was told by the one
-    /// that had it before may be older than that, and what that one still has under way may yet come.
-    /// The wall clock is above all of it: nobody sends a write in each microsecond.
+    /// Takes over another program's session. The node's `next_id` is above all executed ids, but
+    /// that program may still have higher ones in flight. The wall clock in microseconds is above
+    /// those too, because no client sends a write every microsecond.
     ///
-    /// So a write that does nothing goes first, and alone. Once it is executed, nodes refuse all that
-    /// has a lower id.
+    /// An empty write is sent first, alone. Once it is executed, nodes refuse all lower ids.
     pub(super) fn inherit(&mut self, next_id: u64) {
         let inherits = std::mem::take(&mut self.inherits);
         if !inherits || next_id == 0 {
@@ -48,18 +48,20 @@ impl Session {
         }
         let used = next_id.max(self.book.next_id());
         let by_clock = self.config.wall_clock.filter(|now| *now > used);
-        self.book.go_on_from(by_clock.unwrap_or(used.saturating_add(APART)));
+        self.book.go_on_from(by_clock.unwrap_or(used.saturating_add(ID_GAP)));
         self.book.add_first(Op::Transaction(Transaction::default()));
     }
 
-    /// Why an answer is not the request's own, if it is not.
+    /// Returns an error if the reply's revision shows that it comes from a different store.
     pub(super) fn foreign(&mut self, id: u64, success: &Success) -> Option<Failure> {
         let revision = revision_of(success)?;
         let (first, least) = self.store.floor;
         let session = self.session.filter(|session| *session != 0)?;
         if self.store.number == 0 && id >= first && revision < least {
             self.store = Store::default();
-            let text = format!("session {session} is of a store that is no more: open a new one");
+            let text = format!(
+                "session {session} belongs to a store that no longer exists: open a new one"
+            );
             return Some(Failure::new(ErrorCode::SessionExpired, text));
         }
         self.store.revision = self.store.revision.max(revision);
@@ -67,7 +69,7 @@ impl Session {
     }
 }
 
-/// The store's revision when that was done.
+/// The store's revision in a reply, if the reply has one.
 fn revision_of(success: &Success) -> Option<u64> {
     match success {
         Success::Put { revision, .. }

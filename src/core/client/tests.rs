@@ -1,4 +1,4 @@
-//! The session driven by hand: a rig plays the socket, the clock and the nodes.
+//! Tests of the session, with a rig that stands in for the socket, the clock and the nodes.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ impl Rig {
         rig
     }
 
-    /// Connected to A, in session 9, with nothing noted.
+    /// A rig connected to A in session 9, with no recorded actions.
     fn greeted(change: impl FnOnce(&mut Config)) -> Self {
         let mut rig = Self::new(change);
         assert_eq!(rig.connects, [A]);
@@ -315,7 +315,7 @@ fn refusals_of_what_the_request_is_are_final() {
     assert!(matches!(rig.outcome(token), Outcome::Unknown { session: 9, .. }));
 }
 
-/// During an upgrade one leader may take what the next one refuses.
+/// During an upgrade, one leader may accept a request that the next one refuses.
 #[test]
 fn unsupported_says_nothing_of_an_earlier_sending() {
     let mut rig = Rig::greeted(|_| {});

@@ -1,4 +1,4 @@
-//! Writes whose callers were told that the outcome is unknown, kept for those who ask again.
+//! Keeps writes with an unknown outcome, so that their callers can resolve them later.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::{Outcome, Session};
 use crate::types::Moment;
 use crate::wire::client::{Failure, Op, decode_success};
 
-/// How many are kept, and how long their keys and values may be together; the oldest go first.
+/// The limits on the number and total size of kept writes. The oldest are dropped first.
 const MOST: usize = 1_024;
 const MOST_BYTES: u64 = 8 << 20;
 
@@ -17,13 +17,13 @@ const MOST_BYTES: u64 = 8 << 20;
 #[derive(Debug)]
 struct Write {
     op: Op,
-    /// An earlier sending than the last one may have been executed.
+    /// Whether an attempt before the last one may have been executed.
     doubt: bool,
-    /// What came when nobody waited any more.
+    /// A reply that arrived after the write was given up.
     answer: Option<Result<Bytes, Failure>>,
 }
 
-/// They have lower ids than all that were given up later.
+/// The given-up writes, by id.
 #[derive(Debug, Default)]
 pub(super) struct Unfinished {
     writes: BTreeMap<u64, Write>,
@@ -46,14 +46,14 @@ impl Unfinished {
         Some(write)
     }
 
-    /// What came for a write that nobody awaits.
+    /// Stores a late reply to a given-up write.
     pub(super) fn answered(&mut self, id: u64, answer: Result<Bytes, Failure>) {
         if let Some(write) = self.writes.get_mut(&id) {
             write.answer = Some(answer);
         }
     }
 
-    /// The session is gone, and with it what the cluster knew of them.
+    /// Forgets all writes, because the cluster's record of them ended with the session.
     pub(super) fn clear(&mut self) {
         *self = Self::default();
     }
@@ -68,10 +68,9 @@ impl Session {
         self.unfinished.keep(id, Write { op, doubt, answer: None });
     }
 
-    /// Goes on with a write that ended as [`Outcome::Unknown`]: it is sent again under its id, and so
-    /// executed at most once, now or earlier, perhaps behind later writes. Gives the token of its new
-    /// completion; `None` where its fate cannot be found out any more, as the session or the window has
-    /// moved on.
+    /// Resends a write that ended as [`Outcome::Unknown`], with the same id. The write is executed
+    /// at most once, now or earlier, and possibly after newer writes. Returns the token of its new
+    /// completion, or `None` if the session has ended or the window has moved past the write.
     pub fn resolve(&mut self, now: Moment, session: u64, id: u64, deadline: Moment) -> Option<u64> {
         self.advance(now);
         if self.session != Some(session) {

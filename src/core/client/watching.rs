@@ -1,21 +1,20 @@
-//! A client's watches without I/O: one connection for all of them, made anew where it must be, and
-//! each watch resumed from the revision that is next.
+//! A client's watches, without I/O. They share one connection, and after a reconnect each resumes
+//! from its next revision.
 //!
-//! Called as [`Session`](super::Session) is: it is told what happened, and says through
-//! [`Watcher::poll`] what to do; carry out actions until there are none, then wait until
-//! [`Watcher::wake_at`] at the latest.
+//! Drive a [`Watcher`] like a [`Session`](super::Session): report each event, carry out the actions
+//! from [`Watcher::poll`] until there are none, then wait no later than [`Watcher::wake_at`].
 //!
-//! # What it promises
-//! * A watch that has begun is told all events of its keys, in order, each once, over any number of
-//!   connections and nodes; or it ends with the reason, such as `compacted`.
-//! * One whose keys do not change goes on from how far it was told, not from its last event: it
-//!   outlives nodes that start again, one after the other.
-//! * A watch does not outlive the store that it began in.
-//! * No node keeps its watches that is silent, has known no leader for a while, or whose disk hangs: it
-//!   might have nothing to tell for ever.
+//! # Guarantees
+//! * A watch that has begun delivers every event of its keys once and in order, across connections
+//!   and nodes, or it ends with an error such as `compacted`.
+//! * A watch on quiet keys resumes from its last progress report rather than its last event, so it
+//!   survives a rolling restart.
+//! * A watch does not outlive the store in which it began.
+//! * The client leaves a node that is silent, has had no leader for a while, or has a stalled disk,
+//!   because that node might never send another event.
 //!
-//! Any node will do, leader or not. A node that does not keep the events any more is left for another
-//! one; only when all say so does the watch end.
+//! Any node can serve a watch. If one no longer has the events, the client tries the others, and
+//! the watch ends only if none has them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -34,48 +33,48 @@ use followed::{Followed, Refusals};
 mod followed;
 mod stores;
 
-/// A node that hears nothing new for so long is left.
+/// How long a node may be out of touch with the cluster before the client leaves it.
 const BLIND: Duration = Duration::from_secs(3);
 
-/// What is to be done, in this order.
+/// An action for the driver. Actions must be carried out in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatcherAction {
-    /// Open a connection, then say [`Watcher::connected`] or [`Watcher::disconnected`].
+    /// Open a connection, then call [`Watcher::connected`] or [`Watcher::disconnected`].
     Connect {
         /// The node's client address.
         address: String,
     },
-    /// Close the connection, or stop opening it. Nothing more of it may be reported.
+    /// Close the connection, or stop opening it. Report no more events from it.
     Disconnect,
     /// Send a binary message.
     Send(Bytes),
-    /// A watch has begun: it is told what happens behind this revision, or from the one it asked for.
+    /// A watch has begun. It reports changes after `revision`, or from the revision it requested.
     Began {
-        /// Which.
+        /// The watch's token.
         token: u64,
-        /// The revision of the node when it began.
+        /// The node's revision when the watch began.
         revision: u64,
     },
     /// Events of a watch, or its progress.
     Told {
-        /// Which.
+        /// The watch's token.
         token: u64,
-        /// What happened.
+        /// The events of one revision; empty for a progress report.
         events: Events,
     },
-    /// A watch has ended for good.
+    /// A watch has ended permanently.
     Ended {
-        /// Which.
+        /// The watch's token.
         token: u64,
-        /// Why.
+        /// Why the watch ended.
         failure: Failure,
     },
 }
 
-/// How far the connection is.
+/// The state of the connection.
 #[derive(Debug, PartialEq, Eq)]
-enum Line {
-    /// None; the next one is not opened before.
+enum LinkState {
+    /// Not connected. The next attempt starts no earlier than `until`.
     Idle {
         until: Moment,
     },
@@ -84,12 +83,12 @@ enum Line {
     Open,
 }
 
-/// What an id on this connection is for.
+/// The purpose of a request on this connection.
 #[derive(Clone, Copy, Debug)]
 enum Asked {
     Watch(u64),
     Members,
-    /// Whether the node lives, and knows a leader.
+    /// Whether the node is alive and knows a leader.
     Status,
     /// The store's newest revision.
     Revision,
@@ -101,34 +100,34 @@ pub struct Watcher {
     config: Config,
     now: Moment,
     route: Route,
-    line: Line,
-    /// Of the node that it is connected to, or was last.
+    line: LinkState,
+    /// The address of the current or most recent node.
     address: String,
     watches: BTreeMap<u64, Followed>,
     asked: BTreeMap<u64, Asked>,
     next_id: u64,
     /// When the node was last heard.
     heard: Moment,
-    /// Since when the node owes the answer to a question whether it lives.
+    /// When the unanswered status probe was sent.
     probed: Option<Moment>,
-    /// Since when it has heard nothing new: it knows no leader, or its disk hangs.
+    /// Since when the node has been out of touch: it knows no leader, or its disk has stalled.
     blind: Option<Moment>,
     store: stores::Store,
     actions: VecDeque<WatcherAction>,
 }
 
 impl Watcher {
-    /// Without watches, and so without a connection.
+    /// Creates a watcher. It does not connect until the first watch is added.
     #[must_use]
     pub fn new(mut config: Config, now: Moment) -> Self {
-        // Clients spread over the nodes.
+        // Start at a random endpoint, so that clients spread over the nodes.
         let count = u64::try_from(config.endpoints.len()).unwrap_or(1).max(1);
         config.endpoints.rotate_left(usize::try_from(config.seed % count).unwrap_or(0));
         Self {
             route: Route::new(&config),
             config,
             now,
-            line: Line::Idle { until: now },
+            line: LinkState::Idle { until: now },
             address: String::new(),
             watches: BTreeMap::new(),
             asked: BTreeMap::new(),
@@ -141,48 +140,48 @@ impl Watcher {
         }
     }
 
-    /// Begins a watch that the caller names.
+    /// Starts a watch, identified by the caller's `token`.
     pub fn follow(&mut self, now: Moment, token: u64, begin: Begin) {
         self.now = self.now.max(now);
         self.watches.insert(token, Followed::new(begin));
     }
 
-    /// Ends a watch; nothing more is told of it.
+    /// Cancels a watch. It delivers no more events.
     pub fn leave(&mut self, now: Moment, token: u64) {
         self.now = self.now.max(now);
         self.unwatch(token);
         self.watches.remove(&token);
     }
 
-    /// The caller has no room for what it was told last: that and all that follows is told again
-    /// after [`resume`](Self::resume), if it is still kept then.
-    pub fn pause(&mut self, token: u64, told: &Events) {
+    /// Pauses a watch because the caller has no room for the events just delivered. They and all
+    /// later events are delivered after [`resume`](Self::resume), if the history still has them.
+    pub fn pause(&mut self, token: u64, delivered: &Events) {
         self.unwatch(token);
         if let Some(followed) = self.watches.get_mut(&token) {
             followed.paused = true;
-            followed.give_back(told);
+            followed.give_back(delivered);
         }
     }
 
-    /// The caller has room again.
+    /// Resumes a paused watch.
     pub fn resume(&mut self, token: u64) {
         if let Some(followed) = self.watches.get_mut(&token) {
             followed.paused = false;
         }
     }
 
-    /// The connection stands.
+    /// Reports that the connection is established.
     pub fn connected(&mut self, now: Moment) {
         self.hear(now);
-        if self.line == Line::Connecting {
-            self.line = Line::Greeting;
+        if self.line == LinkState::Connecting {
+            self.line = LinkState::Greeting;
             let token = self.config.token.clone();
             let client = self.config.client_name.clone();
             self.send(0, &Op::Hello(Hello { session: Some(0), token, client }));
         }
     }
 
-    /// A binary message has come.
+    /// Handles a binary message from the node.
     pub fn frame(&mut self, now: Moment, frame: &Bytes) {
         self.hear(now);
         for reply in Replies::new(frame) {
@@ -193,24 +192,26 @@ impl Watcher {
         }
     }
 
-    /// The connection is gone, or could not be made.
+    /// Reports that the connection was lost or could not be opened.
     pub fn disconnected(&mut self, now: Moment) {
         self.now = self.now.max(now);
         self.lose();
     }
 
-    /// Time has passed; due at [`Watcher::wake_at`], and harmless at any time.
+    /// Advances the time. Call this at [`Watcher::wake_at`]; extra calls are harmless.
     pub fn tick(&mut self, now: Moment) {
         self.now = self.now.max(now);
         let silence = self.config.silence;
         let since = |since: Option<Moment>, time| since.is_some_and(|since| since + time <= now);
         match self.line {
-            Line::Idle { .. } => {}
-            Line::Connecting | Line::Greeting if self.heard + silence <= now => self.depart(),
-            Line::Connecting | Line::Greeting => {}
-            Line::Open if since(self.probed, silence) => self.give_up(),
-            Line::Open if since(self.blind, BLIND) => self.give_up(),
-            Line::Open => {
+            LinkState::Idle { .. } => {}
+            LinkState::Connecting | LinkState::Greeting if self.heard + silence <= now => {
+                self.depart()
+            }
+            LinkState::Connecting | LinkState::Greeting => {}
+            LinkState::Open if since(self.probed, silence) => self.give_up(),
+            LinkState::Open if since(self.blind, BLIND) => self.give_up(),
+            LinkState::Open => {
                 if self.probed.is_none() && self.heard + silence <= now {
                     self.probed = Some(now);
                     self.ask(Asked::Status, &Op::Status);
@@ -223,9 +224,9 @@ impl Watcher {
     #[must_use]
     pub fn wake_at(&self) -> Option<Moment> {
         match self.line {
-            Line::Idle { until } => (!self.watches.is_empty()).then_some(until),
-            Line::Connecting | Line::Greeting => Some(self.heard + self.config.silence),
-            Line::Open => Some(self.probed.unwrap_or(self.heard) + self.config.silence),
+            LinkState::Idle { until } => (!self.watches.is_empty()).then_some(until),
+            LinkState::Connecting | LinkState::Greeting => Some(self.heard + self.config.silence),
+            LinkState::Open => Some(self.probed.unwrap_or(self.heard) + self.config.silence),
         }
     }
 
@@ -238,7 +239,7 @@ impl Watcher {
         while let Some(action) = self.actions.pop_front() {
             let WatcherAction::Told { token, events } = &action else { return Some(action) };
             let Some(followed) = self.watches.get_mut(token) else { continue };
-            if followed.takes(self.now, events) {
+            if followed.accept_events(self.now, events) {
                 return Some(action);
             }
         }
@@ -247,15 +248,15 @@ impl Watcher {
 
     fn connect(&mut self) {
         match self.line {
-            Line::Idle { until } if until <= self.now && !self.watches.is_empty() => {
-                self.line = Line::Connecting;
+            LinkState::Idle { until } if until <= self.now && !self.watches.is_empty() => {
+                self.line = LinkState::Connecting;
                 self.heard = self.now;
                 let address = self.route.next();
                 self.address.clone_from(&address);
                 self.actions.push_back(WatcherAction::Connect { address });
             }
-            Line::Idle { .. } => {}
-            Line::Connecting | Line::Greeting | Line::Open => {
+            LinkState::Idle { .. } => {}
+            LinkState::Connecting | LinkState::Greeting | LinkState::Open => {
                 if self.watches.is_empty() {
                     self.actions.push_back(WatcherAction::Disconnect);
                     self.lose();
@@ -264,9 +265,9 @@ impl Watcher {
         }
     }
 
-    /// Asks for all watches that have no number on this connection.
+    /// Requests all unpaused watches that are not yet registered on this connection.
     fn watch(&mut self) {
-        if self.line != Line::Open {
+        if self.line != LinkState::Open {
             return;
         }
         let mut out = BytesMut::new();
@@ -289,7 +290,7 @@ impl Watcher {
             return;
         };
         self.asked.remove(&id);
-        if self.line == Line::Open {
+        if self.line == LinkState::Open {
             let own = self.next_id;
             self.next_id += 1;
             self.send(own, &Op::Watch(WatchOp::End(id)));
@@ -315,7 +316,7 @@ impl Watcher {
         self.probed = None;
     }
 
-    /// Leaves a node that hears nothing new.
+    /// Leaves a node that is out of touch with the cluster.
     fn give_up(&mut self) {
         for Followed { refusals, .. } in self.watches.values_mut() {
             refusals.by.append(&mut refusals.before);
@@ -330,7 +331,7 @@ impl Watcher {
     }
 
     fn lose(&mut self) {
-        self.line = Line::Idle { until: self.now + self.route.pause(&self.config) };
+        self.line = LinkState::Idle { until: self.now + self.route.pause(&self.config) };
         self.asked.clear();
         self.probed = None;
         self.blind = None;
@@ -342,10 +343,10 @@ impl Watcher {
 
     fn reply(&mut self, RawReply { id, result, event }: RawReply) {
         match self.line {
-            Line::Idle { .. } | Line::Connecting => {}
-            Line::Greeting => match result {
+            LinkState::Idle { .. } | LinkState::Connecting => {}
+            LinkState::Greeting => match result {
                 Ok(ok) if id == 0 => {
-                    self.line = Line::Open;
+                    self.line = LinkState::Open;
                     if self.meet(told_store(&ok)) {
                         self.ask(Asked::Members, &Op::Members);
                     }
@@ -353,8 +354,8 @@ impl Watcher {
                 Err(failure) if is_final(failure.code) => self.turned_away(&failure),
                 Ok(_) | Err(_) => self.depart(),
             },
-            Line::Open => match self.asked.get(&id).copied() {
-                Some(Asked::Watch(token)) if event => self.told(token, result),
+            LinkState::Open => match self.asked.get(&id).copied() {
+                Some(Asked::Watch(token)) if event => self.receive_events(token, result),
                 Some(Asked::Watch(token)) => self.answered(token, result),
                 Some(Asked::Revision) => {
                     self.asked.remove(&id);
@@ -364,7 +365,7 @@ impl Watcher {
                     self.asked.remove(&id);
                     self.learn(other, result);
                 }
-                // Of a watch that was left.
+                // A reply for a cancelled watch.
                 None => {}
             },
         }
@@ -389,7 +390,7 @@ impl Watcher {
         }
     }
 
-    fn told(&mut self, token: u64, event: Result<Bytes, Failure>) {
+    fn receive_events(&mut self, token: u64, event: Result<Bytes, Failure>) {
         match event.map(|event| (told_store(&event), decode_event(&event))) {
             Ok((store, Ok(events))) => {
                 self.learn_number(store);
@@ -434,7 +435,7 @@ impl Watcher {
         };
         if failure.code == ErrorCode::Compacted {
             let by = &mut followed.refusals.by;
-            // Whoever refuses twice has been returned to: the others refuse, too, or are not there.
+            // A second refusal from one node means that the others have refused or are unreachable.
             if by.insert(self.address.clone()) && by.len() < self.route.count() {
                 return self.depart();
             }
@@ -446,7 +447,7 @@ impl Watcher {
         self.actions.push_back(WatcherAction::Ended { token, failure });
     }
 
-    /// No other node will say anything else.
+    /// Ends all watches after a refusal that every node would repeat.
     fn turned_away(&mut self, failure: &Failure) {
         for (token, _) in std::mem::take(&mut self.watches) {
             self.actions.push_back(WatcherAction::Ended { token, failure: failure.clone() });
@@ -455,7 +456,7 @@ impl Watcher {
     }
 }
 
-/// Whether to ask again, or another node, is of no use.
+/// Whether retrying is pointless, on this node or any other.
 fn is_final(code: ErrorCode) -> bool {
     match code {
         ErrorCode::BadRequest

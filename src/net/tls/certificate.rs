@@ -13,7 +13,8 @@ const VERSION: u8 = 0xa0;
 /// When a certificate expires, in seconds since 1970.
 #[must_use]
 pub fn end(certificate: &CertificateDer<'_>) -> Option<u64> {
-    // RFC 5280 §4.1: Certificate { tbsCertificate { version, serialNumber, signature, issuer, validity ..
+    // RFC 5280 §4.1:
+    // Certificate { tbsCertificate { version, serialNumber, signature, issuer, validity ..
     let mut rest = within(&mut certificate.as_ref(), SEQUENCE)?;
     let mut fields = within(&mut rest, SEQUENCE)?;
     if fields.first() == Some(&VERSION) {

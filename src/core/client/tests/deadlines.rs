@@ -1,4 +1,4 @@
-//! Deadlines: what a call is told that has no answer in time.
+//! Tests of the outcome of calls that reach their deadline.
 
 use super::*;
 

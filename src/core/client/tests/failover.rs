@@ -1,4 +1,4 @@
-//! Nodes that fail, that are not the leader, that are silent.
+//! Tests with nodes that fail, are not the leader, or are silent.
 
 use super::*;
 
@@ -66,7 +66,7 @@ fn a_new_leader_is_gone_to_at_once_however_long_nobody_led() {
 }
 
 #[test]
-fn where_nobody_is_the_next_node_is_tried_at_once_but_none_twice_without_a_pause() {
+fn failover_skips_unreachable_nodes_at_once_but_pauses_between_rounds() {
     let mut rig = Rig::new(|_| {});
     for next in [&[A, B][..], &[A, B, C], &[A, B, C]] {
         rig.lose();
@@ -86,7 +86,7 @@ fn a_sessionless_client_goes_to_the_leader_that_hello_names() {
 }
 
 #[test]
-fn a_pinned_client_stays_and_tells_the_refusal() {
+fn a_pinned_client_stays_and_reports_the_refusal() {
     let mut rig = Rig::new(|config| (config.sessionless, config.pinned) = (true, true));
     rig.session.connected(rig.now);
     rig.run();
@@ -205,7 +205,7 @@ fn no_more_is_sent_again_than_a_node_has_room_for() {
     assert_eq!(rig.completed.len(), 12);
 }
 
-/// The node holds up the writes behind it until it knows.
+/// The node blocks later writes until it learns that the refused one will not be resent.
 #[test]
 fn a_refused_write_that_is_not_sent_again_is_acknowledged_by_the_next_one() {
     for session in [9, 0] {
@@ -292,7 +292,7 @@ fn two_sessions_with_one_seed_do_the_same() {
     assert_ne!(run(1), run(2));
 }
 
-/// What is sent to a node is no sign of life of it.
+/// Sending to a node does not prove that the node is alive.
 #[test]
 fn a_node_that_owes_an_answer_is_left_however_much_it_is_sent() {
     let mut rig = Rig::greeted(|config| config.silence = Duration::from_secs(1));

@@ -1,5 +1,5 @@
-//! The promises, against a cluster that loses connections, delays, refuses and forgets sessions by
-//! chance. The cluster is honest: it says "not executed" only of a sending that was not.
+//! Tests the session's guarantees against a cluster that randomly drops connections, delays,
+//! refuses and forgets sessions. The cluster says "not executed" only if that attempt was not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use super::*;
 
 const WINDOW: u64 = 4;
 
-/// Chance from a seed (splitmix64).
+/// A seeded random generator (splitmix64).
 struct Chance(u64);
 
 impl Chance {
@@ -28,15 +28,14 @@ impl Chance {
 #[derive(Default)]
 struct Cluster {
     sessions: u64,
-    /// The sessions that live, with the mark of what is forgotten and the ids above it that were
-    /// executed.
+    /// The live sessions, each with its highest forgotten id and the executed ids above that.
     living: BTreeMap<u64, (u64, BTreeSet<u64>)>,
     /// How often each value was written.
     executed: BTreeMap<Bytes, u32>,
 }
 
 impl Cluster {
-    /// Executes a write unless it was before, and answers, or does neither.
+    /// Either executes a write (unless it is a duplicate) and replies, or does nothing.
     fn write(&mut self, session: u64, request: &Request, chance: &mut Chance) -> OpResult {
         let Op::Put(put) = &request.op else { return Ok(get_ok()) };
         let refusal = Failure::new(

@@ -1,9 +1,9 @@
-//! Writes whose outcome was unknown, and whose client asks what became of them.
+//! Tests of resolving writes whose outcome was unknown.
 
 use super::*;
 
 impl Rig {
-    /// A write that was given up at its deadline, with nothing else noted.
+    /// A rig with one write that timed out, and no other recorded actions.
     fn unknown() -> Self {
         let mut rig = Self::greeted(|config| config.silence = Duration::from_secs(60));
         let token = rig.call(put());
@@ -41,7 +41,7 @@ fn without_an_answer_it_can_be_asked_about_again() {
 }
 
 #[test]
-fn an_answer_that_came_late_is_told() {
+fn resolve_returns_a_late_reply() {
     let mut rig = Rig::unknown();
     rig.reply(1, &Ok(put_ok()));
     let token = rig.resolve().unwrap();
@@ -58,7 +58,7 @@ fn a_refusal_that_came_late_says_that_it_was_not_executed() {
 }
 
 #[test]
-fn behind_a_whole_window_of_writes_nobody_can_tell_any_more() {
+fn resolve_fails_after_a_whole_window_of_writes() {
     let mut rig = Rig::greeted(|config| {
         config.silence = Duration::from_secs(60);
         config.window = 1;
@@ -70,7 +70,7 @@ fn behind_a_whole_window_of_writes_nobody_can_tell_any_more() {
 }
 
 #[test]
-fn with_the_session_the_knowledge_ends() {
+fn resolve_fails_after_the_session_ends() {
     let mut rig = Rig::unknown();
     rig.call(put());
     rig.refuse(2, ErrorCode::SessionExpired);

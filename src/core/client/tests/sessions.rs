@@ -1,4 +1,4 @@
-//! Sessions that expire, that end, that are resumed, and connections without one.
+//! Tests of expired, closed and resumed sessions, and of sessionless connections.
 
 use super::*;
 

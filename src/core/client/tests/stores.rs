@@ -1,8 +1,8 @@
-//! Stores that are made anew or restored at the same addresses: nothing of one fits another.
+//! Tests that a session is never used in a store recreated or restored at the same addresses.
 
 use super::*;
 
-/// Node 1's answer to `hello`, with its store, and what it knows of the ids of the session.
+/// Node 1's reply to `hello`, with its store number and the session's next id.
 fn of(store: u64, session: u64, next_id: u64) -> OpResult {
     Ok(Success::Hello(Welcome { store, next_id, ..welcome(session, 1, 1) }))
 }
@@ -11,7 +11,7 @@ fn written(revision: u64) -> OpResult {
     Ok(Success::Put { revision, index: revision, previous: None })
 }
 
-/// Connects, and gives the session that the client asks for.
+/// Connects, and returns the session that the client asks for.
 fn says_hello(rig: &mut Rig) -> Option<u64> {
     rig.after(600);
     rig.session.connected(rig.now);
@@ -43,7 +43,7 @@ fn a_session_of_the_same_number_in_another_store_is_not_taken_up() {
 }
 
 #[test]
-fn a_session_goes_on_in_its_store_whether_or_not_each_node_tells_it() {
+fn a_session_continues_whether_or_not_nodes_report_their_store() {
     let mut rig = Rig::new(|_| {});
     says_hello(&mut rig);
     rig.reply(0, &of(5, 9, 0));
@@ -57,7 +57,7 @@ fn a_session_goes_on_in_its_store_whether_or_not_each_node_tells_it() {
 }
 
 #[test]
-fn a_revision_that_falls_shows_another_store_where_nodes_do_not_tell() {
+fn without_store_numbers_a_lower_revision_reveals_another_store() {
     let mut rig = Rig::greeted(|_| {});
     let tokens = [rig.call(put()), rig.call(put()), rig.call(put())];
     rig.reply(2, &written(41));
@@ -82,9 +82,9 @@ fn a_revision_that_falls_shows_another_store_where_nodes_do_not_tell() {
     assert_eq!(says_hello(&mut rig), None, "a new session is made");
 }
 
-/// The first of them ended before its first write was executed: no node knows of it yet.
+/// The first program ended before its first write was executed, so no node knows its ids.
 #[test]
-fn two_that_take_up_a_session_one_after_the_other_share_no_id() {
+fn two_programs_that_resume_a_session_in_turn_share_no_id() {
     let resume = Resume { session: 7, next_id: 100 };
     let first_id = |wall_clock| {
         let mut rig = Rig::new(|config| {
@@ -104,12 +104,12 @@ fn two_that_take_up_a_session_one_after_the_other_share_no_id() {
 }
 
 #[test]
-fn a_session_that_is_taken_up_goes_on_behind_every_id_that_was_used() {
+fn a_resumed_session_continues_above_every_used_id() {
     let resume = Resume { session: 7, next_id: 100 };
     let mut rig = Rig::new(|config| config.resume = Some(resume));
     let token = rig.submit(put());
     assert_eq!(says_hello(&mut rig), Some(7));
-    // The program that had it went on after it had told its next id, and has more under way.
+    // The earlier program kept writing after it passed on its next id, and has writes in flight.
     rig.reply(0, &of(5, 7, 4_000));
     let first = rig.sent.pop().unwrap();
     assert!(rig.sent.is_empty() && matches!(first.op, Op::Transaction(_)), "it goes alone");

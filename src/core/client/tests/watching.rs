@@ -1,4 +1,4 @@
-//! Watches of a client, against nodes that are played by hand.
+//! Tests of a client's watches against scripted nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,17 +17,17 @@ use crate::wire::client::{
 struct Rig {
     watcher: Watcher,
     now: Moment,
-    /// Where it is connected, and where it was.
+    /// The addresses connected to so far.
     addresses: Vec<String>,
-    /// The watches that were asked for on this connection: what from, by id.
+    /// The start revision of each watch requested on this connection, by id.
     asked: BTreeMap<u64, u64>,
     told: Vec<u64>,
     ended: Vec<Failure>,
     /// What nodes answer to `watch`.
     compacted: bool,
-    /// But for this one, which knows no leader, and keeps everything.
+    /// The exception: a node that knows no leader and still has all events.
     cut_off: &'static str,
-    /// The number of the store, where nodes tell it, and its newest revision.
+    /// The store's number, if nodes report it, and its newest revision.
     store: (u64, u64),
 }
 
@@ -126,7 +126,7 @@ impl Rig {
         self.watcher.frame(self.now, &out.freeze());
     }
 
-    /// The node tells these revisions, in as many replies, to the one watch that it has.
+    /// Sends these revisions to the node's only watch, one per reply.
     fn tell(&mut self, revisions: std::ops::Range<u64>) {
         let (id, _) = self.asked.first_key_value().expect("a watch");
         let id = *id;
@@ -136,7 +136,7 @@ impl Rig {
         self.carry_out();
     }
 
-    /// The node says that everything up to that revision has been told.
+    /// Sends a progress report for this revision.
     fn tell_progress(&mut self, revision: u64) {
         let (id, _) = self.asked.first_key_value().expect("a watch");
         self.reply(*id, &encode_event(&Events { revision, events: Vec::new() }));
@@ -173,7 +173,7 @@ fn it_goes_on_elsewhere_from_the_next_revision() {
     rig.watcher.disconnected(rig.now);
     rig.pass(Duration::from_secs(1));
     assert_eq!((rig.addresses.len(), rig.asked_from()), (2, vec![14]));
-    // A node that tells something again is not believed to have something new.
+    // A repeated event is not delivered again.
     rig.tell(13..16);
     assert_eq!(rig.told, [11, 12, 13, 14, 15]);
     assert!(rig.addresses[0] != rig.addresses[1] && rig.ended.is_empty());
@@ -188,14 +188,14 @@ fn a_watch_without_an_event_yet_goes_on_from_where_it_began() {
 }
 
 #[test]
-fn a_quiet_watch_goes_on_from_how_far_it_was_told() {
+fn a_quiet_watch_resumes_from_its_last_progress_report() {
     let mut rig = Rig::new();
     rig.tell(11..12);
     rig.tell_progress(500);
     rig.watcher.disconnected(rig.now);
     rig.pass(Duration::from_secs(1));
     assert_eq!(rig.asked_from(), [501]);
-    // Who did not ask for progress hears of events only.
+    // A caller that did not ask for progress gets only events.
     assert_eq!(rig.told, [11]);
 }
 
@@ -254,10 +254,10 @@ fn the_only_node_that_keeps_the_events_is_found_again_however_often_it_is_lost()
 }
 
 #[test]
-fn what_there_was_no_room_for_is_told_again() {
+fn a_paused_watch_redelivers_its_events() {
     let mut rig = Rig::new();
     rig.tell(11..13);
-    // Of an event again from it on, of progress from behind it.
+    // The watch resumes at an undelivered event, or after an undelivered progress report.
     for (events, from) in [(vec![event(12)], 12), (Vec::new(), 13)] {
         rig.watcher.pause(7, &Events { revision: 12, events });
         rig.carry_out();

@@ -1,8 +1,8 @@
-//! One watch of a client: what it wants, how far it has been told, and which nodes refused it.
+//! The state of one watch: its request, its next revision, and the nodes that refused it.
 //!
-//! A quiet watch must not ask for events from when something last happened to its keys: nodes forget
-//! those, at the latest when they start again. So each watch asks nodes for progress, whether or not
-//! its caller does, and goes on from there. Callers hear of it as often as they asked for.
+//! A quiet watch must not resume from its last event, because nodes may have discarded that
+//! revision. So every watch requests progress reports and resumes from the latest. The caller sees
+//! these reports only as often as it asked for them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,33 +10,33 @@ use std::time::Duration;
 use crate::types::Moment;
 use crate::wire::client::{Begin, Events, Watch};
 
-/// Nodes are asked for progress at least so often. What a node told last is what counts once it is
-/// gone, and until then the others may have started again. Nodes of version 0.1.0 say nothing when
-/// they stop.
+/// The longest interval between progress reports. When a node stops, the watch resumes from that
+/// node's last report, which must be recent because the other nodes may have restarted. Nodes of
+/// version 0.1.0 send no final report when they stop.
 const PROGRESS_MS: u64 = 1_000;
 
 #[derive(Debug)]
 pub(super) struct Followed {
-    /// As the caller wants it, but from the revision that is next.
+    /// The caller's request, with `from_revision` advanced to the next revision.
     begin: Begin,
-    /// Whether its caller knows that it has begun.
+    /// Whether the caller has been notified that the watch began.
     pub(super) began: bool,
-    /// Its number on this connection.
+    /// The watch's request id on this connection.
     pub(super) id: Option<u64>,
     pub(super) paused: bool,
     pub(super) refusals: Refusals,
-    /// Its caller is not told of progress before.
+    /// Progress is not reported to the caller before this time.
     quiet_until: Moment,
 }
 
-/// The nodes that did not keep a watch's events any more, since something new was heard of it.
+/// The nodes that have answered `compacted` since the watch last made progress.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     pub(super) by: BTreeSet<String>,
-    /// Those from before it began at the node where it is. They count again if that one turns out to hear
-    /// nothing new: or it would be returned to for ever.
+    /// Refusals from before the current node accepted the watch. They count again if that node
+    /// proves to be out of touch; otherwise the client would return to it forever.
     pub(super) before: BTreeSet<String>,
-    /// Why a node last refused it for now, such as a limit.
+    /// The reason for the latest temporary refusal, such as a limit.
     pub(super) reason: Option<String>,
 }
 
@@ -49,7 +49,7 @@ impl Followed {
         Self { begin, began, id, paused, refusals, quiet_until: Moment(0) }
     }
 
-    /// What a node is asked.
+    /// The request to send to a node.
     pub(super) fn wanted(&self) -> Begin {
         let Begin { watch, omit_long_previous } = self.begin.clone();
         let progress_ms = match watch.progress_ms {
@@ -59,7 +59,7 @@ impl Followed {
         Begin { watch: Watch { progress_ms, ..watch }, omit_long_previous }
     }
 
-    /// It has begun at a node of that revision.
+    /// Records that the watch began on a node at `revision`.
     pub(super) fn begun_at(&mut self, revision: u64) {
         let next = &mut self.begin.watch.from_revision;
         if *next == 0 {
@@ -67,23 +67,23 @@ impl Followed {
         }
     }
 
-    /// Its caller has no room for what it was told last.
-    pub(super) fn give_back(&mut self, told: &Events) {
-        // Progress told that all up to its revision had been told before.
-        if !told.events.is_empty() {
-            self.begin.watch.from_revision = told.revision;
+    /// Rewinds the watch, because the caller had no room for these events.
+    pub(super) fn give_back(&mut self, delivered: &Events) {
+        // A progress report needs no rewind: all events up to its revision were delivered.
+        if !delivered.events.is_empty() {
+            self.begin.watch.from_revision = delivered.revision;
         }
     }
 
-    /// Whether its caller is to be told this, which then counts as told.
-    pub(super) fn takes(&mut self, now: Moment, told: &Events) -> bool {
+    /// Advances past these events, and returns whether to deliver them to the caller.
+    pub(super) fn accept_events(&mut self, now: Moment, delivered: &Events) -> bool {
         let Watch { from_revision: next, progress_ms: asked, .. } = &mut self.begin.watch;
-        let is_progress = told.events.is_empty();
-        // What follows what there was no room for waits for another time.
-        if self.paused || (!is_progress && told.revision < *next) {
+        let is_progress = delivered.events.is_empty();
+        // Skip duplicates. A paused watch requests its events again when it resumes.
+        if self.paused || (!is_progress && delivered.revision < *next) {
             return false;
         }
-        *next = (*next).max(told.revision + 1);
+        *next = (*next).max(delivered.revision + 1);
         if !is_progress {
             return true;
         }

@@ -1,25 +1,26 @@
-//! A watch belongs to the store that it began in. Where the nodes have another one, made anew or
-//! restored at the same addresses, its revisions mean something else: to go on would be to tell
-//! nothing, or to leave something out. So a watch that has begun ends there, with the reason.
+//! Keeps a watch within the store in which it began. In a store that was recreated or restored at
+//! the same addresses, revisions mean something else, so resuming could miss events. The watch ends
+//! with an error instead.
 //!
-//! A node tells its store's number. One that has none is left while another number is known: it has no
-//! state yet, or that of a store that is about to get its number. In a cluster of version 0.1.0 no
-//! node has one; there a revision that lies below what was told already is the sign, unless the node
-//! only lags. A linearizable read tells.
+//! Nodes report their store's number. Once the client knows a number, it leaves nodes that have
+//! none: they have no state yet, or their store is about to get its number. In a cluster of version
+//! 0.1.0 no node has a number. There a lower revision means either a different store or a lagging
+//! node, and a linearizable read decides which.
 
 use bytes::Bytes;
 
 use super::{Asked, Watcher, WatcherAction};
 use crate::wire::client::{ErrorCode, Failure, Get, Op, Success, decode_success};
 
-/// What is known of the store.
+/// What the client knows about the store.
 #[derive(Debug, Default)]
 pub(super) struct Store {
-    /// Its number; 0 before a node has told one.
+    /// The store's number, or 0 until a node reports it.
     number: u64,
-    /// The newest revision that was told of it.
+    /// The highest revision seen so far.
     revision: u64,
-    /// The number was told by another connection than the revision, and may be another store's.
+    /// Whether the number and the revision came from different connections, and so perhaps from
+    /// different stores.
     is_doubtful: bool,
 }
 
@@ -27,7 +28,8 @@ pub(super) struct Store {
 const FIRST: u64 = 2;
 
 impl Watcher {
-    /// A node has told its store, or none by 0. Whether it is kept.
+    /// Handles a node's store number, which is 0 if it has none. Returns whether to stay on the
+    /// node.
     pub(super) fn meet(&mut self, number: u64) -> bool {
         let known = std::mem::replace(&mut self.store.number, number);
         self.store.is_doubtful |= known == 0 && self.store.revision > 0;
@@ -44,7 +46,7 @@ impl Watcher {
         true
     }
 
-    /// A watch has begun at a node that has this revision. Whether the node is kept.
+    /// Checks the store and revision at which a watch began. Returns whether to stay on the node.
     pub(super) fn compare(&mut self, number: u64, revision: u64) -> bool {
         let kept = self.meet(number);
         let falls = revision < self.store.revision;
@@ -56,19 +58,19 @@ impl Watcher {
         kept
     }
 
-    /// A watch hears the number of the store that it is in.
+    /// Records a store number that arrived with a watch's events.
     pub(super) fn learn_number(&mut self, number: u64) {
         if number != 0 {
             self.store.number = number;
         }
     }
 
-    /// The store has that revision.
+    /// Records that the store has reached `revision`.
     pub(super) fn saw(&mut self, revision: u64) {
         self.store.revision = self.store.revision.max(revision);
     }
 
-    /// The newest revision of the node's store, or why it cannot tell.
+    /// Handles the reply to the linearizable read that checks the store's revision.
     pub(super) fn compared(&mut self, answer: Result<Bytes, Failure>) {
         let answer = answer.map(|ok| decode_success(&any_read(), &ok));
         match answer {
@@ -77,12 +79,12 @@ impl Watcher {
                 self.saw(revision);
             }
             Ok(Ok(Success::Get { .. })) => {}
-            // It is cut off, so the refusals of other nodes still count.
+            // The node is cut off, so the refusals of other nodes still count.
             Ok(_) | Err(_) => self.give_up(),
         }
     }
 
-    /// Ends what began in the store of before.
+    /// Ends the watches that began in the previous store.
     fn leave_store(&mut self) {
         self.store = Store::default();
         let begun = self.watches.iter().filter(|(_, followed)| followed.began);
@@ -94,13 +96,13 @@ impl Watcher {
     }
 }
 
-/// A read, whose answer bears no lower revision than was ever told of the store.
+/// A linearizable read. Its revision is at least as high as any that the same store has reported.
 fn any_read() -> Op {
     Op::Get(Get { key: Bytes::from_static(b"?"), ..Get::default() })
 }
 
 fn other_store() -> Failure {
-    let message = "the nodes have another store than the one that this watch began in: it was made \
-                   anew or restored. Read the keys, and watch again";
+    let message = "the nodes have another store than the one that this watch began in: it was \
+                   recreated or restored. Read the keys, and watch again";
     Failure { revision: Some(FIRST), ..Failure::new(ErrorCode::Compacted, message) }
 }
