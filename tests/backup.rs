@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use quorate_harness::{Cluster, Running, Setup, wait_for, wait_until};
+use quorate_harness::{Cluster, Finished, Running, Setup, run, wait_for, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Checkpoints after a thousand entries, so that a directory holds one, and a log behind it.
@@ -22,13 +22,6 @@ trailing_entries = 10
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
-}
-
-/// Runs a command to its end: exit code, standard output, standard error.
-fn run(config: &Path, words: &[&str]) -> (Option<i32>, String, String) {
-    let output = command(config, words).output().unwrap();
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    (output.status.code(), text(&output.stdout), text(&output.stderr))
 }
 
 async fn fill(cluster: &Cluster, count: u32) {
@@ -57,10 +50,10 @@ async fn a_backup_is_saved_while_serving_checked_and_restored_into_a_new_cluster
     fill(&cluster, 500).await;
     let file = cluster.dir.path().join("all.backup");
     let name = file.to_str().unwrap();
-    let (code, out, err) = run(&cluster.config, &["backup", "save", name]);
+    let Finished { code, out, err, .. } = cluster.quorate(&["backup", "save", name]);
     assert_eq!(code, Some(0), "{out}{err}");
     assert!(out.contains("500 keys"), "{out}");
-    let (code, out, err) = run(&cluster.config, &["backup", "verify", name]);
+    let Finished { code, out, err, .. } = cluster.quorate(&["backup", "verify", name]);
     assert_eq!(code, Some(0), "{err}");
     assert!(out.contains("whole"), "{out}");
     let mut bytes = std::fs::read(&file).unwrap();
@@ -68,17 +61,17 @@ async fn a_backup_is_saved_while_serving_checked_and_restored_into_a_new_cluster
     bytes[middle] ^= 1;
     let bad = cluster.dir.path().join("bad.backup");
     std::fs::write(&bad, &bytes).unwrap();
-    let (code, _, err) = run(&cluster.config, &["backup", "verify", bad.to_str().unwrap()]);
+    let Finished { code, err, .. } = cluster.quorate(&["backup", "verify", bad.to_str().unwrap()]);
     assert_eq!(code, Some(76), "{err}");
     bytes.truncate(middle);
     std::fs::write(&bad, &bytes).unwrap();
-    let (code, _, err) = run(&cluster.config, &["backup", "verify", bad.to_str().unwrap()]);
+    let Finished { code, err, .. } = cluster.quorate(&["backup", "verify", bad.to_str().unwrap()]);
     assert_eq!((code, err.contains("cut short")), (Some(76), true), "{err}");
 
     let mut new = Setup::new(quorate(), 3).prepare();
-    let (code, out, err) = run(&new.config, &["restore", name]);
+    let Finished { code, out, err, .. } = new.quorate(&["restore", name]);
     assert_eq!(code, Some(0), "{out}{err}");
-    let (code, _, err) = run(&new.config, &["restore", name]);
+    let Finished { code, err, .. } = new.quorate(&["restore", name]);
     assert_eq!((code, err.contains("is not empty")), (Some(65), true), "{err}");
     for id in 1..=3 {
         new.start_node(id);
@@ -109,16 +102,17 @@ async fn recover_from_a_survivor(settings: &str) {
         cluster.kill(id);
     }
     let survivor = cluster.dir.path().join(format!("n{leader}"));
-    let (code, out, err) = run(&cluster.config, &["doctor", survivor.to_str().unwrap()]);
+    let Finished { code, out, err, .. } = cluster.quorate(&["doctor", survivor.to_str().unwrap()]);
     assert_eq!(code, Some(0), "{out}{err}");
     let file = cluster.dir.path().join("rescued.backup");
     let from = survivor.to_str().unwrap();
     let name = file.to_str().unwrap();
-    let (code, out, err) = run(&cluster.config, &["recover", "--from", from, "--out", name]);
+    let Finished { code, out, err, .. } =
+        cluster.quorate(&["recover", "--from", from, "--out", name]);
     assert_eq!(code, Some(0), "{out}{err}");
     assert!(out.contains("1500 keys"), "{out}");
     let mut new = Setup::new(quorate(), 1).prepare();
-    assert_eq!(run(&new.config, &["restore", name]).0, Some(0));
+    assert_eq!(new.quorate(&["restore", name]).code, Some(0));
     new.start_node(1);
     new.leader().await;
     assert_filled(&new, 1_500).await;
@@ -129,12 +123,12 @@ async fn a_doctor_says_what_is_wrong_with_a_directory_and_with_a_cluster() {
     let mut cluster = Cluster::start(quorate(), 3, SMALL);
     cluster.leader().await;
     fill(&cluster, 1_200).await;
-    let (code, out, err) = run(&cluster.config, &["doctor"]);
+    let Finished { code, out, err, .. } = cluster.quorate(&["doctor"]);
     assert_eq!((code, out.contains("nothing is wrong")), (Some(0), true), "{out}{err}");
     let used = cluster.dir.path().join("n1");
-    assert_eq!(run(&cluster.config, &["doctor", used.to_str().unwrap()]).0, Some(73));
+    assert_eq!(cluster.quorate(&["doctor", used.to_str().unwrap()]).code, Some(73));
     cluster.kill(1);
-    let (code, out, err) = run(&cluster.config, &["doctor"]);
+    let Finished { code, out, err, .. } = cluster.quorate(&["doctor"]);
     assert!(matches!(code, Some(1 | 69)), "{out}{err}");
     assert!(err.contains("quorate member replace"), "{err}");
     let log = used.join("log");
@@ -142,7 +136,7 @@ async fn a_doctor_says_what_is_wrong_with_a_directory_and_with_a_cluster() {
     let mut bytes = std::fs::read(&last).unwrap();
     bytes[5_000] ^= 1;
     std::fs::write(&last, bytes).unwrap();
-    let (code, out, err) = run(&cluster.config, &["doctor", used.to_str().unwrap()]);
+    let Finished { code, out, err, .. } = cluster.quorate(&["doctor", used.to_str().unwrap()]);
     assert_eq!(code, Some(76), "{out}{err}");
     assert!(out.contains("is damaged at byte"), "{out}");
 }
@@ -174,14 +168,14 @@ async fn a_doctor_changes_nothing_and_knows_what_a_node_refuses() {
         let dir = cluster.dir.path().join("n1");
         let name = dir.to_str().unwrap();
         let before = contents(&dir);
-        let (code, out, err) = run(&cluster.config, &["doctor", name]);
+        let Finished { code, out, err, .. } = cluster.quorate(&["doctor", name]);
         assert_eq!((code, out.contains("keys as of")), (Some(0), true), "{out}{err}");
         assert!(contents(&dir) == before, "files were changed");
         let beside = std::fs::read_dir(cluster.dir.path()).unwrap().flatten();
         assert!(beside.into_iter().all(|e| !e.path().to_string_lossy().contains("looked-at")));
         std::fs::remove_dir_all(dir.join("log")).unwrap();
-        assert_eq!(run(&cluster.config, &["node", "--id", "1"]).0, Some(76));
-        let (code, out, err) = run(&cluster.config, &["doctor", name]);
+        assert_eq!(cluster.quorate(&["node", "--id", "1"]).code, Some(76));
+        let Finished { code, out, err, .. } = cluster.quorate(&["doctor", name]);
         assert_eq!((code, err.contains("the log is empty")), (Some(76), true), "{out}{err}");
     }
 }
@@ -197,19 +191,19 @@ async fn a_restore_that_was_interrupted_does_not_start_as_an_empty_cluster() {
     fill(&cluster, 20).await;
     let file = cluster.dir.path().join("all.backup");
     let name = file.to_str().unwrap();
-    assert_eq!(run(&cluster.config, &["backup", "save", name]).0, Some(0));
+    assert_eq!(cluster.quorate(&["backup", "save", name]).code, Some(0));
     let mut new = Setup::new(quorate(), 1).prepare();
     let dir = new.dir.path().join("n1");
     let unfinished = new.dir.path().join("n1.restoring");
-    assert_eq!(run(&new.config, &["restore", name]).0, Some(0));
+    assert_eq!(new.quorate(&["restore", name]).code, Some(0));
     let first = cluster_id(&dir);
     assert!(!unfinished.exists());
     // As version 0.1.0 left it, which built a directory beside the one that it was to be.
     std::fs::rename(&dir, &unfinished).unwrap();
     std::fs::remove_dir_all(unfinished.join("log")).unwrap();
-    let (code, _, err) = run(&new.config, &["node", "--id", "1"]);
+    let Finished { code, err, .. } = new.quorate(&["node", "--id", "1"]);
     assert_eq!((code, err.contains("a restore was interrupted")), (Some(65), true), "{err}");
-    let (code, _, err) = run(&new.config, &["restore", name, "--revision-jump", "7"]);
+    let Finished { code, err, .. } = new.quorate(&["restore", name, "--revision-jump", "7"]);
     assert_eq!(code, Some(0), "{err}");
     assert_ne!(cluster_id(&dir), first, "another state is another cluster");
     new.start_node(1);
@@ -226,7 +220,8 @@ async fn a_node_that_stands_still_is_passed_over_by_a_backup_and_by_who_joins() 
     let endpoints = format!("{},{}", silent.local_addr().unwrap(), cluster.addresses[&1]);
     let file = cluster.dir.path().join("all.backup");
     let words = ["--timeout-ms", "300", "--endpoints", &endpoints, "backup", "save"];
-    let (code, out, err) = run(&cluster.config, &[&words[..], &[file.to_str().unwrap()]].concat());
+    let Finished { code, out, err, .. } =
+        cluster.quorate(&[&words[..], &[file.to_str().unwrap()]].concat());
     assert_eq!((code, out.contains("20 keys")), (Some(0), true), "{out}{err}");
     let config = cluster.dir.path().join("joins.toml");
     std::fs::write(
@@ -234,15 +229,11 @@ async fn a_node_that_stands_still_is_passed_over_by_a_backup_and_by_who_joins() 
         "[cluster]\nname = \"other\"\n[[node]]\nid = 2\nclient = \"127.0.0.1:1\"\npeer = \"127.0.0.1:2\"\ndata_dir = \"j\"\n",
     )
     .unwrap();
-    let (code, _, err) = run(&config, &["node", "--id", "2", "--join", &endpoints]);
+    let Finished { code, err, .. } = run(Command::new(quorate())
+        .arg("--config")
+        .arg(&config)
+        .args(["node", "--id", "2", "--join", &endpoints]));
     assert_eq!((code, err.contains("is of cluster \"test\"")), (Some(78), true), "{err}");
-}
-
-/// A command with the cluster's configuration.
-fn command(config: &Path, words: &[&str]) -> Command {
-    let mut command = Command::new(quorate());
-    command.arg("--config").arg(config).args(words).stdin(Stdio::null());
-    command
 }
 
 /// A cluster of one with some keys, and an empty directory for its backups.
@@ -258,7 +249,7 @@ async fn filled_with_room(count: u32) -> (Cluster, PathBuf) {
 async fn saved(count: u32) -> (Cluster, String) {
     let (cluster, room) = filled_with_room(count).await;
     let name = room.join("all.backup").to_str().unwrap().to_owned();
-    assert_eq!(run(&cluster.config, &["backup", "save", &name]).0, Some(0));
+    assert_eq!(cluster.quorate(&["backup", "save", &name]).code, Some(0));
     (cluster, name)
 }
 
@@ -279,7 +270,7 @@ async fn backups_at_once_are_each_whole_and_harm_no_other_file() {
     for _ in 0..5 {
         let save = |day: &&str| {
             let file = room.join(day);
-            command(&cluster.config, &["backup", "save", file.to_str().unwrap()]).spawn().unwrap()
+            cluster.command(&["backup", "save", file.to_str().unwrap()]).spawn().unwrap()
         };
         let saves: Vec<Child> = days.iter().map(save).collect();
         for mut save in saves {
@@ -290,7 +281,7 @@ async fn backups_at_once_are_each_whole_and_harm_no_other_file() {
             let mode = file.metadata().unwrap().permissions().mode();
             assert_eq!(mode & 0o777, 0o600, "{day}: who may not read the data may not read it");
             let verify = ["backup", "verify", file.to_str().unwrap()];
-            let (code, out, err) = run(&cluster.config, &verify);
+            let Finished { code, out, err, .. } = cluster.quorate(&verify);
             assert_eq!((code, out.contains("2000 keys")), (Some(0), true), "{out}{err}");
         }
     }
@@ -410,8 +401,7 @@ async fn a_restore_that_is_killed_at_any_moment_is_whole_or_starts_nowhere() {
     let moments = ["n1/restoring", "n3/restoring", "n1/log", "n2/state", "n3/log", "n1/restored"];
     for moment in moments {
         let mut new = Setup::new(quorate(), 3).prepare();
-        let mut restore =
-            command(&new.config, &["restore", &name]).stdout(Stdio::null()).spawn().unwrap();
+        let mut restore = new.command(&["restore", &name]).stdout(Stdio::null()).spawn().unwrap();
         let sign = new.dir.path().join(moment);
         wait_until(moment, || sign.exists() || restore.try_wait().unwrap().is_some());
         restore.kill().unwrap();
@@ -419,7 +409,7 @@ async fn a_restore_that_is_killed_at_any_moment_is_whole_or_starts_nowhere() {
         let running = start_all(&mut new).await;
         assert!([0, 3].contains(&running), "{moment}: {running} of 3 nodes start");
         if running == 0 {
-            let (code, out, err) = run(&new.config, &["restore", &name]);
+            let Finished { code, out, err, .. } = new.quorate(&["restore", &name]);
             assert_eq!(code, Some(0), "{moment}: {out}{err}");
             assert_eq!(start_all(&mut new).await, 3, "{moment}");
         }
@@ -433,15 +423,15 @@ async fn a_restore_that_is_killed_at_any_moment_is_whole_or_starts_nowhere() {
 async fn a_restore_that_finished_some_directories_only_is_finished_by_the_same_again() {
     let (_source, name) = saved(20).await;
     let mut new = Setup::new(quorate(), 3).prepare();
-    assert_eq!(run(&new.config, &["restore", &name]).0, Some(0));
+    assert_eq!(new.quorate(&["restore", &name]).code, Some(0));
     for id in 2..=3 {
         let unfinished = new.dir.path().join(format!("n{id}.restoring"));
         std::fs::rename(new.data_dir(id), unfinished).unwrap();
     }
     new.start_node(1);
-    let (code, _, err) = run(&new.config, &["node", "--id", "2"]);
+    let Finished { code, err, .. } = new.quorate(&["node", "--id", "2"]);
     assert_eq!((code, err.contains("a restore was interrupted")), (Some(65), true), "{err}");
-    let (code, _, err) = run(&new.config, &["restore", &name]);
+    let Finished { code, err, .. } = new.quorate(&["restore", &name]);
     assert_eq!(code, Some(0), "{err}");
     (2..=3).for_each(|id| new.start_node(id));
     new.settled().await;
@@ -452,7 +442,7 @@ async fn a_restore_that_finished_some_directories_only_is_finished_by_the_same_a
 async fn a_restore_says_what_it_did_only_when_all_is_done() {
     let (_source, name) = saved(20).await;
     let mut new = Setup::new(quorate(), 3).prepare();
-    let mut restore = command(&new.config, &["restore", "-"]);
+    let mut restore = new.command(&["restore", "-"]);
     restore.stdin(File::open(name).unwrap());
     restore.stdout(File::options().write(true).open("/dev/full").unwrap());
     assert_eq!(restore.status().unwrap().code(), Some(74));

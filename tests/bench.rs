@@ -3,35 +3,21 @@
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::Command;
 
-use quorate_harness::Cluster;
+use quorate_harness::{Cluster, run, split};
 use serde_json::Value;
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
-fn run(cluster: &Cluster, words: &str) -> Output {
-    let mut command = Command::new(quorate());
-    command.arg("--config").arg(&cluster.config).stdin(Stdio::null());
-    command.args(words.split_whitespace()).output().unwrap()
-}
-
-fn stdout(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
-fn stderr(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stderr).into_owned()
-}
-
 /// What a benchmark of a second prints as JSON, after looking at what must hold for each.
 fn bench(cluster: &Cluster, words: &str) -> Value {
-    let output = run(cluster, &format!("bench {words} --seconds 1 --warm-up 0 --json"));
-    assert_eq!(output.status.code(), Some(0), "{words}: {}", stderr(&output));
-    assert_eq!(stderr(&output), "", "{words}");
-    let found: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let output = cluster.quorate(&split(&format!("bench {words} --seconds 1 --warm-up 0 --json")));
+    assert_eq!(output.code, Some(0), "{words}: {}", output.err);
+    assert_eq!(output.err, "", "{words}");
+    let found: Value = serde_json::from_slice(&output.raw_out).unwrap();
     assert_eq!((count(&found, "/failed"), &found["last_error"]), (0, &Value::Null), "{found}");
     assert!(count(&found, "/completed") > 0, "{found}");
     let of = |name: &str| found["latency_ms"][name].as_f64().unwrap();
@@ -109,7 +95,7 @@ async fn reads_change_nothing_and_say_when_they_find_nothing() {
     let before = revision(&cluster).await;
     let empty = bench(&cluster, "get --keys 50");
     assert_eq!(count(&empty, "/not_found"), count(&empty, "/completed"));
-    let text = stdout(&run(&cluster, "bench get --keys 50 --seconds 1 --warm-up 0"));
+    let text = cluster.quorate(&split("bench get --keys 50 --seconds 1 --warm-up 0")).out;
     assert!(text.contains("found no key: --prefill writes all keys first"), "{text}");
     assert_eq!(revision(&cluster).await, before);
     for consistency in ["linearizable", "lease", "stale"] {
@@ -119,8 +105,8 @@ async fn reads_change_nothing_and_say_when_they_find_nothing() {
         assert_eq!(full["settings"]["consistency"], consistency);
     }
     assert_eq!(revision(&cluster).await, before + 150);
-    let last = run(&cluster, "get bench/00000000000049");
-    assert_eq!((last.status.code(), last.stdout.len()), (Some(0), 256));
+    let last = cluster.quorate(&split("get bench/00000000000049"));
+    assert_eq!((last.code, last.raw_out.len()), (Some(0), 256));
 }
 
 #[tokio::test]
@@ -160,19 +146,19 @@ async fn runs_are_compared_where_they_are_of_one_kind() {
     let new = bench(&cluster, &format!("put {compare}"));
     let rate = &new["compared"]["per_second"];
     assert_eq!((&rate["old"], &rate["new"]), (&old["per_second"], &new["per_second"]));
-    let text = stdout(&run(&cluster, &format!("bench put --seconds 1 {compare}")));
+    let text = cluster.quorate(&split(&format!("bench put --seconds 1 {compare}"))).out;
     for word in ["put  ", "latency", "over time", "machine", "servers", "generator", "compared"] {
         assert!(text.lines().any(|line| line.starts_with(word)), "no {word}: {text}");
     }
-    let other = run(&cluster, &format!("bench get {compare}"));
-    assert_eq!(other.status.code(), Some(2));
-    assert!(stderr(&other).contains("operation was put and is get"), "{}", stderr(&other));
+    let other = cluster.quorate(&split(&format!("bench get {compare}")));
+    assert_eq!(other.code, Some(2));
+    assert!(other.err.contains("operation was put and is get"), "{}", other.err);
     std::fs::write(&file, "{}").unwrap();
-    let wrong = run(&cluster, &format!("bench put {compare}"));
-    assert_eq!(wrong.status.code(), Some(2));
-    assert!(stderr(&wrong).contains("is not what `bench --json` prints"), "{}", stderr(&wrong));
-    let missing = run(&cluster, "bench put --compare nowhere.json");
-    assert_eq!(missing.status.code(), Some(74), "{}", stderr(&missing));
+    let wrong = cluster.quorate(&split(&format!("bench put {compare}")));
+    assert_eq!(wrong.code, Some(2));
+    assert!(wrong.err.contains("is not what `bench --json` prints"), "{}", wrong.err);
+    let missing = cluster.quorate(&split("bench put --compare nowhere.json"));
+    assert_eq!(missing.code, Some(74), "{}", missing.err);
 }
 
 #[tokio::test]
@@ -190,15 +176,16 @@ async fn what_cannot_be_measured_is_said_in_a_sentence() {
         "put --value-bytes 1048577",
         "put --key-bytes 18446744073709551615",
     ] {
-        let output = run(&cluster, &format!("bench {words}"));
-        assert_eq!(output.status.code(), Some(2), "{words}: {}", stderr(&output));
-        let said = stderr(&output);
+        let output = cluster.quorate(&split(&format!("bench {words}")));
+        assert_eq!(output.code, Some(2), "{words}: {}", output.err);
+        let said = output.err;
         let flag = words.split_whitespace().find(|word| word.starts_with("--")).unwrap();
         assert!(said.starts_with("quorate: --") && said.lines().count() == 1, "{words}: {said}");
         assert!(flag == "--clients" || said.contains(flag), "{words}: {said}");
     }
-    let away = run(&cluster, "--endpoints 127.0.0.1:1 --timeout-ms 300 bench put --seconds 1");
-    assert_eq!(away.status.code(), Some(69), "{}", stderr(&away));
+    let away =
+        cluster.quorate(&split("--endpoints 127.0.0.1:1 --timeout-ms 300 bench put --seconds 1"));
+    assert_eq!(away.code, Some(69), "{}", away.err);
 }
 
 #[tokio::test]
@@ -207,28 +194,27 @@ async fn nodes_without_metrics_are_unknown() {
     cluster.leader().await;
     let put = bench(&cluster, "put");
     assert_eq!(put["servers"][0]["cpu_seconds"], Value::Null, "{put}");
-    let text = stdout(&run(&cluster, "bench put --seconds 1 --warm-up 0 --fsync-in nowhere"));
+    let text = cluster.quorate(&split("bench put --seconds 1 --warm-up 0 --fsync-in nowhere")).out;
     assert!(text.contains("n1 unknown") && text.contains("nothing is known: nowhere"), "{text}");
 }
 
 #[test]
 fn a_disk_is_judged_and_a_directory_that_is_none_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let fsync = |words: &[&str]| {
-        Command::new(quorate()).arg("fsync").arg(dir.path()).args(words).output().unwrap()
-    };
+    let fsync =
+        |words: &[&str]| run(Command::new(quorate()).arg("fsync").arg(dir.path()).args(words));
     let output = fsync(&["--count", "100", "--json"]);
-    let found: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let found: Value = serde_json::from_slice(&output.raw_out).unwrap();
     let zeros = &found["zero_filled_ms"];
     let fresh = &found["fresh_ms"];
     assert!(count(zeros, "/syncs") > 0 && count(fresh, "/syncs") > 0, "{found}");
     let suitable = found["suitable"].as_bool().unwrap();
-    assert_eq!(output.status.code(), Some(i32::from(!suitable)), "{}", stderr(&output));
+    assert_eq!(output.code, Some(i32::from(!suitable)), "{}", output.err);
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     let text = fsync(&["--count", "100"]);
-    assert!(format!("{}{}", stdout(&text), stderr(&text)).contains("suitable: "));
-    assert_eq!(fsync(&["--count", "0"]).status.code(), Some(2));
-    let nowhere = Command::new(quorate()).args(["fsync", "nowhere"]).output().unwrap();
-    assert_eq!(nowhere.status.code(), Some(74), "{}", stderr(&nowhere));
-    assert!(stderr(&nowhere).contains("nowhere"), "{}", stderr(&nowhere));
+    assert!(format!("{}{}", text.out, text.err).contains("suitable: "));
+    assert_eq!(fsync(&["--count", "0"]).code, Some(2));
+    let nowhere = run(Command::new(quorate()).args(["fsync", "nowhere"]));
+    assert_eq!(nowhere.code, Some(74), "{}", nowhere.err);
+    assert!(nowhere.err.contains("nowhere"), "{}", nowhere.err);
 }

@@ -7,76 +7,60 @@ use std::ffi::OsStr;
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use quorate_harness::{Cluster, wait_for};
+use quorate_harness::{Cluster, run, wait_for};
 use serde_json::Value;
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
-fn start(config: &Path, words: &[&str]) -> Command {
+fn with_config(config: &Path, words: &[&str]) -> Command {
     let mut command = Command::new(quorate());
     command.arg("--config").arg(config).args(words).stdin(Stdio::null());
     command
-}
-
-fn run(cluster: &Cluster, words: &[&str]) -> Output {
-    start(&cluster.config, words).output().unwrap()
-}
-
-fn code(output: &Output) -> Option<i32> {
-    output.status.code()
-}
-
-fn stdout(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
-fn stderr(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 #[tokio::test]
 async fn each_verb_prints_its_result_and_sets_its_code() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
-    let put = run(&cluster, &["put", "config/limit", "10", "--json"]);
-    assert_eq!(code(&put), Some(0), "{}", stderr(&put));
-    let put: Value = serde_json::from_slice(&put.stdout).unwrap();
+    let put = cluster.quorate(&["put", "config/limit", "10", "--json"]);
+    assert_eq!(put.code, Some(0), "{}", put.err);
+    let put: Value = serde_json::from_slice(&put.raw_out).unwrap();
     assert_eq!(put["revision"], 2);
-    let get = run(&cluster, &["get", "config/limit"]);
-    assert_eq!((code(&get), stdout(&get).as_str()), (Some(0), "10"));
-    let get = run(&cluster, &["get", "config/limit", "-o", "json"]);
-    let get: Value = serde_json::from_slice(&get.stdout).unwrap();
+    let get = cluster.quorate(&["get", "config/limit"]);
+    assert_eq!((get.code, get.out.as_str()), (Some(0), "10"));
+    let get = cluster.quorate(&["get", "config/limit", "-o", "json"]);
+    let get: Value = serde_json::from_slice(&get.raw_out).unwrap();
     assert_eq!(
         (&get["key"], &get["value"], &get["version"]),
         (&"config/limit".into(), &"10".into(), &1.into())
     );
-    let missing = run(&cluster, &["get", "nothing"]);
-    assert_eq!(code(&missing), Some(1));
-    assert_eq!(stderr(&missing), "quorate: no key \"nothing\" (revision 2)\n");
-    assert_eq!(code(&run(&cluster, &["get", "--exists", "nothing"])), Some(1));
-    assert_eq!(stdout(&run(&cluster, &["append", "config/limit", "0"])), "3\n");
-    assert_eq!(stdout(&run(&cluster, &["incr", "config/limit", "-99"])), "1\n");
-    let lost = run(&cluster, &["cas", "config/limit", "--expect", "9", "11"]);
-    assert_eq!(code(&lost), Some(1));
+    let missing = cluster.quorate(&["get", "nothing"]);
+    assert_eq!(missing.code, Some(1));
+    assert_eq!(missing.err, "quorate: no key \"nothing\" (revision 2)\n");
+    assert_eq!(cluster.quorate(&["get", "--exists", "nothing"]).code, Some(1));
+    assert_eq!(cluster.quorate(&["append", "config/limit", "0"]).out, "3\n");
+    assert_eq!(cluster.quorate(&["incr", "config/limit", "-99"]).out, "1\n");
+    let lost = cluster.quorate(&["cas", "config/limit", "--expect", "9", "11"]);
+    assert_eq!(lost.code, Some(1));
     assert!(
-        stderr(&lost).contains("not swapped: config/limit is \"1\" (mod_revision 4)"),
+        lost.err.contains("not swapped: config/limit is \"1\" (mod_revision 4)"),
         "{}",
-        stderr(&lost)
+        lost.err
     );
-    assert_eq!(code(&run(&cluster, &["cas", "config/limit", "--expect", "1", "11"])), Some(0));
-    let number = run(&cluster, &["put", "word", "abc"]);
-    assert_eq!(code(&number), Some(0));
-    let wrong = run(&cluster, &["incr", "word", "--json"]);
-    assert_eq!(code(&wrong), Some(2));
-    let wrong: Value = serde_json::from_slice(&wrong.stderr).unwrap();
+    assert_eq!(cluster.quorate(&["cas", "config/limit", "--expect", "1", "11"]).code, Some(0));
+    let number = cluster.quorate(&["put", "word", "abc"]);
+    assert_eq!(number.code, Some(0));
+    let wrong = cluster.quorate(&["incr", "word", "--json"]);
+    assert_eq!(wrong.code, Some(2));
+    let wrong: Value = serde_json::from_str(&wrong.err).unwrap();
     assert_eq!(wrong["error"]["code"], "bad_request");
-    assert_eq!(stdout(&run(&cluster, &["del", "word", "config/limit"])), "2\n");
-    assert_eq!(code(&run(&cluster, &["del", "word"])), Some(1));
+    assert_eq!(cluster.quorate(&["del", "word", "config/limit"]).out, "2\n");
+    assert_eq!(cluster.quorate(&["del", "word"]).code, Some(1));
 }
 
 #[tokio::test]
@@ -84,14 +68,14 @@ async fn bytes_that_are_no_text_go_in_and_out_unharmed() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let bytes: Vec<u8> = (0..=255).collect();
-    let mut put = start(&cluster.config, &["put", r"\x00\xff", "-", "--escaped"]);
+    let mut put = cluster.command(&["put", r"\x00\xff", "-", "--escaped"]);
     let mut put = put.stdin(Stdio::piped()).spawn().unwrap();
     put.stdin.take().unwrap().write_all(&bytes).unwrap();
     assert!(put.wait().unwrap().success());
-    let get = run(&cluster, &["get", "--escaped", r"\x00\xff"]);
-    assert_eq!(get.stdout, bytes);
-    let get = run(&cluster, &["get", "--escaped", r"\x00\xff", "--json"]);
-    let get: Value = serde_json::from_slice(&get.stdout).unwrap();
+    let get = cluster.quorate(&["get", "--escaped", r"\x00\xff"]);
+    assert_eq!(get.raw_out, bytes);
+    let get = cluster.quorate(&["get", "--escaped", r"\x00\xff", "--json"]);
+    let get: Value = serde_json::from_slice(&get.raw_out).unwrap();
     assert_eq!(get["key_base64"], "AP8=");
     assert!(get.get("value").is_none() && get.get("value_base64").is_some());
 }
@@ -99,16 +83,16 @@ async fn bytes_that_are_no_text_go_in_and_out_unharmed() {
 #[tokio::test]
 async fn wrong_usage_is_two_lines_and_2_and_nobody_there_is_69() {
     let cluster = Cluster::start(quorate(), 1, "");
-    let wrong = run(&cluster, &["pot", "a", "b"]);
-    assert_eq!(code(&wrong), Some(2));
-    assert_eq!(stderr(&wrong).lines().count(), 2, "{}", stderr(&wrong));
-    assert!(stderr(&wrong).contains("put"), "{}", stderr(&wrong));
+    let wrong = cluster.quorate(&["pot", "a", "b"]);
+    assert_eq!(wrong.code, Some(2));
+    assert_eq!(wrong.err.lines().count(), 2, "{}", wrong.err);
+    assert!(wrong.err.contains("put"), "{}", wrong.err);
     let away =
-        run(&cluster, &["--endpoints", "127.0.0.1:1", "--timeout-ms", "300", "put", "a", "b"]);
-    assert_eq!(code(&away), Some(69), "{}", stderr(&away));
-    assert!(stderr(&away).contains("Nothing was done"), "{}", stderr(&away));
-    let status = run(&cluster, &["--endpoints", "127.0.0.1:1", "status"]);
-    assert_eq!(code(&status), Some(69));
+        cluster.quorate(&["--endpoints", "127.0.0.1:1", "--timeout-ms", "300", "put", "a", "b"]);
+    assert_eq!(away.code, Some(69), "{}", away.err);
+    assert!(away.err.contains("Nothing was done"), "{}", away.err);
+    let status = cluster.quorate(&["--endpoints", "127.0.0.1:1", "status"]);
+    assert_eq!(status.code, Some(69));
 }
 
 /// Places that take nothing: a full disk, and a pipe whose reader has left.
@@ -133,7 +117,7 @@ async fn exit_codes_do_not_hang_on_whether_anybody_reads_why() {
     ];
     for (words, expected) in cases {
         for stderr in deaf() {
-            let status = start(&cluster.config, words).stderr(stderr).status().unwrap();
+            let status = cluster.command(words).stderr(stderr).status().unwrap();
             assert_eq!(status.code(), Some(expected), "{words:?}");
         }
         let mut closed = Command::new("sh");
@@ -150,8 +134,8 @@ async fn data_that_cannot_be_written_are_74_and_a_reader_that_has_enough_changes
     let file = cluster.dir.path().join("records.tsv");
     std::fs::write(&file, "a\t1\nb\t2\n").unwrap();
     let file = file.to_str().unwrap();
-    assert_eq!(code(&run(&cluster, &["import", file])), Some(0));
-    run(&cluster, &["put", "a", "other"]);
+    assert_eq!(cluster.quorate(&["import", file]).code, Some(0));
+    cluster.quorate(&["put", "a", "other"]);
     // What is found wrong is found wrong also where only its first line is read.
     for (words, unread) in [
         (&["get", "b"][..], 0),
@@ -161,11 +145,11 @@ async fn data_that_cannot_be_written_are_74_and_a_reader_that_has_enough_changes
         (&["verify", file], 1),
     ] {
         let [full, left] = deaf();
-        let output = start(&cluster.config, words).stdout(full).output().unwrap();
-        assert_eq!(code(&output), Some(74), "{words:?}: {}", stderr(&output));
-        assert!(stderr(&output).contains("standard output"), "{}", stderr(&output));
-        let output = start(&cluster.config, words).stdout(left).output().unwrap();
-        assert_eq!(code(&output), Some(unread), "{words:?}: {}", stderr(&output));
+        let output = run(cluster.command(words).stdout(full));
+        assert_eq!(output.code, Some(74), "{words:?}: {}", output.err);
+        assert!(output.err.contains("standard output"), "{}", output.err);
+        let output = run(cluster.command(words).stdout(left));
+        assert_eq!(output.code, Some(unread), "{words:?}: {}", output.err);
     }
 }
 
@@ -189,10 +173,8 @@ async fn an_import_through_two_killed_leaders_is_complete_and_exactly_once() {
     let file = cluster.dir.path().join("catalogue.jsonl");
     std::fs::write(&file, catalogue(12_000)).unwrap();
     let file = file.to_str().unwrap().to_owned();
-    let import = start(&cluster.config, &["import", &file, "--json"])
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let import =
+        cluster.command(&["import", &file, "--json"]).stdout(Stdio::piped()).spawn().unwrap();
     let mut before = 0;
     for _ in 0..2 {
         let leader = cluster.leader().await;
@@ -209,16 +191,16 @@ async fn an_import_through_two_killed_leaders_is_complete_and_exactly_once() {
     assert!(output.status.success());
     let summary: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(summary["records"], 12_000);
-    let verify = run(&cluster, &["verify", &file, "--exactly-once", "--json"]);
-    assert_eq!(code(&verify), Some(0), "{}{}", stdout(&verify), stderr(&verify));
+    let verify = cluster.quorate(&["verify", &file, "--exactly-once", "--json"]);
+    assert_eq!(verify.code, Some(0), "{}{}", verify.out, verify.err);
     let (_, hash) = cluster.settled().await;
     assert!(!hash.is_empty());
-    let export = run(&cluster, &["export", "pkg/"]);
-    assert_eq!(stdout(&export).lines().count(), 12_000);
+    let export = cluster.quorate(&["export", "pkg/"]);
+    assert_eq!(export.out.lines().count(), 12_000);
     let copy = cluster.dir.path().join("copy.jsonl");
-    std::fs::write(&copy, &export.stdout).unwrap();
-    let again = run(&cluster, &["verify", copy.to_str().unwrap()]);
-    assert_eq!(code(&again), Some(0), "{}", stderr(&again));
+    std::fs::write(&copy, &export.raw_out).unwrap();
+    let again = cluster.quorate(&["verify", copy.to_str().unwrap()]);
+    assert_eq!(again.code, Some(0), "{}", again.err);
 }
 
 /// Five keys again and again, a long value and then a short one.
@@ -239,7 +221,7 @@ async fn the_last_line_of_a_key_wins_however_often_writes_are_refused() {
     std::fs::write(file, pages(60)).unwrap();
     for round in 0..12 {
         let leader = cluster.leader().await;
-        let import = start(&cluster.config, &["import", file]).stdout(Stdio::null()).spawn();
+        let import = cluster.command(&["import", file]).stdout(Stdio::null()).spawn();
         let killed = round % 4 == 3;
         if killed {
             let before = cluster.status(leader).await.map_or(0, |status| status.revision);
@@ -250,8 +232,8 @@ async fn the_last_line_of_a_key_wins_however_often_writes_are_refused() {
             cluster.kill(leader);
         }
         assert!(import.unwrap().wait().unwrap().success());
-        let verify = run(&cluster, &["verify", file]);
-        assert_eq!(code(&verify), Some(0), "round {round}: {}", stderr(&verify));
+        let verify = cluster.quorate(&["verify", file]);
+        assert_eq!(verify.code, Some(0), "round {round}: {}", verify.err);
         if killed {
             cluster.start_node(leader);
         }
@@ -262,7 +244,7 @@ async fn the_last_line_of_a_key_wins_however_often_writes_are_refused() {
 async fn an_import_from_a_slow_pipe_writes_what_has_come() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
-    let mut import = start(&cluster.config, &["import", "-"]);
+    let mut import = cluster.command(&["import", "-"]);
     let mut import = import.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
     let mut pipe = import.stdin.take().unwrap();
     for line in ["a\t1\n", "a\t2\nb\t3\n"] {
@@ -270,7 +252,7 @@ async fn an_import_from_a_slow_pipe_writes_what_has_come() {
         let value = &line[line.len() - 2..line.len() - 1];
         let key = &line[line.len() - 4..line.len() - 3];
         wait_for("the line is written", Duration::from_secs(10), async || {
-            (stdout(&run(&cluster, &["get", key])) == value).then_some(())
+            (cluster.quorate(&["get", key]).out == value).then_some(())
         })
         .await;
     }
@@ -278,8 +260,8 @@ async fn an_import_from_a_slow_pipe_writes_what_has_come() {
     pipe.write_all(b"c\t4\nnothing\nd\t5\n").unwrap();
     drop(pipe);
     assert_eq!(import.wait().unwrap().code(), Some(2));
-    assert_eq!(stdout(&run(&cluster, &["get", "c"])), "4");
-    assert_eq!(code(&run(&cluster, &["get", "d"])), Some(1));
+    assert_eq!(cluster.quorate(&["get", "c"]).out, "4");
+    assert_eq!(cluster.quorate(&["get", "d"]).code, Some(1));
 }
 
 #[tokio::test]
@@ -289,14 +271,14 @@ async fn verify_finds_what_is_missing_different_or_written_twice() {
     let file = cluster.dir.path().join("records.tsv");
     std::fs::write(&file, "a\t1\nb\t2\nc\t3\n").unwrap();
     let file = file.to_str().unwrap();
-    assert_eq!(code(&run(&cluster, &["import", file])), Some(0));
-    assert_eq!(code(&run(&cluster, &["verify", file, "--exactly-once"])), Some(0));
-    run(&cluster, &["put", "a", "other"]);
-    run(&cluster, &["del", "b"]);
-    run(&cluster, &["put", "c", "3"]);
-    let verify = run(&cluster, &["verify", file, "--exactly-once"]);
-    assert_eq!(code(&verify), Some(1));
-    let text = stderr(&verify);
+    assert_eq!(cluster.quorate(&["import", file]).code, Some(0));
+    assert_eq!(cluster.quorate(&["verify", file, "--exactly-once"]).code, Some(0));
+    cluster.quorate(&["put", "a", "other"]);
+    cluster.quorate(&["del", "b"]);
+    cluster.quorate(&["put", "c", "3"]);
+    let verify = cluster.quorate(&["verify", file, "--exactly-once"]);
+    assert_eq!(verify.code, Some(1));
+    let text = verify.err;
     assert!(text.contains("1 missing, 1 different, 2 not written as often"), "{text}");
 }
 
@@ -322,17 +304,17 @@ async fn a_configuration_that_was_named_and_is_not_there_is_78_for_every_command
         "config explain raft.heartbeat_ms",
     ] {
         for file in [&missing, &away] {
-            let output = start(file, &words.split(' ').collect::<Vec<_>>()).output().unwrap();
-            let text = stderr(&output);
+            let output = run(with_config(file, &words.split(' ').collect::<Vec<_>>()));
+            let text = output.err;
             let name = file.to_str().unwrap();
-            assert_eq!(code(&output), Some(78), "{words}: {text}");
+            assert_eq!(output.code, Some(78), "{words}: {text}");
             assert!(text.contains(name), "{words}: {text}");
         }
     }
     // Who says where the nodes are needs no configuration.
     let words = ["--endpoints", cluster.endpoint(1), "put", "a", "b"];
-    let put = start(&missing, &words).output().unwrap();
-    assert_eq!(code(&put), Some(0), "{}", stderr(&put));
+    let put = run(with_config(&missing, &words));
+    assert_eq!(put.code, Some(0), "{}", put.err);
 }
 
 #[tokio::test]
@@ -343,17 +325,16 @@ async fn endpoints_are_trimmed_and_a_wrong_one_is_named_at_once() {
     let written = format!(" {here} , {here},");
     for words in [&["put", "a", "b"][..], &["status"], &["export"]] {
         let words = [&["--endpoints", &written], words].concat();
-        let output = run(&cluster, &words);
-        assert_eq!(code(&output), Some(0), "{words:?}: {}", stderr(&output));
-        assert_eq!(stdout(&output).matches(here).count(), usize::from(words[2] == "status"));
+        let output = cluster.quorate(&words);
+        assert_eq!(output.code, Some(0), "{words:?}: {}", output.err);
+        assert_eq!(output.out.matches(here).count(), usize::from(words[2] == "status"));
     }
     for wrong in ["http://127.0.0.1:1", "127.0.0.1", "", " , ", "127.0.0.1:1,db:"] {
         for words in [&["get", "a"][..], &["status"], &["export"], &["backup", "save", "x"]] {
             let started = std::time::Instant::now();
-            let output = start(&cluster.config, words).env("QUORATE_ENDPOINTS", wrong).output();
-            let output = output.unwrap();
-            let text = stderr(&output);
-            assert_eq!(code(&output), Some(2), "{wrong} {words:?}: {text}");
+            let output = run(cluster.command(words).env("QUORATE_ENDPOINTS", wrong));
+            let text = output.err;
+            assert_eq!(output.code, Some(2), "{wrong} {words:?}: {text}");
             let named = wrong.rsplit(',').next().unwrap().trim();
             assert!(text.contains(named) && text.contains("HOST:PORT"), "{wrong}: {text}");
             assert!(started.elapsed().as_secs() < 4, "{wrong}: it was tried");
@@ -369,19 +350,19 @@ async fn nothing_in_the_environment_stands_between_a_command_and_a_node() {
     for words in
         [&["put", "a", "b"][..], &["export"], &["backup", "save", backup.to_str().unwrap()]]
     {
-        let mut command = start(&cluster.config, words);
+        let mut command = cluster.command(words);
         for name in ["http_proxy", "HTTP_PROXY", "https_proxy", "HTTPS_PROXY", "ALL_PROXY"] {
             command.env(name, "http://127.0.0.1:1");
         }
         command.env("LESSCHARSET", OsStr::from_bytes(b"\xff\xfe")).env("QUORATE_VALUE", "x");
-        let output = command.env(OsStr::from_bytes(b"\xff"), "x").output().unwrap();
-        assert_eq!(code(&output), Some(0), "{words:?}: {}", stderr(&output));
+        let output = run(command.env(OsStr::from_bytes(b"\xff"), "x"));
+        assert_eq!(output.code, Some(0), "{words:?}: {}", output.err);
     }
     let ours = OsStr::from_bytes(b"1\xff");
-    let mut command = start(&cluster.config, &["get", "a"]);
-    let output = command.env("QUORATE__RAFT__HEARTBEAT_MS", ours).output().unwrap();
-    assert_eq!(code(&output), Some(78));
-    assert!(stderr(&output).contains("QUORATE__RAFT__HEARTBEAT_MS"), "{}", stderr(&output));
+    let mut command = cluster.command(&["get", "a"]);
+    let output = run(command.env("QUORATE__RAFT__HEARTBEAT_MS", ours));
+    assert_eq!(output.code, Some(78));
+    assert!(output.err.contains("QUORATE__RAFT__HEARTBEAT_MS"), "{}", output.err);
 }
 
 #[tokio::test]
@@ -390,13 +371,13 @@ async fn a_command_that_a_watch_runs_can_be_ours_whatever_the_value() {
     cluster.leader().await;
     let value = cluster.dir.path().join("value");
     std::fs::write(&value, b"\x80\xff\n").unwrap();
-    let put = run(&cluster, &["put", "from", &format!("@{}", value.display())]);
-    assert_eq!(code(&put), Some(0), "{}", stderr(&put));
+    let put = cluster.quorate(&["put", "from", &format!("@{}", value.display())]);
+    assert_eq!(put.code, Some(0), "{}", put.err);
     let copy = format!("{} --config {} put to -", quorate().display(), cluster.config.display());
     let words = ["watch", "from", "--from", "2", "--until-revision", "2", "--exec", &copy];
-    let watch = run(&cluster, &words);
-    assert_eq!(code(&watch), Some(0), "{}", stderr(&watch));
-    assert_eq!(run(&cluster, &["get", "to"]).stdout, b"\x80\xff\n");
+    let watch = cluster.quorate(&words);
+    assert_eq!(watch.code, Some(0), "{}", watch.err);
+    assert_eq!(cluster.quorate(&["get", "to"]).raw_out, b"\x80\xff\n");
 }
 
 #[tokio::test]
@@ -404,8 +385,8 @@ async fn values_are_what_was_written() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let ended = |words: &[&str]| {
-        let output = run(&cluster, words);
-        (code(&output), stdout(&output) + &stderr(&output))
+        let output = cluster.quorate(words);
+        (output.code, output.text())
     };
     assert_eq!(ended(&["put", "temperature", "-5"]).0, Some(0));
     assert_eq!(ended(&["cas", "temperature", "--expect", "-5", "-6.5"]).0, Some(0));
@@ -425,15 +406,15 @@ async fn a_record_with_a_field_that_is_not_known_is_refused_by_its_line() {
     cluster.leader().await;
     let file = cluster.dir.path().join("records.jsonl");
     std::fs::write(&file, "{\"key\":\"a\",\"value\":\"1\",\"valeu\":\"2\"}\n").unwrap();
-    let import = run(&cluster, &["import", file.to_str().unwrap()]);
-    assert_eq!(code(&import), Some(2), "{}", stderr(&import));
-    let text = stderr(&import);
+    let import = cluster.quorate(&["import", file.to_str().unwrap()]);
+    assert_eq!(import.code, Some(2), "{}", import.err);
+    let text = import.err;
     assert!(text.contains(":1: ") && text.contains("did you mean \"value\"?"), "{text}");
     // What other commands tell are records.
-    run(&cluster, &["put", "a", "1"]);
-    let range = run(&cluster, &["range", "-o", "jsonl"]);
-    std::fs::write(&file, range.stdout).unwrap();
-    assert_eq!(code(&run(&cluster, &["import", file.to_str().unwrap()])), Some(0));
+    cluster.quorate(&["put", "a", "1"]);
+    let range = cluster.quorate(&["range", "-o", "jsonl"]);
+    std::fs::write(&file, range.raw_out).unwrap();
+    assert_eq!(cluster.quorate(&["import", file.to_str().unwrap()]).code, Some(0));
 }
 
 /// They are in the binary itself, however it was built.
@@ -441,8 +422,8 @@ async fn a_record_with_a_field_that_is_not_known_is_refused_by_its_line() {
 #[cfg(feature = "jemalloc")]
 fn the_allocator_has_its_settings_without_any_variable() {
     let mut command = Command::new(quorate());
-    let output = command.arg("--version").env("_RJEM_MALLOC_CONF", "stats_print:true").output();
-    let said = stderr(&output.unwrap());
+    let output = run(command.arg("--version").env("_RJEM_MALLOC_CONF", "stats_print:true"));
+    let said = output.err;
     for setting in
         ["narenas: 2\n", "tcache_max: 8192\n", "dirty_decay_ms: 1000 ", "muzzy_decay_ms: 0 "]
     {

@@ -105,17 +105,10 @@ fn lines_with(cluster: &Cluster, words: &str) -> usize {
     log.lines().filter(|line| line.contains(words)).count()
 }
 
-fn run(cluster: &Cluster, words: &[&str]) -> (Option<i32>, String) {
-    let output = Command::new(quorate()).arg("--config").arg(&cluster.config).args(words).output();
-    let output = output.unwrap();
-    let said = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8_lossy(&said).into_owned())
-}
-
 /// Sees to it that node 1, whose disk is the small one, does not lead.
 async fn lead_elsewhere(cluster: &Cluster) {
     if cluster.leader().await == 1 {
-        let (code, said) = run(cluster, &["leader", "transfer"]);
+        let (code, said) = cluster.quorate(&["leader", "transfer"]).code_and_text();
         assert_eq!(code, Some(0), "{said}");
     }
 }
@@ -162,11 +155,12 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     }
 
     // It is said once for each start, however many are refused; and where one looks for it.
-    let (code, said) = run(&cluster, &["status"]);
+    let (code, said) = cluster.quorate(&["status"]).code_and_text();
     assert!(code == Some(0) && said.contains("less than storage.min_free_bytes"), "{said}");
-    let (code, said) = run(&cluster, &["doctor"]);
+    let (code, said) = cluster.quorate(&["doctor"]).code_and_text();
     assert!(code == Some(1) && said.contains("quorate leader transfer"), "{said}");
-    let (code, said) = run(&cluster, &["--timeout-ms", "1000", "put", "key", "no"]);
+    let (code, said) =
+        cluster.quorate(&["--timeout-ms", "1000", "put", "key", "no"]).code_and_text();
     assert!(code == Some(75) && said.contains("storage.min_free_bytes"), "{code:?} {said}");
     assert_eq!(
         lines_with(&cluster, "storage.min_free_bytes is"),
@@ -238,7 +232,7 @@ async fn a_follower_that_is_low_goes_on_storing_and_refuses_once_it_leads() {
     cluster.settled().await;
     assert_eq!(cluster.status(1).await.unwrap().alarms, ["low_space"]);
 
-    let (code, said) = run(&cluster, &["leader", "transfer", "--to", "1"]);
+    let (code, said) = cluster.quorate(&["leader", "transfer", "--to", "1"]).code_and_text();
     assert_eq!(code, Some(0), "{said}");
     assert!(refused(&client, put("key", 5)).await.is_some());
     assert!(client.get("key").await.unwrap().entry.is_some());

@@ -2,12 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
-use std::io::Write;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use quorate_harness::{Cluster, free_addresses, wait_for};
+use quorate_harness::{Cluster, Finished, free_addresses, run, run_with_input, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -23,58 +22,48 @@ fn command(folder: &Path, words: &[&str]) -> Command {
     command
 }
 
-fn run(folder: &Path, words: &[&str]) -> (Option<i32>, String, String) {
-    told(&command(folder, words).output().unwrap())
-}
-
-fn told(output: &Output) -> (Option<i32>, String, String) {
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    (output.status.code(), text(&output.stdout), text(&output.stderr))
-}
-
 /// A command of a cluster, with this as its standard input.
-fn fed(cluster: &Cluster, words: &[&str], input: &[u8]) -> (Option<i32>, String, String) {
+fn feed(cluster: &Cluster, words: &[&str], input: &[u8]) -> Finished {
     let mut command = command(cluster.dir.path(), &["--config", "config.toml"]);
-    command.args(words).stdin(Stdio::piped());
-    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    child.stdin.take().unwrap().write_all(input).ok();
-    told(&child.wait_with_output().unwrap())
+    command.args(words);
+    run_with_input(command, input)
 }
 
 #[test]
 fn the_binary_alone_says_what_it_can_do() {
     let folder = TempDir::new().unwrap();
-    let (code, _, said) = run(folder.path(), &[]);
+    let Finished { code, err: said, .. } = run(command(folder.path(), &[]));
     assert!(code == Some(2) && said.contains("cluster") && said.contains("put"), "{said}");
-    let (code, page, _) = run(folder.path(), &["man"]);
+    let Finished { code, out: page, .. } = run(command(folder.path(), &["man"]));
     assert!(code == Some(0) && page.contains(".TH quorate"), "{page}");
     for shell in ["bash", "zsh", "fish"] {
-        let (code, script, _) = run(folder.path(), &["completions", shell]);
+        let Finished { code, out: script, .. } =
+            run(command(folder.path(), &["completions", shell]));
         assert!(code == Some(0) && script.contains("quorate"), "{shell}");
     }
-    let (_, version, _) = run(folder.path(), &["version"]);
-    assert_eq!(version, run(folder.path(), &["--version"]).1);
+    let version = run(command(folder.path(), &["version"])).out;
+    assert_eq!(version, run(command(folder.path(), &["--version"])).out);
 }
 
 #[test]
 fn a_configuration_is_written_once_and_what_is_printed_can_be_read_again() {
     let folder = TempDir::new().unwrap();
     let path = folder.path();
-    assert_eq!(run(path, &["config", "init"]).0, Some(0));
+    assert_eq!(run(command(path, &["config", "init"])).code, Some(0));
     let written = std::fs::read_to_string(path.join("config.toml")).unwrap();
     std::fs::write(
         path.join("config.toml"),
         written.replace("heartbeat_ms = 100", "heartbeat_ms = 70"),
     )
     .unwrap();
-    let (code, _, said) = run(path, &["config", "init"]);
+    let Finished { code, err: said, .. } = run(command(path, &["config", "init"]));
     assert!(code == Some(78) && said.contains("there already"), "{said}");
-    let (_, printed, _) = run(path, &["config", "print"]);
+    let printed = run(command(path, &["config", "print"])).out;
     assert!(printed.contains("raft.heartbeat_ms = 70"), "{printed}");
     let other = TempDir::new().unwrap();
     std::fs::write(other.path().join("config.toml"), &printed).unwrap();
-    assert_eq!(run(other.path(), &["config", "print"]).1, printed);
-    let (_, json, _) = run(path, &["config", "print", "--json"]);
+    assert_eq!(run(command(other.path(), &["config", "print"])).out, printed);
+    let json = run(command(path, &["config", "print", "--json"])).out;
     let json: serde_json::Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["raft"]["heartbeat_ms"], 70);
     assert_eq!(json["node"][2]["id"], 3);
@@ -84,17 +73,18 @@ fn a_configuration_is_written_once_and_what_is_printed_can_be_read_again() {
 fn where_nodes_ran_without_a_file_their_data_stay_theirs() {
     let folder = TempDir::new().unwrap();
     std::fs::create_dir(folder.path().join("quorate-data")).unwrap();
-    let (code, printed, said) = run(folder.path(), &["config", "print"]);
+    let Finished { code, out: printed, err: said, .. } =
+        run(command(folder.path(), &["config", "print"]));
     assert!(code == Some(0) && printed.contains("quorate-data/n1\""), "{printed}{said}");
-    assert_eq!(run(folder.path(), &["config", "init"]).0, Some(0));
-    assert_eq!(run(folder.path(), &["config", "print"]).1, printed);
+    assert_eq!(run(command(folder.path(), &["config", "init"])).code, Some(0));
+    assert_eq!(run(command(folder.path(), &["config", "print"])).out, printed);
 }
 
 #[test]
 fn slips_in_a_configuration_are_named() {
     let folder = TempDir::new().unwrap();
     let path = folder.path();
-    run(path, &["config", "init"]);
+    run(command(path, &["config", "init"]));
     let file = path.join("config.toml");
     let good = std::fs::read(&file).unwrap();
     let with = |from: &str, to: &[u8]| {
@@ -102,21 +92,21 @@ fn slips_in_a_configuration_are_named() {
         let head = &good[..place];
         let tail = &good[place + from.len()..];
         std::fs::write(&file, [head, to, tail].concat()).unwrap();
-        run(path, &["config", "check"])
+        run(command(path, &["config", "check"]))
     };
-    let (code, _, said) = with("\"data/n1\"", b"\"~/n1\"");
+    let Finished { code, err: said, .. } = with("\"data/n1\"", b"\"~/n1\"");
     assert!(code == Some(78) && said.contains("whole path"), "{said}");
-    let (code, _, said) = with("\"data/n1\"", b"\"\"");
+    let Finished { code, err: said, .. } = with("\"data/n1\"", b"\"\"");
     assert!(code == Some(78) && said.contains("data_dir is empty"), "{said}");
-    let (code, _, said) = with("\"data/n2\"", b"\"./data//n1/\"");
+    let Finished { code, err: said, .. } = with("\"data/n2\"", b"\"./data//n1/\"");
     assert!(code == Some(78) && said.contains("twice"), "{said}");
-    let (code, _, said) = with("demo", b"d\xfcr");
+    let Finished { code, err: said, .. } = with("demo", b"d\xfcr");
     assert!(code == Some(78) && said.contains("save the file as UTF-8"), "{said}");
     std::fs::write(&file, &good).unwrap();
     let mut command =
         command(path, &["config", "print", "--set", "http.allowed_hosts=[\"a.example\"]"]);
-    let (_, printed, said) =
-        told(&command.env("QUORATE_RAFT_HEARTBEAT_MS", "50").output().unwrap());
+    let Finished { out: printed, err: said, .. } =
+        run(command.env("QUORATE_RAFT_HEARTBEAT_MS", "50"));
     assert!(printed.contains("http.allowed_hosts = [\"a.example\"]"), "{printed}");
     assert!(said.contains("QUORATE__RAFT__HEARTBEAT_MS"), "{said}");
 }
@@ -135,7 +125,7 @@ impl Drop for Started {
 #[tokio::test]
 async fn a_cluster_begins_in_an_empty_folder_and_is_found_from_another() {
     let folder = TempDir::new().unwrap();
-    run(folder.path(), &["config", "init"]);
+    run(command(folder.path(), &["config", "init"]));
     // Other people's clusters may have the ports of the file.
     let file = folder.path().join("config.toml");
     let mut text = std::fs::read_to_string(&file).unwrap();
@@ -155,12 +145,12 @@ async fn a_cluster_begins_in_an_empty_folder_and_is_found_from_another() {
     let endpoints = format!("{} {}", clients[0], clients[1..].join(","));
     let put = ["--endpoints", &endpoints, "set", "greeting", "hello"];
     wait_for("a leader", Duration::from_secs(30), async || {
-        (run(elsewhere.path(), &put).0 == Some(0)).then_some(())
+        (run(command(elsewhere.path(), &put)).code == Some(0)).then_some(())
     })
     .await;
-    let get = run(elsewhere.path(), &["--endpoints", &endpoints, "get", "greeting"]);
-    assert_eq!((get.0, get.1.as_str()), (Some(0), "hello"));
-    let (code, _, said) = run(folder.path(), &["cluster"]);
+    let get = run(command(elsewhere.path(), &["--endpoints", &endpoints, "get", "greeting"]));
+    assert_eq!((get.code, get.out.as_str()), (Some(0), "hello"));
+    let Finished { code, err: said, .. } = run(command(folder.path(), &["cluster"]));
     assert!(code == Some(73) && said.contains("runs already"), "{said}");
 }
 
@@ -168,25 +158,25 @@ async fn a_cluster_begins_in_an_empty_folder_and_is_found_from_another() {
 async fn words_are_taken_as_people_type_them() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
-    let run = |words: &[&str]| fed(&cluster, words, b"");
+    let run = |words: &[&str]| feed(&cluster, words, b"");
     let key = "-----BEGIN KEY-----\nsecret\n-----END KEY-----\n";
     for value in ["-h db1 -p 5432", key, "--- a"] {
-        assert_eq!(run(&["put", "a", value]).0, Some(0), "{value}");
-        assert_eq!(run(&["get", "a"]).1, value);
+        assert_eq!(run(&["put", "a", value]).code, Some(0), "{value}");
+        assert_eq!(run(&["get", "a"]).out, value);
     }
-    let (code, _, said) = run(&["put", "a", "-secret"]);
+    let Finished { code, err: said, .. } = run(&["put", "a", "-secret"]);
     assert!(code == Some(2) && !said.contains("secret") && said.contains("--"), "{said}");
-    assert_eq!(run(&["put", "a", "--", "-secret"]).0, Some(0));
-    let (code, _, said) = run(&["put", "a"]);
+    assert_eq!(run(&["put", "a", "--", "-secret"]).code, Some(0));
+    let Finished { code, err: said, .. } = run(&["put", "a"]);
     assert!(code == Some(2) && said.contains("''"), "{said}");
-    assert_eq!(run(&["get", "a"]).1, "-secret", "nothing was written");
-    assert_eq!(run(&["put", "a", ""]).0, Some(0));
-    assert_eq!(fed(&cluster, &["put", "n"], b"5\n").0, Some(0));
-    let (code, _, said) = run(&["incr", "n"]);
+    assert_eq!(run(&["get", "a"]).out, "-secret", "nothing was written");
+    assert_eq!(run(&["put", "a", ""]).code, Some(0));
+    assert_eq!(feed(&cluster, &["put", "n"], b"5\n").code, Some(0));
+    let Finished { code, err: said, .. } = run(&["incr", "n"]);
     assert!(code == Some(2) && said.contains("\"5\\n\""), "{said}");
-    assert_eq!(run(&["ls", "a"]).1, "a\n");
-    assert_eq!(run(&["rm", "a", "n"]).1, "2\n");
-    let (code, _, said) = run(&["member", "promote", "n1"]);
+    assert_eq!(run(&["ls", "a"]).out, "a\n");
+    assert_eq!(run(&["rm", "a", "n"]).out, "2\n");
+    let Finished { code, err: said, .. } = run(&["member", "promote", "n1"]);
     assert!(code == Some(2) && said.contains("node 1 is"), "{said}");
 }
 
@@ -206,14 +196,14 @@ async fn one_wrong_record_stops_a_file_before_the_first_write_and_a_pipe_behind_
     for wrong in ["{\"key\": \"k\", \"value\": 7}", "{\"key\": \"\", \"value\": \"v\"}", &long] {
         let file = cluster.dir.path().join("records");
         std::fs::write(&file, lines(wrong)).unwrap();
-        let (code, _, said) = fed(&cluster, &["import", "records"], b"");
+        let Finished { code, err: said, .. } = feed(&cluster, &["import", "records"], b"");
         assert!(code == Some(2) && said.contains("records:1400: "), "{said}");
         assert!(said.contains("Nothing was written"), "{said}");
-        assert_eq!(fed(&cluster, &["range", "--count"], b"").1, "0\n");
+        assert_eq!(feed(&cluster, &["range", "--count"], b"").out, "0\n");
     }
-    let (code, _, said) = fed(&cluster, &["import"], lines("\tv").as_bytes());
+    let Finished { code, err: said, .. } = feed(&cluster, &["import"], lines("\tv").as_bytes());
     assert!(code == Some(2) && said.contains("The 1399 records before it are written"), "{said}");
-    assert_eq!(fed(&cluster, &["range", "--count"], b"").1, "1399\n");
+    assert_eq!(feed(&cluster, &["range", "--count"], b"").out, "1399\n");
 }
 
 #[tokio::test]
@@ -221,8 +211,8 @@ async fn more_entries_than_a_page_are_one_json_value_and_lines_say_where_they_ar
     let cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
     let lines: String = (0..2_500).map(|key| format!("k{key:04}\t{key}\n")).collect();
-    assert_eq!(fed(&cluster, &["import", "-"], lines.as_bytes()).0, Some(0));
-    let (code, json, said) = fed(&cluster, &["range", "-o", "json"], b"");
+    assert_eq!(feed(&cluster, &["import", "-"], lines.as_bytes()).code, Some(0));
+    let Finished { code, out: json, err: said, .. } = feed(&cluster, &["range", "-o", "json"], b"");
     assert_eq!((code, said.as_str()), (Some(0), ""));
     let value: serde_json::Value = serde_json::from_str(&json).unwrap();
     assert_eq!(value["entries"].as_array().unwrap().len(), 2_500);
@@ -230,13 +220,14 @@ async fn more_entries_than_a_page_are_one_json_value_and_lines_say_where_they_ar
         (&value["more"], value["entries"][2_499]["key"].as_str()),
         (&false.into(), Some("k2499"))
     );
-    assert_eq!(fed(&cluster, &["range"], b""), (Some(0), lines, String::new()));
-    assert_eq!(fed(&cluster, &["put", "k0000", "-"], b"two\nlines").0, Some(0));
-    let (code, _, said) = fed(&cluster, &["range"], b"");
+    let all = feed(&cluster, &["range"], b"");
+    assert_eq!((all.code, all.out, all.err), (Some(0), lines, String::new()));
+    assert_eq!(feed(&cluster, &["put", "k0000", "-"], b"two\nlines").code, Some(0));
+    let Finished { code, err: said, .. } = feed(&cluster, &["range"], b"");
     assert!(code == Some(0) && said.contains("-o jsonl"), "{said}");
-    let refused = fed(&cluster, &["range", "--prefix", &"k".repeat(100_000), "--json"], b"");
-    assert!(refused.0 != Some(0) && refused.1.is_empty(), "half a value: {refused:?}");
-    let (_, none, _) = fed(&cluster, &["range", "--prefix", "nothing", "--json"], b"");
+    let refused = feed(&cluster, &["range", "--prefix", &"k".repeat(100_000), "--json"], b"");
+    assert!(refused.code != Some(0) && refused.out.is_empty(), "half a value: {refused:?}");
+    let none = feed(&cluster, &["range", "--prefix", "nothing", "--json"], b"").out;
     assert_eq!(
         serde_json::from_str::<serde_json::Value>(&none).unwrap()["entries"],
         serde_json::json!([])
@@ -252,9 +243,9 @@ async fn habits_from_other_stores_are_answered_with_the_words_here() {
         (["get", "user/", "--stale"], "--consistency stale"),
         (["get", "user/", "--keys-only"], "quorate ls"),
     ] {
-        let (code, _, said) = fed(&cluster, &words, b"");
+        let Finished { code, err: said, .. } = feed(&cluster, &words, b"");
         assert!(code == Some(2) && said.contains(answer), "{words:?}: {said}");
     }
-    let (code, _, said) = fed(&cluster, &["range", "user/*"], b"");
+    let Finished { code, err: said, .. } = feed(&cluster, &["range", "user/*"], b"");
     assert!(code == Some(0) && said.contains("--prefix 'user/'"), "{said}");
 }

@@ -9,7 +9,7 @@ use quorate_client::Client;
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{Admin, Op, Success};
 use quorate_harness::load::Load;
-use quorate_harness::{Cluster, Setup, wait_for};
+use quorate_harness::{Cluster, Setup, split, wait_for};
 
 #[path = "members/founding.rs"]
 mod founding;
@@ -198,15 +198,6 @@ async fn a_removed_node_and_a_new_disk_do_not_lead_a_group_of_their_own() {
     cluster.settled().await;
 }
 
-/// Runs a command to its end; its exit code, and all that it said.
-fn run(cluster: &Cluster, words: &str) -> (Option<i32>, String) {
-    let mut command = std::process::Command::new(quorate());
-    let output = command.arg("--config").arg(&cluster.config).args(words.split(' ')).output();
-    let output = output.unwrap();
-    let text = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8_lossy(&text).into_owned())
-}
-
 #[tokio::test]
 async fn a_cluster_whose_nodes_all_moved_at_once_goes_on_by_what_doctor_says() {
     let mut cluster = Cluster::start(quorate(), 3, "");
@@ -220,28 +211,28 @@ async fn a_cluster_whose_nodes_all_moved_at_once_goes_on_by_what_doctor_says() {
         cluster.start_node(id);
     }
     cluster.leader().await;
-    assert_eq!(run(&cluster, "get key"), (Some(0), "kept".to_owned()));
+    assert_eq!(cluster.quorate(&split("get key")).code_and_text(), (Some(0), "kept".to_owned()));
     // It says what to run, and then there is nothing left to say.
-    let (code, text) = run(&cluster, "doctor");
+    let (code, text) = cluster.quorate(&split("doctor")).code_and_text();
     assert_eq!(code, Some(1), "{text}");
     let told = text.split("quorate ").filter(|part| part.starts_with("member set "));
     let told: Vec<&str> = told.map(|part| part.split(';').next().unwrap().trim()).collect();
     assert_eq!(told.len(), 3, "{text}");
     for words in told {
         wait_for("a change", Duration::from_secs(40), async || {
-            let (code, text) = run(&cluster, words);
+            let (code, text) = cluster.quorate(&split(words)).code_and_text();
             eprintln!("{words}: {text}");
             (code == Some(0)).then_some(())
         })
         .await;
     }
     wait_for("health", Duration::from_secs(20), async || {
-        (run(&cluster, "doctor").0 == Some(0)).then_some(())
+        (cluster.quorate(&split("doctor")).code == Some(0)).then_some(())
     })
     .await;
     // From now on the log has the addresses.
     cluster.restart_all();
     cluster.leader().await;
     cluster.settled().await;
-    assert_eq!(run(&cluster, "get key"), (Some(0), "kept".to_owned()));
+    assert_eq!(cluster.quorate(&split("get key")).code_and_text(), (Some(0), "kept".to_owned()));
 }

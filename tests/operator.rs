@@ -6,10 +6,10 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use quorate_harness::{Cluster, Running, Setup, wait_for, wait_until};
+use quorate_harness::{Cluster, Finished, Running, Setup, run, wait_for, wait_until};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::OFlags;
 use rustix::process::{Pid, Signal, kill_process};
@@ -18,18 +18,11 @@ fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
-/// Runs a command to its end; its exit code and what it said on stderr.
-fn run(config: &Path, words: &[&str]) -> (Option<i32>, String) {
-    let output: Output =
-        Command::new(quorate()).arg("--config").arg(config).args(words).output().unwrap();
-    (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
-}
-
 #[tokio::test]
 async fn a_second_process_on_a_directory_ends_with_73_and_names_the_first() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
-    let (code, text) = run(&cluster.config, &["node", "--id", "1"]);
+    let Finished { code, err: text, .. } = cluster.quorate(&["node", "--id", "1"]);
     assert_eq!(code, Some(73), "{text}");
     assert!(text.contains(&cluster.pid(1).as_raw_nonzero().to_string()), "{text}");
     let mut deaf = Command::new(quorate());
@@ -47,11 +40,11 @@ async fn the_directory_of_another_node_or_cluster_ends_with_65() {
     let text = std::fs::read_to_string(&cluster.config).unwrap();
     let swapped = text.replace("\"n1\"", "\"x\"").replace("\"n2\"", "\"n1\"");
     std::fs::write(&cluster.config, swapped.replace("\"x\"", "\"n2\"")).unwrap();
-    let (code, said) = run(&cluster.config, &["node", "--id", "1"]);
+    let Finished { code, err: said, .. } = cluster.quorate(&["node", "--id", "1"]);
     assert_eq!(code, Some(65), "{said}");
     assert!(said.contains("belongs to node 2 of cluster \"test\""), "{said}");
     std::fs::write(&cluster.config, text.replace("\"test\"", "\"other\"")).unwrap();
-    let (code, said) = run(&cluster.config, &["node", "--id", "1"]);
+    let Finished { code, err: said, .. } = cluster.quorate(&["node", "--id", "1"]);
     assert_eq!(code, Some(65), "{said}");
 }
 
@@ -91,12 +84,12 @@ async fn a_log_damaged_in_its_middle_ends_with_76_and_says_where() {
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[7_000] ^= 1;
     std::fs::write(&path, bytes).unwrap();
-    let (code, text) = run(&cluster.config, &["node", "--id", "1"]);
+    let Finished { code, err: text, .. } = cluster.quorate(&["node", "--id", "1"]);
     assert_eq!(code, Some(76), "{text}");
     assert!(text.contains("is damaged at byte"), "{text}");
     // A log that is gone altogether is no new node, either.
     std::fs::remove_file(&path).unwrap();
-    let (code, text) = run(&cluster.config, &["node", "--id", "1"]);
+    let Finished { code, err: text, .. } = cluster.quorate(&["node", "--id", "1"]);
     assert_eq!(code, Some(76), "{text}");
 }
 
@@ -107,14 +100,16 @@ async fn a_taken_port_and_a_wrong_file_end_with_78() {
     let text = std::fs::read_to_string(&cluster.config).unwrap();
     let other = cluster.dir.path().join("other.toml");
     std::fs::write(&other, text.replace("\"n1\"", "\"elsewhere\"")).unwrap();
-    let (code, said) = run(&other, &["node", "--id", "1"]);
+    let Finished { code, err: said, .. } =
+        run(Command::new(quorate()).arg("--config").arg(&other).args(["node", "--id", "1"]));
     assert_eq!(code, Some(78), "{said}");
     assert!(said.contains("is taken by another process"), "{said}");
     std::fs::write(&other, text.replace("data_dir", "data_dri")).unwrap();
-    let (code, said) = run(&other, &["node", "--id", "1"]);
+    let Finished { code, err: said, .. } =
+        run(Command::new(quorate()).arg("--config").arg(&other).args(["node", "--id", "1"]));
     assert_eq!(code, Some(78), "{said}");
     assert!(said.contains("did you mean `data_dir`?"), "{said}");
-    let (code, said) = run(&cluster.config, &["node", "--id", "9"]);
+    let Finished { code, err: said, .. } = cluster.quorate(&["node", "--id", "9"]);
     assert_eq!(code, Some(2), "{said}");
     assert!(said.contains("has no node 9 (it has 1)"), "{said}");
 }
@@ -244,11 +239,11 @@ async fn a_replacement_that_was_interrupted_says_how_to_go_on() {
     let leader = cluster.leader().await;
     let id = (1..=3).find(|id| *id != leader).unwrap().to_string();
     wait_for("removal", Duration::from_secs(20), async || {
-        let (code, _) = run(&cluster.config, &["member", "remove", &id, "--yes"]);
+        let code = cluster.quorate(&["member", "remove", &id, "--yes"]).code;
         (code == Some(0)).then_some(())
     })
     .await;
-    let (code, text) = run(&cluster.config, &["member", "replace", &id, "--yes"]);
+    let Finished { code, err: text, .. } = cluster.quorate(&["member", "replace", &id, "--yes"]);
     assert_eq!(code, Some(1), "{text}");
     assert!(text.contains("its removal is done"), "{text}");
     let client = &cluster.addresses[&id.parse().unwrap()];
@@ -319,11 +314,12 @@ async fn what_only_one_nodes_environment_says_begins_no_cluster_of_its_own() {
 #[test]
 fn an_address_to_join_or_to_list_is_one() {
     let cluster = Setup::new(quorate(), 1).prepare();
-    let (code, text) = run(&cluster.config, &["node", "--id", "1", "--join", "http://a:1"]);
+    let Finished { code, err: text, .. } =
+        cluster.quorate(&["node", "--id", "1", "--join", "http://a:1"]);
     assert_eq!(code, Some(2), "{text}");
     assert!(text.contains("\"http://a:1\""), "{text}");
     let add = ["member", "add", "2", "--peer", "http://a:1", "--client", "a:2"];
-    let (code, text) = run(&cluster.config, &add);
+    let Finished { code, err: text, .. } = cluster.quorate(&add);
     assert_eq!(code, Some(2), "{text}");
     assert!(text.contains("http://a:1"), "{text}");
 }
@@ -331,7 +327,7 @@ fn an_address_to_join_or_to_list_is_one() {
 #[test]
 fn a_check_of_the_configuration_tells_its_warnings() {
     let cluster = Setup::new(quorate(), 2).prepare();
-    let (code, text) = run(&cluster.config, &["config", "check"]);
+    let Finished { code, err: text, .. } = cluster.quorate(&["config", "check"]);
     assert_eq!(code, Some(0), "{text}");
     assert!(text.contains("warning: ") && text.contains("2 voters may lose 0"), "{text}");
 }

@@ -15,12 +15,6 @@ fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
-/// Runs a command on backups, which succeeds.
-fn run(config: &Path, words: &[&str]) {
-    let output = Command::new(quorate()).arg("--config").arg(config).args(words).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-}
-
 #[tokio::test]
 async fn nothing_of_a_store_fits_the_one_that_was_made_anew_in_its_place() {
     let mut cluster = Cluster::start(quorate(), 1, "");
@@ -36,11 +30,11 @@ async fn nothing_of_a_store_fits_the_one_that_was_restored_in_its_place() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     cluster.client().await.put("kept", "value").await.unwrap();
     let file = cluster.dir.path().join("all.backup");
-    run(&cluster.config, &["backup", "save", file.to_str().unwrap()]);
+    cluster.quorate(&["backup", "save", file.to_str().unwrap()]).success();
     go_on_in_another_store(&mut cluster, |cluster| {
         cluster.kill(1);
         cluster.wipe(1);
-        run(&cluster.config, &["restore", file.to_str().unwrap()]);
+        cluster.quorate(&["restore", file.to_str().unwrap()]).success();
     })
     .await;
 }

@@ -6,24 +6,23 @@ use std::path::Path;
 use std::process::Command;
 
 use quorate_harness::playground::Playground;
-use quorate_harness::wait_until;
+use quorate_harness::{Finished, run, wait_until};
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
 /// How a script ends, and what it says.
-fn played(script: &str) -> (i32, String, String) {
+fn play(script: &str) -> Finished {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("script.txt");
     std::fs::write(&file, script).unwrap();
     let mut command = Command::new(quorate());
     command.args(["playground", "--script"]).arg(&file).env("TMPDIR", folder.path());
-    let output = command.output().unwrap();
+    let finished = run(command);
     let left: Vec<_> = std::fs::read_dir(folder.path()).unwrap().collect();
     assert_eq!(left.len(), 1, "only the script itself is left: {left:?}");
-    let text = |bytes| String::from_utf8(bytes).unwrap();
-    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+    finished
 }
 
 #[test]
@@ -31,8 +30,8 @@ fn a_script_breaks_the_cluster_and_nothing_is_lost() {
     // As an editor on Windows saves it.
     let script = "\u{feff}# The leader goes\r\nwait 500ms\r\nkill leader\r\nwait 1s\r\nreplay\r\n\
                   start\r\nISOLATE Leader\r\nwait 1s\r\nheal\r\nwait 500ms\r\n";
-    let (code, said, errors) = played(script);
-    assert_eq!(code, 0, "{said}{errors}");
+    let Finished { code, out: said, err: errors, .. } = play(script);
+    assert_eq!(code, Some(0), "{said}{errors}");
     for part in ["is killed", "has a majority, and leads", "is started", "nothing is cut"] {
         assert!(said.contains(part), "{part}: {said}");
     }
@@ -65,8 +64,8 @@ fn the_scripts_of_the_examples_end_well() {
 
 #[test]
 fn a_wrong_word_is_named_before_anything_starts() {
-    let (code, said, errors) = played("wait 1s\nkil leader\n");
-    assert_eq!((code, said.as_str()), (2, ""));
+    let Finished { code, out: said, err: errors, .. } = play("wait 1s\nkil leader\n");
+    assert_eq!((code, said.as_str()), (Some(2), ""));
     assert!(errors.contains("line 2: \"kil\" is not known"), "{errors}");
 }
 
@@ -120,7 +119,7 @@ fn when_it_is_killed_its_nodes_end() {
 
 #[test]
 fn a_script_that_names_a_missing_node_fails() {
-    let (code, _, errors) = played("kill n9\n");
-    assert_eq!(code, 2);
+    let Finished { code, err: errors, .. } = play("kill n9\n");
+    assert_eq!(code, Some(2));
     assert!(errors.contains("there is no n9"), "{errors}");
 }

@@ -46,15 +46,6 @@ fn unpack(version: &str, name: &str, to: &Path) {
     assert!(done.success(), "tar: {done}");
 }
 
-/// Runs a command, which must succeed; its standard output.
-fn run(config: &Path, words: &[&str]) -> String {
-    let mut quorate = Command::new(env!("CARGO_BIN_EXE_quorate"));
-    let output = quorate.arg("--config").arg(config).args(words).output().unwrap();
-    let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
-    assert!(output.status.success(), "{words:?}: {}", text(output.stderr));
-    text(output.stdout)
-}
-
 fn path(path: &Path) -> &str {
     path.to_str().unwrap()
 }
@@ -98,7 +89,7 @@ fn each_node_holds_the_state(cluster: &Cluster, stored: &Stored) {
         let dir = copies.path().join(stored.log).join(format!("n{id}"));
         let backup = copies.path().join(format!("n{id}.backup"));
         let words = ["--json", "recover", "--from", path(&dir), "--out", path(&backup)];
-        let said = run(&cluster.config, &words);
+        let said = cluster.quorate(&words).success();
         let said: Value = serde_json::from_str(said.lines().next().unwrap()).unwrap();
         assert_eq!((&said["index"], &said["hash"]), (&index.into(), &hash.into()));
         assert_eq!((&said["revision"], &said["keys"]), (&REVISION.into(), &KEYS.into()));
@@ -127,7 +118,7 @@ async fn move_members(cluster: &Cluster, options: &[&str]) {
         let leader = &cluster.addresses[&leader];
         let id = id.to_string();
         let set = ["member", "set", &id, "--peer", &peer, "--client", &client];
-        run(&cluster.config, &[&["--endpoints", leader][..], options, &set].concat());
+        cluster.quorate(&[&["--endpoints", leader][..], options, &set].concat()).success();
     }
 }
 
@@ -139,7 +130,7 @@ async fn a_cluster_goes_on_with(stored: &Stored) {
     }
     retry(&cluster, stored).await;
     move_members(&cluster, &[]).await;
-    assert_eq!(run(&cluster.config, &["export"]), keys());
+    assert_eq!(cluster.quorate(&["export"]).success(), keys());
     let client = cluster.client().await;
     assert_eq!(client.get("once").await.unwrap().revision, REVISION);
     assert_eq!(client.put("written/now", "more").await.unwrap().revision, REVISION + 1);
@@ -150,7 +141,7 @@ async fn a_cluster_goes_on_with(stored: &Stored) {
     let kept = client.get("written/now").await.unwrap();
     assert_eq!((kept.entry.unwrap().value, kept.revision), ("more".into(), REVISION + 1));
     assert!(client.delete("written/now").await.unwrap().deleted);
-    assert_eq!(run(&cluster.config, &["export"]), keys());
+    assert_eq!(cluster.quorate(&["export"]).success(), keys());
     cluster.settled().await;
 }
 
@@ -177,14 +168,14 @@ async fn a_new_cluster_begins_with_a_backup_of_0_1_0() {
     for stored in [SEGMENTS, SLED] {
         let file = backup(&stored, &dir);
         let mut cluster = Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 1).prepare();
-        let said = run(&cluster.config, &["--json", "backup", "verify", path(&file)]);
+        let said = cluster.quorate(&["--json", "backup", "verify", path(&file)]).success();
         let said: Value = serde_json::from_str(&said).unwrap();
         assert_eq!((&said["verified"], &said["keys"]), (&true.into(), &KEYS.into()));
         assert_eq!(said["revision"], REVISION);
-        run(&cluster.config, &["restore", path(&file)]);
+        cluster.quorate(&["restore", path(&file)]).success();
         cluster.start_node(1);
         cluster.leader().await;
-        assert_eq!(run(&cluster.config, &["export"]), keys(), "{}", stored.log);
+        assert_eq!(cluster.quorate(&["export"]).success(), keys(), "{}", stored.log);
         let client = cluster.client().await;
         assert!(client.put("written/now", "more").await.unwrap().revision > REVISION);
     }

@@ -218,7 +218,7 @@ async fn a_node_whose_log_is_gone_does_not_start_from_its_checkpoint() {
     let log = cluster.dir.path().join("n1/log");
     // Its vote was in the log: it could vote a second time in the same term.
     let refused = |what: &str| {
-        let node = std::process::Command::new(quorate())
+        let node = Command::new(quorate())
             .args(["node", "--id", "1", "--config"])
             .arg(&cluster.config)
             .output()
@@ -260,7 +260,7 @@ async fn a_cluster_with_its_logs_in_sled_trims_them_and_survives_kills() {
     }
     // Where it is, is not changed under a log that is there.
     cluster.kill(1);
-    let node = std::process::Command::new(quorate())
+    let node = Command::new(quorate())
         .args(["node", "--id", "1", "--set", "storage.log=segments", "--config"])
         .arg(&cluster.config)
         .output()
@@ -289,14 +289,6 @@ async fn has_everything(cluster: &Cluster) {
     }
 }
 
-/// The exit code of a command, and all that it says.
-fn run(cluster: &Cluster, words: &[&str]) -> (Option<i32>, String) {
-    let output = Command::new(quorate()).arg("--config").arg(&cluster.config).args(words).output();
-    let output = output.unwrap();
-    let said = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8_lossy(&said).into_owned())
-}
-
 #[tokio::test]
 async fn a_start_that_was_cut_short_costs_no_cluster_its_state() {
     let mut cluster = stopped(1).await;
@@ -322,7 +314,7 @@ async fn a_state_that_was_moved_aside_is_found_and_taken_back_where_nobody_else_
             File::create(aside.join("snap.FFFFFFFFFFFFFFFF.generating")).unwrap();
         }
         let dir = cluster.data_dir(1);
-        let (code, said) = run(&cluster, &["doctor", dir.to_str().unwrap()]);
+        let (code, said) = cluster.quorate(&["doctor", dir.to_str().unwrap()]).code_and_text();
         assert_eq!(
             (code, said.contains("state.damaged-4 holds the state")),
             (Some(76), true),
@@ -331,7 +323,7 @@ async fn a_state_that_was_moved_aside_is_found_and_taken_back_where_nobody_else_
         let copy = cluster.copy_aside(1);
         let file = cluster.dir.path().join("rescued.backup");
         let words = ["recover", "--from", copy.to_str().unwrap(), "--out", file.to_str().unwrap()];
-        let (code, said) = run(&cluster, &words);
+        let (code, said) = cluster.quorate(&words).code_and_text();
         assert_eq!((code, said.contains("100 keys")), (Some(0), true), "{said}");
         for _ in 0..3 {
             cluster.ids().into_iter().for_each(|id| cluster.start_node(id));

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use quorate_harness::{Cluster, wait_until};
+use quorate_harness::{Cluster, run, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
 fn command(cluster: &Cluster, words: &[&str]) -> Command {
@@ -15,13 +15,6 @@ fn command(cluster: &Cluster, words: &[&str]) -> Command {
     command.args(["--timeout-ms", "30000"]).args(words);
     command.stdin(Stdio::null()).env_remove("QUORATE_ENDPOINTS");
     command
-}
-
-/// The exit code, and what was written.
-fn run(cluster: &Cluster, words: &[&str]) -> (i32, String) {
-    let output = command(cluster, words).output().unwrap();
-    let written = [output.stdout, output.stderr].concat();
-    (output.status.code().unwrap(), String::from_utf8(written).unwrap().trim().to_owned())
 }
 
 /// A command that goes on; what it writes is not looked at.
@@ -37,52 +30,62 @@ fn started() -> Cluster {
 fn a_key_goes_when_its_time_is_over_and_not_before() {
     let cluster = started();
     let written = Instant::now();
-    assert_eq!(run(&cluster, &["put", "brief", "x", "--ttl", "2s"]).0, 0);
-    assert_eq!(run(&cluster, &["put", "lasting", "x"]).0, 0);
-    wait_until("its end", || run(&cluster, &["get", "brief"]).0 == 1);
+    assert_eq!(run(command(&cluster, &["put", "brief", "x", "--ttl", "2s"])).code, Some(0));
+    assert_eq!(run(command(&cluster, &["put", "lasting", "x"])).code, Some(0));
+    wait_until("its end", || run(command(&cluster, &["get", "brief"])).code == Some(1));
     assert!(written.elapsed() >= Duration::from_secs(2), "{:?}", written.elapsed());
-    assert_eq!(run(&cluster, &["get", "lasting"]), (0, "x".to_owned()));
-    let (_, changes) = run(&cluster, &["history", "brief"]);
+    assert_eq!(
+        run(command(&cluster, &["get", "lasting"])).trimmed().code_and_text(),
+        (Some(0), "x".to_owned())
+    );
+    let changes = run(command(&cluster, &["history", "brief"])).text();
     assert!(changes.contains("put\tbrief\tx") && changes.contains("delete\tbrief"), "{changes}");
 }
 
 #[test]
 fn keys_of_a_lease_end_together_and_a_lease_that_is_kept_lasts() {
     let cluster = started();
-    let (_, lease) = run(&cluster, &["lease", "grant", "1500ms"]);
+    let lease = run(command(&cluster, &["lease", "grant", "1500ms"])).trimmed().text();
     for key in ["a", "b"] {
-        assert_eq!(run(&cluster, &["put", "--lease", &lease, key, "x"]).0, 0);
+        assert_eq!(run(command(&cluster, &["put", "--lease", &lease, key, "x"])).code, Some(0));
     }
     let mut keeper = begin(&cluster, &["lease", "keep", &lease]);
     std::thread::sleep(Duration::from_secs(3)); // Twice its time: nothing is to happen.
-    assert_eq!(run(&cluster, &["range", "--keys"]), (0, "a\nb".to_owned()));
+    assert_eq!(
+        run(command(&cluster, &["range", "--keys"])).trimmed().code_and_text(),
+        (Some(0), "a\nb".to_owned())
+    );
     keeper.kill().unwrap();
     keeper.wait().unwrap();
-    wait_until("its end", || run(&cluster, &["lease", "show", &lease]).0 == 1);
-    let (_, told) =
-        run(&cluster, &["watch", "--prefix", "", "--from", "1", "--until-revision", "4"]);
+    wait_until("its end", || run(command(&cluster, &["lease", "show", &lease])).code == Some(1));
+    let told =
+        run(command(&cluster, &["watch", "--prefix", "", "--from", "1", "--until-revision", "4"]))
+            .text();
     let ended: Vec<&str> = told.lines().filter(|line| line.contains("delete")).collect();
     assert_eq!(ended, ["4\tdelete\ta", "4\tdelete\tb"]);
-    let (code, said) = run(&cluster, &["put", "--lease", &lease, "a", "x"]);
-    assert!(code == 1 && said.contains("does not exist, or has ended"), "{code} {said}");
+    let (code, said) =
+        run(command(&cluster, &["put", "--lease", &lease, "a", "x"])).code_and_text();
+    assert!(code == Some(1) && said.contains("does not exist, or has ended"), "{code:?} {said}");
 }
 
 #[test]
 fn a_job_runs_while_its_lock_is_held_and_ends_when_it_is_lost() {
     let cluster = started();
     let mut first = begin(&cluster, &["lock", "job", "--ttl", "3s", "--", "sleep", "600"]);
-    let holder = || run(&cluster, &["lock", "job", "--list", "-o", "jsonl"]).1;
+    let holder = || run(command(&cluster, &["lock", "job", "--list", "-o", "jsonl"])).text();
     wait_until("a holder", || holder().contains("\"holds\":true"));
-    let (code, said) = run(&cluster, &["lock", "job", "--wait", "0", "--", "true"]);
-    assert!(code == 75 && said.contains("somebody else has the lock"), "{code} {said}");
+    let (code, said) =
+        run(command(&cluster, &["lock", "job", "--wait", "0", "--", "true"])).code_and_text();
+    assert!(code == Some(75) && said.contains("somebody else has the lock"), "{code:?} {said}");
     let told: serde_json::Value = serde_json::from_str(&holder()).unwrap();
     let lease = told["lease"].to_string();
     let fence = told["fence"].as_u64().unwrap();
-    assert_eq!(run(&cluster, &["lease", "revoke", &lease]).0, 0);
+    assert_eq!(run(command(&cluster, &["lease", "revoke", &lease])).code, Some(0));
     assert_eq!(first.wait().unwrap().code(), Some(75));
     let (code, next) =
-        run(&cluster, &["lock", "job", "--", "sh", "-c", "echo $QUORATE_FENCE; exit 7"]);
-    assert!(code == 7 && next.parse::<u64>().unwrap() > fence, "{code} {next} after {fence}");
+        run(command(&cluster, &["lock", "job", "--", "sh", "-c", "echo $QUORATE_FENCE; exit 7"]))
+            .code_and_text();
+    assert!(code == Some(7) && next.trim().parse::<u64>().unwrap() > fence, "{code:?} {next} after {fence}");
 }
 
 /// Tells for ten seconds that it goes on, and heeds no SIGTERM.
@@ -125,9 +128,12 @@ fn nothing_that_a_job_started_outlives_a_lost_lock() {
             signal(&job, Signal::TERM);
             std::thread::sleep(Duration::from_millis(200));
         }
-        let (_, holder) = run(&cluster, &["lock", "job", "--list", "-o", "jsonl"]);
+        let holder = run(command(&cluster, &["lock", "job", "--list", "-o", "jsonl"])).text();
         let holder: serde_json::Value = serde_json::from_str(&holder).unwrap();
-        assert_eq!(run(&cluster, &["lease", "revoke", &holder["lease"].to_string()]).0, 0);
+        assert_eq!(
+            run(command(&cluster, &["lease", "revoke", &holder["lease"].to_string()])).code,
+            Some(0)
+        );
         assert_eq!(job.wait().unwrap().code(), Some(75));
         assert_ended(&cluster);
     }
@@ -148,7 +154,8 @@ fn a_job_is_not_left_alone_by_a_terminal_that_is_closed_or_ctrl_z() {
 fn who_is_interrupted_while_it_waits_holds_nobody_up() {
     let cluster = started();
     let mut first = job(&cluster, &DEAF.replace("TERM", "HUP"));
-    let line = || run(&cluster, &["lock", "job", "--list", "-o", "jsonl"]).1.lines().count();
+    let line =
+        || run(command(&cluster, &["lock", "job", "--list", "-o", "jsonl"])).text().lines().count();
     let mut second = begin(&cluster, &["lock", "job", "--ttl", "10m", "--", "true"]);
     wait_until("who waits", || line() == 2);
     signal(&second, Signal::INT);
@@ -167,8 +174,9 @@ fn lists_are_one_json_value_or_one_a_line() {
         ("contenders", &["lock", "job", "--list"]),
     ];
     let read = |words: &[&str], format| {
-        let (code, told) = run(&cluster, &[words, &["-o", format]].concat());
-        assert_eq!(code, 0, "{told}");
+        let (code, told) =
+            run(command(&cluster, &[words, &["-o", format]].concat())).code_and_text();
+        assert_eq!(code, Some(0), "{told}");
         told
     };
     let lengths = |lists: &[(&str, &[&str])]| -> Vec<usize> {
@@ -181,8 +189,8 @@ fn lists_are_one_json_value_or_one_a_line() {
     };
     assert_eq!(lengths(&lists[1..]), [0, 0]);
     for value in ["1", "2"] {
-        assert_eq!(run(&cluster, &["put", "a", value]).0, 0);
-        assert_eq!(run(&cluster, &["lease", "grant", "10m"]).0, 0);
+        assert_eq!(run(command(&cluster, &["put", "a", value])).code, Some(0));
+        assert_eq!(run(command(&cluster, &["lease", "grant", "10m"])).code, Some(0));
     }
     assert_eq!(lengths(&lists), [2, 2, 0]);
 }
@@ -190,12 +198,14 @@ fn lists_are_one_json_value_or_one_a_line() {
 #[test]
 fn an_exit_code_never_says_more_than_is_known() {
     let cluster = started();
-    let (code, said) = run(&cluster, &["session", "resolve", "5044031582654955:17"]);
-    assert!(code == 64 && said.contains("nobody knows"), "{code} {said}");
-    assert_eq!(run(&cluster, &["put", "a", "x"]).0, 0);
+    let (code, said) =
+        run(command(&cluster, &["session", "resolve", "5044031582654955:17"])).code_and_text();
+    assert!(code == Some(64) && said.contains("nobody knows"), "{code:?} {said}");
+    assert_eq!(run(command(&cluster, &["put", "a", "x"])).code, Some(0));
     for words in [["get", "a"], ["range", "a"]] {
-        let (code, said) = run(&cluster, &[&words[..], &["--revision", "0"]].concat());
-        assert!(code == 2 && said.contains('0'), "there was no revision 0: {code} {said}");
+        let (code, said) =
+            run(command(&cluster, &[&words[..], &["--revision", "0"]].concat())).code_and_text();
+        assert!(code == Some(2) && said.contains('0'), "there was no revision 0: {code:?} {said}");
     }
 }
 
@@ -203,17 +213,27 @@ fn an_exit_code_never_says_more_than_is_known() {
 fn the_past_survives_a_restart_of_all_nodes_until_it_is_compacted() {
     let mut cluster = started();
     for value in ["1", "2", "3"] {
-        assert_eq!(run(&cluster, &["put", "config/a", value]).0, 0);
+        assert_eq!(run(command(&cluster, &["put", "config/a", value])).code, Some(0));
     }
-    assert_eq!(run(&cluster, &["del", "config/a"]).0, 0);
-    assert_eq!(run(&cluster, &["snapshot"]).0, 0);
+    assert_eq!(run(command(&cluster, &["del", "config/a"])).code, Some(0));
+    assert_eq!(run(command(&cluster, &["snapshot"])).code, Some(0));
     cluster.restart_all();
-    assert_eq!(run(&cluster, &["get", "config/a", "--revision", "3"]), (0, "2".to_owned()));
+    assert_eq!(
+        run(command(&cluster, &["get", "config/a", "--revision", "3"])).trimmed().code_and_text(),
+        (Some(0), "2".to_owned())
+    );
     let old = ["range", "--prefix", "config/", "--revision", "4"];
-    assert_eq!(run(&cluster, &old), (0, "config/a\t3".to_owned()));
-    assert_eq!(run(&cluster, &["history", "config/a"]).1.lines().count(), 4);
-    assert_eq!(run(&cluster, &["compact", "4"]), (0, "the oldest revision is 4".to_owned()));
-    let (code, said) = run(&cluster, &["get", "config/a", "--revision", "3"]);
-    assert!(code == 1 && said.contains("the oldest one is 4"), "{code} {said}");
-    assert_eq!(run(&cluster, &old).0, 0);
+    assert_eq!(
+        run(command(&cluster, &old)).trimmed().code_and_text(),
+        (Some(0), "config/a\t3".to_owned())
+    );
+    assert_eq!(run(command(&cluster, &["history", "config/a"])).text().lines().count(), 4);
+    assert_eq!(
+        run(command(&cluster, &["compact", "4"])).trimmed().code_and_text(),
+        (Some(0), "the oldest revision is 4".to_owned())
+    );
+    let (code, said) =
+        run(command(&cluster, &["get", "config/a", "--revision", "3"])).code_and_text();
+    assert!(code == Some(1) && said.contains("the oldest one is 4"), "{code:?} {said}");
+    assert_eq!(run(command(&cluster, &old)).code, Some(0));
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_client::{Client, Security};
 use quorate_harness::proxy::{Rules, Way};
-use quorate_harness::{Cluster, Setup, wait_for, wait_until};
+use quorate_harness::{Cluster, Setup, run, wait_for, wait_until};
 use quorate_net::tls::{self, Files, Keyring, Pair, Role};
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair, date_time_ymd};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -21,15 +21,9 @@ fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
-/// Runs a command to its end: exit code, and all that it wrote.
-fn run(config: &Path, words: &[&str]) -> (Option<i32>, String) {
-    let output = Command::new(quorate()).arg("--config").arg(config).args(words).output().unwrap();
-    let text = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8_lossy(&text).into_owned())
-}
-
 fn done(config: &Path, words: &[&str]) -> String {
-    let (code, text) = run(config, words);
+    let (code, text) =
+        run(Command::new(quorate()).arg("--config").arg(config).args(words)).code_and_text();
     assert_eq!(code, Some(0), "{words:?}: {text}");
     text
 }
@@ -178,12 +172,12 @@ fn keys_are_for_their_owner_and_nothing_is_written_over() {
     }
     let before = std::fs::read(certs.join("node-2/peer.key")).unwrap();
     for words in [&["certs", "init"][..], &["certs", "node", "2"], &["certs", "client", "ann"]] {
-        let (code, text) = run(&cluster.config, words);
+        let (code, text) = cluster.quorate(words).code_and_text();
         assert_eq!(code, Some(1), "{text}");
         assert!(text.contains("is there already, and nothing was written"), "{text}");
     }
     assert_eq!(std::fs::read(certs.join("node-2/peer.key")).unwrap(), before);
-    let (code, text) = run(&cluster.config, &["certs", "client", "../ann"]);
+    let (code, text) = cluster.quorate(&["certs", "client", "../ann"]).code_and_text();
     assert_eq!(code, Some(2), "{text}");
 }
 
@@ -203,7 +197,11 @@ async fn who_is_not_trusted_is_refused_with_the_reason() {
     let endpoint = cluster.endpoint(1).to_owned();
     let ask = |more: &[&str]| {
         let words = ["--timeout-ms", "2000", "--endpoints", &endpoint, "get", "--exists", "a"];
-        run(Path::new("none.toml"), &[more, &words].concat())
+        run(Command::new(quorate())
+            .arg("--config")
+            .arg("none.toml")
+            .args([more, &words].concat()))
+        .code_and_text()
     };
     wait_until("an answer", || ask(&["--ca", &ours, "--cert", ann]).0 == Some(1));
     for (more, wanted) in [
@@ -216,7 +214,7 @@ async fn who_is_not_trusted_is_refused_with_the_reason() {
         assert!(code != Some(0) && code != Some(1) && text.contains(wanted), "{code:?} {text}");
     }
     // On the nodes' machine their own certificates do.
-    let (code, text) = run(&cluster.config, &["status"]);
+    let (code, text) = cluster.quorate(&["status"]).code_and_text();
     assert_eq!(code, Some(0), "{text}");
 }
 
@@ -251,7 +249,7 @@ async fn a_certificate_that_has_expired_or_is_of_another_name_is_refused() {
     ] {
         let endpoint = cluster.endpoint(node).to_owned();
         let said = || {
-            run(&cluster.config, &["--timeout-ms", "1000", "--endpoints", &endpoint, "get", "a"]).1
+            cluster.quorate(&["--timeout-ms", "1000", "--endpoints", &endpoint, "get", "a"]).text()
         };
         wait_until(wanted, || said().contains(wanted));
     }
@@ -272,7 +270,7 @@ async fn a_node_joins_an_encrypted_cluster() {
     start_all(&mut cluster);
     let (peer, client) = cluster.addresses_of(2);
     let add = ["member", "add", "2", "--peer", &peer, "--client", &client];
-    wait_until("the new member", || run(&cluster.config, &add).0 == Some(0));
+    wait_until("the new member", || cluster.quorate(&add).code == Some(0));
     let members = done(&cluster.config, &["members"]);
     assert_eq!(members.matches("voter").count(), 2, "{members}");
 }
@@ -299,7 +297,7 @@ async fn a_node_with_a_certificate_that_does_not_fit_is_told_so() {
     assert_eq!(cluster.exit_code(3, Duration::from_secs(20)).await, 78);
     let said = cluster.last_lines(3, 1);
     assert!(said.contains("/node/2, and quorate://"), "{said}");
-    let (code, text) = run(&cluster.config, &["config", "check"]);
+    let (code, text) = cluster.quorate(&["config", "check"]).code_and_text();
     assert!(code == Some(78) && text.contains("/node/2, and quorate://"), "{text}");
 }
 
@@ -382,7 +380,7 @@ async fn a_certificate_that_ends_soon_is_an_alarm_and_a_metric() {
     done(&cluster.config, &["certs", "node", "2", "--days", "20", "--renew"]);
     start_all(&mut cluster);
     cluster.leader().await;
-    let (_, text) = run(&cluster.config, &["doctor"]);
+    let text = cluster.quorate(&["doctor"]).text();
     assert!(text.contains("n2 has a certificate that ends within 30 days"), "{text}");
     assert!(!text.contains("n1 has a certificate"), "{text}");
     let mut page = tls::dial(cluster.endpoint(2), 0, &security(&cluster, false)).await.unwrap();
@@ -397,5 +395,5 @@ async fn a_certificate_that_ends_soon_is_an_alarm_and_a_metric() {
     }
     // Renewed, it is none any more, without a restart.
     done(&cluster.config, &["certs", "node", "2", "--renew"]);
-    wait_until("no alarm", || run(&cluster.config, &["doctor"]).0 == Some(0));
+    wait_until("no alarm", || cluster.quorate(&["doctor"]).code == Some(0));
 }

@@ -10,7 +10,7 @@ use quorate_client::{
     Client, Error, ErrorCode, Grant, KeyRange, LeaseOp, Mode, Op, Range, Role, Success, Txn, Watch,
     Watched,
 };
-use quorate_harness::{Cluster, wait_for, wait_until};
+use quorate_harness::{Cluster, Finished, run, wait_for, wait_until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -27,20 +27,14 @@ fn command(cluster: &Cluster, words: &[&str]) -> Command {
     command
 }
 
-/// The exit code, and what was written to stdout and to stderr.
-fn run(cluster: &Cluster, words: &[&str]) -> (i32, String, String) {
-    let output = command(cluster, words).output().unwrap();
-    let text = |bytes| String::from_utf8(bytes).unwrap().trim().to_owned();
-    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
-}
-
 impl Guarded {
     /// A cluster that asks for tokens; `root` holds the first one.
     async fn start(more: &str) -> Self {
         let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, more);
         cluster.leader().await;
-        let (code, secret, said) = run(&cluster, &["auth", "init"]);
-        assert_eq!(code, 0, "{said}");
+        let Finished { code, out: secret, err: said, .. } =
+            run(command(&cluster, &["auth", "init"])).trimmed();
+        assert_eq!(code, Some(0), "{said}");
         let root = cluster.dir.path().join("root.token");
         // As editors and shells of all kinds leave it.
         std::fs::write(&root, format!("\u{feff}{secret}\r\n")).unwrap();
@@ -48,13 +42,17 @@ impl Guarded {
         Self { cluster, root }
     }
 
-    fn run(&self, words: &[&str]) -> (i32, String, String) {
-        run(&self.cluster, &[&["--token-file", self.root.to_str().unwrap()], words].concat())
+    fn as_root(&self, words: &[&str]) -> Finished {
+        run(command(
+            &self.cluster,
+            &[&["--token-file", self.root.to_str().unwrap()], words].concat(),
+        ))
     }
 
     fn create(&self, words: &[&str]) -> String {
-        let (code, secret, said) = self.run(&[&["token", "create"], words].concat());
-        assert_eq!(code, 0, "{said}");
+        let Finished { code, out: secret, err: said, .. } =
+            self.as_root(&[&["token", "create"], words].concat()).trimmed();
+        assert_eq!(code, Some(0), "{said}");
         secret
     }
 
@@ -95,15 +93,15 @@ fn code<T: std::fmt::Debug>(result: Result<T, Error>) -> ErrorCode {
 async fn nothing_goes_without_a_token_and_each_is_for_its_own() {
     let guarded = Guarded::start("").await;
     let cluster = &guarded.cluster;
-    assert_eq!(run(cluster, &["get", "a"]).0, 77);
+    assert_eq!(run(command(cluster, &["get", "a"])).code, Some(77));
     assert_eq!(code(guarded.try_client(None).await), ErrorCode::Unauthenticated);
-    let (exit, _, said) = run(cluster, &["auth", "init"]);
-    assert!(exit == 77 && said.contains("token"), "{said}");
-    assert_eq!(guarded.run(&["put", "app/a", "1"]).0, 0);
-    assert_eq!(guarded.run(&["put", "b", "1"]).0, 0);
+    let Finished { code: exit, err: said, .. } = run(command(cluster, &["auth", "init"]));
+    assert!(exit == Some(77) && said.contains("token"), "{said}");
+    assert_eq!(guarded.as_root(&["put", "app/a", "1"]).code, Some(0));
+    assert_eq!(guarded.as_root(&["put", "b", "1"]).code, Some(0));
     let reader = guarded.create(&["reads", "--role", "reader", "--prefix", "app/"]);
     let writer = guarded.create(&["writes", "--role", "writer", "--prefix", "app/"]);
-    let (_, listed, _) = guarded.run(&["token", "list"]);
+    let listed = guarded.as_root(&["token", "list"]).trimmed().out;
     assert!(listed.contains("writes  writer  app/") && !listed.contains("qt_"), "{listed}");
     // Over websockets, within transactions, too.
     let reads = guarded.client(&reader).await;
@@ -160,9 +158,9 @@ async fn nothing_goes_without_a_token_and_each_is_for_its_own() {
     for words in
         [&["status"][..], &["doctor"], &["export"], &["backup", "save", file.to_str().unwrap()]]
     {
-        let (exit, _, said) = guarded.run(words);
-        assert_eq!(exit, 0, "{words:?}: {said}");
-        assert_eq!(run(cluster, words).0, 77, "{words:?}");
+        let Finished { code: exit, err: said, .. } = guarded.as_root(words);
+        assert_eq!(exit, Some(0), "{words:?}: {said}");
+        assert_eq!(run(command(cluster, words)).code, Some(77), "{words:?}");
     }
 }
 
@@ -218,8 +216,9 @@ async fn a_cluster_is_moved_to_tokens_while_it_serves() {
     let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "");
     let old = cluster.client().await;
     old.put("a", "0").await.unwrap();
-    let (exit, secret, said) = run(&cluster, &["auth", "init", "--accept"]);
-    assert_eq!(exit, 0, "{said}");
+    let Finished { code: exit, out: secret, err: said, .. } =
+        run(command(&cluster, &["auth", "init", "--accept"])).trimmed();
+    assert_eq!(exit, Some(0), "{said}");
     old.put("a", "1").await.expect("without a token, as before");
     assert_eq!(
         code(old.create_token("mine", Grant::all(), None).await),
@@ -261,7 +260,7 @@ async fn a_token_with_an_end_ends() {
         (code::<()>(Err(ended)) == ErrorCode::Unauthenticated).then_some(())
     })
     .await;
-    let (_, listed, _) = guarded.run(&["token", "list"]);
+    let listed = guarded.as_root(&["token", "list"]).trimmed().out;
     assert!(listed.contains("brief  writer  all keys  until 20"), "{listed}");
 }
 
@@ -278,7 +277,7 @@ async fn no_secret_is_in_a_log_and_each_act_has_its_line() {
     assert_eq!(code(guarded.try_client(Some("qt_planted")).await), ErrorCode::Unauthenticated);
     let leader = guarded.cluster.leader().await;
     guarded.http(leader, "GET /v1/kv/app%2Fa", Some("qt_planted")).await;
-    assert_eq!(guarded.run(&["token", "revoke", "app"]).0, 0);
+    assert_eq!(guarded.as_root(&["token", "revoke", "app"]).code, Some(0));
     let root = std::fs::read_to_string(&guarded.root).unwrap();
     let root = root.trim_start_matches('\u{feff}').trim();
     let all_logs = || {
@@ -324,11 +323,13 @@ fn a_file_that_is_no_token_is_refused_with_its_name() {
     let file = cluster.dir.path().join("t");
     for (text, wanted) in [("", "it is empty"), ("qt_a qt_b", "more than one word")] {
         std::fs::write(&file, text).unwrap();
-        let (code, _, said) = run(&cluster, &["--token-file", "t", "get", "a"]);
-        assert!(code == 78 && said.contains(wanted), "{code} {said}");
+        let Finished { code, err: said, .. } =
+            run(command(&cluster, &["--token-file", "t", "get", "a"]));
+        assert!(code == Some(78) && said.contains(wanted), "{code:?} {said}");
     }
-    let (code, _, said) = run(&cluster, &["--token-file", "none", "get", "a"]);
-    assert!(code == 78 && said.contains("No such file"), "{code} {said}");
+    let Finished { code, err: said, .. } =
+        run(command(&cluster, &["--token-file", "none", "get", "a"]));
+    assert!(code == Some(78) && said.contains("No such file"), "{code:?} {said}");
 }
 
 #[tokio::test]
@@ -359,7 +360,7 @@ async fn a_watch_with_a_token_goes_on_when_each_node_was_restarted() {
         assert_eq!(guarded.cluster.stop(id), Some(0));
         guarded.cluster.start_node(id);
         guarded.cluster.leader().await;
-        assert_eq!(guarded.run(&["put", "a", &id.to_string()]).0, 0);
+        assert_eq!(guarded.as_root(&["put", "a", &id.to_string()]).code, Some(0));
         let told = watching.next().await.unwrap();
         assert_eq!(told.events[0].entry.value, id.to_string());
     }
@@ -370,27 +371,30 @@ async fn a_token_for_one_lock_is_enough_for_it_and_for_no_other() {
     let guarded = Guarded::start("").await;
     let secret = guarded.create(&["night", "--role", "writer", "--prefix", "lock/nightly/"]);
     std::fs::write(guarded.cluster.dir.path().join("night"), secret).unwrap();
-    let lock = |name| run(&guarded.cluster, &["--token-file", "night", "lock", name, "--", "true"]);
-    assert_eq!(lock("nightly").0, 0, "{:?}", lock("nightly"));
-    assert_eq!(lock("daily").0, 77);
+    let lock = |name| {
+        run(command(&guarded.cluster, &["--token-file", "night", "lock", name, "--", "true"]))
+    };
+    assert_eq!(lock("nightly").code, Some(0), "{:?}", lock("nightly"));
+    assert_eq!(lock("daily").code, Some(77));
 }
 
 #[tokio::test]
 async fn a_restored_cluster_asks_for_the_same_tokens_or_for_none() {
     let guarded = Guarded::start("").await;
-    assert_eq!(guarded.run(&["put", "a", "1"]).0, 0);
+    assert_eq!(guarded.as_root(&["put", "a", "1"]).code, Some(0));
     let file = guarded.cluster.dir.path().join("all.backup");
     let file = file.to_str().unwrap();
-    assert_eq!(guarded.run(&["backup", "save", file]).0, 0);
+    assert_eq!(guarded.as_root(&["backup", "save", file]).code, Some(0));
     for (more, nameless) in [(&[][..], 77), (&["--without-tokens"], 0)] {
         let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
         let mut cluster = quorate_harness::Setup::new(program, 1).prepare();
-        let (code, _, said) = run(&cluster, &[&["restore", file], more].concat());
-        assert_eq!(code, 0, "{said}");
+        let Finished { code, err: said, .. } =
+            run(command(&cluster, &[&["restore", file], more].concat()));
+        assert_eq!(code, Some(0), "{said}");
         cluster.start_node(1);
         let root = ["--token-file", guarded.root.to_str().unwrap(), "get", "a"];
-        wait_until("the state", || run(&cluster, &root).0 == 0);
-        assert_eq!(run(&cluster, &["get", "a"]).0, nameless);
+        wait_until("the state", || run(command(&cluster, &root)).code == Some(0));
+        assert_eq!(run(command(&cluster, &["get", "a"])).code, Some(nameless));
     }
 }
 
@@ -399,11 +403,12 @@ async fn a_node_that_starts_alone_gives_nothing_away_that_its_old_state_would() 
     let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "");
     cluster.client().await.put("a", "1").await.unwrap();
     cluster.settled().await;
-    assert_eq!(run(&cluster, &["snapshot"]).0, 0);
+    assert_eq!(run(command(&cluster, &["snapshot"])).code, Some(0));
     let stale = "GET /v1/kv/a?consistency=stale";
     assert_eq!(http(&cluster, 1, stale, None).await.0, 200);
-    let (code, secret, said) = run(&cluster, &["auth", "init"]);
-    assert_eq!(code, 0, "{said}");
+    let Finished { code, out: secret, err: said, .. } =
+        run(command(&cluster, &["auth", "init"])).trimmed();
+    assert_eq!(code, Some(0), "{said}");
     cluster.show(&secret);
     cluster.settled().await;
     cluster.ids().into_iter().for_each(|id| cluster.kill(id));

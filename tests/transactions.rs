@@ -3,40 +3,23 @@
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
-use std::io::Write;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorate_client::{Client, Consistency, Error, KeyRange, KeyValue, Range, Txn};
-use quorate_harness::{Cluster, wait_for};
+use quorate_harness::{Cluster, run_with_input, split, wait_for};
 use serde_json::Value;
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
-/// Runs a command with that text as its standard input.
-fn run(cluster: &Cluster, words: &str, input: &str) -> Output {
-    let mut command = Command::new(quorate());
-    command.arg("--config").arg(&cluster.config).args(words.split(' '));
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().unwrap();
-    // A command that does not read it may have ended.
-    let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
-    child.wait_with_output().unwrap()
-}
-
-fn told(output: &Output) -> (Option<i32>, String) {
-    (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
-}
-
 #[tokio::test]
 async fn ranges_are_printed_counted_and_removed() {
     let cluster = Cluster::start(quorate(), 1, "[limits]\nrange_page_entries = 2");
     cluster.leader().await;
-    let ended = |words: &str| told(&run(&cluster, words, ""));
+    let ended = |words: &str| run_with_input(cluster.command(&split(words)), b"").code_and_out();
     for key in ["a/1", "a/2", "a/3", "b"] {
         ended(&format!("put {key} v{key}"));
     }
@@ -52,9 +35,9 @@ async fn ranges_are_printed_counted_and_removed() {
     let page: Value = serde_json::from_str(&page).unwrap();
     assert_eq!((&page["more"], &page["entries"][2]["value"]), (&true.into(), &"va/3".into()));
     // Nobody can be asked here.
-    let refused = run(&cluster, "del --prefix a/", "");
-    assert_eq!(told(&refused), (Some(2), String::new()));
-    let text = String::from_utf8_lossy(&refused.stderr).into_owned();
+    let refused = run_with_input(cluster.command(&split("del --prefix a/")), b"");
+    assert_eq!(refused.code_and_out(), (Some(2), String::new()));
+    let text = refused.err;
     assert!(text.contains("remove 3 keys that begin with \"a/\"?"), "{text}");
     assert_eq!(ended("del --prefix a/ --yes"), (Some(0), "3\n".to_owned()));
     assert_eq!(ended("del --prefix a/ --yes"), (Some(1), "0\n".to_owned()));
@@ -66,20 +49,27 @@ async fn a_transaction_is_read_from_a_file_and_says_which_branch_it_took() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let lock = "version(lock) = 0\n\nput lock me\nincr locks\n\nget lock\n";
-    assert_eq!(told(&run(&cluster, "txn", lock)), (Some(0), "OK\n1\n".to_owned()));
-    let lost = run(&cluster, "txn -", lock);
-    assert_eq!(told(&lost), (Some(1), "me\n".to_owned()));
-    assert!(String::from_utf8_lossy(&lost.stderr).contains("a condition did not hold"));
+    assert_eq!(
+        run_with_input(cluster.command(&split("txn")), lock.as_bytes()).code_and_out(),
+        (Some(0), "OK\n1\n".to_owned())
+    );
+    let lost = run_with_input(cluster.command(&split("txn -")), lock.as_bytes());
+    assert_eq!(lost.code_and_out(), (Some(1), "me\n".to_owned()));
+    assert!(lost.err.contains("a condition did not hold"));
     let json = r#"{"success": [{"put": {"key": "a", "value": "1"}}, {"range": {"prefix": "a"}}]}"#;
-    let (code, done) = told(&run(&cluster, "txn --json", json));
+    let (code, done) =
+        run_with_input(cluster.command(&split("txn --json")), json.as_bytes()).code_and_out();
     let done: Value = serde_json::from_str(&done).unwrap();
     assert_eq!((code, &done["revision"]), (Some(0), &3.into()));
     assert_eq!(done["results"][1]["entries"][0]["value"], "1");
     // Nothing of it is written, and the place is named.
-    let fails = run(&cluster, "txn", "\nput a 2\nincr lock\n");
-    assert_eq!(told(&fails), (Some(2), String::new()));
-    assert!(String::from_utf8_lossy(&fails.stderr).contains("success[1]: "));
-    assert_eq!(told(&run(&cluster, "get a", "")), (Some(0), "1".to_owned()));
+    let fails = run_with_input(cluster.command(&split("txn")), b"\nput a 2\nincr lock\n");
+    assert_eq!(fails.code_and_out(), (Some(2), String::new()));
+    assert!(fails.err.contains("success[1]: "));
+    assert_eq!(
+        run_with_input(cluster.command(&split("get a")), b"").code_and_out(),
+        (Some(0), "1".to_owned())
+    );
 }
 
 #[tokio::test]
@@ -87,7 +77,7 @@ async fn a_transaction_with_a_misspelt_field_does_nothing() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     for key in ["a", "b", "c"] {
-        run(&cluster, &format!("put {key} 1"), "");
+        run_with_input(cluster.command(&split(&format!("put {key} 1"))), b"");
     }
     for (text, place, meant) in [
         ("{\"success\": [\n{\"delete_range\": {\"start\": \"a\",\n\"ende\": \"b\"}}]}", 3, "end"),
@@ -98,15 +88,21 @@ async fn a_transaction_with_a_misspelt_field_does_nothing() {
         ),
         ("\n\ndel --perfix a", 3, "--prefix"),
     ] {
-        let refused = run(&cluster, "txn", text);
-        let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-        assert_eq!(refused.status.code(), Some(2), "{said}");
+        let refused = run_with_input(cluster.command(&split("txn")), text.as_bytes());
+        let said = refused.err;
+        assert_eq!(refused.code, Some(2), "{said}");
         assert!(said.contains(&format!("line {place}: ")), "{said}");
         assert!(said.contains(&format!("did you mean \"{meant}\"?")), "{said}");
     }
-    assert_eq!(told(&run(&cluster, "range --count", "")), (Some(0), "3\n".to_owned()));
+    assert_eq!(
+        run_with_input(cluster.command(&split("range --count")), b"").code_and_out(),
+        (Some(0), "3\n".to_owned())
+    );
     // Whatever should have written it has failed: no condition has held.
-    assert_eq!(told(&run(&cluster, "txn", "\n")), (Some(2), String::new()));
+    assert_eq!(
+        run_with_input(cluster.command(&split("txn")), b"\n").code_and_out(),
+        (Some(2), String::new())
+    );
 }
 
 const ACCOUNTS: u64 = 5;

@@ -7,7 +7,6 @@
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use quorate_harness::browser::{Browser, Look};
@@ -222,16 +221,6 @@ async fn the_page_is_small() {
         bytes += ureq::get(&url).call().unwrap().body_mut().read_to_vec().unwrap().len();
     }
     assert!(bytes > 10_000 && bytes < 150_000, "{bytes} bytes");
-}
-
-/// A command of this cluster's.
-fn run(cluster: &Cluster, words: &[&str]) -> String {
-    let mut command = Command::new(quorate());
-    command.current_dir(cluster.dir.path()).args(["--config", "config.toml"]).args(words);
-    let output = command.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{words:?}: {said}");
-    String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
 /// For so long nothing may change where nothing is to.

@@ -12,6 +12,7 @@ use quorate_core::wire::client::{Op, Status, Success};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
+use crate::cli::{Finished, run};
 use crate::disk::{Disk, Shim};
 use crate::proxy::Net;
 use crate::wait::wait_for;
@@ -64,7 +65,7 @@ impl Cluster {
         assert!(!self.is_running(id), "node {id} runs already");
         let log = File::options().create(true).append(true).open(self.log_of(id));
         let log = log.expect("the log can be written");
-        let mut command = self.command();
+        let mut command = self.node_command();
         command.arg("--config").arg(&self.config).args(["node", "--with-parent", "--id"]);
         command.arg(id.to_string());
         if let (Some(shim), Some(disk)) = (&self.shim, self.disks.get(&id)) {
@@ -78,13 +79,26 @@ impl Cluster {
     /// The program, by way of a shell where its open files are bounded. A script in a file would
     /// do as well, but a file that was just written cannot be executed while a child that another
     /// test forks still holds it open ("text file busy").
-    fn command(&self) -> Command {
+    fn node_command(&self) -> Command {
         let Some(count) = self.open_files else {
             return Command::new(&self.program);
         };
         let mut shell = Command::new("sh");
         shell.arg("-c").arg(format!("ulimit -n {count}; exec \"$0\" \"$@\"")).arg(&self.program);
         shell
+    }
+
+    /// Runs `quorate --config FILE ARGS..` with this cluster's configuration, until it exits.
+    pub fn quorate(&self, args: &[&str]) -> Finished {
+        run(self.command(args))
+    }
+
+    /// Builds the command that [`Self::quorate`] runs, for a test that adjusts or spawns it.
+    #[must_use]
+    pub fn command(&self, args: &[&str]) -> Command {
+        let mut command = Command::new(&self.program);
+        command.arg("--config").arg(&self.config).args(args).stdin(Stdio::null());
+        command
     }
 
     /// The numbers of all nodes, whether they run or not.
@@ -288,18 +302,18 @@ impl Cluster {
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
             let statuses = self.statuses().await;
-            if let Some(state) = self.level(&statuses) {
+            if let Some(state) = self.common_state(&statuses) {
                 return state;
             }
             if Instant::now() > deadline {
-                panic!("the nodes do not get level in a minute:\n{}", told(&statuses));
+                panic!("the nodes did not converge within a minute:\n{}", describe(&statuses));
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
 
     /// The state of all nodes, if they have applied the same index.
-    fn level(&self, statuses: &[Status]) -> Option<(u64, String)> {
+    fn common_state(&self, statuses: &[Status]) -> Option<(u64, String)> {
         let first = statuses.first()?.state_hash.clone();
         let all = statuses.len() == self.addresses.len();
         let is_level = statuses.iter().all(|status| status.state_hash.index == first.index);
@@ -351,7 +365,7 @@ pub(crate) async fn ask(builder: Builder) -> Option<Status> {
 }
 
 /// What nodes say of themselves, a line each.
-fn told(statuses: &[Status]) -> String {
+fn describe(statuses: &[Status]) -> String {
     let line = |status: &Status| {
         let Status { node, role, term, commit_index, applied_index, .. } = status;
         let first = status.first_index;

@@ -27,6 +27,7 @@
 
 pub mod bare;
 pub mod browser;
+mod cli;
 pub mod cluster;
 pub mod course;
 pub mod disk;
@@ -43,6 +44,7 @@ mod running;
 mod wait;
 pub mod workload;
 
+pub use cli::{Finished, run, run_with_input, split};
 pub use cluster::{Cluster, Setup};
 pub use quorate_proxy as proxy;
 pub use running::Running;

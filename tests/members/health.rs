@@ -6,16 +6,16 @@ use std::net::TcpStream;
 use quorate_client::{NodeId, PeerStatus, StateHash};
 use quorate_harness::disk::Shim;
 use quorate_harness::proxy::Way;
-use quorate_harness::{Cluster, Setup, wait_until};
+use quorate_harness::{Cluster, Setup, split, wait_until};
 use serde_json::Value;
 
-use super::{quorate, run};
+use super::quorate;
 
 /// Runs a command until it prints that; its exit code, and all that it printed.
 fn says(cluster: &Cluster, command: &str, expected: &str) -> (Option<i32>, String) {
     let mut last = (None, String::new());
     wait_until(expected, || {
-        let new = run(cluster, command);
+        let new = cluster.quorate(&split(command)).code_and_text();
         if new != last {
             eprintln!("{command}: {}", new.1);
         }
@@ -87,7 +87,7 @@ async fn a_voter_that_answers_heartbeats_and_stores_nothing_does_not_count() {
         "{text}"
     );
     assert!(!metrics(&cluster, starved).contains("may_lose"), "only a leader knows");
-    let (_, text) = run(&cluster, &format!("member remove {other} --yes"));
+    let text = cluster.quorate(&split(&format!("member remove {other} --yes"))).text();
     assert!(text.contains("fewer than a quorum"), "{text}");
     cluster.net().heal();
     says(&cluster, "status", "3 of 3 voters up, may lose 1");
@@ -98,7 +98,7 @@ async fn a_leader_whose_followers_disks_hang_is_no_all_clear() {
     let cluster = Setup::new(quorate(), 3).disk_faults(Shim::compile().unwrap()).start();
     let [_, followers @ ..] = roles(&cluster).await;
     followers.iter().for_each(|id| cluster.disk(*id).stall(true));
-    assert_ne!(run(&cluster, "--timeout-ms 1000 put key value").0, Some(0));
+    assert_ne!(cluster.quorate(&split("--timeout-ms 1000 put key value")).code, Some(0));
     let (code, text) = says(&cluster, "status", "1 of 3 voters up");
     assert!(code == Some(69) && text.contains("waits for its disk"), "{text}");
 }
@@ -116,7 +116,9 @@ async fn doctor_names_recover_only_where_the_quorum_is_lost() {
     let (code, text) = says(&cluster, "doctor --json", "quorate recover");
     assert!(code == Some(69) && !text.contains("member replace"), "{text}");
     assert_eq!(json(&text)["health"]["verdict"], "no_quorum");
-    let (_, text) = run(&cluster, &format!("doctor --json {}", cluster.data_dir(first).display()));
+    let text = cluster
+        .quorate(&split(&format!("doctor --json {}", cluster.data_dir(first).display())))
+        .text();
     assert_eq!(json(&text)["node"], first);
 }
 

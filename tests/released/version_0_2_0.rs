@@ -7,7 +7,7 @@ use quorate_harness::{Cluster, Setup};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{move_members, on_copies, path, run, unpack};
+use super::{move_members, on_copies, path, unpack};
 
 const VERSION: &str = "0.2.0";
 
@@ -39,7 +39,7 @@ impl Expected {
     }
 
     fn run_as_admin(&self, cluster: &Cluster, words: &[&str]) -> String {
-        run(&cluster.config, &[&["--token-file", &self.file("token")], words].concat())
+        cluster.quorate(&[&["--token-file", &self.file("token")], words].concat()).success()
     }
 
     fn json(&self, cluster: &Cluster, words: &[&str]) -> Value {
@@ -89,7 +89,7 @@ async fn a_new_cluster_begins_with_a_backup_of_0_2_0() {
     for log in ["segments", "sled"] {
         let expected = Expected::of(log);
         let mut cluster = Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 1).prepare();
-        run(&cluster.config, &["restore", &expected.file("backup")]);
+        cluster.quorate(&["restore", &expected.file("backup")]).success();
         cluster.show(expected.text("token").trim());
         cluster.start_node(1);
         cluster.leader().await;

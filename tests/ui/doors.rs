@@ -9,7 +9,7 @@ async fn who_has_no_token_sees_nothing() {
     let Some(mut browser) = Browser::start().await else { return };
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
-    let secret = run(&cluster, &["auth", "init"]);
+    let secret = cluster.quorate(&["auth", "init"]).trimmed().success();
     cluster.show(&secret);
     cluster.client().await.put("secret/key", "1").await.unwrap();
     browser.open(&format!("http://{}/ui/", cluster.endpoint(1))).await;
