@@ -58,7 +58,7 @@ fn the_core_has_no_clock_disk_socket_thread_or_unordered_map() {
         }
         for line in code(&text) {
             for word in forbidden {
-                assert!(!line.contains(word), "{name}: `{word}` does not belong into the core");
+                assert!(!line.contains(word), "{name}: `{word}` does not belong in the core");
             }
         }
     }
@@ -103,7 +103,7 @@ fn functions_are_short_and_handlers_shorter() {
     for (name, text) in all() {
         for (function, lines) in functions(&text) {
             let most = if name.starts_with("actors/") && function == "handle" { 20 } else { 110 };
-            assert!(lines <= most, "{name}: `{function}` has {lines} lines, at most are {most}");
+            assert!(lines <= most, "{name}: `{function}` has {lines} lines, the limit is {most}");
             count += 1;
             if lines > 70 {
                 long.push(format!("{name}: {function} {lines}"));
@@ -162,7 +162,8 @@ fn pages() -> Vec<(PathBuf, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let docs = std::fs::read_dir(root.join("docs")).unwrap().map(|entry| entry.unwrap().path());
     let pages = docs.filter(|path| path.extension().is_some_and(|end| end == "md"));
-    let all = pages.chain([root.join("README.md"), root.join("CHANGELOG.md")]);
+    let others = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "tests/README.md"];
+    let all = pages.chain(others.map(|name| root.join(name)));
     all.map(|page| (page.clone(), std::fs::read_to_string(page).unwrap())).collect()
 }
 
@@ -198,4 +199,79 @@ fn sources_that_the_pages_name_are_there() {
         }
     }
     assert!(count > 10, "only {count} names were found");
+}
+
+/// Reads a file, given its path from the project's root.
+fn read(name: &str) -> String {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
+    std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{name}: {error}"))
+}
+
+#[test]
+fn the_table_of_test_programs_has_one_row_for_each_program() {
+    let files = all();
+    let mut programs: Vec<&str> = files
+        .iter()
+        .filter_map(|(name, _)| name.strip_prefix("tests/")?.strip_suffix(".rs"))
+        .filter(|name| !name.contains('/'))
+        .collect();
+    programs.sort_unstable();
+    let page = read("tests/README.md");
+    let rows: Vec<&str> = page
+        .lines()
+        .take_while(|line| !line.starts_with("## "))
+        .filter_map(|line| line.strip_prefix("| `")?.split('`').next())
+        .collect();
+    assert_eq!(rows, programs, "tests/README.md must list the programs in alphabetical order");
+}
+
+/// Advice for a line of Rust that uses a phrase which readers have found hard to understand.
+fn wording_advice(line: &str) -> Option<&'static str> {
+    let line = line.trim_start();
+    if line.trim_start_matches("async ").starts_with("fn who_") {
+        return Some("name the subject: a_client_that_.., a_node_that_..");
+    }
+    let comment = line.strip_prefix("//").or_else(|| Some(line.split_once(" // ")?.1))?;
+    let comment = comment.trim_start_matches(['/', '!', ' ']);
+    if ["So many", "So much", "For so long"].iter().any(|start| comment.starts_with(start)) {
+        return Some("begin with `The most`, `How many` or `How long`");
+    }
+    let mut words = comment.split(|letter: char| !letter.is_alphabetic());
+    words.any(|word| word.eq_ignore_ascii_case("bears")).then_some("write `has` or `carries`")
+}
+
+#[test]
+fn comments_and_test_names_use_plain_words() {
+    let mut found = Vec::new();
+    for (name, text) in all() {
+        for (number, line) in (1..).zip(text.lines()) {
+            found.extend(wording_advice(line).map(|advice| format!("{name}:{number}: {advice}")));
+        }
+    }
+    assert!(found.is_empty(), "\n{}", found.join("\n"));
+}
+
+#[test]
+fn the_wording_check_finds_its_phrases_only() {
+    for line in ["/// So many keys.", "//! For so long.", "// It bears.", "async fn who_lags() {"] {
+        assert!(wording_advice(line).is_some(), "{line}");
+    }
+    for line in ["/// How many keys.", "// A bearer token.", "let bears = 3;", "fn whole() {"] {
+        assert_eq!(wording_advice(line), None, "{line}");
+    }
+}
+
+#[test]
+fn the_clients_have_the_version_of_the_workspace() {
+    let version = env!("CARGO_PKG_VERSION");
+    for (name, expected) in [
+        ("clients/js/package.json", format!("\"version\": \"{version}\"")),
+        ("clients/js/src/socket.js", format!("\"quorate-js/{version}\"")),
+        ("clients/js/README.md", format!("quorate-client-{version}.tgz")),
+        ("clients/python/pyproject.toml", format!("\nversion = \"{version}\"")),
+        ("clients/python/quorate/transport.py", format!("\"quorate-python/{version}\"")),
+        ("src/client/Cargo.toml", "\nversion.workspace = true".to_owned()),
+    ] {
+        assert!(read(name).contains(&expected), "{name} does not contain {expected}");
+    }
 }

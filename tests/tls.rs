@@ -197,11 +197,8 @@ async fn who_is_not_trusted_is_refused_with_the_reason() {
     let endpoint = cluster.endpoint(1).to_owned();
     let ask = |more: &[&str]| {
         let words = ["--timeout-ms", "2000", "--endpoints", &endpoint, "get", "--exists", "a"];
-        run(Command::new(quorate())
-            .arg("--config")
-            .arg("none.toml")
-            .args([more, &words].concat()))
-        .code_and_text()
+        run(Command::new(quorate()).arg("--config").arg("none.toml").args([more, &words].concat()))
+            .code_and_text()
     };
     wait_until("an answer", || ask(&["--ca", &ours, "--cert", ann]).0 == Some(1));
     for (more, wanted) in [

@@ -1,5 +1,5 @@
 //! `clients/vectors.json`: frames as this codec writes them, what they say, and what a client is to make of them. The
-//! clients of other languages are tested with it; this test keeps it true. `QUORATE_WRITE=1` writes it anew.
+//! clients of other languages are tested with it; this test keeps it true. `QUORATE_REWRITE=1` writes it anew.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -163,7 +163,7 @@ fn outcome(code: ErrorCode) -> &'static str {
 
 /// A MessagePack value as JSON: bytes as `{"bytes": HEX}`, numbers that JSON's readers may round as
 /// `{"integer": "N"}`. By hand, so that it shares nothing with what it describes.
-fn told(frame: &mut &[u8], out: &mut String) {
+fn write_json(frame: &mut &[u8], out: &mut String) {
     fn number(frame: &mut &[u8], bytes: usize) -> u64 {
         let (head, rest) = frame.split_at(bytes);
         *frame = rest;
@@ -191,10 +191,10 @@ fn told(frame: &mut &[u8], out: &mut String) {
         for place in 0..count {
             out.push_str(if place > 0 { ", " } else { "" });
             if map {
-                told(frame, out);
+                write_json(frame, out);
                 out.push_str(": ");
             }
-            told(frame, out);
+            write_json(frame, out);
         }
         out.push(if map { '}' } else { ']' });
     }
@@ -239,7 +239,7 @@ fn row(kind: &str, outcome: &str, frame: &[u8]) -> String {
     let hex: String = frame.iter().map(|byte| format!("{byte:02x}")).collect();
     let mut says = String::new();
     let mut rest = frame;
-    told(&mut rest, &mut says);
+    write_json(&mut rest, &mut says);
     assert!(rest.is_empty(), "a frame is one value");
     format!(
         "{{\"kind\": \"{kind}\", \"outcome\": \"{outcome}\", \"hex\": \"{hex}\", \"says\": {says}}}"
@@ -282,12 +282,12 @@ fn the_clients_vectors_are_what_this_codec_writes() {
     assert!(rows.len() >= 150, "{}", rows.len());
     let text = format!("[\n{}\n]\n", rows.join(",\n"));
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../clients/vectors.json");
-    if std::env::var_os("QUORATE_WRITE").is_some() {
+    if std::env::var_os("QUORATE_REWRITE").is_some() {
         std::fs::write(&path, &text).unwrap();
     }
     let there = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         there == text,
-        "clients/vectors.json is another one: QUORATE_WRITE=1 cargo test -p quorate-core --test vectors"
+        "clients/vectors.json is out of date: QUORATE_REWRITE=1 cargo test -p quorate-core --test vectors"
     );
 }

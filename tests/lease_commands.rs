@@ -85,7 +85,10 @@ fn a_job_runs_while_its_lock_is_held_and_ends_when_it_is_lost() {
     let (code, next) =
         run(command(&cluster, &["lock", "job", "--", "sh", "-c", "echo $QUORATE_FENCE; exit 7"]))
             .code_and_text();
-    assert!(code == Some(7) && next.trim().parse::<u64>().unwrap() > fence, "{code:?} {next} after {fence}");
+    assert!(
+        code == Some(7) && next.trim().parse::<u64>().unwrap() > fence,
+        "{code:?} {next} after {fence}"
+    );
 }
 
 /// Tells for ten seconds that it goes on, and heeds no SIGTERM.
