@@ -206,7 +206,7 @@ impl Watcher {
         match self.line {
             LinkState::Idle { .. } => {}
             LinkState::Connecting | LinkState::Greeting if self.heard + silence <= now => {
-                self.depart()
+                self.depart();
             }
             LinkState::Connecting | LinkState::Greeting => {}
             LinkState::Open if since(self.probed, silence) => self.give_up(),
