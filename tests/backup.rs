@@ -89,7 +89,7 @@ async fn a_lost_cluster_is_recovered_from_one_survivor() {
 }
 
 #[tokio::test]
-async fn a_survivor_whose_log_is_in_sled_loses_nothing_of_it_either() {
+async fn recover_loses_nothing_from_a_survivor_with_a_sled_log() {
     recover_from_a_survivor(&format!("log = \"sled\"\n{SMALL}")).await;
 }
 
@@ -119,7 +119,7 @@ async fn recover_from_a_survivor(settings: &str) {
 }
 
 #[tokio::test]
-async fn a_doctor_says_what_is_wrong_with_a_directory_and_with_a_cluster() {
+async fn doctor_reports_problems_of_a_directory_and_of_a_cluster() {
     let mut cluster = Cluster::start(quorate(), 3, SMALL);
     cluster.leader().await;
     fill(&cluster, 1_200).await;
@@ -156,7 +156,7 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[tokio::test]
-async fn a_doctor_changes_nothing_and_knows_what_a_node_refuses() {
+async fn doctor_changes_nothing_and_detects_what_a_node_would_refuse() {
     for settings in [SMALL.to_owned(), format!("log = \"sled\"\n{SMALL}")] {
         let mut cluster = Cluster::start(quorate(), 1, &settings);
         fill(&cluster, 1_200).await;
@@ -213,7 +213,7 @@ async fn a_restore_that_was_interrupted_does_not_start_as_an_empty_cluster() {
 
 /// A process that stands still takes connections, and answers none.
 #[tokio::test]
-async fn a_node_that_stands_still_is_passed_over_by_a_backup_and_by_who_joins() {
+async fn backup_and_join_skip_a_paused_node() {
     let cluster = Cluster::start(quorate(), 1, "");
     fill(&cluster, 20).await;
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -262,7 +262,7 @@ fn names(dir: &Path) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn backups_at_once_are_each_whole_and_harm_no_other_file() {
+async fn concurrent_backups_are_complete_and_harm_no_other_file() {
     let (cluster, room) = filled_with_room(2_000).await;
     std::fs::write(room.join("daily.partial"), "mine").unwrap();
     // A node gives two at a time.
@@ -290,7 +290,7 @@ async fn backups_at_once_are_each_whole_and_harm_no_other_file() {
 }
 
 #[tokio::test]
-async fn a_backup_goes_where_its_name_leads_and_what_is_there_stays_what_it_is() {
+async fn a_backup_follows_its_path_and_keeps_the_type_of_an_existing_target() {
     let (cluster, room) = filled_with_room(50).await;
     let shell = |script: &str| {
         let mut shell = Command::new("sh");
@@ -395,7 +395,7 @@ async fn start_all(cluster: &mut Cluster) -> usize {
 }
 
 #[tokio::test]
-async fn a_restore_that_is_killed_at_any_moment_is_whole_or_starts_nowhere() {
+async fn a_killed_restore_is_either_complete_or_lets_no_node_start() {
     let (_source, name) = saved(500).await;
     // What is there when it is killed.
     let moments = ["n1/restoring", "n3/restoring", "n1/log", "n2/state", "n3/log", "n1/restored"];
@@ -420,7 +420,7 @@ async fn a_restore_that_is_killed_at_any_moment_is_whole_or_starts_nowhere() {
 
 /// Version 0.1.0 gave one directory after the other its name.
 #[tokio::test]
-async fn a_restore_that_finished_some_directories_only_is_finished_by_the_same_again() {
+async fn a_partial_restore_is_completed_by_running_it_again() {
     let (_source, name) = saved(20).await;
     let mut new = Setup::new(quorate(), 3).prepare();
     assert_eq!(new.quorate(&["restore", &name]).code, Some(0));
@@ -460,7 +460,7 @@ fn may_mount() -> bool {
 }
 
 #[tokio::test]
-async fn a_mounted_volume_is_restored_into_and_looked_at_where_nothing_else_can_be_written() {
+async fn restore_works_on_a_mounted_volume_when_all_else_is_read_only() {
     if !may_mount() {
         return;
     }

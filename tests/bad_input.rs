@@ -152,7 +152,7 @@ async fn a_client_that_pings_and_never_reads_costs_no_memory() {
 }
 
 #[tokio::test]
-async fn a_page_of_elsewhere_is_kept_out_before_anything_else() {
+async fn a_foreign_origin_is_refused_first() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let address = cluster.addresses[&1].clone();

@@ -110,7 +110,7 @@ async fn reads_change_nothing_and_say_when_they_find_nothing() {
 }
 
 #[tokio::test]
-async fn an_open_loop_asks_at_its_rate_and_tells_what_it_could_not() {
+async fn an_open_loop_keeps_its_rate_and_reports_the_shortfall() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let before = revision(&cluster).await;
@@ -136,7 +136,7 @@ async fn an_open_loop_asks_at_its_rate_and_tells_what_it_could_not() {
 }
 
 #[tokio::test]
-async fn runs_are_compared_where_they_are_of_one_kind() {
+async fn only_runs_of_the_same_kind_are_compared() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let file = cluster.dir.path().join("old.json");
@@ -162,7 +162,7 @@ async fn runs_are_compared_where_they_are_of_one_kind() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_measured_is_said_in_a_sentence() {
+async fn an_impossible_measurement_is_refused_with_a_reason() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     for words in [
@@ -199,7 +199,7 @@ async fn nodes_without_metrics_are_unknown() {
 }
 
 #[test]
-fn a_disk_is_judged_and_a_directory_that_is_none_is_refused() {
+fn fsync_rates_a_disk_and_refuses_a_missing_directory() {
     let dir = tempfile::tempdir().unwrap();
     let fsync =
         |words: &[&str]| run(Command::new(quorate()).arg("fsync").arg(dir.path()).args(words));

@@ -429,8 +429,8 @@ async fn write_mib(cluster: &Cluster, leader: u64, mib: u64) {
         }
         let reply = socket.any_reply().await;
         assert!(reply.result.is_ok(), "{reply:?}");
-        waiting = waiting - 1;
-        done = done + 1;
+        waiting -= 1;
+        done += 1;
     }
 }
 

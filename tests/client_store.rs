@@ -11,7 +11,7 @@ fn cluster(size: u64) -> Cluster {
 }
 
 #[tokio::test]
-async fn keys_and_values_are_whatever_has_bytes_and_answers_need_no_unpacking() {
+async fn the_store_accepts_any_bytes_and_returns_plain_values() {
     let cluster = cluster(1);
     let store = cluster.client().await.store();
     let name = String::from("ann");
@@ -63,7 +63,7 @@ async fn a_scan_has_all_entries_and_a_copy_stays_up_to_date_while_leaders_are_ki
 }
 
 #[tokio::test]
-async fn who_asks_for_it_hears_at_once_that_nobody_listens() {
+async fn a_client_can_fail_fast_when_no_node_listens() {
     let started = Instant::now();
     let nobody = Client::builder().endpoints(free_addresses(3)).connect_now().await;
     assert!(matches!(&nobody, Err(error @ Error::Unreachable { .. }) if error.may_retry()));

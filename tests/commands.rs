@@ -64,7 +64,7 @@ async fn each_verb_prints_its_result_and_sets_its_code() {
 }
 
 #[tokio::test]
-async fn bytes_that_are_no_text_go_in_and_out_unharmed() {
+async fn binary_keys_and_values_survive_a_round_trip() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let bytes: Vec<u8> = (0..=255).collect();
@@ -81,7 +81,7 @@ async fn bytes_that_are_no_text_go_in_and_out_unharmed() {
 }
 
 #[tokio::test]
-async fn wrong_usage_is_two_lines_and_2_and_nobody_there_is_69() {
+async fn wrong_usage_exits_with_2_and_an_unreachable_cluster_with_69() {
     let cluster = Cluster::start(quorate(), 1, "");
     let wrong = cluster.quorate(&["pot", "a", "b"]);
     assert_eq!(wrong.code, Some(2));
@@ -104,7 +104,7 @@ fn deaf() -> [Stdio; 2] {
 }
 
 #[tokio::test]
-async fn exit_codes_do_not_hang_on_whether_anybody_reads_why() {
+async fn exit_codes_do_not_depend_on_a_readable_stderr() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let away = ["--endpoints", "127.0.0.1:1", "--timeout-ms", "100", "put", "a", "b"];
@@ -128,7 +128,7 @@ async fn exit_codes_do_not_hang_on_whether_anybody_reads_why() {
 }
 
 #[tokio::test]
-async fn data_that_cannot_be_written_are_74_and_a_reader_that_has_enough_changes_nothing() {
+async fn a_failed_output_exits_with_74_and_a_closed_pipe_keeps_the_exit_code() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let file = cluster.dir.path().join("records.tsv");
@@ -283,7 +283,7 @@ async fn verify_finds_what_is_missing_different_or_written_twice() {
 }
 
 #[tokio::test]
-async fn a_configuration_that_was_named_and_is_not_there_is_78_for_every_command() {
+async fn a_missing_named_configuration_exits_with_78_for_every_command() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let missing = cluster.dir.path().join("production.tmol");
@@ -343,7 +343,7 @@ async fn endpoints_are_trimmed_and_a_wrong_one_is_named_at_once() {
 }
 
 #[tokio::test]
-async fn nothing_in_the_environment_stands_between_a_command_and_a_node() {
+async fn unrelated_environment_variables_do_not_disturb_a_command() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let backup = cluster.dir.path().join("all.backup");
@@ -366,7 +366,7 @@ async fn nothing_in_the_environment_stands_between_a_command_and_a_node() {
 }
 
 #[tokio::test]
-async fn a_command_that_a_watch_runs_can_be_ours_whatever_the_value() {
+async fn a_watch_can_run_quorate_with_any_value() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let value = cluster.dir.path().join("value");

@@ -29,7 +29,7 @@ fn may_open_enough() -> bool {
 }
 
 #[tokio::test]
-async fn two_thousand_connections_stand_idle_and_some_write() {
+async fn two_thousand_connections_stay_open_while_some_write() {
     if !may_open_enough() {
         return;
     }

@@ -214,7 +214,7 @@ async fn a_checkpoint_that_does_not_fit_waits_and_the_log_is_trimmed_once_it_doe
 /// A follower stores what its leader took, also where its own disk is low; it is the leader's
 /// disk that counts.
 #[tokio::test]
-async fn a_follower_that_is_low_goes_on_storing_and_refuses_once_it_leads() {
+async fn a_follower_low_on_space_keeps_replicating_and_refuses_writes_as_leader() {
     let mut cluster = Setup::new(quorate(), 3).more("min_free_bytes = 0\n").prepare();
     let place = cluster.data_dir(1);
     let Some(small) = Small::mount(&place, 48 * MIB) else { return };

@@ -22,7 +22,7 @@ fn kills() -> u32 {
 }
 
 #[tokio::test]
-async fn killed_leaders_lose_nothing_and_double_nothing() {
+async fn failover_loses_and_doubles_no_write() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
     let load = Load::start(8, &cluster.endpoints()).await;
@@ -61,7 +61,7 @@ fn get(key: &'static str) -> Op {
 }
 
 #[tokio::test]
-async fn a_paused_leader_never_acknowledges_or_answers_from_its_past() {
+async fn a_paused_leader_acknowledges_nothing_and_serves_no_stale_read() {
     let cluster = Cluster::start(quorate(), 3, "");
     let old = cluster.leader().await;
     let old_client = pinned(&cluster, old).await;
@@ -170,7 +170,7 @@ async fn all_nodes_killed_at_once_come_back_with_everything() {
 }
 
 #[tokio::test]
-async fn a_node_told_to_stop_answers_what_is_in_flight_and_ends_with_0() {
+async fn a_stopping_node_answers_requests_in_flight_and_exits_with_0() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
     let load = Load::start(4, &cluster.endpoints()).await;

@@ -201,7 +201,7 @@ async fn lost_doubled_and_overtaken_messages_do_no_harm() {
 }
 
 #[tokio::test]
-async fn a_full_disk_ends_a_follower_or_not_but_never_the_cluster() {
+async fn a_full_disk_may_stop_a_follower_but_never_the_cluster() {
     let mut cluster = setup(3).start();
     let leader = cluster.leader().await;
     let follower = others(&cluster, leader)[0];
@@ -245,7 +245,7 @@ async fn the_names_of_all_directories_survive_a_loss_of_power() {
 
 /// sled takes what it cannot read for the end of what it holds, and writes over it.
 #[tokio::test]
-async fn a_disk_that_refuses_to_be_read_is_no_damage_and_costs_nothing() {
+async fn a_read_error_is_not_treated_as_damage_and_loses_nothing() {
     let more = "log = \"sled\"\n[raft]\nsnapshot_entries = 1_000\ntrailing_entries = 0\n";
     let mut cluster = setup(1).more(more).start();
     let client = cluster.client().await;

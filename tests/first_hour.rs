@@ -70,7 +70,7 @@ fn a_configuration_is_written_once_and_what_is_printed_can_be_read_again() {
 }
 
 #[test]
-fn where_nodes_ran_without_a_file_their_data_stay_theirs() {
+fn config_init_keeps_the_data_directories_of_nodes_that_ran_without_a_file() {
     let folder = TempDir::new().unwrap();
     std::fs::create_dir(folder.path().join("quorate-data")).unwrap();
     let Finished { code, out: printed, err: said, .. } =
@@ -81,7 +81,7 @@ fn where_nodes_ran_without_a_file_their_data_stay_theirs() {
 }
 
 #[test]
-fn slips_in_a_configuration_are_named() {
+fn mistakes_in_a_configuration_are_named() {
     let folder = TempDir::new().unwrap();
     let path = folder.path();
     run(command(path, &["config", "init"]));
@@ -155,7 +155,7 @@ async fn a_cluster_begins_in_an_empty_folder_and_is_found_from_another() {
 }
 
 #[tokio::test]
-async fn words_are_taken_as_people_type_them() {
+async fn arguments_are_accepted_as_people_type_them() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let run = |words: &[&str]| feed(&cluster, words, b"");
@@ -181,8 +181,7 @@ async fn words_are_taken_as_people_type_them() {
 }
 
 #[tokio::test]
-async fn one_wrong_record_stops_a_file_before_the_first_write_and_a_pipe_behind_the_last_good_one()
-{
+async fn a_bad_record_stops_a_file_import_before_any_write_and_a_pipe_at_that_record() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let lines = |wrong: &str| -> String {
@@ -207,7 +206,7 @@ async fn one_wrong_record_stops_a_file_before_the_first_write_and_a_pipe_behind_
 }
 
 #[tokio::test]
-async fn more_entries_than_a_page_are_one_json_value_and_lines_say_where_they_are_unclear() {
+async fn a_range_of_several_pages_is_one_json_value_and_ambiguous_lines_get_a_warning() {
     let cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
     let lines: String = (0..2_500).map(|key| format!("k{key:04}\t{key}\n")).collect();
@@ -235,7 +234,7 @@ async fn more_entries_than_a_page_are_one_json_value_and_lines_say_where_they_ar
 }
 
 #[tokio::test]
-async fn habits_from_other_stores_are_answered_with_the_words_here() {
+async fn flags_of_other_stores_get_a_hint_to_the_equivalent_here() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     for (words, answer) in [

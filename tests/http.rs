@@ -186,7 +186,7 @@ async fn health_readiness_status_and_metrics_answer() {
 }
 
 #[tokio::test]
-async fn an_export_of_large_values_comes_in_pages_that_a_node_can_bear() {
+async fn an_export_of_large_values_comes_in_bounded_pages() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let base = format!("http://{}/v1/kv", cluster.addresses[&1]);

@@ -27,7 +27,7 @@ fn started() -> Cluster {
 }
 
 #[test]
-fn a_key_goes_when_its_time_is_over_and_not_before() {
+fn a_key_expires_after_its_ttl_and_not_before() {
     let cluster = started();
     let written = Instant::now();
     assert_eq!(run(command(&cluster, &["put", "brief", "x", "--ttl", "2s"])).code, Some(0));
@@ -43,7 +43,7 @@ fn a_key_goes_when_its_time_is_over_and_not_before() {
 }
 
 #[test]
-fn keys_of_a_lease_end_together_and_a_lease_that_is_kept_lasts() {
+fn keys_of_a_lease_expire_together_unless_it_is_kept_alive() {
     let cluster = started();
     let lease = run(command(&cluster, &["lease", "grant", "1500ms"])).trimmed().text();
     for key in ["a", "b"] {
@@ -69,7 +69,7 @@ fn keys_of_a_lease_end_together_and_a_lease_that_is_kept_lasts() {
 }
 
 #[test]
-fn a_job_runs_while_its_lock_is_held_and_ends_when_it_is_lost() {
+fn a_job_runs_while_its_lock_is_held_and_stops_when_the_lease_is_revoked() {
     let cluster = started();
     let mut first = begin(&cluster, &["lock", "job", "--ttl", "3s", "--", "sleep", "600"]);
     let holder = || run(command(&cluster, &["lock", "job", "--list", "-o", "jsonl"])).text();
@@ -143,7 +143,7 @@ fn nothing_that_a_job_started_outlives_a_lost_lock() {
 }
 
 #[test]
-fn a_job_is_not_left_alone_by_a_terminal_that_is_closed_or_ctrl_z() {
+fn a_closed_terminal_or_ctrl_z_does_not_orphan_a_job() {
     let cluster = started();
     let mut job = job(&cluster, &DEAF.replace("TERM", "INT"));
     for sent in [Signal::TSTP, Signal::HUP] {
@@ -154,7 +154,7 @@ fn a_job_is_not_left_alone_by_a_terminal_that_is_closed_or_ctrl_z() {
 }
 
 #[test]
-fn who_is_interrupted_while_it_waits_holds_nobody_up() {
+fn an_interrupted_waiter_blocks_nobody() {
     let cluster = started();
     let mut first = job(&cluster, &DEAF.replace("TERM", "HUP"));
     let line =
@@ -213,7 +213,7 @@ fn an_exit_code_never_says_more_than_is_known() {
 }
 
 #[test]
-fn the_past_survives_a_restart_of_all_nodes_until_it_is_compacted() {
+fn history_survives_a_restart_of_all_nodes_until_it_is_compacted() {
     let mut cluster = started();
     for value in ["1", "2", "3"] {
         assert_eq!(run(command(&cluster, &["put", "config/a", value])).code, Some(0));

@@ -124,7 +124,7 @@ async fn a_leader_that_one_follower_cannot_reach_goes_on_leading() {
 }
 
 #[tokio::test]
-async fn a_leader_that_can_send_and_not_hear_gives_way() {
+async fn a_leader_that_can_send_but_not_receive_is_replaced() {
     let seen = lives_on("the leader is deaf", 3, |cluster, nodes| {
         for other in &nodes[1..] {
             cluster.net().change(Way::nodes(*other, nodes[0]), |rules| rules.cut = true);
@@ -134,7 +134,7 @@ async fn a_leader_that_can_send_and_not_hear_gives_way() {
 }
 
 #[tokio::test]
-async fn a_leader_that_can_hear_and_not_send_gives_way() {
+async fn a_leader_that_can_receive_but_not_send_is_replaced() {
     let seen = lives_on("the leader is mute", 3, |cluster, nodes| {
         for other in &nodes[1..] {
             cluster.net().change(Way::nodes(nodes[0], *other), |rules| rules.cut = true);

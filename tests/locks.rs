@@ -127,7 +127,7 @@ async fn two_holders_never_write_while_holders_and_nodes_are_killed_and_paused()
 }
 
 #[tokio::test]
-async fn a_loss_is_told_before_the_lease_ends_and_drops_the_work() {
+async fn a_lost_lock_is_reported_before_its_lease_expires_and_cancels_the_work() {
     let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
     let cluster = Setup::new(program, 3).proxies(1).start();
     let held = cluster.client().await.lock("job").ttl(3 * SHORT).acquire().await.unwrap();
@@ -155,7 +155,7 @@ async fn a_loss_is_told_before_the_lease_ends_and_drops_the_work() {
 }
 
 #[tokio::test]
-async fn a_lost_leader_of_the_cluster_is_no_lost_lock() {
+async fn a_lock_survives_a_failover() {
     let mut cluster = cluster(3);
     let client = cluster.client().await;
     let held = client.lock("job").acquire().await.unwrap();
@@ -171,7 +171,7 @@ async fn a_lost_leader_of_the_cluster_is_no_lost_lock() {
 }
 
 #[tokio::test]
-async fn three_ways_to_ask_and_who_waits() {
+async fn a_lock_can_be_requested_in_three_ways_and_lists_its_waiters() {
     let cluster = cluster(1);
     let client = cluster.client().await;
     let lock = |name: &'static str| client.lock("one").holder(name);
@@ -206,7 +206,7 @@ async fn three_ways_to_ask_and_who_waits() {
 }
 
 #[tokio::test]
-async fn a_semaphore_has_as_many_places_as_it_has() {
+async fn a_semaphore_admits_no_more_holders_than_its_limit() {
     let cluster = cluster(1);
     let client = cluster.client().await;
     let inside = AtomicUsize::new(0);
@@ -224,7 +224,7 @@ async fn a_semaphore_has_as_many_places_as_it_has() {
 }
 
 #[tokio::test]
-async fn who_needs_several_locks_does_not_wait_for_ever() {
+async fn taking_several_locks_does_not_deadlock() {
     let cluster = cluster(1);
     let client = cluster.client().await;
     let transfers = (0..10).map(|turn| {
@@ -246,7 +246,7 @@ async fn who_needs_several_locks_does_not_wait_for_ever() {
 }
 
 #[tokio::test]
-async fn a_key_goes_with_its_lease_and_watches_hear_why() {
+async fn a_key_is_deleted_with_its_lease_and_watches_get_the_reason() {
     let cluster = cluster(1);
     let client = cluster.client().await;
     let mut watching = client.store().watch("services/").await.unwrap();
@@ -287,7 +287,7 @@ async fn a_long_range_is_read_at_one_revision_while_it_is_written() {
 }
 
 #[tokio::test]
-async fn what_became_of_a_write_is_said_once_and_for_all() {
+async fn resolve_gives_a_final_answer() {
     let cluster = cluster(3);
     let others = cluster.client().await;
     let mut executed = 0;
@@ -326,7 +326,7 @@ async fn what_became_of_a_write_is_said_once_and_for_all() {
 }
 
 #[tokio::test]
-async fn leaders_are_told_and_the_next_one_leads_when_one_dies() {
+async fn an_election_reports_its_leader_and_the_next_candidate_takes_over() {
     let cluster = cluster(3);
     let client = cluster.client().await;
     let election = client.election("scheduler").ttl(SHORT);
@@ -366,7 +366,7 @@ fn take_and_die(endpoints: Vec<String>) -> Bytes {
 }
 
 #[tokio::test]
-async fn items_come_back_and_each_counts_once() {
+async fn unacknowledged_queue_items_return_and_each_counts_once() {
     const COUNT: i64 = 30;
     let mut cluster = cluster(3);
     let client = cluster.client().await;
@@ -404,7 +404,7 @@ async fn items_come_back_and_each_counts_once() {
 }
 
 #[tokio::test]
-async fn an_item_whose_put_got_no_answer_is_put_once_by_what_the_error_says() {
+async fn an_item_whose_put_got_no_answer_is_queued_once_by_following_the_error() {
     let cluster = cluster(1);
     cluster.leader().await;
     let client = Client::builder().endpoints(cluster.endpoints()).deadline(SHORT);

@@ -85,7 +85,7 @@ async fn remove(cluster: &Cluster, id: u64) {
 }
 
 #[tokio::test]
-async fn a_cluster_grows_is_repaired_and_shrinks_under_load() {
+async fn members_are_added_promoted_replaced_and_removed_under_load() {
     let mut cluster = Cluster::start_one_of(quorate(), 5, SMALL);
     cluster.leader().await;
     let load = Load::start(4, &cluster.endpoints()).await;
@@ -119,7 +119,7 @@ async fn a_cluster_grows_is_repaired_and_shrinks_under_load() {
 }
 
 #[tokio::test]
-async fn leadership_is_handed_over_and_a_planned_stop_costs_no_write() {
+async fn leader_transfer_and_a_planned_stop_lose_no_write() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let old = cluster.leader().await;
     let load = Load::start(4, &cluster.endpoints()).await;
@@ -199,7 +199,7 @@ async fn a_removed_node_and_a_new_disk_do_not_lead_a_group_of_their_own() {
 }
 
 #[tokio::test]
-async fn a_cluster_whose_nodes_all_moved_at_once_goes_on_by_what_doctor_says() {
+async fn doctor_names_the_commands_that_repair_a_cluster_whose_nodes_all_moved() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
     cluster.client().await.put("key", "kept").await.unwrap();

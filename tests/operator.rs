@@ -158,7 +158,7 @@ fn unread() -> Stdio {
 }
 
 #[tokio::test]
-async fn a_replacement_is_finished_though_nobody_reads_what_it_says() {
+async fn member_replace_finishes_though_its_output_is_closed() {
     let cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
     let id = (1..=3).find(|id| *id != leader).unwrap();
@@ -176,7 +176,7 @@ async fn a_replacement_is_finished_though_nobody_reads_what_it_says() {
 }
 
 #[tokio::test]
-async fn a_cluster_outlives_one_of_its_nodes_though_nobody_reads_its_lines() {
+async fn a_cluster_outlives_one_of_its_nodes_though_its_log_is_not_read() {
     for full in [false, true] {
         let cluster = Setup::new(quorate(), 3).prepare();
         let deaf = || {
@@ -211,7 +211,7 @@ async fn a_cluster_outlives_one_of_its_nodes_though_nobody_reads_its_lines() {
 }
 
 #[tokio::test]
-async fn nodes_serve_on_though_the_reader_of_their_lines_stands_still() {
+async fn nodes_keep_serving_while_the_reader_of_their_log_is_stalled() {
     for words in [&["node", "--id", "1"][..], &["cluster"]] {
         let cluster = Setup::new(quorate(), 1).prepare();
         let (reader, mut writer) = std::io::pipe().unwrap();
@@ -265,7 +265,7 @@ fn terminate(child: &Child) {
 /// The exit code tells that the signal was heard: without a handler there is none, and the first process
 /// of a container would go on.
 #[test]
-fn a_node_hears_a_stop_from_its_first_moment() {
+fn a_node_handles_a_stop_signal_from_its_first_moment() {
     let dir = tempfile::tempdir().unwrap();
     let config = dir.path().join("config.toml");
     assert!(Command::new("mkfifo").arg(&config).status().unwrap().success());
@@ -284,7 +284,7 @@ fn a_node_hears_a_stop_from_its_first_moment() {
 }
 
 #[tokio::test]
-async fn a_node_that_waits_for_a_cluster_to_join_hears_a_stop() {
+async fn a_node_that_waits_to_join_handles_a_stop_signal() {
     let cluster = Setup::new(quorate(), 1).prepare();
     let mut command = Command::new(quorate());
     command.arg("--config").arg(&cluster.config);
@@ -297,7 +297,7 @@ async fn a_node_that_waits_for_a_cluster_to_join_hears_a_stop() {
 }
 
 #[tokio::test]
-async fn what_only_one_nodes_environment_says_begins_no_cluster_of_its_own() {
+async fn one_nodes_environment_cannot_found_a_separate_cluster() {
     let cluster = Setup::new(quorate(), 3).prepare();
     let start = |name: &str, value: &str| {
         let mut command = Command::new(quorate());
@@ -312,7 +312,7 @@ async fn what_only_one_nodes_environment_says_begins_no_cluster_of_its_own() {
 }
 
 #[test]
-fn an_address_to_join_or_to_list_is_one() {
+fn invalid_join_and_member_addresses_are_refused() {
     let cluster = Setup::new(quorate(), 1).prepare();
     let Finished { code, err: text, .. } =
         cluster.quorate(&["node", "--id", "1", "--join", "http://a:1"]);
@@ -325,7 +325,7 @@ fn an_address_to_join_or_to_list_is_one() {
 }
 
 #[test]
-fn a_check_of_the_configuration_tells_its_warnings() {
+fn config_check_prints_warnings() {
     let cluster = Setup::new(quorate(), 2).prepare();
     let Finished { code, err: text, .. } = cluster.quorate(&["config", "check"]);
     assert_eq!(code, Some(0), "{text}");

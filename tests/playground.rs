@@ -63,7 +63,7 @@ fn the_scripts_of_the_examples_end_well() {
 }
 
 #[test]
-fn a_wrong_word_is_named_before_anything_starts() {
+fn an_unknown_command_is_reported_before_anything_starts() {
     let Finished { code, out: said, err: errors, .. } = play("wait 1s\nkil leader\n");
     assert_eq!((code, said.as_str()), (Some(2), ""));
     assert!(errors.contains("line 2: \"kil\" is not known"), "{errors}");
@@ -107,7 +107,7 @@ fn a_node_whose_disk_fails_ends_itself_and_comes_back() {
 }
 
 #[test]
-fn when_it_is_killed_its_nodes_end() {
+fn killing_the_playground_stops_its_nodes() {
     let playground = Playground::start(quorate(), &["--nodes", "1"]);
     let address = playground.page["http://".len()..].replace("/ui/", "");
     let listens = || std::net::TcpStream::connect(&address).is_ok();

@@ -16,7 +16,7 @@ fn quorate() -> &'static Path {
 }
 
 #[tokio::test]
-async fn nothing_of_a_store_fits_the_one_that_was_made_anew_in_its_place() {
+async fn sessions_and_watches_are_not_valid_in_a_recreated_cluster() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     go_on_in_another_store(&mut cluster, |cluster| {
         cluster.kill(1);
@@ -26,7 +26,7 @@ async fn nothing_of_a_store_fits_the_one_that_was_made_anew_in_its_place() {
 }
 
 #[tokio::test]
-async fn nothing_of_a_store_fits_the_one_that_was_restored_in_its_place() {
+async fn sessions_and_watches_are_not_valid_in_a_restored_cluster() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     cluster.client().await.put("kept", "value").await.unwrap();
     let file = cluster.dir.path().join("all.backup");

@@ -27,7 +27,7 @@ fn runs(ours: f64, theirs: f64) -> Runs {
 }
 
 #[test]
-fn the_middle_of_values_and_a_share_of_them() {
+fn medians_and_quantiles_are_correct() {
     assert_eq!(median([3.0, 1.0, 2.0]), 2.0);
     assert_eq!(median([4.0, 1.0, 2.0, 3.0]), 2.5);
     assert_eq!(median([7.0]), 7.0);
@@ -50,7 +50,7 @@ fn each_floor_is_judged_with_its_figure() {
 }
 
 #[test]
-fn the_longest_wait_is_held_against_the_best_of_the_others() {
+fn the_longest_wait_is_compared_with_the_best_rival() {
     let mut runs = runs(20.0, 10.0);
     runs.add("NATS KV", Sample { longest: 49.0, ..Sample::default() });
     let said = verdicts(&[(LOADS[0], runs)]);

@@ -58,7 +58,7 @@ async fn all_trimmed(cluster: &Cluster) -> Vec<Status> {
 }
 
 #[tokio::test]
-async fn a_log_is_trimmed_behind_checkpoints_and_a_restart_has_everything() {
+async fn a_log_is_trimmed_after_checkpoints_and_a_restart_loses_nothing() {
     let mut cluster = Cluster::start(quorate(), 3, SMALL);
     cluster.leader().await;
     let client = cluster.client().await;
@@ -93,7 +93,7 @@ async fn a_log_is_trimmed_behind_checkpoints_and_a_restart_has_everything() {
 }
 
 #[tokio::test]
-async fn a_follower_that_was_away_too_long_gets_a_snapshot_and_is_level_again() {
+async fn a_follower_that_was_away_too_long_catches_up_from_a_snapshot() {
     let mut cluster = Cluster::start(quorate(), 3, SMALL);
     let leader = cluster.leader().await;
     let away = (1..=3).find(|id| *id != leader).unwrap();
@@ -150,17 +150,17 @@ async fn log_after_an_absence(home: &str, keys: u32, min_free_bytes: u64) -> Str
 const INSTALLED: &str = "installed the snapshot";
 
 #[tokio::test]
-async fn what_memory_does_not_hold_a_follower_gets_from_its_leaders_disk() {
+async fn a_follower_gets_evicted_entries_from_the_leaders_disk() {
     assert!(!log_after_an_absence("segments", 12_000, 0).await.contains(INSTALLED));
 }
 
 #[tokio::test]
-async fn what_memory_does_not_hold_a_follower_gets_from_its_leaders_sled() {
+async fn a_follower_gets_evicted_entries_from_the_leaders_sled_log() {
     assert!(!log_after_an_absence("sled", 12_000, 0).await.contains(INSTALLED));
 }
 
 #[tokio::test]
-async fn a_follower_gets_the_state_where_that_is_shorter_than_the_log_that_it_lacks() {
+async fn a_follower_gets_a_snapshot_if_that_is_smaller_than_the_missing_log() {
     let log = log_after_an_absence("segments", 100, 0).await;
     assert_eq!(log.matches(INSTALLED).count(), 1, "{log}");
 }
@@ -290,7 +290,7 @@ async fn has_everything(cluster: &Cluster) {
 }
 
 #[tokio::test]
-async fn a_start_that_was_cut_short_costs_no_cluster_its_state() {
+async fn an_interrupted_start_does_not_lose_the_clusters_state() {
     let mut cluster = stopped(1).await;
     let state = cluster.data_dir(1).join("state");
     File::create(state.join("snap.FFFFFFFFFFFFFFFF.generating")).unwrap();
@@ -304,7 +304,7 @@ async fn a_start_that_was_cut_short_costs_no_cluster_its_state() {
 
 /// As the version before left it: what was whole was taken for damaged, on all nodes.
 #[tokio::test]
-async fn a_state_that_was_moved_aside_is_found_and_taken_back_where_nobody_else_has_it() {
+async fn a_checkpoint_that_was_moved_aside_can_be_put_back_if_no_other_node_has_the_state() {
     for size in [1, 3] {
         let mut cluster = stopped(size).await;
         for id in cluster.ids() {

@@ -148,7 +148,7 @@ fn actors_below_raft_do_not_know_raft() {
 }
 
 #[test]
-fn nothing_is_left_behind() {
+fn no_unfinished_work_is_marked_in_the_code() {
     let marks = ["TO".to_owned() + "DO", "FIX".to_owned() + "ME", "un".to_owned() + "implemented!"];
     for (name, text) in all() {
         for mark in &marks {

@@ -128,7 +128,7 @@ async fn three_commands_make_an_encrypted_cluster_that_fails_over() {
 }
 
 #[tokio::test]
-async fn encrypted_nodes_bear_what_a_network_does() {
+async fn encrypted_nodes_survive_network_faults() {
     let mut cluster = prepared_as(Setup::new(quorate(), 3).proxies(1), "\"require\"");
     start_all(&mut cluster);
     let old = cluster.leader().await;
@@ -154,7 +154,7 @@ async fn encrypted_nodes_bear_what_a_network_does() {
 }
 
 #[test]
-fn keys_are_for_their_owner_and_nothing_is_written_over() {
+fn private_keys_are_owner_only_and_never_overwritten() {
     let cluster = prepared("\"require\"");
     let certs = cluster.dir.path().join("certs");
     done(&cluster.config, &["certs", "client", "ann"]);
@@ -182,7 +182,7 @@ fn keys_are_for_their_owner_and_nothing_is_written_over() {
 }
 
 #[tokio::test]
-async fn who_is_not_trusted_is_refused_with_the_reason() {
+async fn an_untrusted_party_is_refused_with_the_reason() {
     let mut cluster = prepared("\"require\"\nclient_certificates = true");
     let stranger = prepared("\"require\"");
     done(&cluster.config, &["certs", "client", "ann"]);
@@ -273,7 +273,7 @@ async fn a_node_joins_an_encrypted_cluster() {
 }
 
 #[tokio::test]
-async fn a_node_with_a_certificate_that_does_not_fit_is_told_so() {
+async fn a_node_with_the_wrong_certificate_reports_the_mismatch() {
     let mut cluster = prepared("\"require\"");
     let certs = cluster.dir.path().join("certs");
     let own = certs.join("node-3");
@@ -337,7 +337,7 @@ fn logged(cluster: &Cluster, what: &str, times: usize) -> bool {
 }
 
 #[tokio::test]
-async fn a_cluster_in_the_clear_is_moved_to_tls_while_it_serves() {
+async fn a_plaintext_cluster_is_moved_to_tls_while_it_serves() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
     let config = cluster.config.clone();
@@ -372,7 +372,7 @@ async fn restart_each(cluster: &mut Cluster, load: &Load) {
 }
 
 #[tokio::test]
-async fn a_certificate_that_ends_soon_is_an_alarm_and_a_metric() {
+async fn a_certificate_that_expires_soon_raises_an_alarm_and_a_metric() {
     let mut cluster = prepared("\"require\"");
     done(&cluster.config, &["certs", "node", "2", "--days", "20", "--renew"]);
     start_all(&mut cluster);

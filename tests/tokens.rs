@@ -90,7 +90,7 @@ fn code<T: std::fmt::Debug>(result: Result<T, Error>) -> ErrorCode {
 }
 
 #[tokio::test]
-async fn nothing_goes_without_a_token_and_each_is_for_its_own() {
+async fn a_missing_token_is_unauthenticated_and_a_narrow_one_gets_permission_denied() {
     let guarded = Guarded::start("").await;
     let cluster = &guarded.cluster;
     assert_eq!(run(command(cluster, &["get", "a"])).code, Some(77));
@@ -165,7 +165,7 @@ async fn nothing_goes_without_a_token_and_each_is_for_its_own() {
 }
 
 #[tokio::test]
-async fn a_token_is_taken_away_while_a_watch_and_writes_are_under_way() {
+async fn a_token_is_revoked_during_a_watch_and_writes() {
     let mut guarded = Guarded::start("").await;
     let secret = guarded.create(&["app", "--role", "writer"]);
     let client = guarded.client(&secret).await;
@@ -237,7 +237,7 @@ async fn a_cluster_is_moved_to_tokens_while_it_serves() {
 }
 
 #[tokio::test]
-async fn a_new_token_counts_on_a_node_that_is_behind() {
+async fn a_new_token_works_on_a_lagging_node() {
     let guarded = Guarded::start("").await;
     for number in 0..10 {
         let name = format!("t{number}");
@@ -250,7 +250,7 @@ async fn a_new_token_counts_on_a_node_that_is_behind() {
 }
 
 #[tokio::test]
-async fn a_token_with_an_end_ends() {
+async fn a_token_expires() {
     let guarded = Guarded::start("").await;
     let secret = guarded.create(&["brief", "--role", "writer", "--ttl", "2s"]);
     let client = guarded.client(&secret).await;
@@ -265,7 +265,7 @@ async fn a_token_with_an_end_ends() {
 }
 
 #[tokio::test]
-async fn no_secret_is_in_a_log_and_each_act_has_its_line() {
+async fn no_secret_is_logged_and_each_admin_action_is_audited() {
     let guarded = Guarded::start("\n[log]\nlevel = \"trace\"\n").await;
     let secret = guarded.create(&["app", "--role", "writer", "--prefix", "app/"]);
     let client = guarded.client(&secret).await;
@@ -317,7 +317,7 @@ fn holds(directory: &Path, bytes: &[u8]) -> bool {
 }
 
 #[test]
-fn a_file_that_is_no_token_is_refused_with_its_name() {
+fn an_invalid_token_file_is_refused_with_its_name() {
     let cluster =
         quorate_harness::Setup::new(Path::new(env!("CARGO_BIN_EXE_quorate")), 1).prepare();
     let file = cluster.dir.path().join("t");
@@ -399,7 +399,7 @@ async fn a_restored_cluster_asks_for_the_same_tokens_or_for_none() {
 }
 
 #[tokio::test]
-async fn a_node_that_starts_alone_gives_nothing_away_that_its_old_state_would() {
+async fn a_node_that_starts_alone_does_not_serve_by_its_outdated_access_rules() {
     let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "");
     cluster.client().await.put("a", "1").await.unwrap();
     cluster.settled().await;

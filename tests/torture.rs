@@ -194,7 +194,7 @@ async fn mixed_faults_lose_nothing_double_nothing_and_show_nothing_stale() {
 
 /// The plans that lie beside the harness; those without `more` drive the simulator, too.
 #[tokio::test]
-async fn the_plans_as_written() {
+async fn the_stored_fault_plans_pass() {
     let _alone = ONE_AT_A_TIME.lock().await;
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/harness/plans");
     let mut paths: Vec<PathBuf> =

@@ -156,7 +156,7 @@ async fn auditor(client: Client, consistency: Consistency, stop: &AtomicBool) ->
         assert_eq!(balances.iter().sum::<i64>(), TOTAL, "{balances:?}");
         assert!(balances.iter().all(|balance| *balance >= 0), "{balances:?}");
         assert!(consistency == Consistency::Stale || found.revision >= last, "back in time");
-        seen = seen + 1;
+        seen += 1;
         last = found.revision;
     }
     seen

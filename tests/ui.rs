@@ -58,7 +58,7 @@ async fn every_view_fits_into_every_window_and_complains_of_nothing() {
 }
 
 #[tokio::test]
-async fn without_a_quorum_it_says_why_and_what_to_do() {
+async fn without_a_quorum_the_page_says_why_and_what_to_do() {
     let Some(mut browser) = Browser::start().await else { return };
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
@@ -77,7 +77,7 @@ async fn without_a_quorum_it_says_why_and_what_to_do() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_cut_off_speaks_only_of_itself() {
+async fn an_isolated_node_reports_only_its_own_status() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Setup::new(quorate(), 3).proxies(1).start();
     cluster.leader().await;
@@ -148,7 +148,7 @@ async fn the_page_goes_on_at_another_node_when_its_own_is_gone() {
 }
 
 #[tokio::test]
-async fn a_film_tells_what_the_nodes_did_and_is_opened_again_from_its_file() {
+async fn a_failover_replay_shows_what_the_nodes_did_and_reopens_from_its_file() {
     let Some(mut browser) = Browser::start().await else { return };
     let mut cluster = Cluster::start(quorate(), 3, "");
     let old = cluster.leader().await;

@@ -111,7 +111,7 @@ fn read_until(socket: &mut Deaf, last: u64) -> Result<Vec<u64>, u64> {
 }
 
 #[tokio::test]
-async fn who_does_not_read_is_told_later_and_holds_up_nobody() {
+async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
     const WRITES: u64 = 3_000;
     // No checkpoints: each takes as much memory as the history, at a time that depends on the load.
     let more = "history_bytes = 40_000_000\n[raft]\nsnapshot_bytes = 1_000_000_000\n\
@@ -158,7 +158,7 @@ async fn who_does_not_read_is_told_later_and_holds_up_nobody() {
 }
 
 #[tokio::test]
-async fn five_thousand_watchers_hear_of_each_write_and_memory_stays() {
+async fn five_thousand_watchers_get_each_write_with_bounded_memory() {
     const CONNECTIONS: usize = 40;
     const EACH: usize = 125;
     let cluster = Cluster::start(quorate(), 1, "");
@@ -192,7 +192,7 @@ async fn five_thousand_watchers_hear_of_each_write_and_memory_stays() {
 }
 
 #[tokio::test]
-async fn quiet_watches_outlive_a_restart_of_one_node_after_the_other_under_load() {
+async fn quiet_watches_survive_a_rolling_restart_under_load() {
     const CLIENTS: usize = 10;
     let each = length(100, 20);
     // Nobody keeps what was new when the watches began.
@@ -229,7 +229,7 @@ async fn quiet_watches_outlive_a_restart_of_one_node_after_the_other_under_load(
 }
 
 #[tokio::test]
-async fn the_command_goes_on_behind_a_removal_that_is_too_long_with_all_its_values() {
+async fn the_command_continues_after_a_delete_too_large_to_send_with_its_values() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let client = cluster.client().await;

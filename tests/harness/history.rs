@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_without_an_answer_tells_nothing() {
+    fn a_read_without_an_answer_carries_no_information() {
         let get = Op::Get(Get { key: "k".into(), ..Get::default() });
         assert!(line_of(get, None, None).contains(r#""outcome":"failed""#));
     }

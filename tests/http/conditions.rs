@@ -38,7 +38,7 @@ impl Store {
 }
 
 #[tokio::test]
-async fn no_write_is_done_whose_parameters_are_not_understood() {
+async fn a_write_with_unknown_parameters_is_not_executed() {
     let store = Store::start().await;
     assert_eq!(store.does("PUT", "kv/lock", &[], "mine"), 200);
     let before = store.revision();
@@ -184,7 +184,7 @@ async fn tags_are_conditions_of_reads_and_writes() {
 }
 
 #[tokio::test]
-async fn what_a_header_asks_for_in_vain_is_refused() {
+async fn a_header_that_cannot_be_honoured_is_refused() {
     let store = Store::start().await;
     assert_eq!(store.does("PUT", "kv/a", &[], "here"), 200);
     let before = store.revision();

@@ -100,7 +100,7 @@ async fn load_balancers_and_monitors_are_answered() {
 }
 
 #[tokio::test]
-async fn no_answer_is_for_a_cache() {
+async fn no_response_may_be_cached() {
     let cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
     let follower = *cluster.addresses.keys().find(|id| **id != leader).unwrap();

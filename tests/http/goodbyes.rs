@@ -8,7 +8,7 @@ use super::*;
 
 /// A browser tells its program 1006, "not clean", where a close frame is not answered.
 #[tokio::test]
-async fn a_clients_goodbye_is_answered_with_its_code() {
+async fn a_clients_close_frame_is_answered_with_its_code() {
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;
     let url = format!("ws://{}/v1/session", cluster.addresses[&1]);

@@ -93,7 +93,7 @@ fn a_backup_that_was_packed_or_copied_as_text_is_named() {
 }
 
 #[test]
-fn a_value_without_an_end_is_refused() {
+fn an_endless_value_is_refused() {
     let place = Place::new();
     place.refused("quorate put a - </dev/zero", "limits.value_bytes");
     place.refused("quorate append a @/dev/zero", "limits.value_bytes");

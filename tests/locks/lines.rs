@@ -133,7 +133,7 @@ async fn more_tasks_than_a_connection_has_watches_share_one_lock_object() {
 }
 
 #[tokio::test]
-async fn a_taker_and_a_holder_read_again_after_the_history_is_gone() {
+async fn a_taker_and_a_holder_read_again_after_compaction() {
     let cluster = cluster(1);
     let client = cluster.client().await;
     let queue = client.queue("mail");

@@ -94,7 +94,7 @@ async fn a_voter_that_answers_heartbeats_and_stores_nothing_does_not_count() {
 }
 
 #[tokio::test]
-async fn a_leader_whose_followers_disks_hang_is_no_all_clear() {
+async fn a_leader_whose_followers_disks_hang_is_not_reported_healthy() {
     let cluster = Setup::new(quorate(), 3).disk_faults(Shim::compile().unwrap()).start();
     let [_, followers @ ..] = roles(&cluster).await;
     followers.iter().for_each(|id| cluster.disk(*id).stall(true));

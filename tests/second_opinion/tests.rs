@@ -160,7 +160,7 @@ fn a_stale_read_is_illegal() {
 }
 
 #[test]
-fn a_read_of_the_past_is_right_while_the_write_goes_on_and_wrong_after_it() {
+fn an_old_value_may_be_read_during_a_write_but_not_after_it() {
     let first = ok((0, 1), &put("a"), &at(2, json!({})));
     let slow = |ended| ok((2, ended), &put("b"), &at(3, json!({})));
     let read = get((5, 6), 2, &entry("a", 2, 2, 1));
@@ -234,7 +234,7 @@ fn an_unknown_swap_takes_effect_only_on_what_it_expects() {
 }
 
 #[test]
-fn an_increment_of_what_is_no_number_is_never_answered() {
+fn an_increment_of_a_non_number_never_succeeds() {
     let first = ok((0, 1), &put("a"), &at(2, json!({})));
     assert_wrong(&[first.clone(), ok((2, 3), &increment(1), &at(3, json!({ "number": 1 })))]);
     assert_right(&[first, unknown((2, 3), &increment(1)), get((4, 5), 2, &entry("a", 2, 2, 1))]);
@@ -248,7 +248,7 @@ fn reads_that_may_be_stale_are_not_judged() {
 }
 
 #[test]
-fn bytes_that_are_no_text_are_read() {
+fn binary_keys_and_values_are_parsed() {
     let value = json!({ "hex": "00ff" });
     let write = json!({ "op": "put", "value": value });
     let mut found = entry("", 2, 2, 1);
@@ -257,7 +257,7 @@ fn bytes_that_are_no_text_are_read() {
 }
 
 #[test]
-fn what_takes_too_long_is_undecided_and_no_success() {
+fn a_timeout_is_undecided_and_not_a_success() {
     // No order explains the read, and there are more orders than anyone can look at.
     let appends = (0..30).map(|number| unknown((0, 1), &append(&number.to_string())));
     let endless: Vec<Value> = appends.chain([get((2, 3), 9, &entry("none", 2, 9, 8))]).collect();
@@ -272,7 +272,7 @@ fn what_takes_too_long_is_undecided_and_no_success() {
 }
 
 #[test]
-fn the_last_call_of_the_shortest_beginning_is_the_wrong_one() {
+fn the_last_call_of_the_shortest_illegal_prefix_is_the_wrong_one() {
     let mut history = good();
     history[5]["result"]["revision"] = 5.into();
     let shortest = verdict::shortest(&calls(&history), LIMIT);
@@ -294,7 +294,7 @@ fn the_control_spoils_a_read_so_that_it_is_illegal() {
 }
 
 #[test]
-fn a_file_that_is_no_history_is_named_with_its_line() {
+fn an_invalid_history_is_reported_with_its_line() {
     let error = |text: &str| call::parse(text).unwrap_err().to_string();
     assert_eq!(error(""), "there is nothing to judge");
     let good = good().remove(0).to_string();

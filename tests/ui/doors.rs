@@ -5,7 +5,7 @@ use quorate_harness::bare::http;
 use super::*;
 
 #[tokio::test]
-async fn who_has_no_token_sees_nothing() {
+async fn a_visitor_without_a_token_sees_nothing() {
     let Some(mut browser) = Browser::start().await else { return };
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
@@ -40,7 +40,7 @@ async fn who_has_no_token_sees_nothing() {
 }
 
 #[tokio::test]
-async fn pages_of_elsewhere_are_kept_out_and_those_of_members_are_not() {
+async fn foreign_origins_are_refused_and_those_of_members_are_allowed() {
     let cluster = Cluster::start(quorate(), 2, "");
     cluster.leader().await;
     let own = cluster.endpoint(1);

@@ -107,7 +107,7 @@ async fn a_value_is_shown_and_written_as_it_is() {
 }
 
 #[tokio::test]
-async fn who_was_slower_sees_both_values_and_loses_nothing() {
+async fn a_conflicting_edit_shows_both_values_and_loses_nothing() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::start(quorate(), 3, "");
     let client = cluster.client().await;

@@ -411,7 +411,7 @@ fn each_frame_is_decoded_as_its_line_says() {
 }
 
 #[test]
-fn everything_there_is_has_a_row() {
+fn everything_in_the_protocol_has_a_row() {
     for name in Op::NAMES.iter().filter(|name| **name != "hello") {
         assert!(PAGE.contains(&format!("\n| `{name}` | ")), "{name}");
     }
@@ -436,7 +436,7 @@ fn everything_there_is_has_a_row() {
 }
 
 #[test]
-fn every_field_of_the_status_is_told() {
+fn every_status_field_is_documented() {
     let status = Status { peers: vec![Default::default()], ..Status::default() };
     let section =
         PAGE.split("## 9. ").nth(1).expect("as the page has it").split("## 10. ").next().unwrap();

@@ -89,7 +89,7 @@ fn servers_begin_as_followers() {
 /// Raft §5.2: "A server remains in follower state as long as it receives valid RPCs from a leader
 /// or candidate."
 #[test]
-fn a_follower_that_is_spoken_to_stays_one() {
+fn a_follower_that_receives_valid_rpcs_stays_a_follower() {
     let mut server = Server::new(3, &[], 1);
     for term in 2..20 {
         server.wait(T - 1);
@@ -287,7 +287,7 @@ fn the_more_up_to_date_log_denies_its_vote() {
 
 /// Raft §5.4.1: "the RPC includes information about the candidate's log".
 #[test]
-fn a_vote_request_tells_of_the_candidates_last_entry() {
+fn a_vote_request_carries_the_candidates_last_entry() {
     let mut server = Server::new(3, &[1, 2, 2, 5], 6);
     let (term, said) = server.campaign();
     for id in [2, 3] {

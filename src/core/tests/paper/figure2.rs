@@ -65,7 +65,7 @@ fn the_applied_index_and_the_match_indexes_begin_at_0_and_only_rise() {
 /// Raft figure 2, nextIndex: "for each server, index of the next log entry to send to that server
 /// (initialized to leader last log index + 1)".
 #[test]
-fn the_next_index_begins_behind_the_leaders_last_entry() {
+fn the_next_index_begins_after_the_leaders_last_entry() {
     let leader = Server::leader(5, &[1, 1], 1);
     assert_eq!(leader.last(), 4, "the three it had, and its no-op");
     for id in 2..=5 {
@@ -75,7 +75,7 @@ fn the_next_index_begins_behind_the_leaders_last_entry() {
 
 /// Raft figure 2, volatile state on leaders: "Reinitialized after election".
 #[test]
-fn a_leaders_state_is_made_anew_after_each_election() {
+fn a_leaders_state_is_reinitialized_after_each_election() {
     let mut leader = Server::leader(3, &[1, 1], 1);
     leader.hear(2, accepted(2, 3, 4));
     assert_eq!(leader.follower(2).match_index, Index(4));
@@ -167,7 +167,7 @@ fn a_silent_election_timeout_makes_a_candidate() {
 
 /// The same sentence: what the timeout starts over at, and what not.
 #[test]
-fn only_the_current_leader_and_a_vote_given_put_the_timeout_off() {
+fn only_the_current_leader_and_a_granted_vote_reset_the_timeout() {
     let patience = {
         let mut server = Server::new(3, &[1, 1], 4);
         server.time_out();
@@ -247,7 +247,7 @@ fn a_candidate_without_a_winner_starts_a_new_election() {
 /// each server; repeat during idle periods to prevent election timeouts". Here: a heartbeat is a
 /// message of its own.
 #[test]
-fn a_leader_beats_upon_election_and_while_idle() {
+fn a_leader_sends_heartbeats_upon_election_and_while_idle() {
     let mut leader = Server::new(3, &[], 1);
     let mut said = leader.win();
     for round in 1..=20 {

@@ -32,7 +32,7 @@ fn a_leader_is_steady_while_broadcasts_are_quick() {
 /// Raft §6: "if a server receives a RequestVote RPC within the minimum election timeout of hearing
 /// from a current leader, it does not update its term or grant its vote." (Dissertation §4.2.3.)
 #[test]
-fn a_vote_request_beside_a_living_leader_changes_nothing() {
+fn a_vote_request_changes_nothing_while_the_leader_is_alive() {
     let mut server = Server::new(3, &[], 2);
     server.hear(2, heartbeat(2, 0, 1));
     server.wait(T - 1);

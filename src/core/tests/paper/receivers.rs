@@ -59,7 +59,7 @@ fn an_append_of_an_old_term_is_refused() {
 /// Raft figure 2, AppendEntries, 2: "Reply false if log doesn't contain an entry at prevLogIndex
 /// whose term matches prevLogTerm". Here: the answer also hints at where the logs may match.
 #[test]
-fn an_append_behind_what_does_not_match_is_refused() {
+fn an_append_after_a_mismatched_entry_is_refused() {
     for (prev, hint) in [
         (at(5, 2), at(4, 2)),
         (at(9, 4), at(4, 2)),
@@ -77,7 +77,7 @@ fn an_append_behind_what_does_not_match_is_refused() {
 /// Raft figure 2, AppendEntries, 3: "If an existing entry conflicts with a new one (same index
 /// but different terms), delete the existing entry and all that follow it".
 #[test]
-fn a_conflict_deletes_the_entry_and_all_behind_it() {
+fn a_conflict_deletes_the_entry_and_all_that_follow() {
     let mut server = Server::new(3, &[1, 2, 2, 2, 2], 5);
     let said = server.hear(2, append(5, at(2, 1), &[2, 4], 0));
     assert_eq!(said.outcome(), AppendOutcome::Accepted(Index(4)));

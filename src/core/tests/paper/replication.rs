@@ -54,7 +54,7 @@ fn a_majority_commits_an_entry_and_all_before_it() {
 /// includes that index in future AppendEntries RPCs (including heartbeats) so that the other
 /// servers eventually find out."
 #[test]
-fn the_commit_index_is_told_in_appends_and_heartbeats() {
+fn the_commit_index_is_sent_in_appends_and_heartbeats() {
     let mut leader = Server::leader(3, &[], 1);
     leader.hear(2, accepted(2, 1, 2));
     assert!(leader.wait(HEARTBEAT).to(2).contains(&&heartbeat(2, 2, 2)));
@@ -162,7 +162,7 @@ fn long_tails_are_repaired_term_by_term() {
 /// Raft §5.3: "When a leader first comes to power, it initializes all nextIndex values to the
 /// index just after the last one in its log".
 #[test]
-fn the_first_append_of_a_leader_begins_behind_its_log() {
+fn the_first_append_of_a_leader_begins_after_its_last_entry() {
     let (_, said) = figure_7();
     for id in 2..=7 {
         assert_eq!(said.appends(id), [(at(10, 6), vec![8])]);

@@ -140,7 +140,7 @@ fn logs_match(group: &Group, one: u64, other: u64) {
 /// entry will be present in the logs of the leaders for all higher-numbered terms." Whoever lacks
 /// it loses.
 #[test]
-fn who_lacks_a_committed_entry_cannot_lead() {
+fn a_node_that_lacks_a_committed_entry_cannot_lead() {
     let mut group = Group::new(&[&[], &[], &[], &[], &[]]);
     assert!(group.elect(1, &[1, 2, 3, 4, 5]));
     let said = group.server(1).propose(1);
@@ -160,7 +160,7 @@ fn who_lacks_a_committed_entry_cannot_lead() {
 /// just because some event happens more quickly or slowly than expected." Every message of two
 /// elections and a write arrives as late as it can, when all is over.
 #[test]
-fn messages_of_another_age_do_no_harm() {
+fn very_late_messages_do_no_harm() {
     let mut group = Group::new(&[&[], &[], &[]]);
     assert!(group.elect(1, &[1, 2, 3]));
     let late = group.server(1).propose(1);

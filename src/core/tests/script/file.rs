@@ -84,8 +84,8 @@ fn mark<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
     while i < old.len() || j < new.len() {
         if i < old.len() && j < new.len() && old[i] == new[j] {
             marked.push((' ', old[i]));
-            i = i + 1;
-            j = j + 1;
+            i += 1;
+            j += 1;
         } else if j == new.len() || (i < old.len() && common[i + 1][j] >= common[i][j + 1]) {
             marked.push(('-', old[i]));
             i += 1;
