@@ -1,10 +1,10 @@
-//! Kills the leader three times under load, and shows that nothing acknowledged is lost or
+//! Kills the leader three times under load, and shows that no acknowledged write is lost or
 //! doubled.
 //!
-//! Starts three nodes as processes of their own from a configuration, lets eight sessions
-//! append numbered tokens, ends the leader with SIGKILL, waits until writes go on, starts the
-//! dead node again; three times. Then reads everything back. What it does it says in the words of
-//! `quorate playground`, where you can do the same; `failover.txt` is the script for it.
+//! Starts three node processes and eight sessions that append numbered tokens. Each round kills the
+//! leader with SIGKILL, waits until writes resume, and restarts the node. At the end, all tokens
+//! are read back. Each step is printed as a `quorate playground` command; `failover.txt` is the
+//! same scenario as a playground script.
 //!
 //! `cargo run --release --example leader_failover`
 

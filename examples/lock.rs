@@ -1,5 +1,5 @@
-//! What many programs do together: one holds a lock, and a late write of one who lost it changes nothing; a view shows
-//! who is there; an item of a queue comes back when its taker gives up.
+//! Coordination between programs: a lock that rejects late writes from its former holder, a view
+//! that lists live services, and a queue that redelivers an item when its consumer gives up.
 //!
 //! `cargo run --release --example lock`
 
@@ -30,7 +30,7 @@ async fn show() {
     queue(&ann, &bob).await.expect("the cluster runs");
 }
 
-/// Bob gets the lock when ann's is taken away. What ann writes late is not executed.
+/// Bob gets the lock when Ann loses it. Ann's late write is not executed.
 async fn lock(ann: &Client, bob: &Client) -> Result<(), LockError> {
     let held = ann.lock("nightly").holder("ann").acquire().await?;
     println!("ann holds the lock, with the fencing number {}", held.fence());
@@ -53,7 +53,7 @@ async fn lock(ann: &Client, bob: &Client) -> Result<(), LockError> {
     Ok(())
 }
 
-/// A service is there as long as the program that offers it.
+/// A service stays registered for as long as the program that offers it is alive.
 async fn services(ann: &Client, bob: &Client) -> Result<(), LockError> {
     let mut services = bob.view("services/");
     services.ready().await?;
@@ -71,7 +71,7 @@ async fn services(ann: &Client, bob: &Client) -> Result<(), LockError> {
     Ok(())
 }
 
-/// What one does not finish, another does.
+/// An item that one consumer does not finish goes to another.
 async fn queue(ann: &Client, bob: &Client) -> Result<(), LockError> {
     ann.queue("mails").put("to carl").await?;
     let mail = ann.queue("mails").take().await?;

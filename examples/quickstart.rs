@@ -23,7 +23,7 @@ fn main() -> ExitCode {
 }
 
 async fn quickstart() -> Result<(), Error> {
-    // A cluster of one. With `quorate cluster` running, its addresses serve as well.
+    // A single-node cluster. The addresses of a running `quorate cluster` would work too.
     let cluster = quorate_harness::Cluster::of_this_program(1, "");
 
     let client = Client::builder().endpoints(cluster.endpoints()).connect().await?;
@@ -35,7 +35,7 @@ async fn quickstart() -> Result<(), Error> {
     assert_eq!(greeting.text(), Some("hello"));
     println!("greeting = hello, written at revision {}", greeting.mod_revision);
 
-    // Only one of many who try wins.
+    // If several clients try this, only one succeeds.
     assert!(store.put_if("lock", Expect::Absent, "me").await?.swapped);
     let lost = store.put_if("lock", Expect::Absent, "you").await?;
     assert!(!lost.swapped);

@@ -1,8 +1,11 @@
-//! What a session is good for: a request that is sent again, to another node after the leader
-//! died, gives the first reply and does nothing twice; two clients do not disturb each other;
-//! a session whose client is silent expires, by the log, the same everywhere.
+//! Shows what sessions guarantee:
 //!
-//! Speaks the protocol by hand, to show what `quorate-client` does by itself.
+//! * A request that is resent to another node after a failover gets its original reply and is not
+//!   executed twice.
+//! * Two clients do not disturb each other.
+//! * The session of a silent client expires at the same log entry on every node.
+//!
+//! Uses the wire protocol directly, to show what `quorate-client` does automatically.
 //!
 //! `cargo run --release --example sessions`
 
@@ -31,7 +34,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Timeouts a fifth of the defaults, so that a session expires while one watches.
+/// A fifth of the default timeouts, so that a session expires while the example runs.
 const QUICK: &str =
     "\n[raft]\nheartbeat_ms = 30\nelection_timeout_ms = 150\n\n[session]\nttl_ms = 1_500\n";
 
@@ -64,7 +67,7 @@ async fn show() {
     assert_eq!(entry.value, "alice paid 5;bob paid 7;");
     println!("the ledger: {:?}", entry.value);
 
-    // Bob says nothing more. Alice's pings keep hers.
+    // Bob goes silent. Alice's pings keep her session alive.
     let bobs = bob.session;
     drop(bob);
     let mut id = 3;
@@ -74,7 +77,7 @@ async fn show() {
         id += 1;
         let mut socket = Connection::open(pinging.address.clone()).await?;
         match socket.ask(0, hello(Some(bobs))).await {
-            // Asking kept it alive: leave it alone for longer than it lives.
+            // That request kept the session alive. Stay silent for longer than its timeout.
             Ok(_) => {
                 for _ in 0..8 {
                     tokio::time::sleep(Duration::from_millis(500)).await;
@@ -117,7 +120,7 @@ impl Connection {
         Some(Self { socket, address, session: 0 })
     }
 
-    /// Greets one node after the other until the leader answers.
+    /// Sends `hello` to each node in turn until the leader answers.
     async fn hello(cluster: &Cluster, session: Option<u64>) -> Self {
         let opened = wait_for("a leader that greets", Duration::from_secs(20), async || {
             for address in cluster.endpoints() {

@@ -1,4 +1,4 @@
-//! Backups of a running cluster, of what is left of a lost one, and new clusters from them.
+//! Backups of running clusters, recovery from a surviving node, and restores into new clusters.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -13,7 +13,7 @@ use std::time::Duration;
 use quorate_harness::{Cluster, Finished, Running, Setup, run, wait_for, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Checkpoints after a thousand entries, so that a directory holds one, and a log behind it.
+/// A checkpoint every thousand entries, so that a directory holds a checkpoint and later entries.
 const SMALL: &str = "
 [raft]
 snapshot_entries = 1_000
@@ -141,7 +141,7 @@ async fn doctor_reports_problems_of_a_directory_and_of_a_cluster() {
     assert!(out.contains("is damaged at byte"), "{out}");
 }
 
-/// Every file of a directory, with its bytes; but for the lock, whose holder changes.
+/// The contents of every file in a directory, except the lock file, whose holder changes.
 fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(dir).unwrap() {
@@ -198,7 +198,7 @@ async fn a_restore_that_was_interrupted_does_not_start_as_an_empty_cluster() {
     assert_eq!(new.quorate(&["restore", name]).code, Some(0));
     let first = cluster_id(&dir);
     assert!(!unfinished.exists());
-    // As version 0.1.0 left it, which built a directory beside the one that it was to be.
+    // Imitate version 0.1.0, which restored into a temporary directory next to the target.
     std::fs::rename(&dir, &unfinished).unwrap();
     std::fs::remove_dir_all(unfinished.join("log")).unwrap();
     let Finished { code, err, .. } = new.quorate(&["node", "--id", "1"]);
@@ -211,7 +211,7 @@ async fn a_restore_that_was_interrupted_does_not_start_as_an_empty_cluster() {
     assert_filled(&new, 20).await;
 }
 
-/// A process that stands still takes connections, and answers none.
+/// A paused process accepts connections but never answers.
 #[tokio::test]
 async fn backup_and_join_skip_a_paused_node() {
     let cluster = Cluster::start(quorate(), 1, "");
@@ -236,7 +236,7 @@ async fn backup_and_join_skip_a_paused_node() {
     assert_eq!((code, err.contains("is of cluster \"test\"")), (Some(78), true), "{err}");
 }
 
-/// A cluster of one with some keys, and an empty directory for its backups.
+/// A single-node cluster with `count` keys, and an empty directory for its backups.
 async fn filled_with_room(count: u32) -> (Cluster, PathBuf) {
     let cluster = Cluster::start(quorate(), 1, "");
     fill(&cluster, count).await;
@@ -245,7 +245,7 @@ async fn filled_with_room(count: u32) -> (Cluster, PathBuf) {
     (cluster, room)
 }
 
-/// A backup of so many keys, and where it is.
+/// Saves a backup of `count` keys. Returns the cluster and the backup's path.
 async fn saved(count: u32) -> (Cluster, String) {
     let (cluster, room) = filled_with_room(count).await;
     let name = room.join("all.backup").to_str().unwrap().to_owned();
@@ -265,7 +265,7 @@ fn names(dir: &Path) -> Vec<String> {
 async fn concurrent_backups_are_complete_and_harm_no_other_file() {
     let (cluster, room) = filled_with_room(2_000).await;
     std::fs::write(room.join("daily.partial"), "mine").unwrap();
-    // A node gives two at a time.
+    // A node serves two backups at a time.
     let days = ["daily.mon", "daily.tue"];
     for _ in 0..5 {
         let save = |day: &&str| {
@@ -323,7 +323,7 @@ async fn a_backup_follows_its_path_and_keeps_the_type_of_an_existing_target() {
                 \"$0\" --config \"$1\" backup verify - < fifo && wait && test -p fifo";
     let (code, out, err) = shell(fifo);
     assert_eq!((code, out.contains("whole")), (Some(0), true), "{out}{err}");
-    // What did not arrive is not saved, whoever is to blame.
+    // A backup that could not be written must fail, whatever the cause.
     let (code, _, err) = shell("\"$0\" --config \"$1\" backup save /dev/full");
     assert_eq!((code, err.contains("/dev/full")), (Some(74), true), "{err}");
     assert_eq!(names(&room), ["disk", "fifo", "piped", "to-new", "to-old"]);
@@ -334,19 +334,19 @@ async fn a_backup_that_is_not_finished_leaves_nothing_behind() {
     let (cluster, room) = filled_with_room(2_000).await;
     let file = room.join("all.backup");
     std::fs::write(&file, "the last one").unwrap();
-    // A limit stands in for a full disk.
+    // A file size limit simulates a full disk.
     let script = "trap '' XFSZ; ulimit -f 8; exec \"$0\" --config \"$1\" backup save \"$2\"";
     let mut full = Command::new("sh");
     full.args(["-c", script]).arg(quorate()).arg(&cluster.config).arg(&file);
     assert_eq!(full.status().unwrap().code(), Some(74));
     assert_eq!(names(&room), ["all.backup"]);
-    // A node that takes connections and answers none holds the others up.
+    // An endpoint that accepts connections but never answers keeps the command waiting.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let silent = silent.local_addr().unwrap().to_string();
     let words = ["--endpoints", &silent, "--timeout-ms", "60000", "backup", "save"];
     let words = [&words[..], &[file.to_str().unwrap()]].concat();
     for signal in [Signal::INT, Signal::TERM, Signal::HUP] {
-        // The tests themselves may run with signals ignored, behind a shell's `&` or `nohup`.
+        // The tests may inherit ignored signals from a shell's `&` or from `nohup`.
         let mut heeds = Command::new("env");
         heeds.arg("--default-signal").arg(quorate()).args(&words);
         let mut save = heeds.spawn().unwrap();
@@ -355,7 +355,7 @@ async fn a_backup_that_is_not_finished_leaves_nothing_behind() {
         assert_eq!(save.wait().unwrap().signal(), Some(signal.as_raw()));
         assert_eq!(names(&room), ["all.backup"], "{signal:?}");
     }
-    // As `nohup` starts it.
+    // Start the command as `nohup` would.
     let mut ignores = Command::new("sh");
     ignores.args(["-c", "trap '' HUP; exec \"$0\" \"$@\""]).arg(quorate()).args(&words);
     let mut save = ignores.spawn().unwrap();
@@ -366,7 +366,8 @@ async fn a_backup_that_is_not_finished_leaves_nothing_behind() {
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "the last one");
 }
 
-/// Starts every node, and says how many stay; the others say that a restore was interrupted.
+/// Starts every node and returns how many keep running. The others must report an interrupted
+/// restore.
 async fn start_all(cluster: &mut Cluster) -> usize {
     for id in cluster.ids() {
         cluster.start_node(id);
@@ -397,7 +398,7 @@ async fn start_all(cluster: &mut Cluster) -> usize {
 #[tokio::test]
 async fn a_killed_restore_is_either_complete_or_lets_no_node_start() {
     let (_source, name) = saved(500).await;
-    // What is there when it is killed.
+    // The restore is killed as soon as the given path exists.
     let moments = ["n1/restoring", "n3/restoring", "n1/log", "n2/state", "n3/log", "n1/restored"];
     for moment in moments {
         let mut new = Setup::new(quorate(), 3).prepare();
@@ -418,7 +419,7 @@ async fn a_killed_restore_is_either_complete_or_lets_no_node_start() {
     }
 }
 
-/// Version 0.1.0 gave one directory after the other its name.
+/// Version 0.1.0 renamed the restored directories one at a time.
 #[tokio::test]
 async fn a_partial_restore_is_completed_by_running_it_again() {
     let (_source, name) = saved(20).await;
@@ -449,7 +450,7 @@ async fn a_restore_says_what_it_did_only_when_all_is_done() {
     assert_eq!(start_all(&mut new).await, 3);
 }
 
-/// Whether this process may have mounts of its own.
+/// Whether this process may create a mount namespace.
 fn may_mount() -> bool {
     let tried = Command::new("unshare").args(["-m", "true"]).output();
     let may = tried.as_ref().is_ok_and(|output| output.status.success());
@@ -467,7 +468,7 @@ async fn restore_works_on_a_mounted_volume_when_all_else_is_read_only() {
     let (source, name) = saved(20).await;
     let new = Setup::new(quorate(), 1).prepare();
     std::fs::create_dir(new.data_dir(1)).unwrap();
-    // As a container has it: a new file system for the data, and all else read-only.
+    // As in a container: a new file system for the data, and everything else read-only.
     let script = "set -e; cd \"$3\"
         mount --bind . . && cd \"$3\" && mount -t tmpfs volume n1 && mkdir n1/lost+found
         mount -o remount,bind,ro . && ! touch written 2>/dev/null

@@ -1,5 +1,5 @@
-//! What no client should send: every kind is answered or ends the connection, the node goes on,
-//! and its memory stays as it was.
+//! Invalid client input. The node must answer it or close the connection, keep running, and not
+//! grow in memory.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -91,7 +91,7 @@ async fn each_wrong_frame_ends_the_connection_with_its_code() {
     }
 }
 
-/// A raw upgrade; the socket, or the status line that refused it.
+/// Sends a raw websocket upgrade. Returns the socket, or the status line of the refusal.
 fn upgrade(address: &str, path: &str, headers: &str) -> Result<TcpStream, String> {
     let mut socket = TcpStream::connect(address).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
@@ -121,7 +121,7 @@ async fn a_frame_that_announces_a_terabyte_is_refused_at_its_header() {
         let mut socket = upgrade(&address, "/v1/session", &host).unwrap();
         let header = [&[0x82u8, 0xff][..], &(1u64 << 40).to_be_bytes(), &[1, 2, 3, 4]].concat();
         socket.write_all(&header).unwrap();
-        // It may stop reading at any moment from here on.
+        // From here on, the node may stop reading at any moment.
         let _ = socket.write_all(&vec![0; 1 << 20]);
         let mut rest = Vec::new();
         let _ = socket.read_to_end(&mut rest);
@@ -167,7 +167,7 @@ async fn a_foreign_origin_is_refused_first() {
     }
     let same = format!("{host}Origin: http://{address}\r\n");
     assert!(upgrade(&address, "/v1/session", &same).is_ok());
-    // The peers' route is not on the clients' address.
+    // The peer route is not served on the client address.
     assert!(upgrade(&address, "/v1/raft", &host).is_err_and(|status| status.contains(" 404 ")));
     let request = format!("ws://{address}/v1/session").into_client_request().unwrap();
     assert!(connect_async(request).await.is_ok(), "a program without an Origin comes in");

@@ -1,4 +1,4 @@
-//! `bench` and `fsync` against real clusters: what they claim is what happened. No figure is judged.
+//! Checks that `bench` and `fsync` report what really happened. Speed itself is not checked.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -12,7 +12,7 @@ fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
-/// What a benchmark of a second prints as JSON, after looking at what must hold for each.
+/// Runs a one-second benchmark, checks what must hold for every run, and returns its JSON.
 fn bench(cluster: &Cluster, words: &str) -> Value {
     let output = cluster.quorate(&split(&format!("bench {words} --seconds 1 --warm-up 0 --json")));
     assert_eq!(output.code, Some(0), "{words}: {}", output.err);
@@ -40,7 +40,7 @@ fn count(found: &Value, place: &str) -> u64 {
     found.pointer(place).and_then(Value::as_u64).unwrap_or_else(|| panic!("{place}: {found}"))
 }
 
-/// The store's revision once all nodes have applied what there is.
+/// The store's revision after all nodes have caught up.
 async fn revision(cluster: &Cluster) -> u64 {
     cluster.settled().await;
     cluster.statuses().await.iter().map(|status| status.revision).max().unwrap()
@@ -55,7 +55,7 @@ async fn what_is_counted_is_what_the_cluster_did() {
     assert_eq!(revision(&cluster).await - before, count(&put, "/completed"));
     assert_eq!((&put["operation"], count(&put, "/outstanding")), (&"put".into(), 10));
     assert_eq!((count(&put, "/clients"), count(&put, "/value_bytes")), (3, 256));
-    // Every node says what it used.
+    // Every node reports its resource use.
     let servers = put["servers"].as_array().unwrap();
     assert_eq!(servers.len(), 3);
     for server in servers {
@@ -125,7 +125,7 @@ async fn an_open_loop_keeps_its_rate_and_reports_the_shortfall() {
             .contains(&(count(&random, "/completed") + count(&random, "/unfinished/unsent"))),
         "{random}"
     );
-    // More than any cluster answers, one at a time: the queue grows, and so do the times.
+    // No cluster can serve this rate one request at a time, so the queue and the latencies grow.
     let much = bench(&cluster, "put --rate 10000000 --clients 1 --outstanding 1");
     assert_eq!(
         count(&much, "/completed") + count(&much, "/unfinished/unsent"),

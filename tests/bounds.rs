@@ -1,9 +1,9 @@
-//! Every bound of `docs/architecture.md`, driven to its limit on real processes: what is beyond
-//! it is refused by name or waits, and the memory stays as it was.
+//! Drives every bound in `docs/architecture.md` to its limit on real processes. Excess work must
+//! wait or be refused with a clear error, and memory must stay bounded.
 //!
-//! Memory is the peak that the kernel saw (`VmHWM`). The bounds on its growth are a few times what
-//! the queues may hold, because an allocator keeps what it once had; and far below what goes in,
-//! so that a queue without a bound is seen.
+//! Memory is measured as the kernel's peak (`VmHWM`). The allowed growth is a few times the
+//! capacity of the queues, because allocators keep freed memory. It is far below the amount sent,
+//! so an unbounded queue fails the test.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -34,7 +34,7 @@ fn get(key: impl Into<String>) -> Op {
     Op::Get(Get { key: key.into().into(), ..Get::default() })
 }
 
-/// A process's peak memory, before something.
+/// A process's peak memory before a load.
 struct Memory {
     process: Pid,
     before: u64,
@@ -43,7 +43,7 @@ struct Memory {
 impl Memory {
     fn of(cluster: &Cluster, node: u64) -> Self {
         let process = cluster.pid(node);
-        // A peak of its start counts as had: what it may have again is no growth.
+        // The baseline includes the startup peak: reaching it again does not count as growth.
         Self { process, before: peak_kib(process) }
     }
 
@@ -73,7 +73,7 @@ async fn a_session_that_has_its_window_full_stops_reading_its_socket() {
         let mut sent = 0;
         while deaf.taken < offered && started.elapsed() < Duration::from_secs(2) {
             sent += 1;
-            // Another id for each, another key for a few.
+            // Each request has a new ID, and they share a few keys.
             let message = encoded(&[(sent, put(format!("key/{}", sent % 8), 64 << 10))]);
             if !deaf.send(&message, Duration::from_millis(500)) {
                 break;
@@ -84,12 +84,12 @@ async fn a_session_that_has_its_window_full_stops_reading_its_socket() {
     let (mut deaf, sent) = sending.await.unwrap();
     println!("the socket took {} MiB of {}", deaf.taken / MIB, offered / MIB);
     assert!(deaf.taken < offered / 2, "the session does not stop reading");
-    // Meanwhile its limits are its own.
+    // One session's full window does not limit other sessions.
     let (mut other, _) = Socket::in_session(&cluster.addresses[&1], Some(0)).await;
     assert!(other.ask(1, get("key/1")).await.is_ok());
     memory.grew_less_than(32);
 
-    // What it took is answered, all of it, once it goes on.
+    // Once the disk recovers, every accepted request is answered.
     cluster.disk(1).heal();
     let reading = tokio::task::spawn_blocking(move || {
         assert!(deaf.go_on(SOON));
@@ -106,7 +106,7 @@ async fn a_session_that_has_its_window_full_stops_reading_its_socket() {
     memory.grew_less_than(32);
 }
 
-/// A connection that asks so often and never reads an answer.
+/// Opens a connection that sends `times` requests and never reads an answer.
 async fn never_reads(cluster: &Cluster, times: u64, op: fn() -> Op) -> Deaf {
     let address = cluster.addresses[&1].clone();
     let asking = tokio::task::spawn_blocking(move || {
@@ -122,7 +122,7 @@ async fn never_reads(cluster: &Cluster, times: u64, op: fn() -> Op) -> Deaf {
     asking.await.expect("it has asked")
 }
 
-/// Another client's writes are answered as ever.
+/// Checks that another client's writes are still answered.
 async fn writes_go_on(client: &Client) {
     let mut slowest = Duration::ZERO;
     for number in 0..200 {
@@ -140,10 +140,10 @@ async fn a_client_that_never_reads_its_answers_costs_no_memory_and_hinders_nobod
     let client = cluster.client().await;
     client.put("large", vec![b'v'; 256 << 10]).await.unwrap();
     let memory = Memory::of(&cluster, 1);
-    // A gibibyte of answers, asked for in a few hundred KiB.
+    // A few hundred KiB of requests ask for a GiB of answers.
     let deaf = never_reads(&cluster, 4_000, || get("large")).await;
     writes_go_on(&client).await;
-    // 1 MiB for its socket, one more under way, and the value itself.
+    // Expected: 1 MiB for the socket, 1 MiB in flight, and the value itself.
     memory.grew_less_than(24);
     drop(deaf);
 }
@@ -152,7 +152,7 @@ async fn a_client_that_never_reads_its_answers_costs_no_memory_and_hinders_nobod
 async fn a_crowd_of_long_ranges_costs_little_memory_and_hinders_nobody() {
     let cluster = Cluster::start(quorate(), 1, "[limits]\nrange_page_entries = 20_000\n");
     let client = cluster.client().await;
-    // Short values are copied for each answer: some MiB for one range of all of them.
+    // Short values are copied into each answer, so a range over all of them costs several MiB.
     for thousand in 0..20 {
         let puts = (0..1_000).map(|key| client.put(format!("{thousand}/{key}"), "a short value"));
         join_all(puts).await.into_iter().for_each(|done| drop(done.unwrap()));
@@ -172,7 +172,7 @@ async fn connections_beyond_the_bound_are_answered_503_and_one_that_ends_makes_r
         let cluster = Cluster::start(quorate(), 1, &format!("[limits]\n{limit} = 4\n"));
         cluster.leader().await;
         let address = &cluster.addresses[&1];
-        // The questions of `leader` may still be closing.
+        // The connections that `leader` opened may still be closing.
         let mut open = Vec::new();
         while open.len() < 4 {
             open.extend(Socket::connect(address).await.ok());
@@ -181,7 +181,7 @@ async fn connections_beyond_the_bound_are_answered_503_and_one_that_ends_makes_r
         assert_eq!(status, 503, "{body}");
         assert!(body.contains("overloaded") && body.contains(said), "{body}");
         assert!(open[0].hello(None).await.is_ok(), "who is in is served");
-        // Requests without a connection of their own have a bound of their own.
+        // Plain HTTP requests have a separate limit.
         assert_eq!(http(address, "GET /healthz", b"").unwrap().0, 200);
         open.pop();
         wait_for("room for another one", SOON, async || Socket::connect(address).await.ok()).await;
@@ -229,8 +229,8 @@ async fn http_requests_beyond_the_bound_are_answered_503() {
     assert!(by_status[&503].contains("too many HTTP requests wait"), "{by_status:?}");
 }
 
-/// Key, value, request and nesting, each refused with its number, and the connection goes on
-/// wherever that makes sense; a frame is refused by its header.
+/// An oversized key, value, request or nesting depth is refused with the limit in the message. The
+/// connection stays open if possible. An oversized frame is refused from its header.
 #[tokio::test]
 async fn what_is_too_large_or_too_deep_is_refused_by_name() {
     let more = "[limits]\nkey_bytes = 100\nvalue_bytes = 1_000\nrequest_bytes = 70_000\n";
@@ -254,12 +254,12 @@ async fn what_is_too_large_or_too_deep_is_refused_by_name() {
         assert_eq!(status, 413, "{body}");
         assert!(body.contains("the limit"), "{body}");
     }
-    // A request as a whole that is too long ends the connection, and the close frame says why.
+    // An oversized request closes the connection, and the close frame gives the reason.
     let (mut long, _) = Socket::in_session(address, None).await;
     long.send(&[(1, put("key", 70_000))]).await;
     let (code, reason) = long.closed().await.unwrap();
     assert_eq!((code, reason.as_str()), (1009, "a request is 70028 bytes, the limit is 70000"));
-    // 32 levels may be, of which the request itself is one.
+    // 32 levels are allowed, including the request itself.
     for (levels, ends) in [(20, false), (40, true)] {
         let nested = [vec![0x91; levels], vec![0xc0]].concat();
         let request = [&[0x92, 6, 0x81, 0xa4][..], b"ping", &[0x81, 0xa1, b'x'], &nested].concat();
@@ -285,7 +285,7 @@ async fn what_is_too_large_or_too_deep_is_refused_by_name() {
     memory.grew_less_than(16);
 }
 
-/// Each connection may begin a message of 8 MiB; all of them together may not.
+/// Any one connection may start an 8 MiB message, but not all connections at once.
 #[tokio::test]
 async fn messages_that_never_end_are_bounded_on_all_connections_together() {
     let cluster = Cluster::start(quorate(), 1, "[limits]\narriving_bytes = 33_554_432\n");
@@ -297,22 +297,22 @@ async fn messages_that_never_end_are_bounded_on_all_connections_together() {
         let mut ended = 0;
         for _ in 0..40 {
             let mut deaf = Deaf::connect(&address).unwrap();
-            // All but its last byte, if it is taken.
+            // Send all but the last byte, if the node accepts it.
             match deaf.begin(8 * MIB - 1_000, SOON) {
                 Ok(()) => begun.push(deaf),
                 Err(_) => ended += 1,
             }
         }
-        // The last one came too late.
+        // No room was left for the last message.
         let why = begun.last_mut().map(|deaf: &mut Deaf| deaf.read().unwrap_err().to_string());
         (begun, ended, why)
     });
     let (begun, ended, why) = beginning.await.unwrap();
     println!("{} messages of 8 MiB were sent, {ended} refused before: {why:?}", begun.len());
     assert!(why.is_none_or(|why| why.contains("1013")));
-    // Four of 8 MiB fit, a buffer grows by doubling, and each has one for what comes next.
+    // Four 8 MiB messages fit, buffers grow by doubling, and each connection has a read buffer.
     memory.grew_less_than(160);
-    // Who sends what is short is served; and once they have gone, what is long as well.
+    // Short requests are still served. Long ones are served again once those connections close.
     client.put("key", vec![b'v'; 10_000]).await.unwrap();
     drop(begun);
     client.put("key", vec![b'v'; 1_000_000]).await.unwrap();
@@ -337,7 +337,8 @@ async fn a_leader_without_a_quorum_is_overloaded_at_once_and_its_memory_stays_fl
     for other in others(&cluster, leader) {
         cluster.pause(other);
     }
-    // 64 MiB in messages of 16 writes. What fits waits, of each further one is said: not done.
+    // Send 64 MiB in messages of 16 writes. Writes that fit wait; the rest are refused as not
+    // executed.
     let mut refused = Vec::new();
     let mut slowest = Duration::ZERO;
     for message in 0..256u64 {
@@ -345,7 +346,7 @@ async fn a_leader_without_a_quorum_is_overloaded_at_once_and_its_memory_stays_fl
         let writes: Vec<_> = ids.map(|id| (id, put(format!("key/{id}"), 16 << 10))).collect();
         let sent = Instant::now();
         socket.send(&writes).await;
-        // The bound is reached within the fourth.
+        // The bound is reached during the fourth message.
         if message < 4 {
             continue;
         }
@@ -363,7 +364,7 @@ async fn a_leader_without_a_quorum_is_overloaded_at_once_and_its_memory_stays_fl
     for other in others(&cluster, leader) {
         cluster.resume(other);
     }
-    // The leader still leads: what waited is done, what was refused is not, for all time.
+    // The leader is unchanged: the waiting writes are executed, and the refused ones never are.
     let mut done = 0;
     for _ in 0..4_096 - refused.len() {
         let reply = socket.any_reply().await;
@@ -383,7 +384,7 @@ async fn a_leader_without_a_quorum_is_overloaded_at_once_and_its_memory_stays_fl
     cluster.settled().await;
 }
 
-/// A follower that takes nothing: the leader holds back what is in flight, and drops what is old.
+/// If a follower accepts nothing, the leader limits the data in flight and drops old entries.
 #[tokio::test]
 async fn a_stopped_and_a_dead_follower_cost_the_leader_no_memory() {
     let more = "segment_bytes = 4_194_304\nsled_cache_bytes = 4_194_304\nhistory_bytes = 4_194_304\n\
@@ -392,7 +393,7 @@ async fn a_stopped_and_a_dead_follower_cost_the_leader_no_memory() {
     let mut cluster = Cluster::start(quorate(), 3, more);
     let leader = cluster.leader().await;
     let follower = others(&cluster, leader)[0];
-    // The same keys again and again: the state is of 2 MiB.
+    // Overwrite the same keys, so that the state stays at 2 MiB.
     write_mib(&cluster, leader, 24).await;
     for dead in [false, true] {
         let memory = Memory::of(&cluster, leader);
@@ -402,8 +403,8 @@ async fn a_stopped_and_a_dead_follower_cost_the_leader_no_memory() {
             cluster.pause(follower);
         }
         write_mib(&cluster, leader, 40).await;
-        // Each of: in flight 1, the log's tail 2 (and 8 while a snapshot is under way), a
-        // checkpoint 2; and 64 MiB of entries are none of them.
+        // Expected, in MiB: 1 in flight, 2 for the log's tail (8 during a snapshot), 2 for a
+        // checkpoint. The 64 MiB of entries must not stay in memory.
         memory.grew_less_than(28);
         if dead {
             cluster.start_node(follower);
@@ -434,7 +435,8 @@ async fn write_mib(cluster: &Cluster, leader: u64, mib: u64) {
     }
 }
 
-/// The longest values that can be configured are written, read by every way, and depose nobody.
+/// Values of the largest configurable size can be written and read in every way, without causing an
+/// election.
 #[tokio::test]
 async fn the_longest_values_that_the_configuration_allows_work() {
     let more = "[limits]\nvalue_bytes = 67_108_864\nrequest_bytes = 68_157_440\nrange_page_bytes = 67_108_864\n";

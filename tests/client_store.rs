@@ -1,4 +1,4 @@
-//! What most programs use of the client: keys by reference, whole ranges, and a copy that stays up to date.
+//! The client's `Store` API: borrowed keys, complete scans, and a local copy that stays up to date.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,8 +1,8 @@
-//! Clients of all languages do the same: each passes `clients/scenarios.json` against real nodes, and counts each
-//! increment once while leaders are killed.
+//! The clients of all languages behave alike. Each passes `clients/scenarios.json` against real
+//! nodes, and executes each increment once while leaders are killed.
 //!
-//! Python needs the packages `websockets` and `msgpack`. Where Python or Node.js is not there these tests say so and do
-//! nothing else, unless `QUORATE_PYTHON` and `QUORATE_NODE` name them.
+//! Python needs the packages `websockets` and `msgpack`. If Python or Node.js is missing, its tests
+//! print a notice and are skipped, unless `QUORATE_PYTHON` or `QUORATE_NODE` is set.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -22,7 +22,7 @@ mod scenarios;
 
 use driver::{Driver, Process};
 
-/// Sessions end soon, so that one that ends can be waited for.
+/// Short timeouts, so that a test can wait for a session to expire.
 const QUICK: &str =
     "\n[session]\nttl_ms = 10_000\n[raft]\nheartbeat_ms = 50\nelection_timeout_ms = 250\n";
 
@@ -30,7 +30,8 @@ fn clients() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients")
 }
 
-/// The command that runs a driver: the program that a variable names, or the one that is there and has what it needs.
+/// The command that runs a driver. Uses the interpreter named by the variable `setting`, or else
+/// the usual one if it has the needed packages.
 fn command(setting: &str, usual: &str, check: &[&str], script: &str) -> Option<Command> {
     let named = std::env::var_os(setting);
     let program = named.clone().unwrap_or_else(|| usual.into());
@@ -80,7 +81,7 @@ async fn the_javascript_client_passes_every_scenario() {
     }
 }
 
-/// For so long clients may take to count on.
+/// How long to wait for the clients to make progress.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Four programs of each language count together, while the leader is killed again and again.
@@ -105,7 +106,7 @@ async fn each_increment_of_each_language_is_counted_once() {
         let leader = cluster.leader().await;
         cluster.kill(leader);
         cluster.start_node(leader);
-        // Some more of them, and then the next one.
+        // Wait for more increments before the next kill.
         let enough = (total * kill / (kills + 1)).cast_signed();
         let counted =
             async || (client.increment("sum", 0).await.unwrap().number >= enough).then_some(());

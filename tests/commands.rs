@@ -1,5 +1,5 @@
-//! The command line as scripts see it: outputs, exit codes, bytes that are no text, and a
-//! catalogue imported through failovers.
+//! The command line as scripts see it: output, exit codes, binary data, and an import that runs
+//! through failovers.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -95,7 +95,7 @@ async fn wrong_usage_exits_with_2_and_an_unreachable_cluster_with_69() {
     assert_eq!(status.code, Some(69));
 }
 
-/// Places that take nothing: a full disk, and a pipe whose reader has left.
+/// Outputs that cannot be written: a full disk and a closed pipe.
 fn deaf() -> [Stdio; 2] {
     let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
     let (reader, writer) = std::io::pipe().unwrap();
@@ -136,7 +136,7 @@ async fn a_failed_output_exits_with_74_and_a_closed_pipe_keeps_the_exit_code() {
     let file = file.to_str().unwrap();
     assert_eq!(cluster.quorate(&["import", file]).code, Some(0));
     cluster.quorate(&["put", "a", "other"]);
-    // What is found wrong is found wrong also where only its first line is read.
+    // A command that finds a problem must still fail if its reader stops early.
     for (words, unread) in [
         (&["get", "b"][..], 0),
         (&["range"], 0),
@@ -153,7 +153,7 @@ async fn a_failed_output_exits_with_74_and_a_closed_pipe_keeps_the_exit_code() {
     }
 }
 
-/// A catalogue much like a distribution's: names, descriptions of all lengths, some not ASCII.
+/// Records like a Linux package catalogue: names, and descriptions of all lengths, some not ASCII.
 fn catalogue(records: usize) -> String {
     let mut text = String::new();
     for number in 0..records {
@@ -203,7 +203,7 @@ async fn an_import_through_two_killed_leaders_is_complete_and_exactly_once() {
     assert_eq!(again.code, Some(0), "{}", again.err);
 }
 
-/// Five keys again and again, a long value and then a short one.
+/// Records that repeatedly overwrite five keys, with a long value and then a short one.
 fn pages(lines: usize) -> String {
     let value = |line: usize| {
         format!("{line} {}", "x".repeat(if line.is_multiple_of(2) { 40_000 } else { 0 }))
@@ -211,8 +211,8 @@ fn pages(lines: usize) -> String {
     (0..lines).map(|line| format!("page{}\t{}\n", line / 2 % 5, value(line))).collect()
 }
 
-/// The leader has room for one long value, refuses the next, and would have room for the short one
-/// behind it.
+/// The leader has room for one long value and refuses the next, but would have room for the short
+/// value that follows.
 #[tokio::test]
 async fn the_last_line_of_a_key_wins_however_often_writes_are_refused() {
     let mut cluster = Cluster::start(quorate(), 3, "[raft]\nuncommitted_bytes = 65_536\n");
@@ -256,7 +256,7 @@ async fn an_import_from_a_slow_pipe_writes_what_has_come() {
         })
         .await;
     }
-    // What came before a line that is none is written, and the line is named.
+    // Records before an invalid line are written, and the error names that line.
     pipe.write_all(b"c\t4\nnothing\nd\t5\n").unwrap();
     drop(pipe);
     assert_eq!(import.wait().unwrap().code(), Some(2));
@@ -311,7 +311,7 @@ async fn a_missing_named_configuration_exits_with_78_for_every_command() {
             assert!(text.contains(name), "{words}: {text}");
         }
     }
-    // Who says where the nodes are needs no configuration.
+    // With `--endpoints`, no configuration is needed.
     let words = ["--endpoints", cluster.endpoint(1), "put", "a", "b"];
     let put = run(with_config(&missing, &words));
     assert_eq!(put.code, Some(0), "{}", put.err);
@@ -396,7 +396,7 @@ async fn values_are_what_was_written() {
     let (code, text) = ended(&["put", "user", "@alice"]);
     assert_eq!(code, Some(74), "{text}");
     assert!(text.contains(r"--escaped '\x40alice'"), "{text}");
-    // A flag that does not exist is still no value.
+    // An unknown flag is not taken as a value.
     assert_eq!(ended(&["put", "user", "--previos"]).0, Some(2));
 }
 
@@ -410,14 +410,14 @@ async fn a_record_with_a_field_that_is_not_known_is_refused_by_its_line() {
     assert_eq!(import.code, Some(2), "{}", import.err);
     let text = import.err;
     assert!(text.contains(":1: ") && text.contains("did you mean \"value\"?"), "{text}");
-    // What other commands tell are records.
+    // The output of other commands can be imported.
     cluster.quorate(&["put", "a", "1"]);
     let range = cluster.quorate(&["range", "-o", "jsonl"]);
     std::fs::write(&file, range.raw_out).unwrap();
     assert_eq!(cluster.quorate(&["import", file.to_str().unwrap()]).code, Some(0));
 }
 
-/// They are in the binary itself, however it was built.
+/// The settings are compiled into the binary, however it was built.
 #[test]
 #[cfg(feature = "jemalloc")]
 fn the_allocator_has_its_settings_without_any_variable() {

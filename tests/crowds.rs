@@ -12,7 +12,7 @@ use quorate_core::wire::client::{Op, Put};
 use quorate_harness::bare::{Socket, allow_open_files, resident_kib};
 use quorate_harness::{Cluster, Setup, wait_for};
 
-/// This process has an end of each connection and the node the other; and there is the rest.
+/// Enough for one end of each connection, plus the process's other files.
 const OPEN_FILES: u64 = 4_096;
 
 fn quorate() -> &'static Path {
@@ -40,7 +40,7 @@ async fn two_thousand_connections_stay_open_while_some_write() {
     let before = resident_kib(cluster.pid(1));
     let started = Instant::now();
     let mut open = Vec::new();
-    // The questions of `leader` may still be closing, and there is no room beyond.
+    // The connections that `leader` opened may still be closing, and they count towards the limit.
     while open.len() < 1_990 {
         let more = (0..100.min(1_990 - open.len())).map(|_| Socket::in_session(address, None));
         open.extend(join_all(more).await);
@@ -57,7 +57,7 @@ async fn two_thousand_connections_stay_open_while_some_write() {
         "1,990 sessions in {opened:?}, {each} KiB each, the slowest of 100 writes {slowest:?}"
     );
     assert!(slowest < Duration::from_secs(1));
-    // Two buffers of a socket, two tasks, an actor: 32 KiB would be much.
+    // A connection has two socket buffers, two tasks and an actor, which should fit in 32 KiB.
     assert!(each < 48, "{each} KiB for each connection");
     let status = cluster.status(1).await.unwrap();
     assert!(status.sessions >= 1_990, "{}", status.sessions);
@@ -89,7 +89,7 @@ async fn a_thousand_sessions_that_lose_their_leader_are_all_answered_and_none_tw
             clients.push(client.unwrap());
         }
     }
-    // Every session counts in its own key and in one of all, before the kill and while it comes.
+    // Every session increments its own key and a shared key, before and during the kill.
     let done = AtomicUsize::new(0);
     let count = async |client: &Client, place: usize| {
         client.increment(format!("own/{place}"), 1).await.unwrap();
@@ -103,7 +103,7 @@ async fn a_thousand_sessions_that_lose_their_leader_are_all_answered_and_none_tw
         asked.elapsed()
     }));
     let killed = async {
-        // In the midst of it.
+        // Kill the leader while the increments are in progress.
         while done.load(Ordering::Relaxed) < SESSIONS + SESSIONS / 10 {
             tokio::task::yield_now().await;
         }
@@ -130,7 +130,7 @@ async fn a_thousand_sessions_that_lose_their_leader_are_all_answered_and_none_tw
     cluster.settled().await;
 }
 
-/// A crowd must not use up the open files that the log needs for its next one.
+/// Connections must not use up the file descriptors that the log needs for its next segment.
 #[tokio::test]
 async fn a_crowd_does_not_take_the_open_files_that_the_log_needs() {
     let more = "segment_bytes = 1_048_576\n[limits]\nconnections_per_address = 2_000\n\
@@ -140,7 +140,7 @@ async fn a_crowd_does_not_take_the_open_files_that_the_log_needs() {
     let address = &cluster.addresses[&1];
     let (mut busy, _) = Socket::in_session(address, None).await;
 
-    // As many as are taken; who comes then is told so.
+    // Connect until the node refuses with an error.
     let mut open = Vec::new();
     let refusal = loop {
         match Socket::connect(address).await {
@@ -152,10 +152,10 @@ async fn a_crowd_does_not_take_the_open_files_that_the_log_needs() {
     println!("{} connections were taken, then: {refusal:?}", open.len() + 1);
     assert_eq!(refusal.0, 503, "{refusal:?}");
     assert!((120..=140).contains(&(open.len() + 1)), "{}", open.len() + 1);
-    // And a crowd that connects and says nothing.
+    // Add connections that never send anything.
     let silent: Vec<_> = (0..300).map(|_| TcpStream::connect(address).unwrap()).collect();
 
-    // New segments and checkpoints all the time.
+    // These writes keep creating segments and checkpoints.
     for id in 1..=1_200 {
         busy.ask(id, put(&format!("key/{}", id % 100), "v".repeat(10_000))).await.unwrap();
     }

@@ -1,5 +1,5 @@
-//! A disk that fills up: writes are refused by name before it is full, reads go on, a restart
-//! works, and writes come back when there is space. On a small file system of its own.
+//! Fills a small file system under a node. Writes are refused with a clear error before it is full,
+//! reads and restarts keep working, and writes resume when space is freed.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -25,7 +25,7 @@ fn quorate() -> &'static Path {
 struct Small(PathBuf);
 
 impl Small {
-    /// `None`, with the reason on stderr, where this process may not mount.
+    /// Mounts the file system. Prints the reason and returns `None` if mounting is not allowed.
     fn mount(at: &Path, bytes: u64) -> Option<Self> {
         std::fs::create_dir(at).unwrap();
         let size = format!("size={bytes},mode=700");
@@ -37,7 +37,7 @@ impl Small {
         }
     }
 
-    /// Fills it up but for so many bytes.
+    /// Fills the file system until only `leave` bytes are free.
     fn fill(&self, leave: u64) {
         let path = self.0.join("filler");
         let mut file = File::options().create(true).append(true).open(path).unwrap();
@@ -69,7 +69,7 @@ fn skipped(why: &str) -> Option<Small> {
     None
 }
 
-/// One node on a small disk, and the disk.
+/// Returns a single-node cluster and the small disk that it uses.
 fn one_on_a_small_disk(bytes: u64, more: &str) -> Option<(Cluster, Small)> {
     let cluster = Setup::new(quorate(), 1).more(more).prepare();
     let small = Small::mount(&cluster.data_dir(1), bytes)?;
@@ -84,7 +84,7 @@ fn put(key: &str, bytes: usize) -> Op {
     Op::Put(Put { key, value, ..Put::default() })
 }
 
-/// The sentence with which a write is refused; `None` where it is done.
+/// The error message if the write is refused, or `None` if it succeeds.
 async fn refused(client: &Client, op: Op) -> Option<String> {
     match client.call(op, Some(Duration::from_millis(800))).await {
         Ok(_) => None,
@@ -105,7 +105,7 @@ fn lines_with(cluster: &Cluster, words: &str) -> usize {
     log.lines().filter(|line| line.contains(words)).count()
 }
 
-/// Sees to it that node 1, whose disk is the small one, does not lead.
+/// Makes sure that node 1, which has the small disk, is not the leader.
 async fn lead_elsewhere(cluster: &Cluster) {
     if cluster.leader().await == 1 {
         let (code, said) = cluster.quorate(&["leader", "transfer"]).code_and_text();
@@ -120,7 +120,7 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     let client = cluster.client().await;
     client.put("key", "before").await.unwrap();
 
-    // The node itself fills its disk: it stops while there is space for what it accepted.
+    // The node fills its own disk. It must refuse writes while the accepted ones still fit.
     let mut written = 0;
     let sentence = loop {
         match refused(&client, put("big", 50_000)).await {
@@ -134,7 +134,7 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
     assert!(cluster.is_running(1));
     println!("refused after {} MiB of 64, keeping 12 free and 16 set aside", written / MIB);
 
-    // Someone else takes the rest, to the last byte. Reads go on, restarts work.
+    // Another program fills the rest of the disk. Reads and restarts still work.
     small.fill(0);
     assert_eq!(client.get("key").await.unwrap().entry.unwrap().value, "before");
     let address = &cluster.addresses[&1];
@@ -154,7 +154,7 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
         assert!(refused(&reader, put("key", 5)).await.is_some());
     }
 
-    // It is said once for each start, however many are refused; and where one looks for it.
+    // The problem is logged once per start, not per refusal, and `status` and `doctor` show it.
     let (code, said) = cluster.quorate(&["status"]).code_and_text();
     assert!(code == Some(0) && said.contains("less than storage.min_free_bytes"), "{said}");
     let (code, said) = cluster.quorate(&["doctor"]).code_and_text();
@@ -190,7 +190,8 @@ async fn a_checkpoint_that_does_not_fit_waits_and_the_log_is_trimmed_once_it_doe
             client.put(format!("key/{number}"), vec![b'v'; 10_000]).await.unwrap();
         }
     };
-    // Just short of the first checkpoint, which is of 10 MB and sled's 8; there will be less.
+    // Stop just before the first checkpoint. It needs 10 MB plus 8 MB for sled, more than will be
+    // free.
     write(0, 950).await;
     small.fill(12 * MIB);
     write(950, 1_050).await;
@@ -211,8 +212,8 @@ async fn a_checkpoint_that_does_not_fit_waits_and_the_log_is_trimmed_once_it_doe
     assert_eq!(client.get("key/7").await.unwrap().entry.unwrap().value.len(), 10_000);
 }
 
-/// A follower stores what its leader took, also where its own disk is low; it is the leader's
-/// disk that counts.
+/// A follower stores its leader's entries even when low on space. Only the leader's free space
+/// decides whether writes are accepted.
 #[tokio::test]
 async fn a_follower_low_on_space_keeps_replicating_and_refuses_writes_as_leader() {
     let mut cluster = Setup::new(quorate(), 3).more("min_free_bytes = 0\n").prepare();
@@ -225,7 +226,7 @@ async fn a_follower_low_on_space_keeps_replicating_and_refuses_writes_as_leader(
     for id in 1..=3 {
         cluster.start_node(id);
     }
-    // Wherever there is a leader with space.
+    // Writes succeed under any leader that has space.
     lead_elsewhere(&cluster).await;
     let client = cluster.client().await;
     client.put("key", vec![b'v'; 100_000]).await.unwrap();
@@ -241,8 +242,8 @@ async fn a_follower_low_on_space_keeps_replicating_and_refuses_writes_as_leader(
     cluster.settled().await;
 }
 
-/// A follower whose disk is full to the last byte cannot keep what its leader took: it ends, and
-/// the others go on. It can be started on the full disk, and is level again once there is space.
+/// A follower with a completely full disk cannot store entries, so it exits and the others
+/// continue. It can restart on the full disk, and catches up once there is space.
 #[tokio::test]
 async fn a_follower_whose_disk_is_full_ends_with_74_and_comes_back() {
     let more = format!("min_free_bytes = {MIB}\nsled_cache_bytes = {MIB}\n");
@@ -266,7 +267,7 @@ async fn a_follower_whose_disk_is_full_ends_with_74_and_comes_back() {
     println!("the follower ended after {written} writes of 100 KB");
     client.put("key", "meanwhile").await.unwrap();
 
-    // On what was set aside.
+    // The node starts by using its reserved space.
     cluster.start_node(1);
     cluster.settled().await;
     assert_eq!(lines_with(&cluster, "set aside"), 1);
@@ -276,7 +277,7 @@ async fn a_follower_whose_disk_is_full_ends_with_74_and_comes_back() {
     assert_eq!(cluster.status(1).await.unwrap().alarms, Vec::<String>::new());
 }
 
-/// sled writes when it opens, and what it began there was refused from then on.
+/// sled writes when it opens. If that write fails, the database must still open later.
 #[tokio::test]
 async fn a_start_without_any_space_loses_nothing() {
     let more = format!(
@@ -285,7 +286,7 @@ async fn a_start_without_any_space_loses_nothing() {
     );
     let Some((mut cluster, small)) = one_on_a_small_disk(80 * MIB, &more) else { return };
     for round in 1..4 {
-        // A checkpoint more, in the segment of sled's that the start before completed.
+        // Write another checkpoint into the sled segment that the previous start completed.
         let client = cluster.client().await;
         for number in 0..1_100 {
             client.put(format!("key/{}", number % 10), vec![b'v'; 1_000]).await.unwrap();
@@ -295,7 +296,7 @@ async fn a_start_without_any_space_loses_nothing() {
         })
         .await;
         cluster.kill(1);
-        // What is set aside was given up at a start before, and others have filled the disk again.
+        // An earlier start has used up the reserve, and other programs have filled the disk again.
         drop(std::fs::remove_file(cluster.data_dir(1).join("reserve")));
         small.fill(0);
         cluster.start_node(1);

@@ -1,4 +1,5 @@
-//! The commands that the pages name: each is one that there is, and the operator's do what the page says.
+//! Checks that every command in the documentation exists, and that the operator's commands work as
+//! described.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -14,7 +15,7 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// README and everything in `docs/`, with their names.
+/// The path and text of the README and of each page in `docs/`.
 fn pages() -> Vec<(PathBuf, String)> {
     let docs = std::fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
     let pages = docs.filter(|path| path.extension().is_some_and(|end| end == "md"));
@@ -22,7 +23,7 @@ fn pages() -> Vec<(PathBuf, String)> {
     all.map(|path| (path.clone(), std::fs::read_to_string(path).unwrap())).collect()
 }
 
-/// Whatever stands between two backticks or behind a prompt and begins with this word.
+/// Finds the commands that start with `program`, in backticks or after a prompt.
 fn named<'a>(text: &'a str, program: &str) -> Vec<Vec<&'a str>> {
     let prompts = text.lines().filter_map(|line| line.strip_prefix("$ "));
     let inline = text.lines().flat_map(|line| line.split('`').skip(1).step_by(2));
@@ -31,7 +32,7 @@ fn named<'a>(text: &'a str, program: &str) -> Vec<Vec<&'a str>> {
     commands.filter(|words| words.len() > 1 && words[0] == program).collect()
 }
 
-/// What is wrong with the words behind `quorate`: the first that no command or flag is called.
+/// The first argument that is not a known subcommand or flag of `quorate`.
 fn unknown(words: &[&str]) -> Option<String> {
     let whole = Cli::command();
     let mut command = &whole;
@@ -105,14 +106,14 @@ fn every_test_benchmark_and_example_on_the_pages_exists() {
     assert!(count > 10, "only {count} commands were found");
 }
 
-/// The commands in the `console` blocks of a page, in order, without what is said about them.
+/// The commands in a page's `console` blocks, in order and without comments.
 fn blocks(text: &str) -> Vec<String> {
     let blocks = text.split("```console\n").skip(1).map(|rest| rest.split("```").next().unwrap());
     let lines = blocks.flat_map(str::lines).filter_map(|line| line.strip_prefix("$ "));
     lines.map(|line| line.split(" #").next().unwrap().trim().to_owned()).collect()
 }
 
-/// As long, and with as much, as it takes to see that a measurement works.
+/// Shrinks a measurement's duration and size to just enough to see that it works.
 fn shortened(command: &str) -> String {
     let short = command.replace(" --seconds 60", "").replace(" --seconds 5", "");
     let short = short.replace("--watchers 5000", "--watchers 50");

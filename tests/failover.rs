@@ -1,5 +1,5 @@
-//! Real processes, killed and paused under load: nothing acknowledged is lost or doubled, and
-//! nobody answers from the past.
+//! Kills and pauses real processes under load. No acknowledged write may be lost or doubled, and no
+//! read may be stale.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -46,7 +46,7 @@ async fn failover_loses_and_doubles_no_write() {
     assert!(longest < Duration::from_secs(5), "the cluster serves again");
 }
 
-/// A client of one node only, which follows no hints.
+/// A client that is pinned to one node and ignores leader hints.
 async fn pinned(cluster: &Cluster, node: u64) -> Client {
     let builder = Client::builder().endpoint(&cluster.addresses[&node]).pinned(true);
     builder.sessionless(true).deadline(Duration::from_secs(2)).connect().await.unwrap()
@@ -72,7 +72,7 @@ async fn a_paused_leader_acknowledges_nothing_and_serves_no_stale_read() {
     let rest = Client::builder().endpoints(others).deadline(Duration::from_secs(20));
     let rest = rest.connect().await.unwrap();
     rest.call(put("key", "after"), None).await.unwrap();
-    // What the paused leader finds in its socket when it wakes up.
+    // These requests wait in the paused leader's socket until it resumes.
     let address = &cluster.addresses[&old];
     let before = unread_bytes(address);
     let read = old_client.submit(get("key"), None);
@@ -108,7 +108,7 @@ async fn a_paused_follower_comes_back_without_disturbing_the_leader() {
     cluster.settled().await;
     let after = cluster.status(leader).await.unwrap();
     assert_eq!((after.role.as_str(), after.term), ("leader", term), "the leader was disturbed");
-    // Linearizable reads it answers at the index that its leader names, stale ones by itself.
+    // A follower serves linearizable reads at an index from its leader, and stale reads on its own.
     let asked = pinned(&cluster, follower).await;
     client.call(put("key", "now"), None).await.unwrap();
     let read = asked.call(get("key"), None).await.unwrap();
@@ -133,8 +133,7 @@ async fn a_leader_without_a_quorum_refuses_and_the_cluster_comes_back() {
         (status.role != "leader").then_some(status)
     });
     stepped_down.await;
-    // Whatever the client could find out by its deadline: it is no success, and what is read
-    // below shows that nothing was done.
+    // The exact error depends on timing. The read below shows that the write was not executed.
     assert!(client.call(put("key", "alone"), None).await.is_err());
     for other in &others {
         cluster.start_node(*other);
@@ -183,7 +182,7 @@ async fn a_stopping_node_answers_requests_in_flight_and_exits_with_0() {
     cluster.settled().await;
 }
 
-/// What waits in the sockets of who listens at that port, by the kernel's table (proc_net_tcp(5)).
+/// The unread bytes in the sockets on this port, from the kernel's table (proc_net_tcp(5)).
 fn unread_bytes(address: &str) -> u64 {
     let port: u16 = address.rsplit(':').next().unwrap().parse().unwrap();
     let local = format!(":{port:04X}");

@@ -1,5 +1,5 @@
-//! The harness's own faults, against real nodes: each one is seen to happen, and the cluster
-//! answers it as it promises.
+//! Injects each of the harness's faults into real nodes. Checks that the fault takes effect and
+//! that the cluster handles it as documented.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -39,7 +39,7 @@ async fn a_leader_that_is_cut_off_is_replaced_and_comes_back_as_a_follower() {
     assert_eq!(client.get("key").await.unwrap().entry.unwrap().value, "after");
     let counts = cluster.net().total();
     assert!(counts.dropped > 0 && counts.of("AppendEntries") > 0, "{counts:?}");
-    // Clients went through their proxies, and nowhere else.
+    // Clients connected only through their proxies.
     let to_nodes = cluster.ids().into_iter().map(|id| Way::new(Place::Clients, Place::Node(id)));
     assert!(to_nodes.map(|way| cluster.net().counts(way).frames).sum::<u64>() > 3);
 }
@@ -90,7 +90,8 @@ async fn a_follower_whose_disk_hangs_says_so_and_watches_leave_it() {
     let leader = cluster.leader().await;
     let client = cluster.client().await;
     let follower = others(&cluster, leader)[0];
-    // Clients choose by chance where to watch: with a seed for each node one begins at that follower.
+    // Clients pick a random node to watch. With a seed for each node, one watch starts at that
+    // follower.
     let endpoints = cluster.endpoints();
     let watchers = futures_util::future::join_all((0..3).map(async |seed| {
         let builder = Client::builder().endpoints(endpoints.clone()).seed(seed);
@@ -99,7 +100,7 @@ async fn a_follower_whose_disk_hangs_says_so_and_watches_leave_it() {
     }));
     let mut watchers = watchers.await;
     cluster.disk(follower).stall(true);
-    // More than a leader sends to one that answers nothing.
+    // More entries than a leader sends to an unresponsive follower.
     for _ in 0..200 {
         client.put("key", "value").await.unwrap();
     }
@@ -132,7 +133,7 @@ async fn a_wall_clock_that_jumps_by_years_changes_nothing() {
     let after = cluster.status(leader).await.unwrap();
     assert_eq!((before.term, before.role), (after.term, after.role));
     assert!(after.uptime_ms < 60_000, "{}", after.uptime_ms);
-    // That it did jump is seen in the lines it writes after a restart.
+    // The log timestamps after a restart show that the clock really jumped.
     let mut cluster = cluster;
     cluster.kill(leader);
     cluster.disk(leader).clock_ms(400_000_000_000);
@@ -143,7 +144,7 @@ async fn a_wall_clock_that_jumps_by_years_changes_nothing() {
     assert!(log.contains(&year.to_string()), "no {year} in {log}");
 }
 
-/// The year, near enough: 400,000,000 s later it is one of twelve years on.
+/// The approximate current year. Precise enough to detect a jump of 400,000,000 s (twelve years).
 fn time_now_year() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     1970 + (since.as_secs() + 400_000_000) / 31_556_952 - 12
@@ -215,7 +216,7 @@ async fn a_full_disk_may_stop_a_follower_but_never_the_cluster() {
     wrote.await;
     client.put("key", "after").await.unwrap();
     cluster.disk(follower).heal();
-    // It may end a moment later than the write failed.
+    // The node may exit a moment after the write fails.
     let ended = wait_for("end of the follower, or a level one", SOON, async || {
         let level = match (cluster.status(leader).await, cluster.status(follower).await) {
             (Some(leader), Some(follower)) => leader.applied_index == follower.applied_index,
@@ -243,7 +244,7 @@ async fn the_names_of_all_directories_survive_a_loss_of_power() {
     }
 }
 
-/// sled takes what it cannot read for the end of what it holds, and writes over it.
+/// sled treats a read error as the end of its data, and overwrites the rest.
 #[tokio::test]
 async fn a_read_error_is_not_treated_as_damage_and_loses_nothing() {
     let more = "log = \"sled\"\n[raft]\nsnapshot_entries = 1_000\ntrailing_entries = 0\n";
@@ -257,7 +258,7 @@ async fn a_read_error_is_not_treated_as_damage_and_loses_nothing() {
     })
     .await;
     cluster.kill(1);
-    // In the header of a segment, and among its messages.
+    // Offsets in a sled segment's header and among its messages.
     for place in [4, 1_000, 100_000] {
         cluster.disk(1).bad_byte(place);
         cluster.start_node(1);

@@ -1,4 +1,5 @@
-//! What somebody meets who has the binary and nothing else, and brings words and files as they are.
+//! A new user's first steps with only the binary, including typical mistakes in arguments and
+//! files.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -14,7 +15,7 @@ fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
-/// A command in a folder, with nothing in its environment that says where nodes are.
+/// A command that runs in `folder`, without `QUORATE_ENDPOINTS`.
 fn command(folder: &Path, words: &[&str]) -> Command {
     let mut command = Command::new(quorate());
     command.current_dir(folder).args(words).stdin(Stdio::null());
@@ -22,7 +23,7 @@ fn command(folder: &Path, words: &[&str]) -> Command {
     command
 }
 
-/// A command of a cluster, with this as its standard input.
+/// Runs a command in the cluster's directory, with `input` as its standard input.
 fn feed(cluster: &Cluster, words: &[&str], input: &[u8]) -> Finished {
     let mut command = command(cluster.dir.path(), &["--config", "config.toml"]);
     command.args(words);
@@ -126,7 +127,7 @@ impl Drop for Started {
 async fn a_cluster_begins_in_an_empty_folder_and_is_found_from_another() {
     let folder = TempDir::new().unwrap();
     run(command(folder.path(), &["config", "init"]));
-    // Other people's clusters may have the ports of the file.
+    // Another cluster may be using the default ports.
     let file = folder.path().join("config.toml");
     let mut text = std::fs::read_to_string(&file).unwrap();
     let mut addresses = free_addresses(6).into_iter();

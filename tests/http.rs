@@ -25,7 +25,7 @@ fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
-/// Every status is an answer; redirects are followed only where asked.
+/// An HTTP client that treats no status as an error and follows at most `redirects` redirects.
 fn agent(redirects: u32) -> Agent {
     let config = Agent::config_builder()
         .http_status_as_error(false)
@@ -62,14 +62,14 @@ async fn keys_are_written_and_read_with_their_numbers() {
     assert_eq!(get.body_mut().read_to_string().unwrap(), "one");
     let append = http.post(format!("{base}/a?op=append")).send(" two").unwrap();
     assert_eq!(json(append)["length"], 7);
-    // The condition holds, and then it does not.
+    // The condition holds the first time, but not the second.
     let swap = http.put(format!("{base}/a?if_mod_revision=3")).send("three").unwrap();
     assert_eq!(swap.status(), 200);
     let lost = http.put(format!("{base}/a?if_mod_revision=3")).send("four").unwrap();
     assert_eq!(lost.status(), 412);
     assert_eq!(http.put(format!("{base}/new?if_mod_revision=0")).send("x").unwrap().status(), 200);
     assert_eq!(http.put(format!("{base}/new?if_mod_revision=0")).send("x").unwrap().status(), 412);
-    // A key of any bytes.
+    // A key may contain any bytes.
     assert_eq!(http.put(format!("{base}/%00%ff%2F")).send("raw").unwrap().status(), 200);
     let mut raw = http.get(format!("{base}/%00%ff%2f")).call().unwrap();
     assert_eq!(raw.body_mut().read_to_string().unwrap(), "raw");
@@ -170,7 +170,7 @@ async fn health_readiness_status_and_metrics_answer() {
     ] {
         assert!(text.contains(name), "{name} in {text}");
     }
-    // Without a quorum it is alive, and not ready.
+    // Without a quorum, the node is alive but not ready.
     for other in (1..=3).filter(|id| *id != leader) {
         cluster.kill(other);
     }

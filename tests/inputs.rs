@@ -1,5 +1,5 @@
-//! Files, variables and arguments as people have them: each gives the right result or a message
-//! that names the cause, and no message repeats a secret.
+//! Untidy files, variables and arguments. Each gives the right result or a message that names the
+//! cause, and no message repeats a secret.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -45,14 +45,14 @@ impl Place {
         shell.args(["-ec", script]).output().unwrap()
     }
 
-    /// All that a script prints, which must succeed.
+    /// Runs a script that must succeed, and returns its output.
     fn ok(&self, script: &str) -> String {
         let output = self.run(script);
         assert!(output.status.success(), "{script}: {}", printed(&output));
         printed(&output)
     }
 
-    /// All that a script prints, which must fail and name this cause.
+    /// Runs a script that must fail and mention `cause`, and returns its output.
     fn refused(&self, script: &str, cause: &str) -> String {
         let output = self.run(script);
         let said = printed(&output);

@@ -1,4 +1,4 @@
-//! Keys that end, locks, and the past, by the words of the command line.
+//! Expiring keys, leases, locks and history on the command line.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -17,7 +17,7 @@ fn command(cluster: &Cluster, words: &[&str]) -> Command {
     command
 }
 
-/// A command that goes on; what it writes is not looked at.
+/// Starts a command in the background and discards its output.
 fn begin(cluster: &Cluster, words: &[&str]) -> Child {
     command(cluster, words).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
 }
@@ -50,7 +50,7 @@ fn keys_of_a_lease_expire_together_unless_it_is_kept_alive() {
         assert_eq!(run(command(&cluster, &["put", "--lease", &lease, key, "x"])).code, Some(0));
     }
     let mut keeper = begin(&cluster, &["lease", "keep", &lease]);
-    std::thread::sleep(Duration::from_secs(3)); // Twice its time: nothing is to happen.
+    std::thread::sleep(Duration::from_secs(3)); // Twice the TTL: the lease must not expire.
     assert_eq!(
         run(command(&cluster, &["range", "--keys"])).trimmed().code_and_text(),
         (Some(0), "a\nb".to_owned())
@@ -91,19 +91,19 @@ fn a_job_runs_while_its_lock_is_held_and_stops_when_the_lease_is_revoked() {
     );
 }
 
-/// Tells for ten seconds that it goes on, and heeds no SIGTERM.
+/// A script that ignores SIGTERM and appends to the file `beats` for ten seconds.
 const DEAF: &str = "trap '' TERM; for n in $(seq 100); do echo >> beats; sleep 0.1; done";
 
-/// How often [`DEAF`] has told so.
+/// How many beats [`DEAF`] has written.
 fn beats(cluster: &Cluster) -> u64 {
     std::fs::metadata(cluster.dir.path().join("beats")).map_or(0, |file| file.len())
 }
 
-/// A job under the lock `job`, which has begun.
+/// Starts a script under the lock `job` and waits until it runs.
 fn job(cluster: &Cluster, script: &str) -> Child {
     let before = beats(cluster);
     let lock = ["lock", "job", "--ttl", "3s", "--"];
-    // Whoever runs the tests under `nohup` has it ignored, and so would the job.
+    // Under `nohup`, the job would inherit an ignored SIGHUP.
     let shell = ["env", "--default-signal=HUP", "sh", "-c", script];
     let job = begin(cluster, &[&lock[..], &shell].concat());
     wait_until("the job", || beats(cluster) > before);
@@ -124,7 +124,8 @@ fn assert_ended(cluster: &Cluster) {
 #[test]
 fn nothing_that_a_job_started_outlives_a_lost_lock() {
     let cluster = started();
-    // Its command ends at once, and leaves behind what does not; or it was already told to end, and takes its time.
+    // Two cases: the job exits at once but leaves a child running, or it has already received
+    // SIGTERM and is slow to exit.
     for (script, is_told) in [(format!("({DEAF}) & wait"), false), (DEAF.to_owned(), true)] {
         let mut job = job(&cluster, &script);
         if is_told {

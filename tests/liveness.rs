@@ -1,11 +1,9 @@
-//! Partial connectivity, on real processes: every node runs, and not every one hears every
-//! other. Where some node still reaches a quorum, writes are acknowledged again within a bound,
-//! and the leader that then leads goes on leading.
+//! Partial partitions on real processes: all nodes run, but some links are cut. If any node still
+//! reaches a quorum, writes must resume within a bounded time, and the leader must then be stable.
 //!
-//! The shapes are those that have stopped real clusters: a switch that cut two of three nodes
-//! from each other (Cloudflare, November 2020), a leader whose acknowledgements are lost, and a
-//! node between two halves that each could vote with it. A quorum is always there, so everything
-//! that takes long is an election that need not be.
+//! These shapes have stopped real clusters: a switch that separated two of three nodes (Cloudflare,
+//! November 2020), a leader that gets no acknowledgements, and a node that bridges two halves and
+//! forms a quorum with either. A quorum always exists, so a long outage means needless elections.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -18,27 +16,27 @@ use quorate_harness::load::Load;
 use quorate_harness::proxy::Way;
 use quorate_harness::{Cluster, Setup};
 
-/// The longest time without an acknowledged write. An election timeout is 0.5 to 1 s: one for
-/// the old leader to give way, one for the others to notice, one for a vote that is split; and
-/// as much again for two cores under other tests.
+/// The longest allowed time without an acknowledged write. It covers three election timeouts of 0.5
+/// to 1 s: for the old leader to step down, for the others to notice, and for a split vote. That is
+/// doubled to allow for a busy machine.
 const WITHIN: Duration = Duration::from_secs(6);
-/// How long it is watched after the cut.
+/// How long the cluster is observed after the cut.
 const WATCHED: Duration = Duration::from_secs(8);
-/// The terms that may pass meanwhile: the election that is needed, and two that are split.
+/// The most new terms allowed: one necessary election and two split votes.
 const TERMS: u64 = 3;
 
-/// And where the leader can stay: none. One is allowed for a machine that stands still for longer
-/// than an election timeout; a node that disturbs its leader would begin one a second.
+/// The most new terms allowed if the leader can stay. Ideally none, but the machine may stall for
+/// longer than an election timeout. A disruptive node would start one term per second.
 const STAYS: u64 = 1;
 
-/// The nodes in an order of roles: the leader first.
+/// The node IDs, with the leader first.
 async fn cast(cluster: &Cluster) -> Vec<u64> {
     let leader = cluster.leader().await;
     let rest = cluster.ids().into_iter().filter(|id| *id != leader);
     std::iter::once(leader).chain(rest).collect()
 }
 
-/// Cuts every way between two nodes but these, both ways.
+/// Cuts all links between nodes in both directions, except for `links`.
 fn only(cluster: &Cluster, nodes: &[u64], links: &[(usize, usize)]) {
     for (a, one) in nodes.iter().enumerate() {
         for (b, other) in nodes.iter().enumerate().skip(a + 1) {
@@ -56,7 +54,7 @@ struct Seen {
     longest_gap: Duration,
     /// How many terms began.
     terms: u64,
-    /// Who led, and in which term.
+    /// Each observed leader and its term.
     leaders: BTreeSet<(u64, u64)>,
 }
 
@@ -89,8 +87,8 @@ async fn watch(cluster: &Cluster, load: &Load, before: u64) -> Seen {
     Seen { longest_gap, terms: newest - before, leaders }
 }
 
-/// Cuts as told (the leader is the first of the nodes) under load, watches, heals, and checks
-/// every write.
+/// Applies `cut` under load, observes the cluster, heals it, and checks every write. `cut` gets the
+/// node IDs with the leader first.
 async fn lives_on(name: &str, size: u64, cut: impl FnOnce(&Cluster, &[u64])) -> Seen {
     let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
     let cluster = Setup::new(program, size).proxies(1).start();
@@ -115,7 +113,7 @@ async fn lives_on(name: &str, size: u64, cut: impl FnOnce(&Cluster, &[u64])) -> 
 
 #[tokio::test]
 async fn a_leader_that_one_follower_cannot_reach_goes_on_leading() {
-    // Cloudflare's switch: the third node hears both.
+    // The Cloudflare case: the third node still reaches both.
     let seen = lives_on("two of three are cut from each other", 3, |cluster, nodes| {
         only(cluster, nodes, &[(0, 2), (1, 2)]);
     });
@@ -154,7 +152,7 @@ async fn a_follower_that_hears_nothing_of_its_leader_and_is_heard_disturbs_nobod
 
 #[tokio::test]
 async fn two_halves_that_are_joined_by_one_node_keep_their_leader() {
-    // 0 and 1, 3 and 4; 2 hears all. Each half has a quorum with it.
+    // Node 2 bridges the halves {0, 1} and {3, 4}, and forms a quorum with either.
     let seen = lives_on("a bridge", 5, |cluster, nodes| {
         only(cluster, nodes, &[(0, 1), (3, 4), (0, 2), (1, 2), (2, 3), (2, 4)]);
     });
@@ -162,7 +160,7 @@ async fn two_halves_that_are_joined_by_one_node_keep_their_leader() {
     assert!(seen.terms <= STAYS, "{seen:?}");
 }
 
-/// It must step down, and the bridge, which hears it all the time, must stop vetoing others.
+/// The leader must step down. The bridge, which still hears it, must then stop refusing votes.
 #[tokio::test]
 async fn a_leader_that_reaches_only_the_bridge_gives_way_to_the_other_side() {
     let seen = lives_on("the leader reaches only the bridge", 5, |cluster, nodes| {
@@ -179,7 +177,7 @@ async fn a_chain_with_its_leader_at_one_end_finds_one_in_the_middle() {
     assert!(seen.await.terms > 0);
 }
 
-/// Two nodes at the rim see one other each; the leader is one of them.
+/// Two nodes, one of them the leader, each reach only one other node.
 #[tokio::test]
 async fn a_leader_at_the_rim_gives_way_to_one_of_those_that_see_each_other() {
     let seen = lives_on("two nodes at the rim", 5, |cluster, nodes| {

@@ -22,17 +22,18 @@ mod lines;
 #[path = "locks/lists.rs"]
 mod lists;
 
-/// The shortest lease that there is: what dies is soon gone.
+/// The shortest allowed lease, so that a dead holder's lock expires quickly.
 const SHORT: Duration = Duration::from_secs(1);
 
-/// How a test of this file knows that it is to be a process of its own.
+/// The variable that makes this test program run as a lock holder in a child process.
 const ROLE: &str = "QUORATE_LOCKS_ENDPOINTS";
 
 fn cluster(size: u64) -> Cluster {
     Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), size, "")
 }
 
-/// Adds to a counter in two steps, which only who is alone may do. Most pauses fall in between.
+/// Increments a counter in two steps, which is safe only under the lock. Most pauses fall between
+/// the steps.
 async fn add_alone(client: &Client, held: &Held) -> Result<(), LockError> {
     let store = client.store();
     let count = store.get("count").await?.and_then(|entry| entry.number()).unwrap_or(0);
@@ -44,12 +45,13 @@ async fn add_alone(client: &Client, held: &Held) -> Result<(), LockError> {
     held.transaction(add).await.map(drop)
 }
 
-/// Who does not heed that the lock is lost has only the guard between itself and the others.
+/// Increments until `end`. If `heeds` is false, the holder ignores a lost lock, and only the lock's
+/// guard stops its late writes.
 async fn add_until(client: Client, end: Instant, heeds: bool) {
     let lock = client.lock("count").ttl(SHORT);
     while Instant::now() < end {
         let Ok(held) = lock.acquire().await else { continue };
-        // A loss, or an outcome that is unknown: `added` knows what was done.
+        // If the lock is lost or the outcome is unknown, `added` still records what was executed.
         if heeds {
             let _ = held.run(async |held| add_alone(&client, held).await).await;
         } else if let Err(LockError::Lost(_)) = add_alone(&client, &held).await {
@@ -58,7 +60,7 @@ async fn add_until(client: Client, end: Instant, heeds: bool) {
     }
 }
 
-/// Not a test by itself: a holder that others kill and pause.
+/// Not a real test: the entry point of the holder processes that another test kills and pauses.
 #[tokio::test]
 async fn a_process_of_its_own() {
     let Ok(endpoints) = std::env::var(ROLE) else { return };
@@ -77,7 +79,7 @@ fn signal(process: &Running, signal: Signal) {
     kill_process(pid, signal).unwrap();
 }
 
-/// Which of these processes has the lock, once one has.
+/// Waits until one of the processes holds the lock, and returns its index.
 async fn holding(client: &Client, processes: &[Running]) -> usize {
     let found = wait_for("a process that holds the lock", 20 * SHORT, async || {
         let line = client.lock("count").contenders().await.ok()?;
@@ -98,7 +100,7 @@ async fn two_holders_never_write_while_holders_and_nodes_are_killed_and_paused()
     for _ in 0..4 {
         let leader = cluster.leader().await;
         let stopped = holding(&client, &others).await;
-        // Longer than their leases last: when they wake up, somebody else holds the lock.
+        // Pause for longer than the lease, so that the lock has a new holder on resuming.
         signal(&others[stopped], Signal::STOP);
         cluster.pause(leader);
         tokio::time::sleep(SHORT * 5 / 2).await;
@@ -121,7 +123,7 @@ async fn two_holders_never_write_while_holders_and_nodes_are_killed_and_paused()
         fences.text().unwrap().split_whitespace().map(|fence| fence.parse().unwrap()).collect();
     assert_eq!(Some(i64::try_from(fences.len()).unwrap()), added);
     assert!(fences.is_sorted(), "a fencing number fell: {fences:?}");
-    // None where nobody was stopped in the middle of its work.
+    // The key is missing if no holder was paused in the middle of its work.
     let late = store.get("late").await.unwrap().and_then(|late| late.number()).unwrap_or(0);
     println!("{} writes under a lock; {late} came too late, and were not executed", fences.len());
 }
@@ -133,7 +135,7 @@ async fn a_lost_lock_is_reported_before_its_lease_expires_and_cancels_the_work()
     let held = cluster.client().await.lock("job").ttl(3 * SHORT).acquire().await.unwrap();
     let key = held.key().clone();
     let lease = held.lease().number();
-    // Past the proxies.
+    // Bypass the proxies.
     let leader = &cluster.addresses[&cluster.leader().await];
     let others = Client::builder().endpoint(leader).pinned(true).connect().await.unwrap();
     let lost = held.lost();
@@ -297,7 +299,7 @@ async fn resolve_gives_a_final_answer() {
         let key = format!("k/{turn}");
         client.put("warm", "x").await.unwrap();
         let leader = cluster.leader().await;
-        // Every other time the write is under way when the leader stops.
+        // In every second round, the write is in flight when the leader stops.
         let put = Op::Put(Put { key: key.clone().into(), value: "x".into(), ..Put::default() });
         let put = client.submit(put, Some(SHORT / 4));
         if turn % 2 == 0 {
@@ -336,7 +338,7 @@ async fn an_election_reports_its_leader_and_the_next_candidate_takes_over() {
     assert_eq!(leaders.next().await.unwrap().value, "ann");
     let other = election.clone();
     let bob = tokio::spawn(async move { other.campaign("bob").await.unwrap() });
-    // What a pause of the leader looks like to the election: a blip, shorter than the lease.
+    // To the election, a pause of the Raft leader is an outage shorter than the lease.
     let paused = cluster.leader().await;
     cluster.pause(paused);
     tokio::time::sleep(SHORT / 4).await;
@@ -386,7 +388,8 @@ async fn unacknowledged_queue_items_return_and_each_counts_once() {
                 let sum = job.value().clone();
                 let sum = std::str::from_utf8(&sum).unwrap().parse().unwrap();
                 let done = Txn::new().increment("jobs done", 1).increment("sum", sum);
-                // Lost, or unknown: then it comes back, or it is done.
+                // If the lease is lost or the outcome unknown, the item is either redelivered or
+                // already done.
                 let _ = job.acknowledge_with(done).await;
             }
         })

@@ -1,4 +1,4 @@
-//! Members that come and go under load, on real processes: nothing acknowledged is lost or doubled.
+//! Membership changes under load, on real processes. No acknowledged write may be lost or doubled.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -20,23 +20,24 @@ fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
-/// What a node notes, at `debug`, before each election.
+/// A node logs this at `debug` level before each election.
 const ASKS: &str = "asks for pre-votes";
 
-/// Short logs, so that whoever comes needs a snapshot.
+/// Short logs, so that every new member needs a snapshot.
 const SMALL: &str = "
 [raft]
 snapshot_entries = 1_000
 trailing_entries = 50
 ";
 
-/// A client of every node that there may be, for an operator's commands.
+/// A client for admin requests that knows the addresses of all possible members.
 async fn operator(cluster: &Cluster) -> Client {
     let builder = Client::builder().endpoints(cluster.endpoints()).sessionless(true);
     builder.deadline(Duration::from_secs(20)).connect().await.unwrap()
 }
 
-/// Asks until it is done: a change may have to wait for the one before it, or for a leader.
+/// Retries a request until it succeeds. A change may have to wait for the previous one, or for a
+/// leader.
 async fn admin(cluster: &Cluster, admin: Admin) {
     let last = std::cell::RefCell::new(String::new());
     wait_for("change", Duration::from_secs(40), async || {
@@ -45,7 +46,7 @@ async fn admin(cluster: &Cluster, admin: Admin) {
             Ok(_) => Some(()),
             Err(error) => {
                 let said = error.to_string();
-                // It was done by an attempt whose answer was lost.
+                // An earlier attempt succeeded, but its answer was lost.
                 let done = said.contains("already") || said.contains("is not a member");
                 if *last.borrow() != said {
                     eprintln!("{admin:?}: {said}");
@@ -95,7 +96,7 @@ async fn members_are_added_promoted_replaced_and_removed_under_load() {
         load.next_ack().await;
     }
     assert_eq!(voters(&cluster).await, [1, 2, 3, 4, 5]);
-    // A killed leader, and a node whose disk is lost and which comes back as a new member.
+    // Kill the leader. Also wipe a node's disk and add it back as a new member.
     let leader = cluster.leader().await;
     cluster.kill(leader);
     load.next_ack().await;
@@ -104,7 +105,7 @@ async fn members_are_added_promoted_replaced_and_removed_under_load() {
     replace(&mut cluster, lost).await;
     assert_eq!(voters(&cluster).await, [1, 2, 3, 4, 5]);
     load.next_ack().await;
-    // Whoever is removed ends by itself, and says why.
+    // A removed node exits by itself and logs the reason.
     for id in [5, 4, 3, 2] {
         remove(&cluster, id).await;
         load.next_ack().await;
@@ -145,8 +146,8 @@ async fn leader_transfer_and_a_planned_stop_lose_no_write() {
     cluster.settled().await;
 }
 
-/// A node that never heard of its removal asks one that came with an empty disk in place of a member
-/// that it knew: the two are a majority of the members that it remembers.
+/// A node that missed its own removal asks for the vote of a member that has since been replaced
+/// with an empty disk. Together, the two are a majority of its outdated membership.
 #[tokio::test]
 async fn a_removed_node_and_a_new_disk_do_not_lead_a_group_of_their_own() {
     let more = format!("{SMALL}\n[log]\nlevel = \"debug\"\n");
@@ -178,7 +179,7 @@ async fn a_removed_node_and_a_new_disk_do_not_lead_a_group_of_their_own() {
     let (peer, client) = cluster.addresses_of(2);
     let again = Admin::AddMember { id: NodeId(2), peer, client, standby: false };
     admin(&cluster, again).await;
-    // The two meet, and nobody else.
+    // Nodes 1 and 2 can reach only each other.
     cluster.net().split(&[1, 2], &[3, 4]);
     cluster.net().join(&[1], &[2]);
     cluster.start_node(2);
@@ -212,7 +213,7 @@ async fn doctor_names_the_commands_that_repair_a_cluster_whose_nodes_all_moved()
     }
     cluster.leader().await;
     assert_eq!(cluster.quorate(&split("get key")).code_and_text(), (Some(0), "kept".to_owned()));
-    // It says what to run, and then there is nothing left to say.
+    // `doctor` prints the commands to run. After they have run, it finds no problem.
     let (code, text) = cluster.quorate(&split("doctor")).code_and_text();
     assert_eq!(code, Some(1), "{text}");
     let told = text.split("quorate ").filter(|part| part.starts_with("member set "));

@@ -1,8 +1,8 @@
 //! The key-value lab of the MIT course (4A and 4B of 2021 to 2024), against real processes through
-//! the proxies. `QUORATE_MIT=full` for its full length.
+//! the proxies. Set `QUORATE_MIT=full` to run it at full length.
 //!
-//! The course lets its checker's "unknown" pass; here it fails. Its limits on the log's size are
-//! scaled: the smallest bound that the configuration takes stands for its 1,000 bytes.
+//! The course accepts an "unknown" verdict from its checker; these tests do not. Log size limits
+//! are scaled: the smallest configurable bound replaces the course's 1,000 bytes.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -37,7 +37,7 @@ catch_up_bytes = 0
 /// The course's limit: eight times `maxraftstate`.
 const LOG_BYTES: u64 = 8 << 20;
 
-/// What a generic test is like.
+/// The parameters of the course's generic test.
 #[derive(Clone, Copy, Default)]
 struct Generic {
     clients: u64,
@@ -55,7 +55,8 @@ fn lab(servers: u64, more: &str) -> Lab {
 
 fn client(lab: &Lab, seed: u64) -> Client {
     let builder = Client::builder().endpoints(lab.cluster.endpoints()).seed(seed);
-    // The course's callers hear of a lost message at once; this is as near as it gets.
+    // The course's clients learn of a lost message at once. A short silence timeout approximates
+    // that.
     builder.silence(Duration::from_millis(300)).deadline(Duration::from_secs(30)).start().unwrap()
 }
 
@@ -86,7 +87,8 @@ impl Generic {
         println!("{} operations, {} unknown", judgement.operations, judgement.unknown);
     }
 
-    /// Clients work for five seconds, perhaps under partitions; then, perhaps, all nodes crash.
+    /// Runs clients for five seconds, optionally under partitions. Then optionally crashes all
+    /// nodes.
     async fn round(self, lab: &mut Lab, recorder: &Arc<Recorder>, round: u64) {
         let stop = Arc::new(AtomicBool::new(false));
         let mut tasks = Vec::new();
@@ -152,9 +154,9 @@ struct Caller {
 }
 
 impl Caller {
-    /// Half of the calls append, the others read; with random keys some put. Whoever has not
-    /// done both when it is told to stop, because the machine was slow and the partitions many,
-    /// does so then: all are connected again.
+    /// Half of the calls append and the rest read; with random keys, some put. On a slow machine, a
+    /// client may not have done both by the time it is stopped. It then does so before returning,
+    /// when all nodes are connected again.
     async fn work(mut self, stop: Arc<AtomicBool>) {
         let mut mine = Vec::new();
         let mut appended = 0;
@@ -186,7 +188,7 @@ impl Caller {
         let _ = self.client.close().await;
     }
 
-    /// The own key, whose tokens are counted at the end; or one that others use, too.
+    /// Picks either the client's own key, whose tokens are counted at the end, or a shared key.
     fn key(&mut self) -> Bytes {
         let round = self.round;
         let number = self.number;
@@ -323,7 +325,7 @@ async fn one_partition_4a() {
     let strong = of(&majority).connect().await.unwrap();
     strong.put("1", "14").await.unwrap();
     assert_eq!(strong.get("1").await.unwrap().entry.unwrap().value, "14");
-    // Whoever reaches the minority only gets nothing, neither a write nor a read.
+    // A client that reaches only the minority can neither write nor read.
     let weak = of(&minority).pinned(true).deadline(Duration::from_secs(1)).start().unwrap();
     let put =
         weak.call(Op::Put(Put { key: "1".into(), value: "15".into(), ..Put::default() }), None);
@@ -408,9 +410,10 @@ async fn snapshot_size_4b() {
     for status in lab.cluster.statuses().await {
         assert!(status.snapshot_index > 0, "node {} has no snapshot", status.node);
         assert!(status.log_bytes <= LOG_BYTES, "{} bytes of log", status.log_bytes);
-        // One small key: the course allows 500 bytes; ours has members and a session, too.
+        // The course allows 500 bytes for one small key. Our state also holds members and a
+        // session.
         assert!(status.state_bytes <= 1_000, "{} bytes of state", status.state_bytes);
-        // What changed is added to the file for each checkpoint, up to 4 MiB.
+        // Each checkpoint appends its changes to the file, up to 4 MiB.
         assert!(status.snapshot_bytes <= LOG_BYTES, "{} bytes on disk", status.snapshot_bytes);
     }
 }

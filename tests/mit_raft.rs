@@ -1,8 +1,8 @@
 //! The Raft lab of the MIT course (6.5840, 3A to 3C), against real processes through the proxies,
-//! with the course's numbers. `QUORATE_MIT=full` for its full length.
+//! with the course's numbers. Set `QUORATE_MIT=full` to run it at full length.
 //!
-//! Each test ends as the course's appliers watch all along: every node has the same state, and
-//! it holds every command that was acknowledged, once.
+//! Each test ends with the check that the course runs continuously: all nodes have the same state,
+//! which holds every acknowledged command once.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,7 +18,7 @@ fn lab(size: u64) -> Lab {
     Lab::start(Path::new(env!("CARGO_BIN_EXE_quorate")), size, "")
 }
 
-/// Requests among messages: what the course counts as RPCs.
+/// Counts the messages that are requests, which the course calls RPCs.
 fn requests(counts: &Counts) -> u64 {
     let replies = |kind: &&String| !kind.ends_with("Reply");
     counts.messages.iter().filter(|(kind, _)| replies(kind)).map(|(_, count)| count).sum()
@@ -83,7 +83,7 @@ async fn basic_agree_3b() {
     lab.check_one_leader().await;
     let mut before = lab.one(3).await;
     for _ in 0..3 {
-        // Two commands have nothing in between.
+        // Consecutive commands get consecutive indexes.
         let index = lab.one(3).await;
         assert_eq!(index, before + 1);
         before = index;
@@ -166,7 +166,7 @@ async fn fail_no_agree_3b() {
     lab.never(leader).await;
     lab.connect_all();
     lab.check_one_leader().await;
-    // The one that failed may be committed now, and a new term begins with an entry of its own.
+    // The failed command may be committed now, and a new term starts with a no-op entry.
     let index = lab.one(5).await;
     assert!(index <= before + 8, "{index} after {before}");
     lab.finish().await;
@@ -219,7 +219,7 @@ async fn backup_3b() {
     for id in &rest[1..] {
         lab.cut(*id);
     }
-    // Entries of a leader with one follower; they are never committed.
+    // This leader has only one follower, so these entries are never committed.
     let mut orphans: Vec<_> = (0..50).map(|_| lab.offer(first)).collect();
     sleep(ELECTION / 2).await;
     lab.cut(first);
@@ -231,7 +231,7 @@ async fn backup_3b() {
         lab.one(3).await;
     }
     let (second, _) = lab.check_one_leader().await;
-    // Another fifty of a leader with one follower.
+    // Another fifty entries from a leader with only one follower.
     let both: Vec<u64> = rest[1..].iter().copied().filter(|id| *id != second).collect();
     lab.cut(both[0]);
     orphans.extend((0..50).map(|_| lab.offer(second)));
@@ -315,7 +315,7 @@ async fn persist_2_3c() {
         lab.revive(ring[1]);
         lab.revive(ring[2]);
         sleep(ELECTION).await;
-        // The newest entry is on none of the two: only this one makes a quorum that has it.
+        // Neither of the two has the newest entry. This node completes a quorum that has it.
         lab.revive(ring[3]);
         lab.one(3).await;
         lab.revive(ring[4]);
@@ -419,8 +419,8 @@ async fn figure_8_unreliable_3c() {
         }
     }
     lab.connect_all();
-    // The course asks for all five. It has no connections: here a greeting that this network loses
-    // costs a node three seconds. That all five get there is checked at the end.
+    // The course requires all five nodes, but it has no connections. Here, a lost handshake delays
+    // a node by three seconds. The final check still covers all five.
     lab.one(majority_of(&lab)).await;
     for (number, pending) in offered {
         lab.note(number, &pending.await);

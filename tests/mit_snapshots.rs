@@ -1,8 +1,8 @@
 //! The snapshot part of the MIT course's Raft lab (3D), against real processes through the proxies.
-//! `QUORATE_MIT=full` for its full length.
+//! Set `QUORATE_MIT=full` to run it at full length.
 //!
-//! The course snapshots each ten commands and allows 2,000 bytes of log; here it is the smallest
-//! bound that the configuration takes, a thousand entries, and as many commands more.
+//! The course takes a snapshot every ten commands and allows 2,000 bytes of log. These tests use
+//! the smallest configurable bound, a thousand entries, and send correspondingly more commands.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use quorate_harness::course::{Lab, length};
 use quorate_harness::proxy::Rules;
 use quorate_harness::wait_for;
 
-/// A checkpoint after a thousand entries, a short tail, nothing for who is away, and files of a
-/// mebibyte.
+/// A checkpoint every thousand entries, a short tail, no entries kept for absent nodes, and 1 MiB
+/// files.
 const SMALL: &str = "
 segment_bytes = 1_048_576
 [raft]
@@ -23,11 +23,11 @@ trailing_entries = 100
 catch_up_bytes = 0
 ";
 
-/// What the log may hold at any time: two checkpoints' worth of small entries, the file that is
-/// written and the one that is made ready.
+/// The largest allowed log: two checkpoint intervals of small entries, the current file and the
+/// preallocated next one.
 const LOG_BYTES: u64 = 4 << 20;
 
-/// How a node goes away.
+/// How a node is made unavailable.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Away {
     Never,
@@ -39,7 +39,7 @@ fn lab() -> Lab {
     Lab::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, SMALL)
 }
 
-/// `count` commands at once, each acknowledged.
+/// Sends `count` commands at once and checks that each is acknowledged.
 async fn commands(client: &Client, count: u64) {
     let put = |number: u64| {
         let key = format!("key/{}", number % 50).into();
@@ -52,7 +52,7 @@ async fn commands(client: &Client, count: u64) {
     }
 }
 
-/// No log is longer than it may be.
+/// Checks that no log exceeds its size limit.
 async fn check_logs(lab: &Lab) {
     for status in lab.cluster.statuses().await {
         let bytes = status.log_bytes;
@@ -71,7 +71,7 @@ async fn rounds(away: Away, is_reliable: bool) {
     let client = lab.cluster.client().await;
     for round in 0..length(30, 4) {
         let leader = lab.cluster.leader().await;
-        // Every third time the old leader goes, else a follower.
+        // Remove the leader in every third round, and a follower otherwise.
         let victim = if round % 3 == 2 { leader } else { lab.others(leader)[0] };
         match away {
             Away::Never => {}

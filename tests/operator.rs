@@ -1,4 +1,4 @@
-//! The mistakes and accidents that operators meet: each with its exit code and its sentence.
+//! Operator mistakes and accidents, each with its exit code and error message.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -52,7 +52,7 @@ async fn the_directory_of_another_node_or_cluster_ends_with_65() {
 async fn an_empty_disk_under_an_old_id_ends_with_65_and_does_not_vote() {
     let mut cluster = Cluster::start(quorate(), 3, "");
     let leader = cluster.leader().await;
-    // Everyone has met everyone.
+    // Wait until every node has connected to every other.
     wait_for("acquaintance", Duration::from_secs(10), async || {
         let met = |id: u64| {
             let peers = cluster.dir.path().join(format!("n{id}/peers.toml"));
@@ -87,7 +87,7 @@ async fn a_log_damaged_in_its_middle_ends_with_76_and_says_where() {
     let Finished { code, err: text, .. } = cluster.quorate(&["node", "--id", "1"]);
     assert_eq!(code, Some(76), "{text}");
     assert!(text.contains("is damaged at byte"), "{text}");
-    // A log that is gone altogether is no new node, either.
+    // A node whose log is missing must not start as a new node either.
     std::fs::remove_file(&path).unwrap();
     let Finished { code, err: text, .. } = cluster.quorate(&["node", "--id", "1"]);
     assert_eq!(code, Some(76), "{text}");
@@ -116,7 +116,7 @@ async fn a_taken_port_and_a_wrong_file_end_with_78() {
 
 #[tokio::test]
 async fn a_full_disk_ends_the_node_with_74_and_loses_nothing() {
-    // A file-size limit stands in for a full disk: the write fails, the process must end.
+    // A file size limit simulates a full disk: the write fails, and the process must exit.
     let mut cluster = Cluster::start(quorate(), 1, "");
     cluster.client().await.put("key", "kept").await.unwrap();
     assert_eq!(cluster.stop(1), Some(0));
@@ -150,7 +150,7 @@ async fn a_full_disk_ends_the_node_with_74_and_loses_nothing() {
     assert_eq!(read.entry.unwrap().value, "kept");
 }
 
-/// A pipe whose reader has left, as that of `| head -1` does.
+/// A pipe whose reader has exited, as with `| head -1`.
 fn unread() -> Stdio {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
@@ -166,7 +166,7 @@ async fn member_replace_finishes_though_its_output_is_closed() {
         let mut replace = Command::new(quorate());
         replace.arg("--config").arg(&cluster.config).args(["member", "replace", "--yes"]);
         let status = replace.arg(id.to_string()).stdout(unread()).stderr(unread()).status();
-        // Refused, and nothing done, until every node has met every other one.
+        // The command is refused, without effect, until every node has connected to every other.
         (status.unwrap().code() == Some(0)).then_some(())
     })
     .await;
@@ -216,7 +216,7 @@ async fn nodes_keep_serving_while_the_reader_of_their_log_is_stalled() {
         let cluster = Setup::new(quorate(), 1).prepare();
         let (reader, mut writer) = std::io::pipe().unwrap();
         let stderr = writer.try_clone().unwrap();
-        // More than a pipe takes: it is full until its reader goes.
+        // More than a pipe can hold, so the pipe stays full until its reader is closed.
         let filler = std::thread::spawn(move || writer.write_all(&vec![b'\n'; 16 << 20]));
         wait_until("full pipe", || {
             let mut asked = [PollFd::new(&stderr, PollFlags::OUT)];
@@ -251,7 +251,7 @@ async fn a_replacement_that_was_interrupted_says_how_to_go_on() {
     assert!(line.contains(&format!(" {id} --peer ")) && line.contains(client), "{text}");
 }
 
-/// Waits for a process to end, which has been told to.
+/// Waits for a signalled process to exit.
 fn ended(mut child: Child) -> Option<i32> {
     wait_until("its end", || child.try_wait().unwrap().is_some());
     child.wait().unwrap().code()
@@ -262,8 +262,8 @@ fn terminate(child: &Child) {
     kill_process(pid, Signal::TERM).unwrap();
 }
 
-/// The exit code tells that the signal was heard: without a handler there is none, and the first process
-/// of a container would go on.
+/// An exit code proves that the signal was handled. Without a handler there would be no code, and a
+/// container's first process would keep running.
 #[test]
 fn a_node_handles_a_stop_signal_from_its_first_moment() {
     let dir = tempfile::tempdir().unwrap();
@@ -271,7 +271,7 @@ fn a_node_handles_a_stop_signal_from_its_first_moment() {
     assert!(Command::new("mkfifo").arg(&config).status().unwrap().success());
     let mut command = Command::new(quorate());
     let node = command.arg("--config").arg(&config).args(["node", "--id", "1"]).spawn().unwrap();
-    // It can be written once the node reads it, and the node waits for what comes.
+    // The FIFO opens for writing once the node reads it. The node then waits for its contents.
     let mut written = File::options();
     written.write(true).custom_flags(i32::try_from(OFlags::NONBLOCK.bits()).unwrap());
     let mut held = None;

@@ -1,4 +1,4 @@
-//! `quorate playground`: each word does what it says, nothing is lost, and nothing outlives it.
+//! `quorate playground`: each command works, no write is lost, and no process or file is left over.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -12,7 +12,7 @@ fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
 }
 
-/// How a script ends, and what it says.
+/// Runs a script and checks that the playground leaves no files.
 fn play(script: &str) -> Finished {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("script.txt");
@@ -27,7 +27,7 @@ fn play(script: &str) -> Finished {
 
 #[test]
 fn a_script_breaks_the_cluster_and_nothing_is_lost() {
-    // As an editor on Windows saves it.
+    // With a byte order mark and CRLF line ends, as a Windows editor saves it.
     let script = "\u{feff}# The leader goes\r\nwait 500ms\r\nkill leader\r\nwait 1s\r\nreplay\r\n\
                   start\r\nISOLATE Leader\r\nwait 1s\r\nheal\r\nwait 500ms\r\n";
     let Finished { code, out: said, err: errors, .. } = play(script);
@@ -112,7 +112,7 @@ fn killing_the_playground_stops_its_nodes() {
     let address = playground.page["http://".len()..].replace("/ui/", "");
     let listens = || std::net::TcpStream::connect(&address).is_ok();
     assert!(listens());
-    // As `kill -9` does.
+    // Dropping the playground sends it SIGKILL.
     drop(playground);
     wait_until("end of the node", || !listens());
 }

@@ -1,6 +1,6 @@
-//! A program as somebody wrote it against version 0.1.0: every type of `quorate-client` that a program
-//! builds or takes apart, without a `..` and without a `_`, and every function. It is not to be changed:
-//! what does not compile here, or fails, breaks programs that are out there.
+//! A program written against version 0.1.0 of `quorate-client`. It calls every function, and builds
+//! or matches every type without `..` or `_`. Do not change it: whatever fails to compile or run
+//! here also breaks users' programs.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -21,7 +21,7 @@ mod version_0_2_0;
 
 const SOON: Duration = Duration::from_secs(20);
 
-/// What a program does about each way to fail.
+/// How a program reacts to each kind of error.
 fn advice(error: &Error) -> &'static str {
     match error {
         Error::NotExecuted { code, message: _, leader: _ } => match code {
@@ -222,7 +222,7 @@ async fn the_watches_and_sessions_of_a_program_of_0_1_0() {
     let Limits { key_bytes, value_bytes, request_bytes, window, session_ttl_ms, txn_ops } = limits;
     assert!(key_bytes < value_bytes && value_bytes < request_bytes);
     assert!(window > 0 && session_ttl_ms > 0 && txn_ops > 0);
-    // Another process goes on with the session.
+    // Another process resumes the session.
     let Resume { session, next_id } = session.unwrap();
     let resume = Resume { session, next_id };
     let other = Client::builder().endpoints(cluster.endpoints()).resume(resume).start().unwrap();

@@ -1,4 +1,4 @@
-//! The README's commands, in their order, as a reader runs them.
+//! Runs the README's commands in order, as a reader would.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use quorate_harness::Cluster;
 
-/// The commands of a part of the README, each with the lines that it shows.
+/// The commands in a section of the README, each with the output shown for it.
 fn commands(text: &str, part: &str) -> Vec<(String, String)> {
     let part = text.split("\n## ").find(|found| found.starts_with(part)).unwrap();
     let mut commands: Vec<(String, String)> = Vec::new();
@@ -57,7 +57,7 @@ async fn each_command_of_the_readme_does_what_it_shows() {
         let output = shell.output().unwrap();
         let said = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
         assert!(output.status.success(), "{command}: {said}");
-        // Into a pipe a write says nothing.
+        // A write prints nothing when its output is a pipe.
         if !said.is_empty() {
             let said = without_numbers(said.trim_end());
             let shown = without_numbers(shown.trim_end());

@@ -1,5 +1,5 @@
-//! What released versions have stored opens whole: their data directories, with either log, and
-//! their backups. `tests/released/README.md` says what is in the archives.
+//! Data stored by released versions must open without loss: data directories with either log
+//! backend, and backups. `tests/released/README.md` describes the archives.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -15,13 +15,13 @@ use tempfile::TempDir;
 #[path = "released/version_0_2_0.rs"]
 mod version_0_2_0;
 
-/// What a cluster had stored when it ended.
+/// Describes one archived cluster.
 struct Stored {
-    /// Where its log was, which is also the directory's name in the archive.
+    /// The log backend, which is also the directory's name in the archive.
     log: &'static str,
     /// The last entry of each node's log, and the hash of the state there.
     ends: [(u64, &'static str); 3],
-    /// The last write of a session, `append once x`, and the index that its reply told.
+    /// The index in the reply to a session's last write, `append once x`.
     written_at: u64,
 }
 
@@ -37,7 +37,7 @@ const REVISION: u64 = 491;
 const SESSION: u64 = 3;
 const LAST_WRITE: u64 = 490;
 
-/// Takes a directory or a file of the archive out of it, into `to`.
+/// Extracts a directory or file from the archive into `to`.
 fn unpack(version: &str, name: &str, to: &Path) {
     let archive =
         Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{version}.tar.gz"));
@@ -50,8 +50,8 @@ fn path(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-/// A cluster on copies of what is stored, and nothing started. The log has the members' addresses
-/// of then, so the nodes are told where to dial each other.
+/// Prepares a cluster on copies of the archived data, without starting it. The log has the members'
+/// old addresses, so the configuration overrides them.
 fn on_copies(version: &str, name: &str, log: &str) -> Cluster {
     let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
     let cluster = Setup::new(program, 3).more(&format!("log = \"{log}\"\n")).prepare();
@@ -81,7 +81,7 @@ fn keys() -> String {
     std::fs::read_to_string(dir.path().join("keys.jsonl")).unwrap()
 }
 
-/// What the log and the checkpoint of each node make together is the state that was, by its hash.
+/// Checks by hash that each node rebuilds the original state from its checkpoint and log.
 fn each_node_holds_the_state(cluster: &Cluster, stored: &Stored) {
     let copies = TempDir::new().unwrap();
     unpack("0.1.0", stored.log, copies.path());
@@ -96,7 +96,7 @@ fn each_node_holds_the_state(cluster: &Cluster, stored: &Stored) {
     }
 }
 
-/// The last write of the session, again: it gets the reply of then, and is not done twice.
+/// Resends the session's last write. It must get its original reply and not be executed again.
 async fn retry(cluster: &Cluster, stored: &Stored) {
     let leader = cluster.leader().await;
     let (mut socket, session) =
@@ -110,7 +110,7 @@ async fn retry(cluster: &Cluster, stored: &Stored) {
     assert_eq!(reply, Success::Append { revision, index, length });
 }
 
-/// Gives the members the addresses that they have now.
+/// Updates the membership with the nodes' current addresses.
 async fn move_members(cluster: &Cluster, options: &[&str]) {
     for id in cluster.ids() {
         let leader = cluster.leader().await;
@@ -155,7 +155,7 @@ async fn a_cluster_whose_log_is_in_sled_goes_on_with_what_0_1_0_stored() {
     a_cluster_goes_on_with(&SLED).await;
 }
 
-/// The path of a backup of the archive, in that directory.
+/// Extracts a backup from the archive into `dir` and returns its path.
 fn backup(stored: &Stored, dir: &TempDir) -> PathBuf {
     let name = format!("{}.backup", stored.log);
     unpack("0.1.0", &name, dir.path());

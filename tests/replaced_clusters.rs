@@ -1,4 +1,5 @@
-//! What was begun in a store, and one that takes its place: made anew, or restored from a backup.
+//! Sessions and watches of one cluster must not be valid in a cluster that replaces it, whether new
+//! or restored from a backup.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -43,7 +44,7 @@ fn put(key: &str, value: &str) -> Op {
     Op::Put(Put { key: key.to_owned().into(), value: value.to_owned().into(), ..Put::default() })
 }
 
-/// Sessions over HTTP: the status and the body.
+/// Sends an HTTP session request. Returns the status and body.
 fn over_http(url: &str, key: Option<String>) -> (u16, serde_json::Value) {
     let agent: ureq::Agent =
         ureq::Agent::config_builder().http_status_as_error(false).build().into();
@@ -56,13 +57,13 @@ fn over_http(url: &str, key: Option<String>) -> (u16, serde_json::Value) {
     (answer.status().as_u16(), serde_json::from_str(&body).unwrap())
 }
 
-/// Programs of each kind have begun something, the store is replaced, others begin the same there,
-/// and the programs go on.
+/// Opens sessions and watches of each kind, replaces the cluster, opens other sessions there, and
+/// then lets the first clients continue.
 async fn go_on_in_another_store(cluster: &mut Cluster, replace: impl FnOnce(&mut Cluster)) {
     let address = cluster.endpoint(1).to_owned();
     let url = |path: &str| format!("http://{address}/v1/{path}");
     cluster.leader().await;
-    // One by the protocol's page, one over HTTP, one with the client library, and two that watch.
+    // Three sessions (raw protocol, HTTP, client library) and two watches.
     let (mut bare, session) = Socket::in_session(&address, None).await;
     bare.ask(1, put("job/bare", "1")).await.unwrap();
     let opened = over_http(&url("session"), None).1["session"].as_u64().unwrap();
@@ -73,7 +74,7 @@ async fn go_on_in_another_store(cluster: &mut Cluster, replace: impl FnOnce(&mut
     let mut command = Command::new(quorate());
     command.args(["--endpoints", &address, "watch", "--prefix", "job/"]);
     let mut shell = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    // Both are told something, so that both have begun.
+    // Wait until both watches get an event, which proves that they have started.
     let mut lines = std::io::BufReader::new(shell.stdout.take().unwrap());
     let told = tokio::task::spawn_blocking(move || {
         let mut line = String::new();
@@ -83,7 +84,7 @@ async fn go_on_in_another_store(cluster: &mut Cluster, replace: impl FnOnce(&mut
     while !told.is_finished() {
         program.put("job/told", "1").await.unwrap();
     }
-    // Its reader stays: without one it would end with what it prints next.
+    // Keep the reader open, or the command would exit on its next output.
     let (line, _reader) = told.await.unwrap();
     assert!(line.contains("job/told"), "{line}");
     assert_eq!(watching.next().await.unwrap().events.len(), 1);
@@ -119,7 +120,7 @@ async fn go_on_in_another_store(cluster: &mut Cluster, replace: impl FnOnce(&mut
             Err(error) => break error,
         }
     };
-    // Until a restored store has its number, its history is what ends a watch.
+    // Until a restored store has its own number, the watch ends because of missing history instead.
     let says_why = |text: &str| text.contains("another store") || text.contains("does not keep");
     assert!(matches!(&ended, Error::Compacted { message, .. } if says_why(message)), "{ended}");
     let ended = tokio::task::spawn_blocking(move || shell.wait_with_output().unwrap());

@@ -41,7 +41,8 @@ fn medians_and_quantiles_are_correct() {
 fn each_floor_is_judged_with_its_figure() {
     let all: Vec<_> = LOADS.into_iter().map(|load| (load, runs(10.0 * load.floor, 10.0))).collect();
     let said = verdicts(&all);
-    // A rate, a p99, a rate beside Redis and a longest wait for each load, processor time once.
+    // Four verdicts for each load (rate, p99, rate against Redis, longest wait), and one for CPU
+    // time.
     assert_eq!(said.len(), 8 * 4 + 1);
     assert!(said.iter().all(|(holds, _)| *holds), "{said:?}");
     let slower: Vec<_> =

@@ -1,5 +1,5 @@
-//! Bounded logs on real processes: checkpoints, trimming, snapshots for those who are far behind,
-//! and what comes back from them.
+//! Bounded logs on real processes: checkpoints, trimming, snapshots for lagging followers, and
+//! recovery from them.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -17,8 +17,8 @@ use quorate_harness::{Cluster, wait_for};
 #[path = "snapshots/memory.rs"]
 mod memory;
 
-/// Checkpoints after a thousand entries, with a short tail, in small files. Nothing is kept for who is
-/// away.
+/// A checkpoint every thousand entries, a short tail and small files. No entries are kept for
+/// absent nodes.
 const SMALL: &str = "
 segment_bytes = 1_048_576
 [raft]
@@ -36,7 +36,7 @@ async fn write(client: &Client, count: u32) {
     write_over(client, 0..count, 100).await;
 }
 
-/// Writes values of a kilobyte, each to the key of its number, of so many keys.
+/// Writes a 1 KB value for each number, spread over `keys` keys.
 async fn write_over(client: &Client, numbers: Range<u32>, keys: u32) {
     let value = vec![b'v'; 1_000];
     for from in numbers.clone().step_by(200) {
@@ -64,7 +64,7 @@ async fn a_log_is_trimmed_after_checkpoints_and_a_restart_loses_nothing() {
     let client = cluster.client().await;
     write(&client, 6_000).await;
     all_trimmed(&cluster).await;
-    // A checkpoint that took long lets the next one wait, which is for four times as many entries at most.
+    // A slow checkpoint postpones the next one, to at most four times as many entries.
     let short = wait_for("short logs", Duration::from_secs(20), async || {
         let statuses = cluster.statuses().await;
         let short = statuses.iter().all(|status| status.log_bytes < 6 << 20);
@@ -105,15 +105,16 @@ async fn a_follower_that_was_away_too_long_catches_up_from_a_snapshot() {
     cluster.settled().await;
     let status = cluster.status(away).await.unwrap();
     assert!(status.first_index > 1_000, "its log begins behind the snapshot: {status:?}");
-    // And it survives the next start.
+    // The installed snapshot survives a restart.
     cluster.kill(away);
     write(&client, 50).await;
     cluster.start_node(away);
     cluster.settled().await;
 }
 
-/// A follower is away while 8 MB are written over so many keys, of which the leader's memory keeps one.
-/// Its log, once it is level again; it finds a disk on which so much is to be kept free.
+/// Keeps a follower away while 8 MB are written over `keys` keys; the leader keeps only 1 MB in
+/// memory. Restarts the follower with `min_free_bytes`, and returns its log output once it has
+/// caught up.
 async fn log_after_an_absence(home: &str, keys: u32, min_free_bytes: u64) -> String {
     let small = SMALL.replace("catch_up_bytes = 0", "memory_bytes = 1_048_576");
     let mut cluster =
@@ -141,7 +142,7 @@ async fn log_after_an_absence(home: &str, keys: u32, min_free_bytes: u64) -> Str
     cluster.start_node(away);
     cluster.settled().await;
     if min_free_bytes == 0 {
-        // Now nobody lacks it.
+        // All nodes now have the entries, so the logs can be trimmed.
         all_trimmed(&cluster).await;
     }
     std::fs::read_to_string(cluster.log_of(away)).unwrap()
@@ -186,7 +187,8 @@ async fn a_damaged_checkpoint_is_moved_aside_and_the_state_comes_from_the_leader
     let mut bytes = std::fs::read(&db).unwrap();
     bytes.iter_mut().step_by(97).for_each(|byte| *byte ^= 0x5a);
     std::fs::write(&db, bytes).unwrap();
-    // Alone it says what it lacks, and then gets it.
+    // While alone, the node reports that its state is missing. It then gets the state from the
+    // others.
     let others = [1, 2, 3].into_iter().filter(|id| *id != victim);
     others.clone().for_each(|id| cluster.kill(id));
     cluster.start_node(victim);
@@ -198,7 +200,7 @@ async fn a_damaged_checkpoint_is_moved_aside_and_the_state_comes_from_the_leader
     others.for_each(|id| cluster.start_node(id));
     cluster.settled().await;
     assert!(cluster.status(victim).await.unwrap().alarms.is_empty());
-    // sled says that it is damaged, or opens it as if it were empty: both are noticed.
+    // sled either reports the damage or opens the database as empty. The node detects both.
     let log = std::fs::read_to_string(cluster.log_of(victim)).unwrap();
     let aside = log.contains("gets the state from its leader");
     assert_eq!(aside, state.with_file_name("state.damaged-1").exists());
@@ -216,7 +218,7 @@ async fn a_node_whose_log_is_gone_does_not_start_from_its_checkpoint() {
     all_trimmed(&cluster).await;
     cluster.kill(1);
     let log = cluster.dir.path().join("n1/log");
-    // Its vote was in the log: it could vote a second time in the same term.
+    // The node's vote was in the log, so it could now vote twice in one term.
     let refused = |what: &str| {
         let node = Command::new(quorate())
             .args(["node", "--id", "1", "--config"])
@@ -227,7 +229,7 @@ async fn a_node_whose_log_is_gone_does_not_start_from_its_checkpoint() {
         assert_eq!(node.status.code(), Some(76), "{what}: {text}");
         assert!(text.contains("replace this node"), "{what}: {text}");
     };
-    // One that joined a cluster has begun its log with nothing in it; the files were there.
+    // The same holds for a node that joined: its log started empty, but the files existed.
     let identity = cluster.dir.path().join("n1/identity.toml");
     let began = std::fs::read_to_string(&identity).unwrap();
     let joined = began.replace("joined = false", "joined = true");
@@ -258,7 +260,7 @@ async fn a_cluster_with_its_logs_in_sled_trims_them_and_survives_kills() {
     for key in 0..100 {
         assert_eq!(again.get(format!("key/{key}")).await.unwrap().entry.unwrap().version, 30);
     }
-    // Where it is, is not changed under a log that is there.
+    // The log backend cannot be changed while a log exists.
     cluster.kill(1);
     let node = Command::new(quorate())
         .args(["node", "--id", "1", "--set", "storage.log=segments", "--config"])
@@ -270,7 +272,7 @@ async fn a_cluster_with_its_logs_in_sled_trims_them_and_survives_kills() {
     assert!(text.contains("set it back to \"sled\""), "{text}");
 }
 
-/// A cluster that does not run, with checkpoints, and logs that begin behind their first entries.
+/// A stopped cluster with checkpoints and trimmed logs.
 async fn stopped(size: u64) -> Cluster {
     let mut cluster = Cluster::start(quorate(), size, SMALL);
     cluster.leader().await;
@@ -302,7 +304,7 @@ async fn an_interrupted_start_does_not_lose_the_clusters_state() {
     assert!(!cluster.data_dir(1).join("state.damaged-1").exists());
 }
 
-/// As the version before left it: what was whole was taken for damaged, on all nodes.
+/// An earlier version could mistake intact checkpoints for damaged ones on all nodes.
 #[tokio::test]
 async fn a_checkpoint_that_was_moved_aside_can_be_put_back_if_no_other_node_has_the_state() {
     for size in [1, 3] {
@@ -335,7 +337,7 @@ async fn a_checkpoint_that_was_moved_aside_can_be_put_back_if_no_other_node_has_
     }
 }
 
-/// What is in a directory and begins so.
+/// The names in a directory that start with `begin`.
 fn names(dir: &Path, begin: &str) -> Vec<String> {
     let names = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name());
     let names = names.map(|name| name.to_string_lossy().into_owned());

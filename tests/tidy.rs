@@ -1,4 +1,4 @@
-//! What the code looks like, kept by a test: the seam, the sizes, nothing left behind.
+//! Enforces the project's conventions: layering, size limits, wording, and up-to-date tables.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -50,7 +50,7 @@ fn the_core_has_no_clock_disk_socket_thread_or_unordered_map() {
         "sled",
     ];
     for (name, text) in all() {
-        // The simulator's command is a tool for people: it has files, threads and a clock.
+        // The simulator's command line tool may use files, threads and a clock.
         let tool = name.starts_with("src/sim/bin/");
         let is_pure = name.starts_with("src/core/") || name.starts_with("src/sim/");
         if !is_pure || name.contains("tests") || tool {
@@ -73,7 +73,7 @@ fn files_are_short_and_actor_files_shorter() {
     }
 }
 
-/// The functions of a file that have a body, each with its lines, from the name to the last brace.
+/// The name and line count of each function with a body, counted from signature to closing brace.
 fn functions(text: &str) -> Vec<(&str, usize)> {
     let lines: Vec<&str> = text.lines().collect();
     let mut found = Vec::new();
@@ -157,7 +157,7 @@ fn no_unfinished_work_is_marked_in_the_code() {
     }
 }
 
-/// The pages for people, each with its text.
+/// The path and text of each documentation page.
 fn pages() -> Vec<(PathBuf, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let docs = std::fs::read_dir(root.join("docs")).unwrap().map(|entry| entry.unwrap().path());
@@ -167,7 +167,7 @@ fn pages() -> Vec<(PathBuf, String)> {
     all.map(|page| (page.clone(), std::fs::read_to_string(page).unwrap())).collect()
 }
 
-/// Tables, code and what has no place to break may be longer.
+/// Tables and code blocks may be wider.
 #[test]
 fn prose_ends_at_120_columns() {
     for (page, text) in pages() {

@@ -1,4 +1,5 @@
-//! Clusters whose connections are encrypted: what they take and refuse, and how they get there and stay there.
+//! TLS clusters: which connections they accept, how they migrate to TLS, and how certificates are
+//! renewed.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -28,7 +29,7 @@ fn done(config: &Path, words: &[&str]) -> String {
     text
 }
 
-/// Sets `tls.mode`, and what else is to stand beside it.
+/// Sets `tls.mode` and any further TLS settings.
 fn configure(config: &Path, mode: &str) {
     let text = std::fs::read_to_string(config).unwrap();
     let before = text.split("\n[tls]\n").next().unwrap();
@@ -44,7 +45,7 @@ fn security(cluster: &Cluster, or_clear: bool) -> Security {
     Security::Tls { keyring: Arc::new(keyring), or_clear }
 }
 
-/// A cluster with certificates for all, which does not run yet.
+/// A cluster with all certificates issued, not started yet.
 fn prepared(mode: &str) -> Cluster {
     prepared_as(Setup::new(quorate(), 3), mode)
 }
@@ -62,7 +63,7 @@ fn start_all(cluster: &mut Cluster) {
     cluster.ids().into_iter().for_each(|id| cluster.start_node(id));
 }
 
-/// Writes without a pause; what it has written when it is told to stop. A write that fails ends the test.
+/// Writes continuously until stopped, and counts the writes. A failed write fails the test.
 struct Load {
     stop: Arc<AtomicBool>,
     written: Arc<AtomicU64>,
@@ -115,7 +116,7 @@ async fn three_commands_make_an_encrypted_cluster_that_fails_over() {
     assert!(done(&cluster.config, &["export"]).contains("\"key\":\"a\""));
     let file = cluster.dir.path().join("all.backup");
     done(&cluster.config, &["backup", "save", file.to_str().unwrap()]);
-    // Who brings only the CA is served, too, and so is an address with its scheme.
+    // A client with only the CA is also served, and an address may include its scheme.
     let other = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
     let endpoint = format!("https://{}", cluster.endpoint(other));
     let ca = ca(&cluster);
@@ -140,7 +141,7 @@ async fn encrypted_nodes_survive_network_faults() {
     client.put("key", "after").await.unwrap();
     cluster.net().heal();
     cluster.settled().await;
-    // Records that are lost or changed break connections, and nothing else.
+    // Dropped or corrupted TLS records only break connections.
     let ways = rest.iter().map(|id| Way::nodes(old, *id));
     let rules = Rules { drop_millionths: 20_000, corrupt_millionths: 20_000, ..Rules::default() };
     cluster.net().set_all(ways.map(|way| (way, rules.clone())).collect());
@@ -210,12 +211,12 @@ async fn an_untrusted_party_is_refused_with_the_reason() {
         let (code, text) = ask(more);
         assert!(code != Some(0) && code != Some(1) && text.contains(wanted), "{code:?} {text}");
     }
-    // On the nodes' machine their own certificates do.
+    // On the nodes' machine, commands can use the nodes' certificates.
     let (code, text) = cluster.quorate(&["status"]).code_and_text();
     assert_eq!(code, Some(0), "{text}");
 }
 
-/// Puts a certificate in the place of the one that a node shows to clients.
+/// Replaces the certificate that a node presents to clients.
 fn replace(cluster: &Cluster, node: u64, host: &str, year: i32) {
     let certs = cluster.dir.path().join("certs");
     let key = std::fs::read_to_string(certs.join("ca.key")).unwrap();
@@ -250,7 +251,7 @@ async fn a_certificate_that_has_expired_or_is_of_another_name_is_refused() {
         };
         wait_until(wanted, || said().contains(wanted));
     }
-    // The nodes know each other by other certificates, and the third one is fine.
+    // Peer connections use separate certificates, and node 3's is valid.
     let endpoint = cluster.endpoint(3).to_owned();
     let fine = Client::builder().endpoint(endpoint).pinned(true).ca(ca(&cluster));
     let fine = fine.connect().await.unwrap();
@@ -311,7 +312,7 @@ async fn a_ca_and_then_the_leaves_are_replaced_under_load() {
     load.goes_on().await;
     done(&config, &["certs", "node", "1", "2", "3", "--renew"]);
     until("the new certificates everywhere", || logged(&cluster, "new connections go by", 4)).await;
-    // The old CA goes, and every connection is made anew.
+    // Remove the old CA and reopen every connection.
     let both = std::fs::read_to_string(ca(&cluster)).unwrap();
     std::fs::write(ca(&cluster), both.replace(&old, "")).unwrap();
     until("the old CA gone", || logged(&cluster, "new connections go by", 6)).await;
@@ -325,12 +326,12 @@ async fn a_ca_and_then_the_leaves_are_replaced_under_load() {
     assert!(!ca(&cluster).metadata().unwrap().permissions().readonly());
 }
 
-/// Waits without keeping others from their work.
+/// Waits for a condition without blocking other tasks.
 async fn until(what: &str, done: impl Fn() -> bool) {
     wait_for(what, Duration::from_secs(20), async || done().then_some(())).await;
 }
 
-/// Whether every node has said something so often.
+/// Whether every node has logged `what` the given number of times.
 fn logged(cluster: &Cluster, what: &str, times: usize) -> bool {
     let count = |id| std::fs::read_to_string(cluster.log_of(id)).unwrap().matches(what).count();
     cluster.ids().into_iter().all(|id| count(id) >= times)
@@ -390,7 +391,7 @@ async fn a_certificate_that_expires_soon_raises_an_alarm_and_a_metric() {
         let line = format!("quorate_certificate_end_timestamp_seconds{{certificate=\"{which}\"}} ");
         assert!(text.contains(&line), "{text}");
     }
-    // Renewed, it is none any more, without a restart.
+    // Renewing the certificate clears the alarm without a restart.
     done(&cluster.config, &["certs", "node", "2", "--renew"]);
     wait_until("no alarm", || cluster.quorate(&["doctor"]).code == Some(0));
 }

@@ -1,4 +1,4 @@
-//! Who may do what: by the command line, over websockets and over HTTP, while the cluster serves.
+//! Access control on a running cluster: on the command line, over websockets and over HTTP.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -28,7 +28,7 @@ fn command(cluster: &Cluster, words: &[&str]) -> Command {
 }
 
 impl Guarded {
-    /// A cluster that asks for tokens; `root` holds the first one.
+    /// Starts a cluster that requires tokens. The file `root` holds the first token.
     async fn start(more: &str) -> Self {
         let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, more);
         cluster.leader().await;
@@ -36,7 +36,7 @@ impl Guarded {
             run(command(&cluster, &["auth", "init"])).trimmed();
         assert_eq!(code, Some(0), "{said}");
         let root = cluster.dir.path().join("root.token");
-        // As editors and shells of all kinds leave it.
+        // With a byte order mark and CRLF, as some editors and shells write it.
         std::fs::write(&root, format!("\u{feff}{secret}\r\n")).unwrap();
         cluster.show(&secret);
         Self { cluster, root }
@@ -71,7 +71,7 @@ impl Guarded {
     }
 }
 
-/// The status of an answer over HTTP, and the answer.
+/// Sends an HTTP request. Returns the status and the response.
 async fn http(cluster: &Cluster, node: u64, request: &str, secret: Option<&str>) -> (u16, String) {
     let mut socket = TcpStream::connect(cluster.endpoint(node)).await.unwrap();
     let token = secret.map_or(String::new(), |it| format!("authorization: bearer {it}\r\n"));
@@ -103,7 +103,7 @@ async fn a_missing_token_is_unauthenticated_and_a_narrow_one_gets_permission_den
     let writer = guarded.create(&["writes", "--role", "writer", "--prefix", "app/"]);
     let listed = guarded.as_root(&["token", "list"]).trimmed().out;
     assert!(listed.contains("writes  writer  app/") && !listed.contains("qt_"), "{listed}");
-    // Over websockets, within transactions, too.
+    // Rights apply over websockets, including inside transactions.
     let reads = guarded.client(&reader).await;
     let writes = guarded.client(&writer).await;
     assert_eq!(reads.get("app/a").await.unwrap().entry.unwrap().value, "1");
@@ -115,7 +115,7 @@ async fn a_missing_token_is_unauthenticated_and_a_narrow_one_gets_permission_den
     assert_eq!(code(writes.transaction(nested).await), ErrorCode::PermissionDenied);
     writes.put("app/a", "2").await.unwrap();
     assert_eq!(code(writes.tokens().await), ErrorCode::PermissionDenied);
-    // A lease with others' keys on it is theirs.
+    // A token cannot use a lease that has keys outside its rights.
     let root = cluster.client().await;
     let lease = root.lease_grant(Duration::from_secs(60)).await.unwrap().lease;
     root.put_on(lease, "b", "1").await.unwrap();
@@ -128,7 +128,7 @@ async fn a_missing_token_is_unauthenticated_and_a_narrow_one_gets_permission_den
     let own = writes.lease_grant(Duration::from_secs(60)).await.unwrap().lease;
     writes.put_on(own, "app/a", "2").await.unwrap();
     writes.call(Op::Lease(LeaseOp::KeepAlive(own)), None).await.unwrap();
-    // Over HTTP.
+    // Rights apply over HTTP.
     let leader = cluster.leader().await;
     for (request, secret, wanted) in [
         ("GET /v1/kv/app%2Fa", None, 401),
@@ -153,7 +153,7 @@ async fn a_missing_token_is_unauthenticated_and_a_narrow_one_gets_permission_den
         assert_eq!(status, wanted, "{request}: {answer}");
         assert_eq!(status == 401, answer.contains("www-authenticate: Bearer"), "{answer}");
     }
-    // Everything of the command line that dials.
+    // Rights apply to each way in which commands connect.
     let file = cluster.dir.path().join("all.backup");
     for words in
         [&["status"][..], &["doctor"], &["export"], &["backup", "save", file.to_str().unwrap()]]
@@ -198,14 +198,14 @@ async fn a_token_is_revoked_during_a_watch_and_writes() {
     assert!(root.get("late").await.unwrap().entry.is_none());
     let here = root.call(Op::Range(Range::of(KeyRange::prefix("w"))), None).await.unwrap();
     assert!(here.place().is_some() && done <= 100);
-    // The watch tells nothing of what came behind.
+    // The watch delivers no event from after the revocation.
     let told = async {
         while let Ok(events) = watching.next().await {
             assert!(events.revision < revoked, "{events:?}");
         }
     };
     let _ = tokio::time::timeout(Duration::from_secs(3), told).await;
-    // So it is after all nodes were started anew.
+    // The token is still revoked after all nodes restart.
     guarded.cluster.restart_all();
     guarded.cluster.leader().await;
     assert_eq!(code(guarded.try_client(Some(&secret)).await), ErrorCode::Unauthenticated);
@@ -297,14 +297,14 @@ async fn no_secret_is_logged_and_each_admin_action_is_audited() {
     ] {
         assert!(logs.contains(act), "no log has {act}");
     }
-    // Nor is a token on any disk.
+    // No token is stored on any disk either.
     for id in guarded.cluster.ids() {
         let data = guarded.cluster.dir.path().join(format!("n{id}"));
         assert!(!holds(&data, secret.as_bytes()) && !holds(&data, root.as_bytes()));
     }
 }
 
-/// Whether a file somewhere in a directory has these bytes.
+/// Whether any file under a directory contains these bytes.
 fn holds(directory: &Path, bytes: &[u8]) -> bool {
     std::fs::read_dir(directory).unwrap().any(|entry| {
         let path = entry.unwrap().path();

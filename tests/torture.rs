@@ -1,15 +1,15 @@
-//! Torture: real processes, clients that keep on calling, and faults of every kind that we can
-//! make, one upon another. Nothing acknowledged may be lost, nothing doubled, nothing stale, and
-//! in the end every node has the same state.
+//! Torture tests: real processes under constant load, with overlapping faults of every kind. No
+//! acknowledged write may be lost or doubled, no read may be stale, and all nodes must end in the
+//! same state.
 //!
 //! ```console
 //! $ cargo test --test torture                                            # half a minute
 //! $ QUORATE_TORTURE_FAULTS=250 cargo test --release --test torture mixed # twelve minutes
 //! $ QUORATE_TORTURE_SEED=7 cargo test --test torture mixed               # another order of faults
-//! $ QUORATE_TORTURE_PLAN=plan.toml cargo test --test torture mixed       # a plan as written
-//! $ QUORATE_PROGRAM=target/release/quorate cargo test --test torture     # another build of the product
-//! $ QUORATE_TORTURE_LEDGER=1 ...                                         # and into the ledger
-//! $ QUORATE_HISTORY=histories ...                                        # and into files, for other checkers
+//! $ QUORATE_TORTURE_PLAN=plan.toml cargo test --test torture mixed       # a plan from a file
+//! $ QUORATE_PROGRAM=target/release/quorate cargo test --test torture     # another build
+//! $ QUORATE_TORTURE_LEDGER=1 ...                                         # record in the ledger
+//! $ QUORATE_HISTORY=histories ...                                        # save the histories
 //! ```
 
 #![expect(clippy::unwrap_used, reason = "tests")]
@@ -27,10 +27,10 @@ use quorate_harness::{Cluster, Setup, history, ledger};
 use quorate_sim::history::Operation;
 use tokio::sync::Mutex;
 
-/// Between two faults, in the mean: 250 of them in 12 minutes.
+/// The mean time between faults, which gives 250 faults in 12 minutes.
 const GAP_MS: u64 = 2_880;
 
-/// The run that every `cargo test` makes has a fault so often.
+/// The mean time between faults in the short default run.
 const SHORT_GAP_MS: u64 = 700;
 const SHORT_FAULTS: u64 = 34;
 
@@ -46,13 +46,13 @@ memory_bytes = 1_048_576
 catch_up_bytes = 1_048_576
 ";
 
-/// The product's binary, or another one, such as an older build's.
+/// The binary under test. `QUORATE_PROGRAM` selects another, such as an older build.
 fn program() -> PathBuf {
     let built = || env!("CARGO_BIN_EXE_quorate").into();
     std::env::var_os("QUORATE_PROGRAM").unwrap_or_else(built).into()
 }
 
-/// What a run came to.
+/// The result of a run.
 struct Run {
     time: Duration,
     judgement: Judgement,
@@ -61,7 +61,7 @@ struct Run {
     told: Told,
 }
 
-/// Runs a plan against real processes, and judges.
+/// Runs a plan against real processes and checks the history.
 async fn run(plan: &Plan) -> Run {
     let shim = Shim::compile().unwrap();
     let setup = Setup::new(&program(), plan.nodes).proxies(plan.seed).disk_faults(shim);
@@ -93,7 +93,7 @@ async fn calm_client(cluster: &Cluster) -> quorate_client::Client {
     cluster.client().await
 }
 
-/// What a violation was found in, for those who look for its cause.
+/// Saves the history of a failed run for debugging.
 fn keep_history(judgement: &Judgement, operations: &[Operation], plan: &Plan) {
     if judgement.is_ok() {
         return;
@@ -107,7 +107,7 @@ fn keep_history(judgement: &Judgement, operations: &[Operation], plan: &Plan) {
 }
 
 impl Run {
-    /// The one line that says it all.
+    /// A one-line summary of the run.
     fn line(&self) -> String {
         let kinds: Vec<String> =
             self.happened.kinds.iter().map(|(kind, times)| format!("{kind} {times}")).collect();
@@ -192,7 +192,7 @@ async fn mixed_faults_lose_nothing_double_nothing_and_show_nothing_stale() {
     assert!(run.rate() > 100.0, "{:.0} operations a second", run.rate());
 }
 
-/// The plans that lie beside the harness; those without `more` drive the simulator, too.
+/// Runs the plans in `tests/harness/plans`. Those without `more` also run in the simulator.
 #[tokio::test]
 async fn the_stored_fault_plans_pass() {
     let _alone = ONE_AT_A_TIME.lock().await;

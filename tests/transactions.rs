@@ -1,5 +1,5 @@
-//! Several keys at once, on real processes: the commands, and a bank whose money never changes
-//! while its leaders are killed.
+//! Multi-key operations on real processes: the commands, and a bank whose total stays constant
+//! while leaders are killed.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -23,7 +23,7 @@ async fn ranges_are_printed_counted_and_removed() {
     for key in ["a/1", "a/2", "a/3", "b"] {
         ended(&format!("put {key} v{key}"));
     }
-    // Over several pages.
+    // The range spans several pages.
     let all = "a/1\tva/1\na/2\tva/2\na/3\tva/3\n";
     assert_eq!(ended("range --prefix a/"), (Some(0), all.to_owned()));
     assert_eq!(ended("range --keys --reverse"), (Some(0), "b\na/3\na/2\na/1\n".to_owned()));
@@ -34,7 +34,7 @@ async fn ranges_are_printed_counted_and_removed() {
     let (_, page) = ended("range --limit 3 --json");
     let page: Value = serde_json::from_str(&page).unwrap();
     assert_eq!((&page["more"], &page["entries"][2]["value"]), (&true.into(), &"va/3".into()));
-    // Nobody can be asked here.
+    // There is no terminal to ask for confirmation.
     let refused = run_with_input(cluster.command(&split("del --prefix a/")), b"");
     assert_eq!(refused.code_and_out(), (Some(2), String::new()));
     let text = refused.err;
@@ -62,7 +62,7 @@ async fn a_transaction_is_read_from_a_file_and_says_which_branch_it_took() {
     let done: Value = serde_json::from_str(&done).unwrap();
     assert_eq!((code, &done["revision"]), (Some(0), &3.into()));
     assert_eq!(done["results"][1]["entries"][0]["value"], "1");
-    // Nothing of it is written, and the place is named.
+    // The transaction writes nothing, and the error names the failing step.
     let fails = run_with_input(cluster.command(&split("txn")), b"\nput a 2\nincr lock\n");
     assert_eq!(fails.code_and_out(), (Some(2), String::new()));
     assert!(fails.err.contains("success[1]: "));
@@ -98,7 +98,7 @@ async fn a_transaction_with_a_misspelt_field_does_nothing() {
         run_with_input(cluster.command(&split("range --count")), b"").code_and_out(),
         (Some(0), "3\n".to_owned())
     );
-    // Whatever should have written it has failed: no condition has held.
+    // Empty input suggests that the program producing it failed, so it must not count as success.
     assert_eq!(
         run_with_input(cluster.command(&split("txn")), b"\n").code_and_out(),
         (Some(2), String::new())
@@ -116,7 +116,7 @@ fn balance(entry: &KeyValue) -> i64 {
     std::str::from_utf8(&entry.value).unwrap().parse().unwrap()
 }
 
-/// Moves money until it is told to stop; how often it did.
+/// Transfers money until stopped. Returns the number of transfers.
 async fn teller(client: Client, seed: u64, stop: &AtomicBool) -> u64 {
     let mut moved = 0;
     let mut turn = seed;
@@ -142,7 +142,7 @@ async fn teller(client: Client, seed: u64, stop: &AtomicBool) -> u64 {
     moved
 }
 
-/// Looks at the books until it is told to stop; how often it saw them.
+/// Checks the total until stopped. Returns the number of checks.
 async fn auditor(client: Client, consistency: Consistency, stop: &AtomicBool) -> u64 {
     let mut seen = 0;
     let mut last = 0;

@@ -1,8 +1,8 @@
-//! The live picture, in a real browser: each view, with the mouse and with the keyboard alone, and what it shows when
-//! nodes are gone, keys are markup, or a token is asked for.
+//! The web UI in a real browser. Tests each view with the mouse and with the keyboard alone, and
+//! when nodes are down, keys contain markup, or a token is required.
 //!
-//! Without Chromium on this machine these tests say so and do nothing else, unless `QUORATE_BROWSER` names it.
-//! `QUORATE_PICTURES` names a folder for pictures of what they saw.
+//! If Chromium is missing, these tests print a notice and are skipped, unless `QUORATE_BROWSER` is
+//! set. `QUORATE_PICTURES` names a folder for screenshots.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -27,7 +27,7 @@ fn quorate() -> &'static Path {
 const VIEWS: [&str; 7] = ["cluster", "keys", "members", "held", "metrics", "events", "film"];
 const HEALTH: &str = "document.getElementById('health').textContent";
 
-/// What overlaps the edge of the page, or is empty where something should be.
+/// A script that finds content that overflows the page or is unexpectedly empty.
 const FAULTS: &str = "(() => { const wide = document.documentElement.scrollWidth > innerWidth; \
      const empty = document.querySelector('main').innerText.trim().length < 4; \
      return [wide && 'wider than the window', empty && 'empty'].filter(Boolean).join(', '); })()";
@@ -131,7 +131,7 @@ async fn the_page_goes_on_at_another_node_when_its_own_is_gone() {
         }
         browser.until(&format!("{HEALTH} === 'degraded'")).await;
         browser.until("document.getElementById('say').textContent.endsWith('n2 away')").await;
-        // Keys are read there and written to the leader, though the page came from the node that is gone.
+        // Keys can still be read and written, although the node that served the page is down.
         browser.value("location.hash = '#keys'").await;
         browser.until("document.querySelector('.keylist button')").await;
         browser.click(".keylist button").await;
@@ -152,7 +152,7 @@ async fn a_failover_replay_shows_what_the_nodes_did_and_reopens_from_its_file() 
     let Some(mut browser) = Browser::start().await else { return };
     let mut cluster = Cluster::start(quorate(), 3, "");
     let old = cluster.leader().await;
-    // What a node did before it was killed went with it: who looked before knows it still.
+    // A killed node's events are lost with it, unless a viewer had already collected them.
     browser.open(&format!("http://{}/ui/", cluster.endpoint(1 + old % 3))).await;
     browser.until(&format!("{HEALTH} === 'healthy'")).await;
     cluster.kill(old);
@@ -170,17 +170,17 @@ async fn a_failover_replay_shows_what_the_nodes_did_and_reopens_from_its_file() 
     ] {
         assert!(steps.contains(&part), "{part}: {steps}");
     }
-    // The node's own log tells the same of the same term.
+    // The node's own log reports the same term.
     let term = steps.split("leads in term ").nth(1).unwrap().split('.').next().unwrap();
     let log = std::fs::read_to_string(cluster.log_of(new)).unwrap();
     assert!(log.contains(&format!("term {term}: leader from")), "{term}: {log}");
     browser.click("button[aria-label='One step on']").await;
     browser.picture("film").await;
-    // Saved, and opened again on the page of a node that was started anew.
+    // Save the replay, and open it on the page of a restarted node.
     let film = "fetch('film').then((answer) => answer.text())";
     let film = browser.value(film).await;
     let file = cluster.dir.path().join("film.json");
-    // Another one than the nodes would tell now.
+    // Edit the replay, so that it differs from anything the nodes could serve.
     let film = film.as_str().unwrap().replace("hears no leader", "heard no leader");
     let saved: serde_json::Value = serde_json::from_str(&film).unwrap();
     let saved =
@@ -199,7 +199,7 @@ async fn a_failover_replay_shows_what_the_nodes_did_and_reopens_from_its_file() 
     browser.until("document.getElementById('told').textContent.includes('no saved film')").await;
 }
 
-/// What is served weighs little: it is in each binary, and comes over any line.
+/// The page must stay small: it is embedded in every binary and may be loaded over slow links.
 #[tokio::test]
 async fn the_page_is_small() {
     let cluster = Cluster::start(quorate(), 1, "");
@@ -210,7 +210,7 @@ async fn the_page_is_small() {
     for (folder, path) in [(folder.clone(), ""), (folder.join("client"), "client/")] {
         let names = std::fs::read_dir(folder).unwrap();
         let names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        // What only programs use is no part of it.
+        // Files that only development tools use are not served.
         let served = |name: &String| {
             name.contains('.') && !["index.html", "index.js", "testing.js"].contains(&&**name)
         };
@@ -223,5 +223,5 @@ async fn the_page_is_small() {
     assert!(bytes > 10_000 && bytes < 150_000, "{bytes} bytes");
 }
 
-/// For so long nothing may change where nothing is to.
+/// How long to wait when checking that nothing changes.
 const QUIET: Duration = Duration::from_millis(600);

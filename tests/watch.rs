@@ -1,4 +1,5 @@
-//! Watches on real processes: leaders that are killed, clients that do not read, thousands at once.
+//! Watches on real processes, with killed leaders, clients that do not read, and thousands of
+//! watchers.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -24,7 +25,7 @@ fn prefix(prefix: &'static str) -> Watch {
     Watch::of(Watched::Prefix(prefix.into()))
 }
 
-/// Everything up to a revision, by revision: key and value.
+/// Collects the key and value of each event up to revision `last`.
 async fn seen_until(watching: &mut Watching, last: u64) -> BTreeMap<u64, (String, String)> {
     let mut seen = BTreeMap::new();
     let mut before = 0;
@@ -47,7 +48,7 @@ async fn every_acknowledged_write_is_seen_once_and_in_order_while_leaders_are_ki
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
     let client = cluster.client().await;
-    // One for each node to begin at, as clients choose by chance.
+    // Clients pick a node at random, so start one watch for each node.
     let endpoints = cluster.endpoints();
     let builder = |seed| Client::builder().endpoints(endpoints.clone()).seed(seed);
     let watchers = join_all((0..3).map(async |seed| {
@@ -94,7 +95,8 @@ async fn every_acknowledged_write_is_seen_once_and_in_order_while_leaders_are_ki
     }
 }
 
-/// Reads a watch's events until that revision; the revisions that it told, or why it ended.
+/// Reads a watch's events up to revision `last`. Returns their revisions, or an error if the watch
+/// ends first.
 fn read_until(socket: &mut Deaf, last: u64) -> Result<Vec<u64>, u64> {
     let mut told = Vec::new();
     while told.last() != Some(&last) {
@@ -126,7 +128,8 @@ async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
     assert_eq!(Replies::new(&answered).next().unwrap().unwrap().id, 0);
     let client = cluster.client().await;
     let mut other = client.watch(prefix("a")).await.unwrap();
-    // Each write is a revision. One who reads hears of all, whoever else does not.
+    // Each write is one revision. A watcher that reads gets them all, even while another is
+    // stalled.
     let mut last = 1;
     let mut write = async |value: String| {
         for _ in 0..WRITES / 300 {
@@ -137,12 +140,12 @@ async fn a_slow_watcher_gets_its_events_later_and_blocks_nobody() {
         }
         last
     };
-    // More than the sockets hold, so that it lags, and less than the node keeps.
+    // Write more than the sockets hold, so that the watcher lags, but less than the node keeps.
     let last = write("x".repeat(8_000)).await;
     let told = read_until(&mut deaf, last);
     assert_eq!(told, Ok((2..=last).collect()), "all, in order, once");
-    // And now more than the node keeps: it is told from where to go on. What the node has in memory
-    // stays what it was once its log and its history are full.
+    // Now write more than the node keeps: the watcher gets the revision to resume from. The node's
+    // memory stops growing once its log and history are full.
     let mut resident = Vec::new();
     for _ in 0..6 {
         write("y".repeat(8_000)).await;
@@ -195,7 +198,7 @@ async fn five_thousand_watchers_get_each_write_with_bounded_memory() {
 async fn quiet_watches_survive_a_rolling_restart_under_load() {
     const CLIENTS: usize = 10;
     let each = length(100, 20);
-    // Nobody keeps what was new when the watches began.
+    // The history is too short to keep the revision at which the watches started.
     let mut cluster = Cluster::start(quorate(), 3, "history_bytes = 1_000_000\n");
     cluster.leader().await;
     let client = cluster.client().await;

@@ -1,16 +1,16 @@
-//! What every example does: it is its own node.
+//! Shared by the examples, each of which starts copies of its own executable as nodes.
 
 use std::process::ExitCode;
 
 use clap::Parser;
 
-/// Says where the example can be watched: the page that each node serves.
+/// Prints the address of the web UI, where the example can be watched.
 #[allow(dead_code, reason = "not every example has something to see")]
 pub(crate) fn tell_page(cluster: &quorate_harness::Cluster) {
     println!("see it live: http://{}/ui/", cluster.endpoint(1));
 }
 
-/// Lets an example be its own node: run with the words of the command line, it is `quorate`.
+/// Runs this executable as `quorate` if it was started with that command's arguments.
 pub(crate) fn be_a_node_if_asked() -> Option<ExitCode> {
     if !std::env::args().any(|word| word == "node") {
         return None;

@@ -1,4 +1,5 @@
-//! Somebody who does what a scenario says, with one client: a program of its own, or the Rust client here.
+//! A driver runs scenario steps with one client: either a child process or the in-process Rust
+//! client.
 
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Write};
@@ -13,7 +14,7 @@ use tokio::sync::oneshot;
 
 use crate::rust::Rust;
 
-/// What came of something: a value, or how it failed.
+/// The result of a step: a value or an error.
 pub(crate) type Came = Result<Value, String>;
 
 pub(crate) enum Driver {
@@ -22,7 +23,7 @@ pub(crate) enum Driver {
 }
 
 impl Driver {
-    /// Begins to do something.
+    /// Starts a step.
     pub(crate) fn begin(&mut self, what: &Value) -> oneshot::Receiver<Came> {
         match self {
             Driver::Process(process) => process.begin(what),
@@ -35,7 +36,7 @@ impl Driver {
         came.unwrap_or_else(|_| panic!("{what} does not end")).unwrap()
     }
 
-    /// Stands still for a while; whether it can.
+    /// Pauses the driver for `time`. Returns `false` if it cannot be paused.
     pub(crate) async fn pause(&self, time: Duration) -> bool {
         let Driver::Process(Process { child, .. }) = self else { return false };
         let pid = Pid::from_raw(i32::try_from(child.id()).unwrap()).unwrap();
@@ -48,7 +49,7 @@ impl Driver {
 
 type Waiting = Arc<Mutex<HashMap<u64, oneshot::Sender<Came>>>>;
 
-/// A program that reads what is to be done, and writes what came of it, a line of JSON each.
+/// A child process that reads steps and writes their results, one JSON line each.
 pub(crate) struct Process {
     child: Child,
     input: ChildStdin,
@@ -70,10 +71,10 @@ impl Process {
                 let failed = told["fails"].as_str().map(str::to_owned);
                 let came = failed.map_or_else(|| Ok(told["ok"].clone()), Err);
                 let waits = answers.lock().unwrap().remove(&told["tag"].as_u64().unwrap());
-                // Whoever waited may have given up.
+                // The caller may have stopped waiting.
                 drop(waits.map(|waits| waits.send(came)));
             }
-            // Nobody waits for a program that has ended.
+            // The process has exited, so fail all pending steps.
             answers.lock().unwrap().clear();
         });
         Self { child, input, waiting, last: 0 }

@@ -1,4 +1,4 @@
-//! The Rust client as one of those who do what the scenarios say.
+//! The scenario driver for the Rust client.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use super::driver::Came;
 
-/// A client, and what it has open.
+/// A client and its open watches, leases and locks.
 #[derive(Clone)]
 pub(crate) struct Rust {
     endpoints: Vec<String>,
@@ -46,7 +46,7 @@ fn name(entry: &KeyValue) -> String {
     String::from_utf8(entry.key.to_vec()).unwrap()
 }
 
-/// What a key is expected to be.
+/// Parses the expected state of a key.
 fn expect(value: &Value) -> Expect {
     value.as_str().map_or(Expect::Absent, |value| Expect::Value(value.to_owned().into()))
 }
@@ -67,7 +67,7 @@ impl Rust {
                 Some(done) => done,
                 None => this.plain(&deed, &what).await,
             };
-            // Whoever waited may have given up.
+            // The caller may have stopped waiting.
             drop(sender.send(done));
         });
         came
@@ -77,7 +77,7 @@ impl Rust {
         self.state.lock().await.client.clone().ok_or_else(|| "not executed: closed".to_owned())
     }
 
-    /// Reads and writes.
+    /// Runs the steps that are single reads or writes.
     async fn plain(&self, deed: &str, what: &Value) -> Came {
         let client = self.client().await?;
         let word = |place: usize| what[place].as_str().unwrap_or_default().to_owned();
@@ -151,7 +151,7 @@ impl Rust {
         }
     }
 
-    /// Many writes at once.
+    /// Runs the steps that send many writes at once.
     async fn many(&self, deed: &str, client: Client, key: String, count: i64) -> Came {
         let mut tasks = JoinSet::new();
         match deed {
@@ -187,7 +187,7 @@ impl Rust {
         Ok(Value::Null)
     }
 
-    /// What is open for a while: the client itself, watches, leases and locks.
+    /// Runs the steps on long-lived objects: the client, watches, leases and locks.
     async fn lasting(&self, deed: &str, what: &Value) -> Option<Came> {
         let done = match deed {
             "open" => {
@@ -212,7 +212,7 @@ impl Rust {
                 let open = self.state.lock().await.client.is_some();
                 Ok(json!(if open { "connected" } else { "closed" }))
             }
-            // Whatever a client has is its own, and goes with it.
+            // The Rust client owns its tasks, and they end when it is dropped.
             "tasks" => Ok(json!(0)),
             "open and close" => {
                 for _ in 0..what[1].as_u64()? {
@@ -308,7 +308,7 @@ fn put(key: String, value: i64) -> quorate_client::Op {
     })
 }
 
-/// Each is counted once, whatever becomes of the cluster: of unknown outcomes it is found out.
+/// Increments a key exactly `count` times despite faults, by resolving each unknown outcome.
 async fn increments(client: &Client, key: &str, count: i64) -> Result<(), Error> {
     for _ in 0..count {
         let mut unknown = None;
@@ -328,7 +328,7 @@ async fn increments(client: &Client, key: &str, count: i64) -> Result<(), Error>
     Ok(())
 }
 
-/// Tells each change, as a scenario wants it.
+/// Reports each change in the format that scenarios expect.
 async fn tell(
     client: Client,
     prefix: String,

@@ -1,4 +1,5 @@
-//! Plays `clients/scenarios.json`: what a client is to do, what it is to get, and what becomes of the cluster meanwhile.
+//! Runs `clients/scenarios.json`, which lists client calls, their expected results, and faults to
+//! inject between them.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -14,12 +15,12 @@ use super::{QUICK, clients};
 
 struct Stage<'a> {
     cluster: Cluster,
-    /// Whom the scenarios are about, and somebody else with the same client.
+    /// The client under test, and a second client in the same language.
     drivers: [Driver; 2],
     begun: HashMap<&'a str, (oneshot::Receiver<Came>, bool)>,
 }
 
-/// Plays all of them with the drivers that are made so.
+/// Runs all scenarios with drivers made by `driver`.
 pub(crate) async fn play(driver: &dyn Fn(&Cluster) -> Driver) {
     let text = std::fs::read_to_string(clients().join("scenarios.json")).unwrap();
     let scenarios: Vec<Value> = serde_json::from_str(&text).unwrap();
@@ -78,13 +79,13 @@ impl<'a> Stage<'a> {
             (Value::String(how), _) => Err(how.clone()),
             (_, gives) => Ok(expected(gives)),
         };
-        // Most give nothing that a scenario is about.
+        // For most steps the result does not matter.
         let is_any = step.get("gives").is_none() || step["gives"] == "*";
         let is_good = if is_any && wanted.is_ok() { came.is_ok() } else { came == wanted };
         if is_good { Ok(()) } else { Err(format!("{came:?}")) }
     }
 
-    /// What becomes of the cluster, in the words of `quorate playground`.
+    /// Injects a fault, given as a `quorate playground` command.
     async fn happens(&mut self, words: &str) {
         let (what, time) = words.rsplit_once(' ').unwrap_or((words, ""));
         let time = Duration::from_millis(time.parse().unwrap_or(0));
@@ -105,7 +106,7 @@ impl<'a> Stage<'a> {
                 }
             }
             ("start", _) => self.mend().await,
-            // Each node has done what the others have.
+            // Wait until all nodes have applied the same entries.
             ("settle", _) => drop(self.cluster.settled().await),
             (_, "pause leader") => self.pause(time, true).await,
             (_, "pause followers") => self.pause(time, false).await,
@@ -115,7 +116,7 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Lets the leader, or all others, stand still; they go on by themselves.
+    /// Pauses the leader, or all followers, and resumes them after `time`.
     async fn pause(&mut self, time: Duration, leader: bool) {
         let leads = self.cluster.leader().await;
         for id in self.cluster.ids().into_iter().filter(|id| (*id == leads) == leader) {
@@ -138,7 +139,7 @@ impl<'a> Stage<'a> {
     }
 }
 
-/// What a scenario wants; `{"upto": 3}` stands for `0,1,2,`.
+/// The result that a scenario expects. `{"upto": 3}` means `0,1,2,`.
 fn expected(gives: &Value) -> Value {
     gives["upto"].as_u64().map_or_else(
         || gives.clone(),

@@ -1,5 +1,5 @@
-//! A client as bare as a socket, for what the real one would never do: it sends without
-//! waiting, and does not read. And what a process takes of the machine meanwhile.
+//! Raw clients that misbehave: they send without waiting, or never read. Also has helpers that
+//! measure a process's memory.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -16,10 +16,10 @@ use tokio::net::TcpStream as AsyncStream;
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
-/// No answer takes longer.
+/// How long to wait for an answer.
 const ANSWER_TIME: Duration = Duration::from_secs(30);
 
-/// Requests as one message.
+/// Encodes requests as one websocket message.
 #[must_use]
 pub fn encoded(requests: &[(u64, Op)]) -> Bytes {
     let mut out = BytesMut::new();
@@ -29,7 +29,7 @@ pub fn encoded(requests: &[(u64, Op)]) -> Bytes {
     out.freeze()
 }
 
-/// A websocket and nothing else.
+/// A plain websocket, without retries or redirects.
 #[derive(Debug)]
 pub struct Socket {
     /// The websocket.
@@ -38,10 +38,10 @@ pub struct Socket {
 }
 
 impl Socket {
-    /// Connects to a client address; or the HTTP status and body that refuse it.
+    /// Connects to a client address.
     ///
     /// # Errors
-    /// The refusal.
+    /// The HTTP status and body, if the node refuses the connection.
     pub async fn connect(address: &str) -> Result<Self, (u16, String)> {
         match connect_async(format!("ws://{address}/v1/session")).await {
             Ok((inner, _)) => Ok(Self { inner, replies: BTreeMap::new() }),
@@ -53,7 +53,7 @@ impl Socket {
         }
     }
 
-    /// Connects, and says `hello`; the socket and its session. 0 asks for none.
+    /// Connects and sends `hello`. Returns the socket and its session. Pass 0 for no session.
     pub async fn in_session(address: &str, session: Option<u64>) -> (Self, u64) {
         let mut socket = Self::connect(address).await.expect("a connection");
         let session = socket.hello(session).await.expect("a session");
@@ -65,10 +65,10 @@ impl Socket {
         self.inner.send(Message::Binary(encoded(requests))).await.expect("it can be sent");
     }
 
-    /// The reply to that id, whenever it comes.
+    /// Waits for the reply to request `id`.
     ///
     /// # Errors
-    /// The failure that it bears.
+    /// The failure that the node replied with.
     pub async fn reply(&mut self, id: u64) -> Result<Bytes, Failure> {
         loop {
             if let Some(reply) = self.replies.remove(&id) {
@@ -78,7 +78,7 @@ impl Socket {
         }
     }
 
-    /// The next reply, whichever it is.
+    /// Waits for the next reply to any request.
     pub async fn any_reply(&mut self) -> RawReply {
         loop {
             if let Some((_, reply)) = self.replies.pop_first() {
@@ -101,20 +101,20 @@ impl Socket {
         }
     }
 
-    /// One request and what it ends with.
+    /// Sends one request and waits for its result.
     ///
     /// # Errors
-    /// The failure that it ends with.
+    /// The failure that the node replied with.
     pub async fn ask(&mut self, id: u64, op: Op) -> Result<Success, Failure> {
         self.send(&[(id, op.clone())]).await;
         let ok = self.reply(id).await?;
         decode_success(&op, &ok).map_err(|error| Failure::new(ErrorCode::Internal, error))
     }
 
-    /// `hello`; the session.
+    /// Sends `hello` and returns the session.
     ///
     /// # Errors
-    /// The failure that it ends with.
+    /// The failure that the node replied with.
     pub async fn hello(&mut self, session: Option<u64>) -> Result<u64, Failure> {
         let hello = Hello { session, ..Hello::default() };
         match self.ask(0, Op::Hello(hello)).await? {
@@ -138,13 +138,13 @@ impl Socket {
     }
 }
 
-/// A websocket that is written to and not read. Blocking: to be used off the runtime.
+/// A websocket that reads only on demand. Its calls block, so use it outside the async runtime.
 #[derive(Debug)]
 pub struct Deaf {
     stream: TcpStream,
-    /// What of the last message the socket has not taken.
+    /// The unsent rest of the last message.
     rest: Bytes,
-    /// Bytes that the socket took.
+    /// How many bytes the socket has accepted.
     pub taken: usize,
 }
 
@@ -152,7 +152,7 @@ impl Deaf {
     /// Connects to a client address.
     ///
     /// # Errors
-    /// The status line that refuses it, or the system's error.
+    /// The status line if the node refuses the connection, or an I/O error.
     pub fn connect(address: &str) -> io::Result<Self> {
         let mut stream = TcpStream::connect(address)?;
         stream.set_read_timeout(Some(ANSWER_TIME))?;
@@ -174,13 +174,13 @@ impl Deaf {
         Ok(Self { stream, rest: Bytes::new(), taken: 0 })
     }
 
-    /// Sends a message; `false` where the socket takes nothing more for so long.
+    /// Sends a message. Returns `false` if the socket stays full for `patience`.
     ///
     /// # Panics
     /// When the connection is lost.
     pub fn send(&mut self, message: &Bytes, patience: Duration) -> bool {
         assert!(self.rest.is_empty(), "a message is not finished");
-        // Masked with zeros, so the payload is as it was (RFC 6455 §5.3).
+        // A mask of zeros leaves the payload unchanged (RFC 6455 §5.3).
         let mut frame = BytesMut::from(&[0x82, 0xff][..]);
         frame.extend_from_slice(&(message.len() as u64).to_be_bytes());
         frame.extend_from_slice(&[0; 4]);
@@ -189,10 +189,10 @@ impl Deaf {
         self.go_on(patience)
     }
 
-    /// Begins a message of so many bytes and sends all but its last one.
+    /// Sends all but the last byte of a message of `length` bytes.
     ///
     /// # Errors
-    /// The system's, once the node has ended the connection.
+    /// If the node has closed the connection.
     pub fn begin(&mut self, length: usize, patience: Duration) -> io::Result<()> {
         self.stream.set_write_timeout(Some(patience))?;
         self.stream.write_all(&[0x82, 0xff])?;
@@ -201,7 +201,7 @@ impl Deaf {
         self.stream.write_all(&vec![0; length - 1])
     }
 
-    /// Goes on with a message that was not taken whole.
+    /// Continues sending a partly sent message.
     ///
     /// # Panics
     /// As [`Deaf::send`].
@@ -220,10 +220,10 @@ impl Deaf {
         true
     }
 
-    /// Reads the next message of the node, as it came.
+    /// Reads the node's next message without decoding it.
     ///
     /// # Errors
-    /// The system's, or that the connection is closed.
+    /// If reading fails or the connection is closed.
     pub fn read(&mut self) -> io::Result<Bytes> {
         loop {
             let mut head = [0; 2];
@@ -256,10 +256,10 @@ impl Deaf {
     }
 }
 
-/// A request over plain HTTP, one connection each; status and body.
+/// Sends a plain HTTP request on a new connection. Returns the status and body.
 ///
 /// # Errors
-/// The system's.
+/// If connecting, writing or reading fails.
 pub fn http(address: &str, head: &str, body: &[u8]) -> io::Result<(u16, String)> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(ANSWER_TIME))?;
@@ -268,7 +268,7 @@ pub fn http(address: &str, head: &str, body: &[u8]) -> io::Result<(u16, String)>
         "{head} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n"
     );
     stream.write_all(head.as_bytes())?;
-    // A node that refuses by the head alone need not read the body.
+    // A node may refuse the request from its headers, without reading the body.
     drop(stream.write_all(body));
     let mut answer = Vec::new();
     if let Err(error) = stream.read_to_end(&mut answer)
@@ -282,13 +282,13 @@ pub fn http(address: &str, head: &str, body: &[u8]) -> io::Result<(u16, String)>
     Ok((status.unwrap_or(0), body.unwrap_or_default()))
 }
 
-/// The most memory that a process had so far, in KiB.
+/// The peak resident memory of a process, in KiB.
 #[must_use]
 pub fn peak_kib(pid: Pid) -> u64 {
     memory(pid, "VmHWM:")
 }
 
-/// The memory that a process has now, in KiB.
+/// The current resident memory of a process, in KiB.
 #[must_use]
 pub fn resident_kib(pid: Pid) -> u64 {
     memory(pid, "VmRSS:")
@@ -301,10 +301,10 @@ fn memory(pid: Pid, name: &str) -> u64 {
     line.split_whitespace().next().and_then(|kib| kib.parse().ok()).expect("a number")
 }
 
-/// Allows this process, and those that it starts from now on, so many open files.
+/// Allows `count` open files for this process and the children that it starts later.
 ///
 /// # Errors
-/// A sentence, where the system does not allow as many.
+/// If the system's limit is lower.
 pub fn allow_open_files(count: u64) -> Result<(), String> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current.is_none_or(|current| current >= count) {
@@ -317,7 +317,7 @@ pub fn allow_open_files(count: u64) -> Result<(), String> {
     setrlimit(Resource::Nofile, wanted).map_err(|error| error.to_string())
 }
 
-/// How long something takes.
+/// Awaits a future and measures how long it takes.
 pub async fn timed<T>(doing: impl Future<Output = T>) -> (T, Duration) {
     let started = Instant::now();
     (doing.await, started.elapsed())

@@ -1,5 +1,4 @@
-//! A real browser, spoken to over its own protocol (the Chrome DevTools Protocol): Chromium, headless, with a
-//! profile of its own that goes with it.
+//! Drives headless Chromium over the Chrome DevTools Protocol, with a temporary profile.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -17,31 +16,31 @@ use tokio::process::{Child, Command};
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
-/// Names it, where it is on no path; and says that there must be one.
+/// The variable that names the browser. If it is set, a missing browser fails the test.
 const SETTING: &str = "QUORATE_BROWSER";
-/// Where pictures go that somebody wants to look at.
+/// The variable that names a folder for screenshots.
 const PICTURES: &str = "QUORATE_PICTURES";
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// How a page is looked at.
+/// The viewport size and colour scheme.
 #[derive(Clone, Copy, Debug)]
 pub struct Look {
-    /// In pixels.
+    /// The width in pixels.
     pub width: u32,
-    /// In pixels.
+    /// The height in pixels.
     pub height: u32,
-    /// Whether whoever looks prefers dark colours.
+    /// Whether the user prefers a dark colour scheme.
     pub dark: bool,
 }
 
-/// One tab.
+/// A browser with one tab.
 #[derive(Debug)]
 pub struct Browser {
     socket: WebSocketStream<TcpStream>,
     asked: u64,
-    /// Which tab is spoken to; null for the browser itself.
+    /// The tab that calls go to, or null for the browser itself.
     tab: Value,
-    /// What pages have complained of: errors, and what their policy forbids.
+    /// Errors and security policy violations that pages have reported.
     pub complaints: Vec<String>,
     _process: Child,
     _profile: TempDir,
@@ -59,7 +58,7 @@ fn found() -> Option<PathBuf> {
 }
 
 impl Browser {
-    /// Starts it; `None` where this machine has none, which is said.
+    /// Starts the browser. Prints a notice and returns `None` if none is installed.
     pub async fn start() -> Option<Self> {
         let Some(program) = found() else {
             println!("skipped: there is no Chromium here. {SETTING} names one that is on no path");
@@ -67,13 +66,13 @@ impl Browser {
         };
         let profile = TempDir::new().expect("a temporary folder");
         let mut command = Command::new(&program);
-        // It is to speak to nobody but the nodes, and asks Google for much otherwise.
+        // The browser should contact only the nodes. By default it sends many requests to Google.
         let quiet = ["background-networking", "component-update", "sync", "gpu", "quic"];
         command.args(quiet.map(|what| format!("--disable-{what}")));
         command.args(["--headless=new", "--no-first-run", "--remote-debugging-port=0"]);
         command.arg(format!("--user-data-dir={}", profile.path().display()));
         if geteuid().is_root() {
-            // It does not start for root otherwise.
+            // Chromium refuses to start as root without this flag.
             command.arg("--no-sandbox");
         }
         command.arg("about:blank").stdin(Stdio::null()).stdout(Stdio::null());
@@ -87,7 +86,7 @@ impl Browser {
                 break line[place..].trim().to_owned();
             }
         };
-        // Nobody else takes them, and a pipe that is full would stop it.
+        // Drain the output, because a full pipe would block the browser.
         tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
         let host = address["ws://".len()..].split('/').next().unwrap_or_default();
         let tcp = TcpStream::connect(host).await.expect("the browser listens");
@@ -105,7 +104,7 @@ impl Browser {
         Some(browser)
     }
 
-    /// Calls a method of its protocol.
+    /// Calls a DevTools method.
     pub async fn call(&mut self, method: &str, parameters: Value) -> Value {
         self.asked += 1;
         let id = self.asked;
@@ -133,12 +132,12 @@ impl Browser {
         told["result"].clone()
     }
 
-    /// Goes to an address.
+    /// Navigates to a URL.
     pub async fn open(&mut self, url: &str) {
         self.call("Page.navigate", json!({"url": url})).await;
     }
 
-    /// What an expression is on the page.
+    /// Evaluates a JavaScript expression on the page.
     pub async fn value(&mut self, expression: &str) -> Value {
         let wanted = json!({
             "expression": expression, "awaitPromise": true, "returnByValue": true, "userGesture": true,
@@ -151,7 +150,7 @@ impl Browser {
     /// Waits until an expression is true on the page.
     pub async fn until(&mut self, expression: &str) {
         let began = Instant::now();
-        // While a page loads, much of it is not there.
+        // Elements may be missing while the page loads.
         let asked = format!(
             "(() => {{ try {{ return Boolean({expression}); }} catch {{ return false; }} }})()"
         );
@@ -164,7 +163,7 @@ impl Browser {
         }
     }
 
-    /// Looks at the page in another way.
+    /// Changes the viewport size and colour scheme.
     pub async fn look(&mut self, look: Look) {
         let Look { width, height, dark } = look;
         let size =
@@ -175,7 +174,7 @@ impl Browser {
         self.call("Emulation.setEmulatedMedia", features).await;
     }
 
-    /// Clicks with the mouse on the first thing that a selector finds.
+    /// Clicks the first element that matches a selector.
     pub async fn click(&mut self, selector: &str) {
         let place = format!(
             "(() => {{ const it = document.querySelector({}); if (!it) return null; \
@@ -193,7 +192,7 @@ impl Browser {
         }
     }
 
-    /// Chooses a file, as a person does in the window that a field opens.
+    /// Selects a file in a file input, as a user would in the dialog.
     pub async fn choose_file(&mut self, selector: &str, file: &Path) {
         let document = self.call("DOM.getDocument", json!({})).await;
         let wanted = json!({"nodeId": document["root"]["nodeId"], "selector": selector});
@@ -219,12 +218,12 @@ impl Browser {
         }
     }
 
-    /// Types into what has the focus.
+    /// Types text into the focused element.
     pub async fn write(&mut self, text: &str) {
         self.call("Input.insertText", json!({"text": text})).await;
     }
 
-    /// Saves a picture as `NAME.png`, where `QUORATE_PICTURES` names a folder.
+    /// Saves a screenshot as `NAME.png` if `QUORATE_PICTURES` names a folder.
     pub async fn picture(&mut self, name: &str) {
         let Some(folder) = std::env::var_os(PICTURES) else { return };
         let taken = self.call("Page.captureScreenshot", json!({"format": "png"})).await;
@@ -234,7 +233,7 @@ impl Browser {
     }
 }
 
-/// What a page complains of.
+/// Extracts the error from a DevTools event, if it reports one.
 fn complaint(told: &Value) -> Option<String> {
     let parameters = &told["params"];
     match told["method"].as_str()? {

@@ -27,22 +27,22 @@ pub use setup::Setup;
 /// A cluster of real processes in a temporary directory. Dropping it kills them.
 #[derive(Debug)]
 pub struct Cluster {
-    /// Where everything is: configuration, data, the nodes' lines.
+    /// The directory that holds the configuration, the data and the nodes' log output.
     pub dir: TempDir,
     /// The configuration file.
     pub config: PathBuf,
     program: PathBuf,
     open_files: Option<u64>,
-    /// The client addresses, by node; past any proxy.
+    /// Each node's own client address, which bypasses any proxy.
     pub addresses: BTreeMap<u64, String>,
-    /// What clients are told to dial, by node.
+    /// The address that each node advertises to clients.
     advertised: BTreeMap<u64, String>,
     children: BTreeMap<u64, Child>,
     net: Option<Net>,
     disks: BTreeMap<u64, Disk>,
     shim: Option<Shim>,
     security: Security,
-    /// The token that clients show.
+    /// The token that clients send.
     token: Option<String>,
 }
 
@@ -53,14 +53,14 @@ impl Cluster {
         Setup::new(program, size).more(more).start()
     }
 
-    /// Starts a cluster whose nodes are processes of this very program.
+    /// Starts a cluster whose nodes run the current executable.
     #[must_use]
     pub fn of_this_program(size: u64, more: &str) -> Self {
         let program = std::env::current_exe().expect("this program has a path");
         Self::start(&program, size, more)
     }
 
-    /// Starts a node that does not run; its log goes on in `nID.log`.
+    /// Starts a stopped node. Its output is appended to `nID.log`.
     pub fn start_node(&mut self, id: u64) {
         assert!(!self.is_running(id), "node {id} runs already");
         let log = File::options().create(true).append(true).open(self.log_of(id));
@@ -76,9 +76,9 @@ impl Cluster {
         self.children.insert(id, child);
     }
 
-    /// The program, by way of a shell where its open files are bounded. A script in a file would
-    /// do as well, but a file that was just written cannot be executed while a child that another
-    /// test forks still holds it open ("text file busy").
+    /// The command that starts a node, through a shell if open files are limited. A script file
+    /// would not be reliable: a newly written file cannot be executed while a child forked by
+    /// another test still holds it open ("text file busy").
     fn node_command(&self) -> Command {
         let Some(count) = self.open_files else {
             return Command::new(&self.program);
@@ -101,19 +101,19 @@ impl Cluster {
         command
     }
 
-    /// The numbers of all nodes, whether they run or not.
+    /// The IDs of all nodes, running or not.
     #[must_use]
     pub fn ids(&self) -> Vec<u64> {
         self.addresses.keys().copied().collect()
     }
 
-    /// Where a node's lines go.
+    /// The path of a node's log output.
     #[must_use]
     pub fn log_of(&self, id: u64) -> PathBuf {
         self.dir.path().join(format!("n{id}.log"))
     }
 
-    /// The last lines of a node.
+    /// The last `count` lines that a node has logged.
     #[must_use]
     pub fn last_lines(&self, id: u64, count: usize) -> String {
         let log = std::fs::read(self.log_of(id)).unwrap_or_default();
@@ -126,7 +126,7 @@ impl Cluster {
             .collect()
     }
 
-    /// A node's process.
+    /// A node's process ID.
     #[must_use]
     pub fn pid(&self, id: u64) -> Pid {
         let child = self.children.get(&id).expect("the node runs");
@@ -139,13 +139,13 @@ impl Cluster {
         child.is_some_and(|child| child.try_wait().expect("a child can be asked").is_none())
     }
 
-    /// Whether a node was started, and its end, if it has ended, has not been asked for.
+    /// Whether a node was started and its exit code has not been collected yet.
     #[must_use]
     pub fn is_started(&self, id: u64) -> bool {
         self.children.contains_key(&id)
     }
 
-    /// Ends a node with SIGKILL and waits until it is gone. Nothing if it does not run.
+    /// Kills a node with SIGKILL and waits for it to exit. Does nothing if it is not running.
     pub fn kill(&mut self, id: u64) {
         if let Some(mut child) = self.children.remove(&id) {
             child.kill().expect("the node can be killed");
@@ -153,20 +153,20 @@ impl Cluster {
         }
     }
 
-    /// Asks a node to stop; its exit code.
+    /// Stops a node with SIGTERM and returns its exit code.
     pub fn stop(&mut self, id: u64) -> Option<i32> {
         self.signal(id, Signal::TERM);
         self.wait(id)
     }
 
-    /// Waits until a node has ended by itself; its exit code.
+    /// Blocks until a node exits and returns its exit code.
     pub fn wait(&mut self, id: u64) -> Option<i32> {
         let mut child = self.children.remove(&id)?;
         child.wait().expect("the node is gone").code()
     }
 
-    /// A node's exit code, once it has ended by itself; `None` while it runs. A signal counts
-    /// as its number and 128.
+    /// A node's exit code, or `None` while it runs. Death by a signal is reported as 128 plus the
+    /// signal's number.
     pub fn ended(&mut self, id: u64) -> Option<i32> {
         use std::os::unix::process::ExitStatusExt;
         let child = self.children.get_mut(&id)?;
@@ -175,10 +175,10 @@ impl Cluster {
         Some(status.code().or_else(|| status.signal().map(|number| number + 128)).unwrap_or(-1))
     }
 
-    /// Waits until a node has ended by itself, and gives its exit code.
+    /// Waits until a node exits and returns its exit code.
     ///
     /// # Panics
-    /// When it has not ended in time.
+    /// If it does not exit in time.
     pub async fn exit_code(&mut self, id: u64, within: Duration) -> i32 {
         wait_for(&format!("end of node {id}"), within, async || self.ended(id)).await
     }
@@ -188,52 +188,52 @@ impl Cluster {
         kill_process(self.pid(id), signal).expect("the node can be signalled");
     }
 
-    /// Stops a node's process where it is.
+    /// Pauses a node with SIGSTOP.
     pub fn pause(&self, id: u64) {
         self.signal(id, Signal::STOP);
     }
 
-    /// Lets a paused node go on.
+    /// Resumes a paused node.
     pub fn resume(&self, id: u64) {
         self.signal(id, Signal::CONT);
     }
 
-    /// The network between the nodes and before the clients.
+    /// The proxies between the nodes, and between clients and nodes.
     ///
     /// # Panics
-    /// Where the cluster was set up without proxies.
+    /// If the cluster was set up without proxies.
     #[must_use]
     pub fn net(&self) -> &Net {
         self.net.as_ref().expect("the cluster was set up with proxies")
     }
 
-    /// What happens to a node's system calls.
+    /// Controls the faults injected into a node's system calls.
     ///
     /// # Panics
-    /// Where the cluster was set up without disk faults.
+    /// If the cluster was set up without disk faults.
     #[must_use]
     pub fn disk(&self, id: u64) -> &Disk {
         self.disks.get(&id).expect("the cluster was set up with disk faults")
     }
 
-    /// The client addresses of all nodes, as clients are to dial them.
+    /// The advertised client addresses of all nodes.
     #[must_use]
     pub fn endpoints(&self) -> Vec<String> {
         self.advertised.values().cloned().collect()
     }
 
-    /// The client address of one node, as clients are to dial it.
+    /// The advertised client address of one node.
     #[must_use]
     pub fn endpoint(&self, id: u64) -> &str {
         self.advertised.get(&id).expect("a node of the cluster")
     }
 
-    /// Has the nodes dialled that way from now on.
+    /// Sets the TLS settings for clients created from now on.
     pub fn dial(&mut self, security: Security) {
         self.security = security;
     }
 
-    /// Has that token shown to the nodes from now on.
+    /// Sets the token for clients created from now on.
     pub fn show(&mut self, token: &str) {
         self.token = Some(token.to_owned());
     }
@@ -252,17 +252,17 @@ impl Cluster {
         builder.deadline(Duration::from_secs(30)).connect().await.expect("a client within 30 s")
     }
 
-    /// What a node says of itself, past any proxy.
+    /// Asks a node for its status, bypassing any proxy.
     pub async fn status(&self, id: u64) -> Option<Status> {
         ask(self.builder().endpoint(self.addresses.get(&id)?)).await
     }
 
-    /// What every node that answers says of itself.
+    /// The status of every node that answers.
     pub async fn statuses(&self) -> Vec<Status> {
         self.statuses_of(&self.children.keys().copied().collect::<Vec<_>>()).await
     }
 
-    /// What those nodes that answer say of themselves, all asked at once.
+    /// Asks the given nodes for their status concurrently, and omits those that do not answer.
     pub async fn statuses_of(&self, ids: &[u64]) -> Vec<Status> {
         let addresses = ids.iter().filter_map(|id| self.addresses.get(id)).cloned();
         let ask = |address: String| tokio::spawn(ask(self.builder().endpoint(address)));
@@ -274,12 +274,12 @@ impl Cluster {
         all
     }
 
-    /// The leader, once there is one that has a quorum of followers.
+    /// Waits for a leader that a quorum follows.
     pub async fn leader(&self) -> u64 {
         self.leader_of(&self.ids()).await
     }
 
-    /// The leader among some nodes, once a quorum of all nodes is among them and follows it.
+    /// Like [`Self::leader`], but the leader and its quorum must be among `ids`.
     pub async fn leader_of(&self, ids: &[u64]) -> u64 {
         let found = wait_for("a leader", Duration::from_secs(20), async || {
             let statuses = self.statuses_of(ids).await;
@@ -293,11 +293,10 @@ impl Cluster {
         found.await
     }
 
-    /// Waits until all nodes have applied the same index and have the same state there; that
-    /// index and the state's hash.
+    /// Waits until all nodes have applied the same index. Returns that index and the state's hash.
     ///
     /// # Panics
-    /// When that has not come about in a minute, or equal nodes have unequal states.
+    /// If that takes over a minute, or if the nodes' states differ at that index.
     pub async fn settled(&self) -> (u64, String) {
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
@@ -364,7 +363,7 @@ pub(crate) async fn ask(builder: Builder) -> Option<Status> {
     tokio::time::timeout(Duration::from_millis(700), asking).await.ok()?
 }
 
-/// What nodes say of themselves, a line each.
+/// Formats one line for each node's status.
 fn describe(statuses: &[Status]) -> String {
     let line = |status: &Status| {
         let Status { node, role, term, commit_index, applied_index, .. } = status;
@@ -385,7 +384,7 @@ fn describe(statuses: &[Status]) -> String {
     statuses.iter().map(line).collect()
 }
 
-/// With `QUORATE_KEEP=DIRECTORY`, what a failed test leaves is copied there.
+/// Copies a failed test's files to the directory in `QUORATE_KEEP`, if that is set.
 fn keep_if_asked(dir: &Path) {
     let Some(keep) = std::env::var_os("QUORATE_KEEP") else { return };
     let name = dir.file_name().unwrap_or_default();

@@ -1,8 +1,8 @@
-//! The helpers of the MIT course's tests (6.5840), for real processes: what its `config.go` does to
-//! goroutines, with the course's own limits.
+//! Helpers for the MIT 6.5840 test scenarios. They do to real processes what the course's
+//! `config.go` does to goroutines, with the same limits.
 //!
-//! A node that is *cut* reaches no other node, and clients reach it: that is how a client comes to
-//! talk to a leader of the past. A command is a `put` to a key of its own.
+//! A node that is *cut* cannot reach other nodes, but clients can still reach it. This lets a
+//! client talk to a deposed leader. Each command is a `put` to a new key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,16 +19,16 @@ use crate::proxy::{Place, Rules, Way};
 /// The course's limit for one agreement.
 const AGREEMENT_TIME: Duration = Duration::from_secs(10);
 
-/// An agreement is tried anew after this.
+/// How long to wait before retrying an agreement.
 const TRY_TIME: Duration = Duration::from_secs(2);
 
-/// Whether the course's full length is asked for: `QUORATE_MIT=full`.
+/// Whether `QUORATE_MIT=full` is set, which runs the tests at the course's full length.
 #[must_use]
 pub fn is_full() -> bool {
     std::env::var("QUORATE_MIT").is_ok_and(|text| text == "full")
 }
 
-/// The course's number, or a smaller one unless its full length is asked for.
+/// Returns `full` if `QUORATE_MIT=full` is set, and `short` otherwise.
 #[must_use]
 pub fn length(full: u64, short: u64) -> u64 {
     if is_full() { full } else { short }
@@ -39,7 +39,7 @@ pub fn length(full: u64, short: u64) -> u64 {
 pub struct Lab {
     /// The nodes.
     pub cluster: Cluster,
-    /// Draws.
+    /// The source of random choices.
     pub random: Random,
     cut: BTreeSet<u64>,
     clients: BTreeMap<u64, Client>,
@@ -49,7 +49,7 @@ pub struct Lab {
 }
 
 impl Lab {
-    /// Starts a cluster of so many nodes.
+    /// Starts a cluster of `size` nodes.
     #[must_use]
     pub fn start(program: &Path, size: u64, more: &str) -> Self {
         let cluster = Setup::new(program, size).proxies(size).more(more).start();
@@ -63,7 +63,7 @@ impl Lab {
         }
     }
 
-    /// Every way between nodes obeys these rules, unless it is cut.
+    /// Applies rules to every link between nodes that is not cut.
     pub fn network(&self, rules: &Rules) {
         let ids = self.cluster.ids();
         for (a, b) in ids.iter().flat_map(|a| ids.iter().map(move |b| (*a, *b))) {
@@ -72,7 +72,7 @@ impl Lab {
         }
     }
 
-    /// The ways between clients and nodes obey these rules.
+    /// Applies rules to the links between clients and nodes.
     pub fn client_network(&self, rules: &Rules) {
         for id in self.cluster.ids() {
             let way = Way::new(Place::Clients, Place::Node(id));
@@ -125,13 +125,13 @@ impl Lab {
         self.cluster.ids().into_iter().filter(|other| *other != id).collect()
     }
 
-    /// Ends a node with SIGKILL.
+    /// Kills a node with SIGKILL.
     pub fn crash(&mut self, id: u64) {
         self.cluster.kill(id);
         self.clients.remove(&id);
     }
 
-    /// Starts a node that was ended, and connects it.
+    /// Restarts a killed node and connects it.
     pub fn revive(&mut self, id: u64) {
         if !self.cluster.is_started(id) {
             self.cluster.start_node(id);
@@ -139,8 +139,8 @@ impl Lab {
         self.connect(id);
     }
 
-    /// The leader of the newest term among the connected nodes, and that term. Two leaders of one
-    /// term are a failure, and so are five seconds without one.
+    /// Returns the newest leader among the connected nodes, and its term. Fails if a term has two
+    /// leaders, or if there is no leader for five seconds.
     pub async fn check_one_leader(&mut self) -> (u64, u64) {
         let connected = self.connected();
         for _ in 0..10 {
@@ -152,7 +152,7 @@ impl Lab {
         panic!("no leader among {connected:?} in five seconds");
     }
 
-    /// The leader of the newest term among some nodes, right now, and that term.
+    /// The newest leader among `ids` and its term, without waiting for one.
     pub async fn leader_now(&self, ids: &[u64]) -> Option<(u64, u64)> {
         let mut leaders: BTreeMap<u64, u64> = BTreeMap::new();
         for status in self.cluster.statuses_of(ids).await {
@@ -164,7 +164,7 @@ impl Lab {
         leaders.pop_last().map(|(term, node)| (node, term))
     }
 
-    /// Nobody among the connected nodes leads.
+    /// Asserts that no connected node is the leader.
     pub async fn check_no_leader(&mut self) {
         let connected = self.connected();
         let leader = self.leader_now(&connected).await;
@@ -180,12 +180,12 @@ impl Lab {
         terms.into_iter().next().unwrap_or(0)
     }
 
-    /// Offers a command to one node, whoever leads, and gives its number.
+    /// Sends a command to one node, leader or not, and returns the command's number.
     pub fn offer(&mut self, id: u64) -> (u64, Pending) {
         self.offer_of(id, 0)
     }
 
-    /// As [`Lab::offer`], with so many bytes of value.
+    /// Like [`Lab::offer`], with a value of `bytes` bytes.
     pub fn offer_of(&mut self, id: u64, bytes: usize) -> (u64, Pending) {
         self.commands += 1;
         let number = self.commands;
@@ -199,20 +199,20 @@ impl Lab {
         (number, client.submit(Op::Put(put), None))
     }
 
-    /// Notes what became of a command; its index, if it was acknowledged.
+    /// Records a command's outcome. Returns its index if it was acknowledged.
     pub fn note(&mut self, number: u64, ended: &Result<Success, Error>) -> Option<u64> {
         let Ok(Success::Put { index, .. }) = ended else { return None };
         self.acked.insert(number);
         Some(*index)
     }
 
-    /// One agreement: some connected node takes a new command within ten seconds, and at least
-    /// `expected` nodes apply it. Its index.
+    /// Reaches one agreement: a connected node accepts a new command within ten seconds, and at
+    /// least `expected` nodes apply it. Returns its index.
     pub async fn one(&mut self, expected: usize) -> u64 {
         self.one_of(expected, 0).await
     }
 
-    /// As [`Lab::one`], with so many bytes of value.
+    /// Like [`Lab::one`], with a value of `bytes` bytes.
     pub async fn one_of(&mut self, expected: usize, bytes: usize) -> u64 {
         let by = Instant::now() + AGREEMENT_TIME;
         while Instant::now() < by {
@@ -229,7 +229,7 @@ impl Lab {
         panic!("no agreement of {expected} in ten seconds");
     }
 
-    /// Whether so many nodes apply an index in time.
+    /// Whether `expected` nodes apply an index in time.
     pub async fn applied_by(&self, index: u64, expected: usize, within: Duration) -> bool {
         let by = Instant::now() + within;
         while Instant::now() < by {
@@ -260,8 +260,8 @@ impl Lab {
         self.cluster.status(id).await.expect("the node answers").commit_index
     }
 
-    /// The end of every test: all nodes run and are connected, have the same state, and hold
-    /// every command that was ever acknowledged.
+    /// Ends a test: starts and connects all nodes, then checks that they have the same state and
+    /// every acknowledged command.
     pub async fn finish(mut self) {
         for id in self.cluster.ids() {
             self.revive(id);

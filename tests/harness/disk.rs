@@ -1,8 +1,8 @@
-//! Faults of one process's disk and wall clock, by a shim that is loaded with `LD_PRELOAD`
-//! (`shim/faults.c`) and told what to do through a page of memory it shares with the test.
+//! Injects disk and wall-clock faults into one process. A shim (`shim/faults.c`) is loaded with
+//! `LD_PRELOAD`, and the test controls it through a shared memory page.
 //!
-//! It changes what the process hears of its system calls. It leaves out what the disk keeps
-//! after a loss of power: that is the simulator's.
+//! The shim changes the results of system calls. It does not model data lost in a power failure;
+//! the simulator does that.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use tempfile::TempDir;
 
-/// The shim, compiled. Cheap to clone; removed with the last clone.
+/// The compiled shim. Clones are cheap, and dropping the last one deletes the file.
 #[derive(Clone, Debug)]
 pub struct Shim {
     dir: Arc<TempDir>,
@@ -23,7 +23,7 @@ impl Shim {
     /// Compiles the shim with the machine's C compiler.
     ///
     /// # Errors
-    /// A sentence, where there is none or it refuses.
+    /// If there is no compiler or compilation fails.
     pub fn compile() -> Result<Self, String> {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("shim/faults.c");
         let dir = TempDir::new().map_err(|error| format!("no temporary directory: {error}"))?;
@@ -47,7 +47,7 @@ impl Shim {
     }
 }
 
-/// The numbers of the page, in the order of the shim's `struct page`.
+/// The fields of the shared page, in the order of the shim's `struct page`.
 #[derive(Clone, Copy, Debug)]
 enum Number {
     FailSyncs,
@@ -65,10 +65,10 @@ enum Number {
     BadByte,
 }
 
-/// What the shim did.
+/// The shim's counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Done {
-    /// Syncs asked for.
+    /// Syncs requested.
     pub syncs: i64,
     /// Syncs that failed.
     pub syncs_failed: i64,
@@ -80,7 +80,7 @@ pub struct Done {
     pub writes_full: i64,
 }
 
-/// What happens to the system calls of one node, also over its restarts.
+/// Controls the system call faults of one node. They stay in effect across restarts.
 #[derive(Debug)]
 pub struct Disk {
     page: File,
@@ -89,7 +89,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// A page at `path`, for the files below `root`.
+    /// Creates the shared page at `path`. Faults apply to the files under `root`.
     #[must_use]
     pub fn new(path: &Path, root: &Path) -> Self {
         let mut options = File::options();
@@ -99,48 +99,48 @@ impl Disk {
         Self { page, path: path.to_owned(), root: root.to_owned() }
     }
 
-    /// What a process must be told to find the page.
+    /// The environment variables that let a process find the shared page.
     pub(crate) fn environment(&self) -> [(&'static str, &Path); 2] {
         [("QUORATE_FAULTS", &self.path), ("QUORATE_FAULTS_ROOT", &self.root)]
     }
 
-    /// `count` of the next syncs fail with EIO.
+    /// Makes the next `count` syncs fail with EIO.
     pub fn fail_syncs(&self, count: i64) {
         self.set(Number::FailSyncs, count);
     }
 
-    /// Syncs wait, until told otherwise.
+    /// Blocks or unblocks all syncs.
     pub fn stall(&self, stalled: bool) {
         self.set(Number::Stall, i64::from(stalled));
     }
 
-    /// Each sync takes so many microseconds longer.
+    /// Delays each sync by `delay` microseconds.
     pub fn delay_us(&self, delay: i64) {
         self.set(Number::DelayUs, delay);
     }
 
-    /// `count` of the next writes fail with EIO.
+    /// Makes the next `count` writes fail with EIO.
     pub fn fail_writes(&self, count: i64) {
         self.set(Number::FailWrites, count);
     }
 
-    /// That byte of each of sled's databases cannot be read (EIO); 0 is none.
+    /// Makes reads of this offset in each sled database fail with EIO. 0 turns the fault off.
     pub fn bad_byte(&self, place: i64) {
         self.set(Number::BadByte, place);
     }
 
-    /// There is space for so many more bytes; `None` is enough for everything.
+    /// Limits the remaining space to `bytes`. `None` removes the limit.
     pub fn space(&self, bytes: Option<i64>) {
         self.set(Number::Space, bytes.unwrap_or(0));
         self.set(Number::IsFull, i64::from(bytes.is_some()));
     }
 
-    /// The wall clock is wrong by so many milliseconds.
+    /// Shifts the wall clock by `shift` milliseconds.
     pub fn clock_ms(&self, shift: i64) {
         self.set(Number::ClockMs, shift);
     }
 
-    /// Nothing fails, waits or is wrong any more.
+    /// Clears all faults.
     pub fn heal(&self) {
         self.fail_syncs(0);
         self.stall(false);
@@ -151,8 +151,8 @@ impl Disk {
         self.clock_ms(0);
     }
 
-    /// The directories that were made and whose names a loss of power may take: the one above was not
-    /// synced since.
+    /// The new directories that a power failure could lose, because their parent has not been
+    /// synced since they were created.
     ///
     /// # Panics
     /// When the process did not run.
@@ -172,7 +172,7 @@ impl Disk {
         unsynced
     }
 
-    /// What was done so far.
+    /// Reads the shim's counters.
     #[must_use]
     pub fn done(&self) -> Done {
         Done {

@@ -1,22 +1,22 @@
-//! Histories as files, for checkers that share nothing with this project.
+//! Writes histories to files, for independent checkers.
 //!
 //! With `QUORATE_HISTORY=DIR` the tests that record calls (`tests/torture.rs`, `tests/mit_kv.rs`)
 //! write each history to `DIR/TEST.N.jsonl`, named after the test, `N` being the first number that
-//! is free. A relative `DIR` is one below the workspace's root.
+//! is free. A relative `DIR` is resolved from the workspace's root.
 //!
 //! The format is stable. Each line is a JSON object, one call of a client, in any order:
 //!
 //! | field | what it is |
 //! |---|---|
-//! | `client` | who called; a client may have several calls under way |
+//! | `client` | the calling client; a client may have several calls under way |
 //! | `op` | `put`, `append`, `get`, `delete`, `compare_and_swap` or `increment` |
-//! | `key` | a text |
+//! | `key` | a string |
 //! | the operation's arguments | by the names of `docs/protocol.md`: `value`, `by`, `expect` (null, `{"value"}` or `{"mod_revision"}`), `consistency`, `return_previous` |
 //! | `invoked_ns` | when it was called, in nanoseconds on one monotonic clock of all clients, cut to microseconds |
 //! | `ended_ns` | when it was answered or given up, on the same clock; null if the run ended before |
-//! | `outcome` | `ok`: it took effect once, between the two times. `failed`: it did not and never will; a read failed that nobody learned from. `unknown`: a write that took effect once at any time after its call, or does later, or never |
+//! | `outcome` | `ok`: it took effect once, between the two times. `failed`: it did not and never will; an unanswered read also counts as failed. `unknown`: a write that took effect once at any time after its call, or does later, or never |
 //! | `result` | with `ok`: the answer, by the names of `docs/protocol.md` |
-//! | `reason` | otherwise: why, for people |
+//! | `reason` | otherwise: a human-readable cause |
 //!
 //! Keys and values that are not UTF-8 are `{"hex": "00ff"}`.
 
@@ -30,7 +30,7 @@ use quorate_core::wire::client::{Expect, KeyValue, Op, Success};
 use quorate_sim::history::Operation;
 use serde_json::{Map, Value, json};
 
-/// Writes a history where `QUORATE_HISTORY` asks for it, under the name of the running test.
+/// Writes a history under the running test's name, if `QUORATE_HISTORY` is set.
 pub fn keep_if_asked(history: &[Operation]) {
     let Some(dir) = std::env::var_os("QUORATE_HISTORY").map(PathBuf::from) else { return };
     std::fs::create_dir_all(&dir).expect("the folder of histories can be made");
@@ -61,7 +61,7 @@ fn write_to(file: File, history: &[Operation]) {
     file.flush().expect("the history can be written");
 }
 
-/// A call as a line; `None` for what is about no key.
+/// Converts a call to a JSON line. Returns `None` if the call is not about a key.
 fn line(operation: &Operation) -> Option<Value> {
     let mut line = arguments(&operation.op)?;
     line.insert("client".into(), operation.client.into());

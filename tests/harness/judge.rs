@@ -1,9 +1,10 @@
-//! The judge: whether what clients were told can be, and whether enough was tried.
+//! Checks that the answers that clients received are linearizable, and that the test exercised
+//! enough.
 //!
-//! Three checks of one history: the witness check of the simulator (the servers' indexes are an
-//! order that explains every answer), the search of Wing and Gong where that is undecided, and
-//! a count of unique tokens in the final reads. A verdict that is undecided is a failure, and so
-//! is a kind of call that never succeeded.
+//! Each history gets three checks. The simulator's witness check verifies that the servers' log
+//! order explains every answer. If that is undecided, Wing and Gong's search looks for any valid
+//! order. Finally, the unique tokens in the last reads are counted. An undecided verdict is a
+//! failure, and so is a kind of call that never succeeded.
 
 use std::collections::BTreeMap;
 
@@ -16,40 +17,40 @@ use quorate_sim::history::{Operation, wgl, witness};
 
 use crate::workload::TOKENS;
 
-/// How often, for a key, the search may try an operation.
+/// The most search steps for one key.
 const SEARCH_STEPS: u64 = 2_000_000;
 
 /// Every kind of call that a mixed load makes.
 pub const EVERY_CALL: &[&str] =
     &["put", "append", "get", "delete", "compare_and_swap", "increment"];
 
-/// What a history comes to.
+/// The result of checking a history.
 #[derive(Clone, Debug, Default)]
 pub struct Judgement {
     /// How many calls there were.
     pub operations: u64,
-    /// How many were answered with success, by name.
+    /// How many calls succeeded, by operation name.
     pub acked: BTreeMap<&'static str, u64>,
-    /// Writes of which nobody knows whether they took effect.
+    /// Writes with an unknown outcome.
     pub unknown: u64,
-    /// Calls that certainly did not.
+    /// Calls that certainly did not take effect.
     pub refused: u64,
-    /// Acknowledged tokens that are not there.
+    /// Acknowledged tokens that are missing.
     pub lost: u64,
-    /// Tokens that are there more than once.
+    /// Tokens that were stored more than once.
     pub doubled: u64,
-    /// Tokens that are there although their client was told that they never will be.
+    /// Tokens that were stored although their write was reported as not executed.
     pub refused_and_there: u64,
-    /// Reads that answered from the past.
+    /// Reads that returned outdated data.
     pub stale: u64,
     /// The longest time between two successes, in milliseconds.
     pub longest_outage_ms: u64,
-    /// Everything that is wrong; empty is a pass.
+    /// All violations found. The history passes if this is empty.
     pub failures: Vec<String>,
 }
 
 impl Judgement {
-    /// Whether nothing is wrong.
+    /// Whether the history passed.
     #[must_use]
     pub fn is_ok(&self) -> bool {
         self.failures.is_empty()
@@ -61,17 +62,17 @@ impl Judgement {
         self.acked.values().sum()
     }
 
-    /// Panics with everything that is wrong.
+    /// Asserts that the history passed.
     ///
     /// # Panics
-    /// When anything is.
+    /// With the list of violations, if there are any.
     pub fn assert_ok(&self) {
         assert!(self.is_ok(), "{}", self.failures.join("\n"));
     }
 }
 
-/// Judges a whole history, at the end of which every key was read. Of each kind of call in
-/// `needed` at least one must have succeeded.
+/// Checks a complete history, which must end with a read of every key. Each kind of call in
+/// `needed` must have succeeded at least once.
 #[must_use]
 pub fn judge(history: &[Operation], needed: &[&str]) -> Judgement {
     judge_within(history, needed, SEARCH_STEPS)
@@ -104,7 +105,7 @@ fn is_stale_read(violation: &Violation) -> bool {
         && accused.is_some_and(|operation| matches!(operation.op, Op::Get(_)))
 }
 
-/// The servers' order is not enough to decide: any order will do.
+/// Searches for any valid order. Used when the servers' order is not enough to decide.
 fn search(history: &[Operation], steps: u64, judgement: &mut Judgement) {
     match wgl::check_or_guess(history, steps) {
         Verdict::Linearizable => {}
@@ -138,7 +139,7 @@ fn tally(history: &[Operation]) -> Judgement {
     judgement
 }
 
-/// What became of the tokens of one key.
+/// The tokens of one key, by outcome.
 #[derive(Default)]
 struct Tokens<'a> {
     by_fate: BTreeMap<&'a Bytes, Option<bool>>,
@@ -146,8 +147,7 @@ struct Tokens<'a> {
     was_read: bool,
 }
 
-/// Each acknowledged token is there once, each refused one is not, each unknown one at most
-/// once.
+/// Checks that acknowledged tokens appear once, refused ones never, and unknown ones at most once.
 fn count_tokens(history: &[Operation], judgement: &mut Judgement) {
     let mut keys: BTreeMap<&Bytes, Tokens<'_>> = BTreeMap::new();
     for operation in history {
@@ -227,7 +227,7 @@ mod tests {
         Outcome::Unknown { session: 1, id: 1, reason: "test".into() }
     }
 
-    /// A read that sees `value`, the result of so many writes, at a log index.
+    /// A read at a log index that sees `value`, the result of `version` writes.
     fn get(at: u64, index: u64, revision: u64, value: &str, version: u64) -> Operation {
         let entry = (version > 0).then(|| KeyValue {
             key: "t1.0".into(),

@@ -1,4 +1,4 @@
-//! Adds what was run to the ledger, `docs/reliability.json`.
+//! Records test runs in the ledger, `docs/reliability.json`.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use quorate_sim::ledger::Ledger;
 pub use quorate_sim::ledger::Torture;
 
-/// Adds a torture.
+/// Records a torture run.
 pub fn add(torture: Torture) {
     let path = root().join("docs/reliability.json");
     let text = std::fs::read_to_string(&path).expect("the ledger can be read");
@@ -18,7 +18,7 @@ pub fn add(torture: Torture) {
     std::fs::write(&path, text).expect("the ledger can be written");
 }
 
-/// The commit that is run; with a `+` where the tree has changes.
+/// The current commit, followed by `+` if the sources have uncommitted changes.
 #[must_use]
 pub fn commit() -> String {
     let git = |args: &[&str]| {

@@ -1,4 +1,4 @@
-//! The fault harness: clusters of real processes, and everything that can be done to them.
+//! The test harness: starts clusters of real processes and injects faults into them.
 //!
 //! ```text
 //!   Workload ──► client's proxy ──► node 1 ──► proxy 1→2 ──► node 2
@@ -7,18 +7,19 @@
 //!   history ──► judge            Nemesis: kill, pause, wipe, swap, and the rules of every proxy
 //! ```
 //!
-//! * [`Cluster`]: nodes as processes, from a configuration made for them.
-//! * [`proxy`]: relays whole websocket frames, and delays, loses, doubles, holds or spoils them.
-//! * [`disk`]: makes syncs and writes of one process fail or wait, and shifts its wall clock.
-//! * [`plan`] and [`nemesis`]: faults as data, and what carries them out.
-//! * [`bare`]: a client that behaves as no client should, and what a process takes of the machine.
-//! * [`browser`]: a real one, for the page that nodes serve.
-//! * [`workload`] and [`judge`]: what clients did and were told, and whether that can be.
-//! * [`observer`]: a watch of everything, and whether it misses something.
-//! * [`history`]: the same as a file, for checkers that share nothing with this project.
+//! * [`Cluster`] runs node processes from a generated configuration.
+//! * [`Cluster::quorate`] runs a command and returns its exit code and output.
+//! * [`proxy`] relays websocket frames, and delays, drops, duplicates, holds or corrupts them.
+//! * [`disk`] makes a process's syncs and writes fail or wait, and shifts its wall clock.
+//! * [`plan`] describes faults as data, and [`nemesis`] injects them.
+//! * [`bare`] has misbehaving clients, and measures a process's memory.
+//! * [`browser`] drives a real browser, for the web UI.
+//! * [`workload`] records client calls and their answers, and [`judge`] checks them.
+//! * [`observer`] watches all keys and checks that no change is missed.
+//! * [`history`] writes the recorded calls to a file, for independent checkers.
 //!
-//! Used by the tests beside it and by the examples; the simulator does the same in one process and
-//! in virtual time. It leaves out what a process cannot show: losing what was written and not
+//! The integration tests and the examples use this crate. The simulator injects the same faults in
+//! one process and in virtual time. Only the simulator can lose data that was written but not
 //! synced.
 #![expect(
     clippy::missing_panics_doc,

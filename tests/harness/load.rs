@@ -1,5 +1,5 @@
-//! Appends of unique tokens from several sessions, and the check that each acknowledged one is
-//! there exactly once and in order: the small load of examples and failover tests.
+//! A small load for the examples and failover tests. Several sessions append unique tokens, and
+//! each acknowledged token must be stored exactly once and in order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use quorate_client::{Client, Error};
 use quorate_core::wire::client::{Append, Get, Op, Success};
 use tokio::task::JoinHandle;
 
-/// Sessions that append until they are told to stop.
+/// Sessions that append tokens until they are stopped.
 #[derive(Debug)]
 pub struct Load {
     stop: Arc<AtomicBool>,
@@ -20,7 +20,7 @@ pub struct Load {
     sessions: Vec<JoinHandle<Session>>,
 }
 
-/// What one session sent, and what became of it.
+/// The tokens that one session sent, by outcome.
 #[derive(Debug)]
 struct Session {
     key: Bytes,
@@ -32,7 +32,7 @@ struct Session {
 }
 
 impl Load {
-    /// Starts that many sessions, each on a key and a connection of its own.
+    /// Starts `sessions` sessions, each with its own key and connection.
     pub async fn start(sessions: u64, endpoints: &[String]) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let acked = Arc::new(AtomicU64::new(0));
@@ -62,7 +62,8 @@ impl Load {
         started.elapsed()
     }
 
-    /// Ends the load and checks every token. How many were acknowledged, and how many unknown.
+    /// Stops the load and checks every token. Returns the numbers of acknowledged and unknown
+    /// writes.
     pub async fn finish(self, client: &Client) -> (u64, u64) {
         self.stop.store(true, Ordering::SeqCst);
         let mut acked = 0;
@@ -105,7 +106,8 @@ async fn append_tokens(
 }
 
 impl Session {
-    /// Every acknowledged token once, none twice, all in order, nothing that was not sent.
+    /// Checks that every acknowledged token is stored, in order, with no duplicates or unsent
+    /// tokens.
     async fn check(&self, client: &Client) {
         let get = Get { key: self.key.clone(), ..Get::default() };
         let Ok(Success::Get { entry, .. }) = client.call(Op::Get(get), None).await else {

@@ -1,9 +1,9 @@
-//! How much memory a node has needed.
+//! Measures a node's memory use.
 
 use crate::Cluster;
 
 impl Cluster {
-    /// The most memory that the node's process has had so far, in MiB: `VmHWM` of proc(5).
+    /// The node's peak resident memory, in MiB (`VmHWM` in proc(5)).
     #[must_use]
     pub fn peak_memory_mib(&self, id: u64) -> u64 {
         let path = format!("/proc/{}/status", self.pid(id).as_raw_nonzero());

@@ -1,9 +1,9 @@
-//! Carries out a plan: begins each fault when its time has come, ends it when it is over, and
-//! watches that no node ends for another reason than what was done to it.
+//! Runs a fault plan: starts and ends each fault on schedule, and checks that nodes exit only
+//! because of injected faults.
 //!
-//! Faults overlap as the plan has it, with two exceptions: a node's process and disk suffer one
-//! at a time, and as long as one would leave less than a quorum of nodes it waits. Links, clocks
-//! and clients know no such limit, so that a quorum is lost now and then all the same.
+//! Faults overlap as planned, with two exceptions. A node gets only one process or disk fault at a
+//! time, and such a fault is postponed while it would leave less than a quorum. Link, clock and
+//! client faults have no such limit, so the quorum is still lost now and then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -23,27 +23,27 @@ use crate::proxy::{Rules, Way};
 mod begin;
 mod links;
 
-/// A node that is to end by itself has done so by then.
+/// How long to wait for a node that is expected to exit.
 const EXIT_TIME: Duration = Duration::from_secs(30);
 
-/// A fault that cannot happen now is tried again after this.
+/// How long to postpone a fault that cannot start yet.
 const PUT_OFF: Duration = Duration::from_millis(100);
 
 /// How long a node that ended by itself stays down.
 const DOWN: Duration = Duration::from_millis(300);
 
-/// How long a slow node runs or stands still at a time.
+/// The length of one run-and-pause cycle of a slow node.
 const SLICE: Duration = Duration::from_millis(20);
 
-/// Codes of a node whose disk fails or is full.
+/// The exit codes of a node whose disk fails or is full.
 const DISK_CODES: [i32; 2] = [74, 75];
 
-/// What happened.
+/// The report of a finished plan.
 #[derive(Clone, Debug, Default)]
 pub struct Happened {
     /// How many faults of each kind.
     pub kinds: BTreeMap<&'static str, u64>,
-    /// What should not have happened.
+    /// Unexpected events, each of which fails the test.
     pub failures: Vec<String>,
 }
 
@@ -55,28 +55,28 @@ impl Happened {
     }
 }
 
-/// Something to do at a time.
+/// A scheduled action.
 #[derive(Debug)]
 enum Step {
     Begin(Any),
     Kill(u64),
     Start(u64),
     Resume(u64),
-    /// A slow node stands still, or goes on.
+    /// Pauses or resumes a slow node.
     Slice {
         node: u64,
         factor: u64,
         until: Instant,
     },
-    /// The disk is as it was.
+    /// Clears a node's disk faults.
     HealDisk(u64),
-    /// A link's fault is over.
+    /// Ends a link fault.
     EndLinks(u64),
-    /// A node may suffer the next fault.
+    /// Makes a node available for the next fault.
     Free(u64),
 }
 
-/// A node that must end by itself.
+/// A node that is expected to exit.
 #[derive(Debug)]
 struct Awaited {
     code: i32,
@@ -84,29 +84,29 @@ struct Awaited {
     undo: Undo,
 }
 
-/// What makes a node whole again.
+/// How to repair a node before restarting it.
 #[derive(Clone, Debug)]
 enum Undo {
-    /// Nothing was done to it; it starts after so many milliseconds.
+    /// No repair is needed. The node restarts after the given milliseconds.
     Start(u64),
     PutBack(PathBuf),
     Flip(PathBuf, usize),
     Swap(u64),
 }
 
-/// Carries out a plan.
+/// Injects the faults of a plan into a cluster.
 #[derive(Debug)]
 pub struct Nemesis<'a> {
     cluster: &'a mut Cluster,
     random: Random,
     steps: BTreeMap<(Instant, u64), Step>,
     next: u64,
-    /// Faults of links that go on.
+    /// The active link faults.
     links: BTreeMap<u64, Vec<(Way, Rules)>>,
-    /// Nodes whose process or disk suffers.
+    /// The nodes with an active process or disk fault.
     busy: BTreeSet<u64>,
     awaited: BTreeMap<u64, Awaited>,
-    /// Failures of a node's disk that its ends have been excused with.
+    /// For each node, how many disk failures have already been used to explain an exit.
     excused: BTreeMap<u64, i64>,
     happened: Happened,
     leader: Arc<AtomicU64>,
@@ -114,7 +114,7 @@ pub struct Nemesis<'a> {
 }
 
 impl<'a> Nemesis<'a> {
-    /// A nemesis of a cluster with proxies and disk faults.
+    /// Creates a nemesis. The cluster must be set up with proxies and disk faults.
     #[must_use]
     pub fn new(cluster: &'a mut Cluster, seed: u64) -> Self {
         let leader = Arc::new(AtomicU64::new(1));
@@ -135,7 +135,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// Carries out a plan from now on, then heals everything and starts every node.
+    /// Runs a plan, then clears all faults and starts every node.
     pub async fn run(mut self, plan: &Plan) -> Happened {
         let started = Instant::now();
         for (at_ms, fault) in plan.in_order() {
@@ -154,7 +154,7 @@ impl<'a> Nemesis<'a> {
         self.settle().await
     }
 
-    /// Everything heals, and every node runs in the end.
+    /// Clears all faults and starts every stopped node.
     async fn settle(mut self) -> Happened {
         self.links.clear();
         self.cluster.net().heal();
@@ -223,7 +223,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// A slow node runs one slice of `factor`.
+    /// Lets a slow node run for only `1 / factor` of the time.
     fn slice(&mut self, node: u64, factor: u64, until: Instant) {
         if !self.cluster.is_running(node) {
             return;
@@ -232,14 +232,14 @@ impl<'a> Nemesis<'a> {
         if Instant::now() >= until {
             return;
         }
-        // It runs until the next slice begins, which stands still first.
+        // Each slice starts with the pause. The node then runs until the next slice.
         let stand = SLICE.mul_f64(1.0 - 1.0 / f64::from(u32::try_from(factor).unwrap_or(1).max(1)));
         self.cluster.pause(node);
         self.after(stand, Step::Resume(node));
         self.after(SLICE, Step::Slice { node, factor, until });
     }
 
-    /// Finds nodes that have ended by themselves, and judges why.
+    /// Finds nodes that have exited, and checks that a fault explains each exit.
     fn reap(&mut self) {
         for id in self.cluster.ids() {
             if let Some(code) = self.cluster.ended(id) {
@@ -277,7 +277,7 @@ impl<'a> Nemesis<'a> {
         self.after(DOWN, Step::Start(id));
     }
 
-    /// Makes a node whole that has ended as it should, and starts it again.
+    /// Repairs and restarts a node that exited as expected.
     fn undo(&mut self, id: u64) {
         let Some(awaited) = self.awaited.remove(&id) else { return };
         let mut pause = Duration::ZERO;
@@ -285,7 +285,7 @@ impl<'a> Nemesis<'a> {
             Undo::Start(down_ms) => pause = Duration::from_millis(down_ms),
             Undo::PutBack(aside) => self.cluster.put_back(id, &aside),
             Undo::Flip(path, place) => flip(&path, place),
-            // The second of the two to end swaps back.
+            // Swap the directories back only after both nodes have exited.
             Undo::Swap(other) if self.awaited.contains_key(&other) => return,
             Undo::Swap(other) => {
                 self.cluster.swap(id, other);
@@ -298,7 +298,7 @@ impl<'a> Nemesis<'a> {
     }
 }
 
-/// Notes who leads, as long as it is not aborted.
+/// Tracks the current leader until the task is aborted.
 async fn watch_leader(addresses: Vec<String>, leader: Arc<AtomicU64>) {
     loop {
         let ask = |one: &String| tokio::spawn(ask(Client::builder().endpoint(one)));

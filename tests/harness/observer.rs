@@ -1,5 +1,5 @@
-//! One who watches all keys while a cluster is tortured. Whoever writes a key raises its version by
-//! one, so a change that is missing, doubled or out of order shows without knowing who wrote what.
+//! Watches all keys during a torture run. Each write raises a key's version by one, so the versions
+//! alone reveal a missing, duplicated or reordered event.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,10 +13,10 @@ use tokio::task::JoinHandle;
 
 use crate::wait::wait_for;
 
-/// How often the newest revision is told where nothing else is.
+/// How often an idle watch reports the newest revision.
 const PROGRESS_MS: u64 = 500;
 
-/// A watch of everything, and what was wrong with what it told.
+/// A watch on all keys that records errors in its event stream.
 pub struct Observer {
     shared: Arc<Shared>,
     running: JoinHandle<()>,
@@ -24,26 +24,26 @@ pub struct Observer {
 
 #[derive(Default)]
 struct Shared {
-    /// Everything up to this revision has been told.
+    /// All events up to this revision have arrived.
     told: AtomicU64,
     events: AtomicU64,
-    /// How often what it wanted was not kept any more.
+    /// How often the watch had to restart because its next revision was compacted.
     restarts: AtomicU64,
     failures: Mutex<Vec<String>>,
 }
 
-/// What was told, in numbers.
+/// Counts of what the watch received.
 #[derive(Clone, Copy, Debug)]
 pub struct Told {
     /// Changes of single keys.
     pub events: u64,
-    /// How often the watch had to begin anew, because no node kept what came next.
+    /// How often the watch had to restart because its next revision was compacted.
     pub restarts: u64,
 }
 
 impl Observer {
-    /// Begins to watch, at these nodes and no others: their own addresses, not those of proxies, which lose
-    /// single frames of a connection. No network does that to a stream, and a watch relies on it.
+    /// Starts watching at these nodes only. Pass the nodes' own addresses: the proxies drop single
+    /// frames from a connection, which TCP never does and a watch cannot tolerate.
     #[must_use]
     pub fn start(endpoints: &[String], seed: u64) -> Self {
         let shared = Arc::new(Shared::default());
@@ -52,8 +52,7 @@ impl Observer {
         Self { shared, running }
     }
 
-    /// Waits until everything up to a revision has been told, and ends. What was told, and what was wrong
-    /// with it.
+    /// Waits for all events up to `revision`, then stops. Returns the counts and any errors.
     pub async fn finish(self, revision: u64) -> (Told, Vec<String>) {
         let told = || async {
             let failed = !self.shared.failures().is_empty();
@@ -85,7 +84,7 @@ async fn observe(builder: quorate_client::Builder, shared: Arc<Shared>) {
             progress_ms: PROGRESS_MS,
             ..Watch::of(Watched::Prefix(Bytes::new()))
         };
-        // What was known of keys is of no use behind a gap.
+        // After a gap, the known versions are out of date.
         let mut versions = BTreeMap::new();
         let ended = match client.watch(watch).await {
             Ok(mut watching) => loop {
@@ -101,7 +100,7 @@ async fn observe(builder: quorate_client::Builder, shared: Arc<Shared>) {
                 from_revision = revision;
                 shared.restarts.fetch_add(1, Ordering::SeqCst);
             }
-            // No node could be reached for as long as a call may take.
+            // No node was reachable within the call's deadline.
             Error::Unreachable { .. } => {}
             other => {
                 return shared.failures().push(format!("the watch of all keys ended: {other}"));

@@ -1,9 +1,8 @@
 //! Fault plans: files that say what goes wrong and when.
 //!
-//! The words are the simulator's ([`quorate_sim::plan`]), so that a plan of the simulator drives
-//! real processes, too: what only a simulation has (settings of its disks and links) is left
-//! out. What only real processes have is in a list of its own, `more`; a plan without one drives
-//! both.
+//! Plans use the simulator's format ([`quorate_sim::plan`]), so a simulator plan can also drive
+//! real processes; its disk and link settings are then ignored. Faults that need real processes go
+//! in a separate list, `more`. A plan without that list runs in both.
 
 use std::path::Path;
 
@@ -13,10 +12,10 @@ use serde::{Deserialize, Serialize};
 
 mod draw;
 
-/// A plan.
+/// A workload and a schedule of faults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// Decides every draw.
+    /// Determines every random choice.
     pub seed: u64,
     /// How many nodes.
     pub nodes: u64,
@@ -25,10 +24,10 @@ pub struct Plan {
     /// What clients do.
     #[serde(default = "workload")]
     pub workload: Workload,
-    /// What goes wrong, in the simulator's words.
+    /// The faults that the simulator also supports.
     #[serde(default)]
     pub faults: Vec<Timed>,
-    /// What goes wrong, where only real processes know it.
+    /// The faults that need real processes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub more: Vec<TimedMore>,
 }
@@ -36,92 +35,92 @@ pub struct Plan {
 /// A fault of real processes and its time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimedMore {
-    /// When, in milliseconds.
+    /// The start time, in milliseconds.
     pub at_ms: u64,
-    /// What.
+    /// The fault.
     #[serde(flatten)]
     pub fault: More,
 }
 
-/// What goes wrong with real processes only.
+/// A fault that needs real processes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum More {
-    /// A node is asked to end, and starts again.
+    /// A node is stopped gracefully and restarted.
     Stop {
-        /// Which.
+        /// The affected node.
         node: Target,
         /// How long it is down.
         down_ms: u64,
     },
     /// Each of a disk's syncs takes longer.
     SlowDisk {
-        /// Whose.
+        /// The affected node.
         node: Target,
-        /// By so much.
+        /// The added delay, in microseconds.
         delay_us: u64,
-        /// How long.
+        /// How long the fault lasts.
         ms: u64,
     },
     /// Messages of one direction take longer.
     SlowLink {
-        /// Who is heard late.
+        /// The sender.
         from: Target,
-        /// Who hears late.
+        /// The receiver.
         to: Target,
-        /// By so much, on average.
+        /// The mean delay, in microseconds.
         mean_us: u64,
-        /// How long.
+        /// How long the fault lasts.
         ms: u64,
     },
-    /// Little fits through each link.
+    /// Every link has limited bandwidth.
     Narrow {
         /// The bytes that pass in a second, in each direction.
         bytes_per_second: u64,
-        /// How long.
+        /// How long the fault lasts.
         ms: u64,
     },
     /// Messages overtake each other on every link.
     Reorder {
-        /// They are up to so late.
+        /// The longest delay, in microseconds.
         late_us: u64,
-        /// How long.
+        /// How long the fault lasts.
         ms: u64,
     },
-    /// Frames between nodes have a bit that is wrong.
+    /// Some frames between nodes get a flipped bit.
     Corrupt {
-        /// How many of a million.
+        /// How many frames in a million are corrupted.
         millionths: u64,
-        /// How long.
+        /// How long the fault lasts.
         ms: u64,
     },
     /// Messages of one kind wait in one direction, and others overtake them.
     Hold {
-        /// Who is not heard.
+        /// The sender.
         from: Target,
-        /// Who does not hear.
+        /// The receiver.
         to: Target,
-        /// The kind, by the paper's name.
+        /// The kind of message, as the Raft paper names it.
         kind: String,
-        /// How long.
+        /// How long the fault lasts.
         ms: u64,
     },
-    /// The course's unreliable network, also before clients.
+    /// The MIT course's unreliable network, on client links too.
     Unreliable {
-        /// How long.
+        /// How long the fault lasts.
         ms: u64,
     },
     /// Two nodes are started on each other's directory.
     Swap {
-        /// One.
+        /// The first node.
         a: Target,
-        /// The other.
+        /// The second node.
         b: Target,
     },
 }
 
 impl More {
-    /// Its kind, as the ledger counts it.
+    /// The name under which the ledger counts this fault.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -141,15 +140,15 @@ impl More {
 /// Any fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Any {
-    /// In the simulator's words.
+    /// A fault that the simulator also supports.
     Shared(Fault),
-    /// Of real processes only.
+    /// A fault that needs real processes.
     Real(More),
 }
 
 impl Any {
-    /// Its kind, as the ledger counts it. What a process cannot show (a loss of power) counts
-    /// as what it is here.
+    /// The name under which the ledger counts this fault. A fault that cannot be injected into a
+    /// process (a power failure) is counted as the fault that replaces it.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -162,15 +161,15 @@ impl Any {
 }
 
 impl Plan {
-    /// Reads a plan, of the harness or of the simulator.
+    /// Parses a harness or simulator plan.
     ///
     /// # Errors
-    /// What is wrong with the text, and where.
+    /// If the text is not a valid plan. The message gives the position.
     pub fn from_text(text: &str) -> Result<Self, String> {
         toml::from_str(text).map_err(|error| format!("this is no plan: {error}"))
     }
 
-    /// The plan as a file.
+    /// Serializes the plan.
     #[must_use]
     pub fn to_text(&self) -> String {
         toml::to_string(self).expect("numbers and words")
@@ -183,8 +182,8 @@ impl Plan {
         Self::from_text(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
     }
 
-    /// A plan of `faults` faults, about one each `gap_ms`, a quarter of them at the same time as
-    /// the one before. Kinds come in turns, so that none is forgotten.
+    /// Generates a plan of `faults` faults, about `gap_ms` apart. A quarter of them start together
+    /// with the previous one. The kinds take turns, so that none is left out.
     #[must_use]
     pub fn torture(seed: u64, nodes: u64, faults: u64, gap_ms: u64) -> Self {
         let mut random = Random::new(seed);
@@ -226,7 +225,7 @@ impl Plan {
     }
 }
 
-/// The clients of a torture: a few hundred calls a second while all is well.
+/// The workload of a torture run: a few hundred calls per second on a healthy cluster.
 #[must_use]
 pub fn workload() -> Workload {
     Workload {

@@ -1,4 +1,4 @@
-//! `quorate playground` as somebody runs it who types into it and reads along.
+//! Drives `quorate playground` like a user: types commands and reads the output.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -8,28 +8,28 @@ use std::time::Duration;
 
 use crate::wait::free_addresses;
 
-/// No answer takes longer.
+/// How long to wait for an answer.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// From the first node's port for clients to the last one's for nodes, with some room.
+/// Enough ports to span the first node's client port and the last node's peer port.
 const PORTS: u64 = 120;
 
-/// A playground that runs.
+/// A running playground.
 #[derive(Debug)]
 pub struct Playground {
     process: Child,
     input: Option<ChildStdin>,
     lines: Receiver<String>,
-    /// Where its page is.
+    /// The address of its web UI.
     pub page: String,
 }
 
 impl Playground {
-    /// Starts one with these words behind `playground`.
+    /// Starts `quorate playground` with these arguments.
     #[must_use]
     pub fn start(program: &Path, words: &[&str]) -> Self {
         let mut command = Command::new(program);
-        // All ports that it may use are its own: another test would take that of a node that is killed.
+        // Reserve all its ports, or another test could take the port of a killed node.
         let address = free_addresses(PORTS).remove(0);
         let port = address.rsplit(':').next().expect("a port");
         command
@@ -41,7 +41,7 @@ impl Playground {
         let (sender, lines) = channel();
         let out = BufReader::new(process.stdout.take().expect("it is piped"));
         std::thread::spawn(move || {
-            // Whoever listened may have gone.
+            // The receiver may have been dropped.
             out.lines().map_while(Result::ok).all(|line| sender.send(line).is_ok())
         });
         let input = process.stdin.take();
@@ -57,7 +57,7 @@ impl Playground {
         writeln!(input, "{line}").expect("it listens");
     }
 
-    /// The next line with these words in it.
+    /// Waits for the next line that contains `words`.
     #[must_use]
     pub fn hear(&mut self, words: &str) -> String {
         let mut heard = Vec::new();
@@ -70,20 +70,20 @@ impl Playground {
         }
     }
 
-    /// Its process.
+    /// The playground's process ID.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.process.id()
     }
 
-    /// Ends it: the exit code, and the last line.
+    /// Quits the playground. Returns its exit code and last line.
     #[must_use]
     pub fn end(mut self) -> (Option<i32>, String) {
         self.say("quit");
         self.wait()
     }
 
-    /// Waits until its script has ended: the exit code, and the last line.
+    /// Waits for the script to finish. Returns the exit code and the last line.
     #[must_use]
     pub fn wait(mut self) -> (Option<i32>, String) {
         let last = self.lines.iter().last().unwrap_or_default();
@@ -93,7 +93,7 @@ impl Playground {
 
 impl Drop for Playground {
     fn drop(&mut self) {
-        // It has ended already where all went well. Its nodes end with it.
+        // If the test passed, the process has already exited. Its nodes exit with it.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -1,4 +1,4 @@
-//! Conditions with a deadline, and addresses that are free.
+//! Waits for conditions with a deadline, and finds free addresses.
 
 use std::hash::{BuildHasher, RandomState};
 use std::net::{TcpListener, UdpSocket};
@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Looks until there is an answer; panics after the deadline.
+/// Polls until the closure returns a value. Panics after the deadline.
 pub async fn wait_for<T>(
     what: &str,
     time: Duration,
@@ -22,10 +22,10 @@ pub async fn wait_for<T>(
     }
 }
 
-/// Looks, without a runtime, until it is so; panics after 20 s.
+/// Polls until `done` returns true. Blocks, so it needs no async runtime.
 ///
 /// # Panics
-/// When it does not come about in time.
+/// If that takes over 20 s.
 pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(20);
     while !done() {
@@ -34,8 +34,8 @@ pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     }
 }
 
-/// Ports that the system gives to nobody who does not ask for one by number: a proxy or a
-/// client's connection would else take one between its choice and the start of its node.
+/// Ports below the ephemeral range. A proxy or an outgoing connection could take an ephemeral port
+/// before the node that it was chosen for has started.
 const PORTS: Range<u16> = 10_000..32_000;
 
 /// How many ports a process reserves at a time.

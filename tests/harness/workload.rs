@@ -1,9 +1,8 @@
-//! Concurrent clients with sessions, on few keys, and the record of what they asked and were
-//! told, on one monotonic clock.
+//! Runs concurrent clients on a few keys, and records their calls and answers on one monotonic
+//! clock.
 //!
-//! What they call is chosen by the simulator's own [`Habits`]; besides, each client appends
-//! unique tokens to keys that only it writes and that nobody overwrites, so that what is lost or
-//! doubled can be counted at the end.
+//! The simulator's [`Habits`] choose the calls. Each client also appends unique tokens to keys of
+//! its own that are never overwritten, so lost and doubled writes can be counted at the end.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,19 +21,19 @@ use tokio::task::JoinHandle;
 
 use crate::wait::wait_for;
 
-/// The keys of tokens begin with this.
+/// The prefix of the keys that hold tokens.
 pub const TOKENS: &str = "t";
 
-/// A key of tokens is left for a new one after so many, so that values stay short.
+/// The most tokens in one key, so that values stay short.
 const TOKENS_PER_KEY: u64 = 300;
 
-/// The client of the final reads.
+/// The client number used for the final reads.
 const READER: u64 = 1_000_000;
 
-/// How many of a hundred calls append a token.
+/// The percentage of calls that append a token.
 const TOKEN_PERCENT: u64 = 15;
 
-/// What clients asked and were told.
+/// Records client calls and their outcomes.
 #[derive(Debug)]
 pub struct Recorder {
     started: Instant,
@@ -49,15 +48,15 @@ impl Default for Recorder {
 }
 
 impl Recorder {
-    /// Calls, waits for the end, and notes both.
+    /// Makes a call and records it with its outcome.
     ///
     /// # Errors
-    /// As the client's.
+    /// If the client's call fails.
     pub async fn call(&self, number: u64, client: &Client, op: Op) -> Outcome {
         self.call_within(number, client, op, None).await
     }
 
-    /// As [`Recorder::call`], within a time of its own.
+    /// Like [`Recorder::call`], with its own deadline.
     pub async fn call_within(
         &self,
         number: u64,
@@ -82,10 +81,10 @@ impl Recorder {
         outcome
     }
 
-    /// Reads every key that was ever named.
+    /// Reads every key that any call has used.
     ///
     /// # Panics
-    /// When one cannot be read within the client's deadline.
+    /// If a key cannot be read within the client's deadline.
     pub async fn read_all(&self, client: &Client) {
         let keys: BTreeSet<Bytes> =
             self.history().iter().filter_map(|operation| operation.op.key().cloned()).collect();
@@ -96,7 +95,7 @@ impl Recorder {
         }
     }
 
-    /// What was noted so far.
+    /// The calls recorded so far.
     #[must_use]
     pub fn history(&self) -> Vec<Operation> {
         self.history.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -108,7 +107,7 @@ impl Recorder {
         self.acked.load(Ordering::SeqCst)
     }
 
-    /// Waits until another call is answered; how long that took.
+    /// Waits until another call is answered, and returns how long that took.
     pub async fn next_ack(&self, within: Duration) -> Duration {
         let started = Instant::now();
         let before = self.acked();
@@ -121,7 +120,7 @@ impl Recorder {
     }
 }
 
-/// What a client's result says, as the session said it.
+/// Converts a client's result back to the session's outcome.
 fn outcome(result: Result<quorate_client::Success, Error>) -> Outcome {
     match result {
         Ok(success) => Outcome::Done(success),
@@ -136,10 +135,10 @@ fn outcome(result: Result<quorate_client::Success, Error>) -> Outcome {
     }
 }
 
-/// Clients that work until they are told to stop.
+/// Clients that make calls until they are stopped.
 #[derive(Debug)]
 pub struct Load {
-    /// What they note.
+    /// Records the clients' calls.
     pub recorder: Arc<Recorder>,
     stop: Arc<AtomicBool>,
     tasks: Vec<JoinHandle<()>>,
@@ -188,7 +187,7 @@ impl Load {
         Self { recorder, stop, tasks }
     }
 
-    /// Ends the load and waits for what is under way.
+    /// Stops the load and waits for the calls in flight.
     pub async fn stop(self) -> Arc<Recorder> {
         self.stop.store(true, Ordering::SeqCst);
         for task in self.tasks {
@@ -198,8 +197,8 @@ impl Load {
     }
 }
 
-/// What a client knows that knows one node only and follows no hint, and what it does: it reads,
-/// so that followers have something to answer, too.
+/// The endpoint and workload of a client that is pinned to one node. It reads, so that followers
+/// serve requests too.
 fn stuck(endpoints: &[String], workload: &Workload, number: u64) -> (Vec<String>, Workload) {
     let place = usize::try_from(number).unwrap_or(0) % endpoints.len().max(1);
     let known = endpoints.get(place).cloned().into_iter().collect();

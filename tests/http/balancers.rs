@@ -1,4 +1,5 @@
-//! Nodes behind proxies and load balancers, and what clients and the log learn of a refusal.
+//! Nodes behind proxies and load balancers, and how refusals are reported to clients and in the
+//! log.
 
 use std::process::Command;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use super::{agent, header, json, quorate};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What a failing command prints.
+/// Runs a command that must fail, and returns its standard error.
 fn complaint(endpoints: &str, words: &[&str]) -> String {
     let mut command = Command::new(quorate());
     command.args(["--endpoints", endpoints, "--timeout-ms", "1500"]).args(words);
@@ -19,7 +20,7 @@ fn complaint(endpoints: &str, words: &[&str]) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// How often the log has that text, once it has it.
+/// Waits until the log contains `text`, and returns how often it occurs.
 async fn logged(cluster: &Cluster, id: u64, text: &str) -> usize {
     let count = || cluster.last_lines(id, usize::MAX).matches(text).count();
     wait_for(text, PATIENCE, async || Some(count()).filter(|count| *count > 0)).await

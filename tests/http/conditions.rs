@@ -1,9 +1,10 @@
-//! What a request says is obeyed, or it is refused and nothing is done.
+//! Every parameter and condition of a request is either honoured, or the request is refused without
+//! effect.
 
 use super::plain::Answer;
 use super::*;
 
-/// A node, and its keys over HTTP.
+/// A node whose keys are accessed over HTTP.
 struct Store {
     _cluster: Cluster,
     address: String,
@@ -25,7 +26,7 @@ impl Store {
         self.ask(method, path, headers, body).status
     }
 
-    /// The value of a key, and its tag.
+    /// A key's value and ETag.
     fn get(&self, key: &str) -> (String, String) {
         let answer = self.ask("GET", &format!("kv/{key}"), &[], "");
         let tag = answer.header("ETag");
@@ -72,7 +73,7 @@ async fn a_write_with_unknown_parameters_is_not_executed() {
         assert_eq!((status, &answer["code"]), (400, &"bad_request".into()), "{method} {path}");
         assert!(answer["message"].as_str().unwrap().contains(named), "{path}: {answer}");
     }
-    // The same in a body, where nothing looks at it.
+    // The same parameters in a request body, where they would be ignored.
     for (method, path) in
         [("DELETE", "kv/lock"), ("GET", "kv"), ("GET", "kv/lock"), ("POST", "session")]
     {
@@ -80,7 +81,7 @@ async fn a_write_with_unknown_parameters_is_not_executed() {
     }
     assert_eq!((store.get("lock").0.as_str(), store.revision()), ("mine", before));
     assert_eq!(store.does("POST", "session", &[], "{}"), 200);
-    // What 0.1.0 took for "none" still is.
+    // As in 0.1.0, `lease=0` means no lease.
     assert_eq!(store.does("PUT", "kv/lock?lease=0", &[], "mine"), 200);
     assert_eq!(
         store.does("GET", "kv/lock?revision=0&consistency=stale&min_revision=1", &[], ""),
@@ -88,7 +89,7 @@ async fn a_write_with_unknown_parameters_is_not_executed() {
     );
     assert_eq!(store.does("GET", "kv?consistency=stale&min_revision=1", &[], ""), 200);
     assert_eq!(store.does("GET", "kv?consistency=stale&min_revision=99999", &[], ""), 400);
-    // Whoever pages gets on.
+    // A client that reads page by page always makes progress.
     assert_eq!(store.ask("GET", "kv?limit=0", &[], "").json()["entries"][0]["key"], "lock");
 }
 
@@ -122,7 +123,7 @@ async fn every_write_can_have_a_condition_on_its_revision() {
     let answer = answer.json();
     assert_eq!((status, &answer["deleted"], &answer["revision"]), (200, &1.into(), &5.into()));
     assert_eq!(store.get("lock").0, "404");
-    // 0 is a key that is not there.
+    // Revision 0 means that the key does not exist.
     assert_eq!(store.ask("DELETE", "kv/lock?if_mod_revision=0", &[], "").json()["deleted"], 0);
     assert_eq!(store.does("DELETE", "kv/lock?if_mod_revision=4", &[], ""), 412);
     assert_eq!(store.does("POST", "kv/lock?op=append&if_mod_revision=0", &[], "new"), 200);
@@ -142,7 +143,7 @@ async fn tags_are_conditions_of_reads_and_writes() {
     assert_eq!(unchanged.body, "");
     assert_eq!(store.does("PUT", "kv/a", &is_not, "x"), 412);
     assert_eq!(store.does("PUT", "kv/a", &is, "two"), 200);
-    // It has another tag now.
+    // The key's ETag has changed.
     assert_eq!(
         (store.does("GET", "kv/a", &is, ""), store.does("GET", "kv/a", &is_not, "")),
         (412, 200)
@@ -159,7 +160,7 @@ async fn tags_are_conditions_of_reads_and_writes() {
     assert_eq!(store.does("POST", "kv/a?op=append", &[("If-Match", &either)], "!"), 200);
     assert_eq!(store.does("POST", "kv/a?op=append", &[("If-None-Match", &either)], "!"), 200);
     assert_eq!(store.get("a").0, "two!!");
-    // Only if absent, and only if there.
+    // Write only if the key is absent, then only if it exists.
     let none = [("If-None-Match", "*")];
     let any = [("If-Match", "*")];
     assert_eq!(
@@ -174,7 +175,7 @@ async fn tags_are_conditions_of_reads_and_writes() {
         (store.does("DELETE", "kv/c", &any, ""), store.does("DELETE", "kv/b", &any, "")),
         (412, 200)
     );
-    // Both kinds must hold.
+    // If both kinds of condition are given, both must hold.
     let now = store.get("a").1;
     assert_eq!(store.does("DELETE", "kv/a?if_mod_revision=2", &[("If-Match", &now)], ""), 412);
     let page = store.ask("GET", "kv?prefix=a", &[], "").header("ETag");
@@ -202,7 +203,7 @@ async fn a_header_that_cannot_be_honoured_is_refused() {
     assert_eq!(store.does("DELETE", "kv/a", &since, ""), 400);
     assert_eq!(store.does("POST", "session", &[("If-None-Match", "*")], ""), 400);
     assert_eq!((store.get("a").0.as_str(), store.revision()), ("here", before));
-    // What may be passed over is: all of the value comes, with 200.
+    // Headers that may be ignored are ignored: the whole value is returned with 200.
     for (name, value) in
         [("Range", "bytes=0-0"), ("If-Modified-Since", "Sat, 29 Oct 1994 19:43:31 GMT")]
     {
@@ -233,7 +234,7 @@ async fn a_retry_of_a_conditional_write_gets_the_first_reply() {
         assert_eq!(first.0, if id < 4 { 200 } else { 412 }, "{method} {path}: {first:?}");
         assert_eq!(ask(), first, "{method} {path}");
     }
-    // Another request with an old ID is told so.
+    // A different request that reuses an ID gets an error.
     let key = format!("{session}/2");
     let other = store.ask("PUT", "kv/a", &[("Idempotency-Key", &key)], "z");
     assert_eq!((other.status, &other.json()["code"]), (400, &"bad_request".into()));

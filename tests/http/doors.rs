@@ -1,4 +1,4 @@
-//! Which requests come in at which address, and what every answer has.
+//! Which routes each address serves, and which headers every response has.
 
 use super::plain::{ask, raw, upgrade};
 use super::*;
@@ -50,7 +50,7 @@ async fn a_key_is_the_same_however_the_path_before_it_is_spelt() {
         assert_eq!(ask(address, "GET", path, &[], "").body, "x", "{path}");
     }
     assert_eq!(get(address, "/v1/kv/a/b"), 404);
-    // A sign is no hexadecimal digit.
+    // A sign is not a hexadecimal digit.
     assert_eq!(ask(address, "DELETE", "/v1/kv/%+f", &[], "").status, 400);
 }
 
@@ -92,7 +92,7 @@ async fn load_balancers_and_monitors_are_answered() {
         assert_eq!(head.body, "", "{path}");
     }
     assert_eq!(ask(address, "HEAD", "/v1/kv/a", &[], "").header("Content-Length"), "5");
-    // Several at once, over one connection.
+    // Several pipelined requests on one connection.
     let head = format!("HEAD /v1/kv/a HTTP/1.1\r\nHost: {address}\r\n\r\n");
     let last = "GET /healthz HTTP/1.0\r\n\r\n";
     let answers = raw(address, &format!("{head}{head}{last}")).body;
@@ -136,7 +136,7 @@ async fn no_response_may_be_cached() {
     let evil =
         raw(leader, "GET /v1/kv/a HTTP/1.1\r\nHost: evil.example\r\nConnection: close\r\n\r\n");
     assert_eq!((evil.status, evil.header("Cache-Control")), (403, "no-store".to_owned()));
-    // A request may name the node it goes to, and is redirected to the leader all the same.
+    // A request that names its target node is still redirected to the leader.
     let path = "/v1/kv/a%2Fb?if_mod_revision=1";
     let away = ask(follower, "DELETE", &format!("http://{follower}{path}"), &[], "");
     assert_eq!((away.status, away.header("Location")), (307, format!("http://{leader}{path}")));

@@ -1,4 +1,4 @@
-//! How connections of clients end.
+//! How client connections are closed.
 
 use futures_util::{SinkExt, StreamExt};
 use tokio_tungstenite::tungstenite::Message;
@@ -6,7 +6,7 @@ use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 
 use super::*;
 
-/// A browser tells its program 1006, "not clean", where a close frame is not answered.
+/// If its close frame is not answered, a browser reports code 1006, an unclean close.
 #[tokio::test]
 async fn a_clients_close_frame_is_answered_with_its_code() {
     let cluster = Cluster::start(quorate(), 1, "");

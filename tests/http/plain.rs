@@ -1,11 +1,11 @@
-//! Requests as they are written here: no client's own ideas of a path or a body get between.
+//! Sends HTTP requests byte for byte, so that no client library rewrites a path or body.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use super::*;
 
-/// What a node answered.
+/// A node's HTTP response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -14,7 +14,7 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// A header's value; empty where there is none.
+    /// A header's value, or an empty string if the header is missing.
     pub(crate) fn header(&self, name: &str) -> String {
         let mut headers = self.head.lines().filter_map(|line| line.split_once(": "));
         let found = headers.find(|(other, _)| other.eq_ignore_ascii_case(name));
@@ -26,18 +26,18 @@ impl Answer {
     }
 }
 
-/// Sends bytes over a connection of their own, which the request must end.
+/// Sends a request on a new connection. The request must make the node close the connection.
 pub(crate) fn raw(address: &str, request: &str) -> Answer {
     until(address, request, |_| false)
 }
 
-/// Asks for a websocket; the status.
+/// Requests a websocket upgrade and returns the status.
 pub(crate) fn upgrade(address: &str, path: &str) -> u16 {
     let request = format!(
         "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
          Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
     );
-    // Such a connection need not end.
+    // An upgraded connection stays open, so read only the headers.
     let has_head = |answer: &[u8]| answer.windows(4).any(|end| end == b"\r\n\r\n");
     until(address, &request, has_head).status
 }
@@ -60,7 +60,7 @@ fn until(address: &str, request: &str, is_enough: impl Fn(&[u8]) -> bool) -> Ans
     Answer { status, head: head.to_owned(), body: body.to_owned() }
 }
 
-/// Asks with these headers.
+/// Sends a request with the given headers.
 pub(crate) fn ask(
     address: &str,
     method: &str,

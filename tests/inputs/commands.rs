@@ -1,4 +1,4 @@
-//! Records, times, variables and backups.
+//! Untidy input to commands: records, durations, variables and backups.
 
 use quorate_client::{Watch, Watched};
 

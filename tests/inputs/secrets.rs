@@ -1,4 +1,4 @@
-//! A secret in the wrong place is not repeated, and none travels or is stored in the open.
+//! A misplaced secret is never echoed, and no secret is sent or stored unprotected.
 
 use quorate_client::{Client, Security};
 use quorate_core::wire::client::Hello;

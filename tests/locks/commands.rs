@@ -1,4 +1,4 @@
-//! `quorate lock`: every end of waiting leaves the line, and no part of a job outlives its lock.
+//! `quorate lock` leaves the waiting line however it exits, and no part of a job outlives its lock.
 
 use quorate_harness::wait_until;
 

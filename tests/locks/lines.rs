@@ -1,4 +1,5 @@
-//! A place in a line has a lease, and a program that waits for it.
+//! Every place in a lock's waiting line has a lease, and belongs to a program that is still
+//! waiting.
 
 use quorate_client::Expect;
 use tokio::time::timeout;

@@ -1,4 +1,4 @@
-//! Lists of several pages are of one revision, and a watch after them misses nothing.
+//! All pages of a list come from one revision, and a watch that follows the list misses nothing.
 
 use std::io::{BufRead, BufReader};
 
@@ -30,7 +30,7 @@ async fn busy(history_bytes: usize) -> (Cluster, Client) {
     (cluster, client)
 }
 
-/// The revision that all entries are of.
+/// Checks that all entries come from one revision, and returns it.
 fn revision_of(entries: &[Value]) -> u64 {
     assert_eq!(entries.len(), KEYS);
     assert_eq!(entries[0]["value"], entries[KEYS - 1]["value"]);

@@ -1,4 +1,4 @@
-//! First starts with lists of members that differ: one cluster, never two.
+//! First starts with differing member lists must create one cluster, never two.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -113,7 +113,7 @@ impl Site {
         self.nodes.get_mut(&id)?.try_wait().unwrap()?.code()
     }
 
-    /// Waits until the node has ended as a refused one; its last line.
+    /// Waits until the node is refused and exits. Returns its last log line.
     async fn refused(&mut self, id: usize) -> String {
         assert_eq!(wait_for("refusal", PATIENCE, async || self.exit_code(id)).await, 65);
         self.log(id).lines().last().unwrap().to_owned()
@@ -265,8 +265,8 @@ async fn random_lists_never_make_two_clusters_that_acknowledge_writes() {
     }
 }
 
-/// Nodes 2 and 3 begin without node 1, which has the data and then returns. Whichever node is asked,
-/// `status` and `doctor` begin with that.
+/// Nodes 2 and 3 start a cluster without node 1, which has the data and then returns. `status` and
+/// `doctor` must report the split first, whichever node is asked.
 async fn split_is_reported(mut site: Site, expected: &str) {
     site.start(2, THREE, NO_WAIT);
     site.start(3, THREE, NO_WAIT);

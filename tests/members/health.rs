@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::quorate;
 
-/// Runs a command until it prints that; its exit code, and all that it printed.
+/// Repeats a command until it prints `expected`. Returns its exit code and output.
 fn says(cluster: &Cluster, command: &str, expected: &str) -> (Option<i32>, String) {
     let mut last = (None, String::new());
     wait_until(expected, || {
@@ -37,7 +37,7 @@ fn metrics(cluster: &Cluster, id: u64) -> String {
     text
 }
 
-/// The leader of three nodes that are well, then its followers.
+/// Waits until all three nodes are healthy. Returns the leader, then the followers.
 async fn roles(cluster: &Cluster) -> [u64; 3] {
     says(cluster, "status", "3 of 3 voters up, may lose 1");
     let leader = cluster.leader().await;

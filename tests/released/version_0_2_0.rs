@@ -1,4 +1,4 @@
-//! What version 0.2.0 stored: leases, tokens and history, beside the keys.
+//! Data stored by version 0.2.0, which has leases, tokens and history as well as keys.
 
 use std::path::Path;
 

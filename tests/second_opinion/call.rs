@@ -1,7 +1,7 @@
-//! What a file of a history says: its lines as calls, by their keys.
+//! Parses a history file into calls, grouped by key.
 //!
-//! The format is that of the harness's `history` module. What tells nothing is left out here:
-//! calls that failed for certain, reads without an answer, and reads that may be stale.
+//! The harness's `history` module defines the format. Calls that carry no information are skipped:
+//! definite failures, unanswered reads, and reads that may be stale.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,15 +16,16 @@ pub(crate) enum HistoryError {
     /// The file cannot be read.
     #[error("cannot be read: {0}")]
     Unreadable(#[from] std::io::Error),
-    /// A line is no call.
+    /// A line is not a valid call.
     #[error("line {line}: {reason}")]
     NoCall { line: usize, reason: String },
-    /// To judge nothing would be to say nothing.
+    /// The history has no calls to check.
     #[error("there is nothing to judge")]
     Empty,
 }
 
-/// A call and its times; what never returned may take effect for ever.
+/// A call with its start and end times. A call that never returned may take effect at any later
+/// time.
 #[derive(Clone, Debug)]
 pub(crate) struct Timed {
     pub(crate) client: u64,
@@ -70,7 +71,7 @@ pub(crate) enum Op {
     },
 }
 
-/// What a compare-and-swap expects of a key that is there.
+/// What a compare-and-swap expects of an existing key.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Expect {
@@ -103,7 +104,7 @@ pub(crate) struct Shown {
     pub(crate) version: u64,
 }
 
-/// Bytes: a text, or `{"hex"}`.
+/// Bytes, written as a string or as `{"hex"}`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "RawText")]
 pub(crate) struct Text(pub(crate) Bytes);
@@ -154,7 +155,7 @@ enum Outcome {
     Unknown,
 }
 
-/// A field that is there, be it null.
+/// Deserializes a field so that null differs from absent.
 fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Option<Shown>>, D::Error> {
     Option::deserialize(from).map(Some)
 }
@@ -171,7 +172,8 @@ impl Op {
 }
 
 impl Line {
-    /// What of it is to be judged; an error if it contradicts itself.
+    /// Converts the line to a call, or to `None` if it is skipped. Fails if the line contradicts
+    /// itself.
     fn timed(self) -> Result<Option<Timed>, &'static str> {
         let Self { client, key, invoked_ns, ended_ns, outcome, result, op } = self;
         let (ended_ns, answer) = match outcome {
@@ -197,7 +199,7 @@ pub(crate) fn read(path: &Path) -> Result<BTreeMap<Bytes, Vec<Timed>>, HistoryEr
     parse(&std::fs::read_to_string(path)?)
 }
 
-/// The same of a text.
+/// Parses a history from text, by key.
 pub(crate) fn parse(text: &str) -> Result<BTreeMap<Bytes, Vec<Timed>>, HistoryError> {
     let mut keys: BTreeMap<Bytes, Vec<Timed>> = BTreeMap::new();
     for (line, text) in text.lines().enumerate() {
@@ -212,7 +214,7 @@ pub(crate) fn parse(text: &str) -> Result<BTreeMap<Bytes, Vec<Timed>>, HistoryEr
 }
 
 impl Timed {
-    /// The same call before its answer came; `None` for a read, which then tells nothing.
+    /// This call without its answer. Returns `None` for a read, which then carries no information.
     pub(crate) fn unanswered(&self) -> Option<Self> {
         let Call { key, op, .. } = &*self.call;
         let call = Call { key: key.clone(), op: op.clone(), answer: None };

@@ -1,4 +1,4 @@
-//! A second opinion on recorded histories: is what clients were told linearizable?
+//! An independent check that recorded histories are linearizable.
 //!
 //! ```text
 //!   real processes ── QUORATE_HISTORY ──► history.jsonl ──► by key ──► WGLChecker ──► verdict
@@ -6,8 +6,8 @@
 //!                                             docs/protocol.md ──► Store ─┘
 //! ```
 //!
-//! The project judges its histories itself, in `quorate_sim::history`. Who writes a store and its
-//! judge may be wrong twice in the same way, so this program uses the checker of the crate
+//! The project judges its histories itself, in `quorate_sim::history`. The author of both a store
+//! and its checker may make the same mistake in each, so this program uses the checker of the crate
 //! [`todc_utils`], by other authors, and a specification of its own, and no crate of this project.
 //! One key is judged at a time, since linearizability is local (Herlihy and Wing §3.3).
 //!
@@ -17,11 +17,11 @@
 //! $ cargo run --release -p quorate-second-opinion -- --control histories/*.jsonl
 //! ```
 //!
-//! It leaves out reads that may be stale, and what spans several keys: revisions and indexes are
-//! compared within a key only.
+//! It skips reads that may be stale, and guarantees that span several keys: revisions and indexes
+//! are compared only within a key.
 //!
-//! Exit codes: 0 every key is linearizable, 1 one is not, 2 a file cannot be judged, 3 a key is
-//! undecided. With `--control`, 0 says that every spoilt key was found to be illegal.
+//! Exit codes: 0 if every key is linearizable, 1 if one is not, 2 if a file cannot be checked, 3 if
+//! a key is undecided. With `--control`, 0 means that every corrupted key was found to be illegal.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -45,21 +45,21 @@ use verdict::Verdict;
 #[derive(Parser)]
 #[command(name = "second-opinion")]
 struct Arguments {
-    /// The histories, as `QUORATE_HISTORY` has them written.
+    /// History files, as written with `QUORATE_HISTORY`.
     #[arg(required = true)]
     files: Vec<PathBuf>,
-    /// How long a key may take.
+    /// The time limit for each key, in seconds.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// Say nothing of keys that are as they should be.
+    /// Print nothing for keys with the expected verdict.
     #[arg(long)]
     quiet: bool,
-    /// Spoil a read of each key first, and expect every key to be illegal.
+    /// Corrupt one read of each key first, and expect every key to be illegal.
     #[arg(long)]
     control: bool,
 }
 
-/// What was found in a file, or in all of them.
+/// The verdict counts for one file or for all files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Tally {
     keys: usize,
@@ -124,7 +124,7 @@ impl Arguments {
     }
 }
 
-/// Shows the end of what has no order: its last call, and those before it.
+/// Prints the last calls of a history that is not linearizable.
 fn explain(shortest: &[Timed]) {
     println!("  {} calls have no order; the last of them:", shortest.len());
     for timed in &shortest[shortest.len().saturating_sub(20)..] {
@@ -165,7 +165,7 @@ impl Tally {
     fn exit_code(&self, control: bool) -> ExitCode {
         let wrong = if control { self.keys - self.illegal - self.undecided } else { self.illegal };
         match (wrong, self.undecided) {
-            // A control that spoils nothing shows nothing.
+            // A control run that corrupted no key proves nothing.
             _ if self.keys == 0 => ExitCode::from(2),
             (0, 0) => ExitCode::SUCCESS,
             (0, _) => ExitCode::from(3),

@@ -1,12 +1,12 @@
-//! The control: histories that are wrong for certain, made of true ones.
+//! The control experiment: turns real histories into ones that are certainly wrong.
 
 use std::sync::Arc;
 
 use crate::call::{Answer, Op, Timed};
 
-/// The history of one key with one read that answers from the past: with the entry that another
-/// read had found before an acknowledged write, which ended before the spoilt read began. `None`
-/// if there is no such read. Whatever happened in between, an entry's revision never comes again.
+/// Makes one read in a key's history stale. The read gets the entry that another read saw before an
+/// acknowledged write, where that write ended before the corrupted read began. This is always
+/// illegal, because an entry's revision never recurs. Returns `None` if no read qualifies.
 pub(crate) fn with_a_stale_read(calls: &[Timed]) -> Option<Vec<Timed>> {
     let mut calls = calls.to_vec();
     calls.sort_by_key(|timed| timed.invoked_ns);
@@ -35,7 +35,7 @@ fn found(timed: &Timed) -> Option<&Answer> {
     timed.call.answer.as_ref().filter(|answer| is_read && answer.entry.is_some())
 }
 
-/// Whether it is a write that was acknowledged and changed the key for certain.
+/// Whether the call is an acknowledged write that certainly changed the key.
 fn has_written(timed: &Timed) -> bool {
     let Some(answer) = &timed.call.answer else { return false };
     match timed.call.op {

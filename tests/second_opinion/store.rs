@@ -1,14 +1,13 @@
-//! What one key of a sequential store does, after `docs/protocol.md` alone: the specification
-//! that the checker searches an order for. It shares nothing with the servers or the simulator.
+//! The checker's sequential specification of one key, based only on `docs/protocol.md`. It shares
+//! no code with the servers or the simulator.
 //!
-//! An answer is right if its value, length, number, version and flags are those of the store, and
-//! if its revisions and indexes can be those of one log: a write that changes something has a
-//! higher revision than all before it, whatever does not has none that is lower, and each write
-//! has an index of its own. Which numbers a write got whose answer was lost is open until an
-//! answer shows them.
+//! An answer is right if its value, length, number, version and flags match the store, and its
+//! revisions and indexes fit one log. A write that changes something has a higher revision than all
+//! earlier calls, other calls never have a lower one, and each write has its own index. If a
+//! write's answer was lost, its numbers stay open until a later answer shows them.
 //!
-//! A write whose outcome is unknown always fits. That it may never take effect needs no case of
-//! its own: then it comes last in the order, where nobody looks.
+//! A write with an unknown outcome always fits. If it never took effect, the checker can order it
+//! last, where no call observes it.
 
 use bytes::Bytes;
 use todc_utils::Specification;
@@ -38,7 +37,7 @@ struct Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Revision {
     Exact(u64),
-    /// One above this, of a write that nobody was answered.
+    /// Some revision above this one, created by an unanswered write.
     Above(u64),
 }
 
@@ -46,7 +45,7 @@ enum Effect {
     Keep,
     Write(Bytes),
     Remove,
-    /// It is not possible: the value is no number, or would be none.
+    /// The operation fails: the value or the result is not a valid number.
     Refuse,
 }
 
@@ -130,7 +129,7 @@ fn found(call: &Call, answer: &Answer, before: Option<&Entry>) -> Option<Option<
     }
 }
 
-/// The entry with the revisions that are shown, if it can be the one that is shown.
+/// The entry with the answer's revisions filled in, if it is consistent with the answer.
 fn same(
     call: &Call,
     answer: &Answer,
@@ -156,8 +155,8 @@ fn same(
     })
 }
 
-/// What an operation does. Where that depends on a revision that is not known, the answer is
-/// believed; without an answer, that it takes effect, since it may come last otherwise.
+/// The effect of an operation. If that depends on an unknown revision, the answer is trusted. An
+/// unanswered operation is assumed to take effect, since it can otherwise be ordered last.
 fn effect(op: &Op, answer: Option<&Answer>, found: Option<&Entry>) -> Effect {
     match op {
         Op::Get { .. } => Effect::Keep,
@@ -196,7 +195,7 @@ fn is_expected(expect: Option<&Expect>, found: Option<&Entry>, believed: bool) -
     }
 }
 
-/// The number that a value spells: digits, behind a `-` perhaps.
+/// Parses a value as digits with an optional leading `-`.
 fn number(value: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(value).ok().filter(|text| !text.starts_with('+'))?;
     text.parse().ok()

@@ -1,4 +1,4 @@
-//! Histories that are right and histories that are wrong, each with its verdict.
+//! Legal and illegal histories, each with its expected verdict.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::*;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// A call to the key `k` between two times, which ended in success.
+/// A successful call on the key `k`, with its start and end times.
 fn ok(times: (u64, u64), op: &Value, result: &Value) -> Value {
     ended(times, op, &json!({ "outcome": "ok", "result": result }))
 }
@@ -47,7 +47,7 @@ fn swap(expect: &Value, value: Option<&str>) -> Value {
     json!({ "op": "compare_and_swap", "expect": expect, "value": value })
 }
 
-/// An answer with these numbers, as revision and index.
+/// An answer with `number` as its revision and index.
 fn at(number: u64, more: Value) -> Value {
     let mut result = more;
     result["revision"] = number.into();
@@ -59,7 +59,7 @@ fn entry(value: &str, created: u64, modified: u64, version: u64) -> Value {
     json!({ "key": "k", "value": value, "create_revision": created, "mod_revision": modified, "version": version, "lease": 0 })
 }
 
-/// A read that found this.
+/// A read that returned `found`.
 fn get(times: (u64, u64), number: u64, found: &Value) -> Value {
     let op = json!({ "op": "get", "consistency": "linearizable" });
     ok(times, &op, &at(number, json!({ "entry": found })))
@@ -258,7 +258,7 @@ fn binary_keys_and_values_are_parsed() {
 
 #[test]
 fn a_timeout_is_undecided_and_not_a_success() {
-    // No order explains the read, and there are more orders than anyone can look at.
+    // No order explains the read, and there are too many orders to try them all.
     let appends = (0..30).map(|number| unknown((0, 1), &append(&number.to_string())));
     let endless: Vec<Value> = appends.chain([get((2, 3), 9, &entry("none", 2, 9, 8))]).collect();
     let verdict = verdict::judge(&calls(&endless), Duration::from_millis(1));

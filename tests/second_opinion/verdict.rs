@@ -1,4 +1,4 @@
-//! Verdicts: the search, its limit of time, and the shortest beginning of a history that is wrong.
+//! Runs the checker with a time limit, and finds the shortest illegal prefix of a history.
 
 use std::sync::mpsc::channel;
 use std::thread;
@@ -9,19 +9,19 @@ use todc_utils::{Action, History, WGLChecker};
 use crate::call::Timed;
 use crate::store::Store;
 
-/// What the checker says of one key.
+/// The checker's result for one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// There is an order that explains every answer.
     Linearizable,
-    /// There is none.
+    /// No order explains every answer.
     Illegal,
-    /// The time was over before.
+    /// The search ran out of time.
     Undecided,
 }
 
-/// Searches for an order of the calls to one key. The checker cannot be stopped: one that is out
-/// of time goes on beside us, and ends with the process.
+/// Searches for an order of the calls on one key. The checker cannot be cancelled: after a timeout,
+/// it runs in the background until the process exits.
 pub(crate) fn judge(calls: &[Timed], limit: Duration) -> Verdict {
     if calls.is_empty() {
         return Verdict::Linearizable;
@@ -30,7 +30,7 @@ pub(crate) fn judge(calls: &[Timed], limit: Duration) -> Verdict {
     let actions = actions(calls);
     thread::spawn(move || {
         let found = WGLChecker::<Store>::is_linearizable(History::from_actions(actions));
-        // Nobody waits for an answer that comes too late.
+        // After a timeout, the receiver is gone.
         let _ = told.send(found);
     });
     match verdict.recv_timeout(limit) {
@@ -42,8 +42,8 @@ pub(crate) fn judge(calls: &[Timed], limit: Duration) -> Verdict {
 
 type Operation = <Store as todc_utils::Specification>::Operation;
 
-/// Calls and returns in the order of their times; at the same time, calls first. Each call is a
-/// process of its own, since a client may have several under way.
+/// Calls and returns sorted by time, with calls first on a tie. Each call counts as a separate
+/// process, since a client may have several in flight.
 fn actions(calls: &[Timed]) -> Vec<(usize, Action<Operation>)> {
     let mut actions = Vec::with_capacity(2 * calls.len());
     for (place, timed) in calls.iter().enumerate() {
@@ -59,13 +59,13 @@ fn actions(calls: &[Timed]) -> Vec<(usize, Action<Operation>)> {
     actions.into_iter().map(action).collect()
 }
 
-/// The shortest beginning in time of a wrong history that is wrong, as far as the time allows.
-/// Its last call by end is the one that no order explains.
+/// The shortest illegal prefix of an illegal history that can be found within the time limit. The
+/// call that ends last in it is the one that no order explains.
 pub(crate) fn shortest(calls: &[Timed], limit: Duration) -> Vec<Timed> {
     let by = Instant::now() + limit;
     let mut ends: Vec<u64> = calls.iter().filter_map(|timed| timed.ended_ns).collect();
     ends.sort_unstable();
-    // Every beginning of a history that has an order has one.
+    // Every prefix of a linearizable history is linearizable.
     let is_right = |until: &u64| {
         let left = by.saturating_duration_since(Instant::now());
         judge(&beginning(calls, *until), left) == Verdict::Linearizable
@@ -76,7 +76,7 @@ pub(crate) fn shortest(calls: &[Timed], limit: Duration) -> Vec<Timed> {
     shortest
 }
 
-/// What was known at a time: later answers were not, and later calls had not been made.
+/// The history as it was at time `until`, without later calls and answers.
 fn beginning(calls: &[Timed], until: u64) -> Vec<Timed> {
     let mut known = Vec::new();
     for timed in calls.iter().filter(|timed| timed.invoked_ns <= until) {

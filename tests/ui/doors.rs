@@ -1,4 +1,4 @@
-//! Who sees the picture, and who does not.
+//! Access to the web UI: tokens, origins and proxies.
 
 use quorate_harness::bare::http;
 
@@ -33,7 +33,7 @@ async fn a_visitor_without_a_token_sees_nothing() {
             browser.until(&format!("{asks} && document.getElementById('why').textContent")).await;
         }
     }
-    // It is kept for this tab, and shown with each request.
+    // The tab keeps the token and sends it with each request.
     browser.open(&format!("http://{}/ui/#held", cluster.endpoint(1))).await;
     browser.until("document.querySelector('main').innerText.includes('Sessions')").await;
     assert_eq!(browser.value(asks).await, false);
@@ -64,7 +64,7 @@ async fn foreign_origins_are_refused_and_those_of_members_are_allowed() {
     }
 }
 
-/// The status of an answer, whether or not the connection goes on.
+/// The status of a response, whether or not the connection stays open.
 async fn status(address: &str, head: &str) -> u16 {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let mut socket = tokio::net::TcpStream::connect(address).await.unwrap();
@@ -74,7 +74,7 @@ async fn status(address: &str, head: &str) -> u16 {
     std::str::from_utf8(&first[9..]).unwrap().parse().unwrap()
 }
 
-/// What a proxy does that serves a node below a path of its own.
+/// Starts a reverse proxy that serves a node under `path`.
 async fn serve_below(path: &'static str, node: String) -> String {
     use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -90,7 +90,8 @@ async fn serve_below(path: &'static str, node: String) -> String {
                 }
                 let mut head = String::from_utf8(head).unwrap().replacen(path, "", 1);
                 if !head.contains("Upgrade: websocket") {
-                    // One request each, so that only the first path is to be looked at.
+                    // Allow one request per connection, so that only the first path needs
+                    // rewriting.
                     head = head.replacen("Connection: keep-alive", "Connection: close", 1);
                 }
                 let mut node = tokio::net::TcpStream::connect(node).await.unwrap();

@@ -1,10 +1,10 @@
-//! Keys and values: whatever they hold, they are text; and nobody's write is lost.
+//! The key editor shows any key or value as plain text, and never loses a concurrent write.
 
 use bytes::Bytes;
 
 use super::*;
 
-/// What the value's part of the page shows.
+/// An expression for the value that the page shows.
 const SHOWN: &str = "document.querySelector('section[aria-live] pre')?.textContent";
 
 #[tokio::test]
@@ -53,7 +53,7 @@ async fn keys_and_values_are_text_whatever_they_hold() {
         (markup, browser.value("document.title").await),
         (0.into(), "test – Quorate".into())
     );
-    // Each is edited under its own name.
+    // Editing each key must write to exactly that key.
     for key in hostile {
         let pick = format!(
             "[...document.querySelectorAll('.keylist button')].find((it) => it.textContent === {}).click()",
@@ -113,7 +113,7 @@ async fn a_conflicting_edit_shows_both_values_and_loses_nothing() {
     let client = cluster.client().await;
     client.put("config/limit", "10").await.unwrap();
     let leader = cluster.leader().await;
-    // From a follower's page: the write goes to the leader all the same.
+    // A write from a follower's page still goes to the leader.
     browser.open(&format!("http://{}/ui/#keys", cluster.endpoint(1 + leader % 3))).await;
     browser.until("document.querySelector('.keylist button')?.textContent === '▸ config/'").await;
     browser.click(".keylist button").await;
@@ -142,7 +142,7 @@ async fn a_conflicting_edit_shows_both_values_and_loses_nothing() {
         .value("[...document.querySelectorAll('main pre')].map((it) => it.textContent).join()")
         .await;
     assert_eq!(past, "30,20,10");
-    // What another program writes is there by itself.
+    // Another program's write appears without a reload.
     client.put("config/more", "1").await.unwrap();
     browser.until("document.querySelectorAll('.keylist button').length === 3").await;
     assert!(browser.complaints.iter().all(|it| it.contains("412")), "{:#?}", browser.complaints);

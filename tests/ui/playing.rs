@@ -1,4 +1,4 @@
-//! The playground on its page.
+//! The playground's controls in the web UI.
 
 use super::*;
 
@@ -49,7 +49,7 @@ async fn the_keyboard_alone_suffices() {
     browser.open(&playground.page).await;
     browser.until("document.querySelectorAll('[data-node]').length === 3").await;
     let mut reached = Vec::new();
-    // Everything that can be clicked is come by, and shows that it has the focus.
+    // Tab reaches every clickable element, and each shows that it has the focus.
     for _ in 0..60 {
         browser.press("Tab").await;
         let focused = "(() => { const it = document.activeElement; \
@@ -66,7 +66,7 @@ async fn the_keyboard_alone_suffices() {
     for part in ["#keys", "#events", "kill leader", "heal"] {
         assert!(reached.iter().any(|it| it.contains(part)), "{part}: {reached:#?}");
     }
-    // The choice of a node leads to what can be done with it.
+    // Selecting a node moves the focus to its actions.
     browser.until("document.activeElement.title === 'kill n3'").await;
     browser.press("Enter").await;
     browser.until("document.getElementById('say').textContent.endsWith('n3 away')").await;

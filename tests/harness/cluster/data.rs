@@ -1,4 +1,4 @@
-//! What can happen to a node's data directory while the node does not run.
+//! Moves, removes and damages the data directory of a stopped node.
 
 use std::fs::File;
 use std::io;
@@ -11,7 +11,7 @@ use quorate_core::wire::client::{Admin, Op};
 use super::Cluster;
 
 impl Cluster {
-    /// Takes the checkpoint of a node that does not run away from it.
+    /// Removes the checkpoint of a stopped node.
     ///
     /// # Panics
     /// When it cannot be moved.
@@ -19,14 +19,15 @@ impl Cluster {
         assert!(!self.is_running(id), "node {id} runs");
         let state = self.data_dir(id).join("state");
         if state.exists() {
-            // Moved, as it may be large: while a file system removes that, all syncs wait.
+            // Move it instead of deleting it: deleting large files stalls all syncs on the file
+            // system.
             let lost = self.data_dir(id).with_extension("lost");
             drop(std::fs::remove_dir_all(&lost));
             std::fs::rename(&state, &lost).expect("the checkpoint can be moved");
         }
     }
 
-    /// Asks a node for something that operators ask for, and does not wait for it.
+    /// Sends an admin request to a node, without waiting for the work to finish.
     pub fn ask(&self, id: u64, what: Admin) {
         let address = self.addresses.get(&id).cloned().unwrap_or_default();
         tokio::spawn(async move {
@@ -61,7 +62,7 @@ impl Cluster {
         }
     }
 
-    /// Moves a node's directory aside, and gives where it is now.
+    /// Moves a node's directory aside and returns its new path.
     pub fn move_aside(&mut self, id: u64) -> PathBuf {
         assert!(!self.is_running(id), "node {id} runs");
         let aside = self.free_name(id);
@@ -69,7 +70,7 @@ impl Cluster {
         aside
     }
 
-    /// Copies a node's directory aside, and gives where the copy is.
+    /// Copies a node's directory and returns the path of the copy.
     pub fn copy_aside(&mut self, id: u64) -> PathBuf {
         assert!(!self.is_running(id), "node {id} runs");
         let aside = self.free_name(id);
@@ -77,7 +78,7 @@ impl Cluster {
         aside
     }
 
-    /// Puts a directory back that was moved or copied aside; what is there now is lost.
+    /// Replaces a node's directory with one that was moved or copied aside.
     pub fn put_back(&mut self, id: u64, aside: &Path) {
         assert!(!self.is_running(id), "node {id} runs");
         match std::fs::remove_dir_all(self.data_dir(id)) {
@@ -92,8 +93,8 @@ impl Cluster {
         names.into_iter().find(|path| !path.exists()).expect("there is always one more")
     }
 
-    /// Turns over one bit in the first half of what a node's oldest log file holds, and gives
-    /// the file and the place, so that the same call turns it back.
+    /// Flips one bit in the first half of the data in a node's oldest log file. Returns the file
+    /// and offset, so that [`flip`] can undo the damage.
     ///
     /// # Panics
     /// When there is no log.
@@ -103,12 +104,12 @@ impl Cluster {
         let mut files: Vec<PathBuf> = std::fs::read_dir(self.data_dir(id).join("log"))
             .expect("the log is there")
             .map(|entry| entry.expect("an entry").path())
-            // A segment that waits to be used again (`.spare`) holds nothing.
+            // A spare segment (`.spare`) holds no entries.
             .filter(|path| path.extension().is_some_and(|extension| extension == "wal"))
             .collect();
         files.sort();
-        // Nor do those that were trimmed, and whose removal the node's end cut short: the file
-        // `first` has, behind eight bytes, the number of the first that counts.
+        // Also skip trimmed segments that the node had not yet removed. The file `first` has the
+        // number of the first live segment at offset 8.
         let first = std::fs::read(self.data_dir(id).join("log/first")).unwrap_or_default();
         if let Some(number) = first.get(8..16).and_then(|bytes| bytes.try_into().ok()) {
             let first = format!("{:020}.wal", u64::from_le_bytes(number));
@@ -117,7 +118,7 @@ impl Cluster {
         let [path, later @ ..] = files.as_slice() else { panic!("a log has a segment") };
         let bytes = std::fs::read(path).expect("the log can be read");
         let used = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
-        // Behind the end of the newest segment there may be old bytes, which count for nothing.
+        // The newest segment may have stale bytes after its end, which are ignored.
         let place = if later.is_empty() { (used / 2).min(FIRST_PAYLOAD) } else { used / 2 };
         let path = path.clone();
         flip(&path, place);
@@ -125,11 +126,10 @@ impl Cluster {
     }
 }
 
-/// In a segment of the log, the first bytes that an entry takes: behind a header of 4,096 bytes and
-/// one of 32.
+/// An offset at the start of a segment's first entry, after headers of 4,096 and 32 bytes.
 const FIRST_PAYLOAD: usize = 4_096 + 32 + 4;
 
-/// Turns over one bit of a file.
+/// Flips one bit of a file.
 pub fn flip(path: &Path, place: usize) {
     let file = File::options().read(true).write(true).open(path).expect("the file is there");
     let mut byte = [0];
@@ -138,10 +138,10 @@ pub fn flip(path: &Path, place: usize) {
     file.write_all_at(&byte, place as u64).expect("the file can be written");
 }
 
-/// Copies a directory and all below it.
+/// Copies a directory recursively.
 ///
 /// # Errors
-/// What the file system says.
+/// If a file cannot be read or written.
 pub(super) fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     std::fs::create_dir_all(to)?;
     for entry in std::fs::read_dir(from)? {

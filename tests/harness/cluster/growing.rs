@@ -1,4 +1,4 @@
-//! A cluster that begins with one node, and that others can join; and one that moves.
+//! Clusters that grow from one node, or that move to new addresses.
 
 use std::net::TcpStream;
 use std::path::Path;
@@ -7,8 +7,8 @@ use super::{Cluster, Setup};
 use crate::wait::{free_addresses, wait_until};
 
 impl Cluster {
-    /// Starts the first of `size` nodes as a cluster of its own. The others are in the
-    /// configuration, which says where to join it, and do not run.
+    /// Starts the first of `size` nodes as a single-node cluster. The others are configured to join
+    /// it, but are not started.
     ///
     /// # Panics
     /// When the node does not serve within 20 s.
@@ -16,7 +16,7 @@ impl Cluster {
     pub fn start_one_of(program: &Path, size: u64, more: &str) -> Self {
         let mut cluster = Setup::new(program, size).more(more).prepare();
         let text = std::fs::read_to_string(&cluster.config).expect("the configuration is there");
-        // The first start counts only one member.
+        // For the first start, the configuration lists only one member.
         let first = text.find("\n[[node]]\nid = 2").unwrap_or(text.len());
         let end = text.find("\n[storage]").unwrap_or(text.len());
         let alone = format!("{}{}", &text[..first.min(end)], &text[end..]);
@@ -30,7 +30,8 @@ impl Cluster {
         cluster
     }
 
-    /// Gives every node new addresses in the configuration, while none runs and without proxies.
+    /// Gives every node new addresses in the configuration. Only for a stopped cluster without
+    /// proxies.
     ///
     /// # Panics
     /// When a node runs.
@@ -50,10 +51,10 @@ impl Cluster {
         std::fs::write(&self.config, text).expect("the configuration can be written");
     }
 
-    /// A node's peer and client address, as the configuration has them.
+    /// A node's configured peer and client addresses.
     ///
     /// # Panics
-    /// When it has no such node.
+    /// If the configuration has no such node.
     #[must_use]
     pub fn addresses_of(&self, id: u64) -> (String, String) {
         let text = std::fs::read_to_string(&self.config).expect("the configuration is there");

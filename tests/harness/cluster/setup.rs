@@ -1,4 +1,4 @@
-//! How a cluster is set up: its size, its configuration, and what can be done to it.
+//! Builds a test cluster: its size, its configuration, and the faults that can be injected.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -12,7 +12,7 @@ use crate::disk::{Disk, Shim};
 use crate::proxy::{Net, Place};
 use crate::wait::free_addresses;
 
-/// What a cluster is to be like.
+/// A builder for a [`Cluster`].
 #[derive(Clone, Debug)]
 pub struct Setup {
     program: PathBuf,
@@ -37,15 +37,15 @@ impl Setup {
         Self { program, size, more: String::new(), proxies: None, shim: None, open_files: None }
     }
 
-    /// Lines to add to the configuration; its last open section is `[storage]`.
+    /// Appends lines to the configuration. They continue its `[storage]` section.
     #[must_use]
     pub fn more(mut self, lines: &str) -> Self {
         self.more.push_str(lines);
         self
     }
 
-    /// A proxy between each ordered pair of nodes, and one before each node for clients. The
-    /// seed decides what they draw.
+    /// Puts a proxy between each ordered pair of nodes, and one in front of each node for clients.
+    /// The seed determines their random choices.
     #[must_use]
     pub fn proxies(mut self, seed: u64) -> Self {
         self.proxies = Some(seed);
@@ -140,7 +140,7 @@ impl Setup {
             advertised.insert(*id, shown);
         }
         text.push_str("\n[storage]\npreallocate_bytes = 1_048_576\n");
-        // Tests also run where little is left; those of that bound set it.
+        // Tests must also run on a nearly full disk. Tests of this limit set it themselves.
         if !self.more.contains("min_free_bytes") {
             text.push_str("min_free_bytes = 0\n");
         }

@@ -1,4 +1,4 @@
-//! How each fault begins, and what ends it.
+//! Starts each kind of fault and schedules its end.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::plan::{Any, More};
 use crate::proxy::{Delay, Place, Rules, Way};
 
 impl Nemesis<'_> {
-    /// Begins a fault; `None` if it cannot happen now.
+    /// Starts a fault. Returns `None` if it cannot start yet.
     pub(super) fn begin(&mut self, fault: &Any) -> Option<()> {
         match fault {
             Any::Shared(fault) => match fault {
@@ -43,14 +43,14 @@ impl Nemesis<'_> {
                 | Fault::Replay { .. }
                 | Fault::ClientReset { .. }
                 | Fault::ClientSilence { .. } => self.begin_link(fault),
-                // The members of real processes change by the command line: tests/members.rs.
+                // Membership changes of real processes are tested in tests/members.rs.
                 Fault::Members(_) => None,
             },
             Any::Real(more) => self.begin_more(more),
         }
     }
 
-    /// The node that is meant.
+    /// Resolves a target to a node ID.
     pub(super) fn resolve(&self, target: Target) -> u64 {
         let leader = self.leader.load(Ordering::Relaxed);
         let ids = self.cluster.ids();
@@ -65,7 +65,7 @@ impl Nemesis<'_> {
         }
     }
 
-    /// Takes a node for a fault of its process or disk, if a quorum of others is left alone.
+    /// Reserves a node for a process or disk fault, if a quorum of other nodes stays healthy.
     fn seize(&mut self, target: Target) -> Option<u64> {
         let node = self.resolve(target);
         let spared = self.cluster.ids().len().saturating_sub(self.busy.len() + 1);
@@ -73,14 +73,14 @@ impl Nemesis<'_> {
         let can = spared >= quorum && !self.busy.contains(&node) && self.cluster.is_running(node);
         can.then(|| {
             self.busy.insert(node);
-            // What was to fail and was never tried does not fail the next time.
+            // Clear any failures that an earlier fault armed but never triggered.
             self.cluster.disk(node).fail_syncs(0);
             self.cluster.disk(node).fail_writes(0);
             node
         })
     }
 
-    /// The node is free again a little after the end of its fault.
+    /// Releases the node shortly after its fault ends.
     fn free_after(&mut self, node: u64, ms: u64) {
         self.after(Duration::from_millis(ms + 500), Step::Free(node));
     }
@@ -149,7 +149,7 @@ impl Nemesis<'_> {
         Some(())
     }
 
-    /// Asks a node to end in order; it must end with 0.
+    /// Stops a node gracefully. It must exit with 0.
     fn stop(&mut self, node: Target, down_ms: u64) -> Option<()> {
         let node = self.seize(node)?;
         self.cluster.signal(node, rustix::process::Signal::TERM);
@@ -267,7 +267,7 @@ impl Nemesis<'_> {
         Some(())
     }
 
-    /// Where clients may be connected, the leader first.
+    /// The links that clients may be using, the leader's first.
     fn ways_of_clients(&self) -> Vec<Way> {
         let leader = self.resolve(Target::Leader);
         let mut ids = self.cluster.ids();

@@ -1,4 +1,4 @@
-//! Faults of links: which ways they touch, and all that go on at once as one set of rules.
+//! Link faults: selects the affected links, and merges overlapping faults into one set of rules.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use super::{Nemesis, Step};
 use crate::proxy::{Place, Rules, Way};
 
 impl Nemesis<'_> {
-    /// Puts rules on ways for a time.
+    /// Applies rules to links for `ms` milliseconds.
     pub(super) fn rule(&mut self, ways: Vec<Way>, rules: &Rules, ms: u64) {
         self.next += 1;
         let number = self.next;
@@ -26,20 +26,20 @@ impl Nemesis<'_> {
         self.cluster.net().set_all(all);
     }
 
-    /// Every way between nodes.
+    /// All links between nodes.
     pub(super) fn all_ways(&self) -> Vec<Way> {
         let ids = self.cluster.ids();
         let pairs = ids.iter().flat_map(|a| ids.iter().map(move |b| (*a, *b)));
         pairs.filter(|(a, b)| a != b).map(|(a, b)| Way::nodes(a, b)).collect()
     }
 
-    /// Every way between clients and nodes.
+    /// All links between clients and nodes.
     pub(super) fn client_ways(&self) -> Vec<Way> {
         let there = |id| Way::new(Place::Clients, Place::Node(id));
         self.cluster.ids().into_iter().flat_map(|id| [there(id), there(id).back()]).collect()
     }
 
-    /// The ways that a partition cuts.
+    /// The links that a partition cuts.
     pub(super) fn cut_by(&self, shape: Shape) -> Vec<Way> {
         let count = self.cluster.ids().len() as u64;
         let hears: Box<dyn Fn(u64, u64) -> bool> = match shape {
@@ -50,7 +50,7 @@ impl Nemesis<'_> {
             Shape::Halves(bits) => Box::new(move |a, b| bits >> (a - 1) & 1 == bits >> (b - 1) & 1),
             Shape::Bridge(target) => {
                 let bridge = self.resolve(target);
-                // The others in the order of their numbers, the first half here, the rest there.
+                // Split the other nodes into two halves by ID.
                 let half = move |id: u64| (id - u64::from(id > bridge)) * 2 > count;
                 Box::new(move |a, b| a == bridge || b == bridge || half(a) == half(b))
             }
@@ -64,7 +64,7 @@ impl Nemesis<'_> {
         self.all_ways().into_iter().filter(between).collect()
     }
 
-    /// The way between two targets; `None` if they are one.
+    /// The link between two targets, or `None` if they are the same node.
     pub(super) fn way(&self, from: Target, to: Target) -> Option<Way> {
         let from = self.resolve(from);
         let to = self.resolve(to);

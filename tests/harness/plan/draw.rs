@@ -1,19 +1,19 @@
-//! Draws a fault of each kind.
+//! Generates random faults of each kind.
 
 use quorate_core::raft::Random;
 use quorate_sim::plan::{Fault, Power, Shape, Target};
 
 use super::{Any, More};
 
-/// Draws a fault for a cluster of so many nodes.
+/// Generates a random fault for a cluster of the given size.
 pub(super) type Draw = fn(&mut Random, u64) -> Any;
 
-/// A place in a list of that length, which is not empty.
+/// A random index into a non-empty list.
 pub(super) fn place(random: &mut Random, length: usize) -> usize {
     usize::try_from(random.below(length as u64)).unwrap_or(0)
 }
 
-/// How to draw each kind.
+/// One generator for each kind of fault.
 pub(super) const KINDS: &[Draw] = &[
     |r, n| shared(Fault::Crash { node: node(r, n), power: Power::Process, down_ms: ms(r) }),
     |r, n| {
@@ -104,12 +104,12 @@ fn partition(random: &mut Random, shape: Shape) -> Any {
     shared(Fault::Partition { shape, ms: ms(random) })
 }
 
-/// How long: half a second to two and a half.
+/// A random duration from 0.5 to 2.5 seconds.
 fn ms(random: &mut Random) -> u64 {
     500 + random.below(2_000)
 }
 
-/// A node; the leader as often as all others together.
+/// A random node, which is the leader half of the time.
 fn node(random: &mut Random, nodes: u64) -> Target {
     match random.below(2) {
         0 => Target::Leader,

@@ -1,11 +1,11 @@
-/* Faults of the operating system for one process: loaded with LD_PRELOAD, told what to do by a
- * page of memory that it shares with the test (QUORATE_FAULTS), and only for files below one
+/* Injects system call faults into one process. It is loaded with LD_PRELOAD, is controlled by a
+ * page of memory that it shares with the test (QUORATE_FAULTS), and affects only files in one
  * directory (QUORATE_FAULTS_ROOT). All numbers of the page are 64 bits wide:
  *
- *   0 fail_syncs   so many syncs fail with EIO
+ *   0 fail_syncs   how many syncs fail with EIO
  *   1 stall        while it is not 0, syncs wait
- *   2 delay_us     each sync takes so much longer
- *   3 fail_writes  so many writes fail with EIO
+ *   2 delay_us     the delay added to each sync
+ *   3 fail_writes  how many writes fail with EIO
  *   4 is_full      if it is not 0, there is a limit: `space` more bytes, then ENOSPC
  *   5 space
  *   6 clock_ms     is added to CLOCK_REALTIME (signed)
@@ -81,7 +81,7 @@ __attribute__((constructor)) static void start(void) {
     if (memory != MAP_FAILED) page = memory;
 }
 
-/* The path of a descriptor; its length. */
+/* Finds the path of a descriptor and returns its length. */
 static ssize_t path_of(int fd, char path[4096]) {
     char link[64];
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
@@ -103,7 +103,7 @@ static void tell(const char *what, const char *path) {
     if (names >= 0 && real_write(names, line, (size_t)length) < 0) abort();
 }
 
-/* Takes one of a number of faults. */
+/* Uses up one pending fault, if any is left. */
 static int take(_Atomic int64_t *left) {
     int64_t now = *left;
     while (now > 0)
@@ -155,7 +155,7 @@ ssize_t pread64(int fd, void *to, size_t bytes, off64_t offset) {
     return before_read(fd, offset, bytes) ? -1 : real_pread(fd, to, bytes, offset);
 }
 
-/* A write needs space for what lies behind the blocks that the file has. */
+/* A write needs space only beyond the blocks that the file already has. */
 static int before_write(int fd, off64_t offset, size_t bytes) {
     if (!page || (page->fail_writes <= 0 && !page->is_full) || !is_ours(fd)) return 0;
     if (take(&page->fail_writes)) {
@@ -198,7 +198,7 @@ ssize_t pwritev64(int fd, const struct iovec *parts, int count, off64_t offset) 
 }
 ssize_t pwritev(int fd, const struct iovec *parts, int count, off_t offset) { return pwritev64(fd, parts, count, offset); }
 
-/* Only the wall clock is wrong; what measures time goes on evenly. */
+/* Only the wall clock is shifted; monotonic clocks are not. */
 int clock_gettime(clockid_t clock, struct timespec *now) {
     int result = real_clock_gettime(clock, now);
     if (!page || result || (clock != CLOCK_REALTIME && clock != CLOCK_REALTIME_COARSE)) return result;
