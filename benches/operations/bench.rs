@@ -1,4 +1,4 @@
-//! Loads by `quorate bench`, as users measure, and what it says of them.
+//! Runs `quorate bench` as a user would, and parses its report.
 
 use std::process::Stdio;
 
@@ -8,7 +8,7 @@ use tokio::process::Command;
 
 use crate::quorate;
 
-/// What a load came to.
+/// The JSON report of one run.
 pub(crate) struct Measured(Value);
 
 impl Measured {
@@ -23,7 +23,7 @@ impl Measured {
         self.number("/per_second")
     }
 
-    /// The time that so many percent of the requests took no longer than, in milliseconds.
+    /// The latency at a percentile, in milliseconds.
     pub(crate) fn latency(&self, percentile: &str) -> f64 {
         self.number(&format!("/latency_ms/{percentile}"))
     }
@@ -35,13 +35,13 @@ impl Measured {
         bytes.fold(0.0, f64::max) / f64::from(1 << 20)
     }
 
-    /// Processor time of all nodes for a request, in microseconds.
+    /// CPU time per request, summed over all nodes, in microseconds.
     pub(crate) fn micros(&self) -> f64 {
         let servers = self.0["servers"].as_array().into_iter().flatten();
         servers.filter_map(|server| server["cpu_us_per_operation"].as_f64()).sum()
     }
 
-    /// Requests a second in each second of the load.
+    /// The request rate in each second of the run.
     pub(crate) fn each_second(&self) -> Vec<u64> {
         let all = self.0["per_second_over_time"].as_array().into_iter().flatten();
         all.filter_map(Value::as_u64).collect()

@@ -1,4 +1,4 @@
-//! What it costs the writers when a follower, or an empty new node, catches up.
+//! Measures how much writers slow down while a follower or a new node catches up.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use quorate_harness::Cluster;
 use crate::load::{Shape, Writers, client, fill};
 use crate::quorate;
 
-/// As much as the machine takes, with so many writes under way.
+/// An unthrottled load with `outstanding` writes in flight.
 fn load(outstanding: u64) -> Shape {
     let keys = 100_000;
     let value_bytes = 256;
@@ -21,7 +21,7 @@ fn endpoints(cluster: &Cluster) -> Vec<String> {
     [1, 2, 3].map(|id| cluster.endpoint(id).to_owned()).to_vec()
 }
 
-/// A follower that was away for so many writes, then a new node; all under full load.
+/// Under full load, catches up a follower that missed `writes` writes, and then a new node.
 pub(crate) async fn run(writes: u64) {
     let mut cluster = Cluster::start_one_of(quorate(), 4, "");
     for id in [2, 3] {
@@ -77,7 +77,7 @@ pub(crate) async fn absences(count: u64, outstanding: u64) {
     println!("{} writes failed; {:?}", writers.finish().await.len(), cluster.settled().await);
 }
 
-/// One empty new node after the other, each gone before the next, all under full load.
+/// Adds empty nodes one at a time under full load, removing each before the next.
 pub(crate) async fn newcomers(count: u64, outstanding: u64) {
     let mut cluster = Cluster::start_one_of(quorate(), 3 + count, "");
     for id in [2, 3] {
@@ -113,8 +113,8 @@ pub(crate) async fn newcomers(count: u64, outstanding: u64) {
     println!("{} writes failed", writers.finish().await.len());
 }
 
-/// One follower's disk is lost, and an empty node takes its place, again and again, all under full load:
-/// as many nodes before as afterwards.
+/// Repeatedly replaces a follower with an empty node under full load. The cluster size stays the
+/// same.
 pub(crate) async fn replacements(count: u64, outstanding: u64) {
     let mut cluster = Cluster::start_one_of(quorate(), 3, "");
     for id in [2, 3] {
@@ -150,7 +150,7 @@ async fn steady(writers: &Writers) -> f64 {
     counted.rate()
 }
 
-/// How much less it was meanwhile than before and after, in percent.
+/// How far the rate dropped compared with before and after, in percent.
 fn dent(before: f64, meanwhile: f64, after: f64) -> f64 {
     let dent = (1.0 - meanwhile / f64::midpoint(before, after)) * 100.0;
     println!("writes/s of its own time {before:.0}, {meanwhile:.0}, {after:.0}: -{dent:.0} %");
@@ -162,8 +162,8 @@ fn median(mut all: Vec<f64>) -> f64 {
     all.get(all.len() / 2).copied().unwrap_or_default()
 }
 
-/// An empty new node while so many MB of state are overwritten as fast as can be: what is written while
-/// the state is on its way is more than memory holds.
+/// Adds an empty node while `megabytes` of state are overwritten at full speed. More is written
+/// during the snapshot transfer than fits in memory.
 pub(crate) async fn large(megabytes: u64) {
     let mut cluster = Cluster::start_one_of(quorate(), 4, "");
     for id in [2, 3] {
@@ -208,7 +208,7 @@ async fn join(cluster: &mut Cluster, id: u64) {
     cluster.start_node(id);
 }
 
-/// A killed node must not be the only other one that votes.
+/// Waits until a node is a voter, so that the next kill does not remove the only other voter.
 async fn await_vote(cluster: &Cluster, id: u64) {
     let client = client(&[cluster.endpoint(1).to_owned()]).await;
     loop {
@@ -223,7 +223,7 @@ async fn await_vote(cluster: &Cluster, id: u64) {
     }
 }
 
-/// Prints each half second's rate until the node lacks no more than a heartbeat's worth.
+/// Prints the rate every half second, until the node lags by at most one heartbeat's entries.
 async fn watch(cluster: &Cluster, writers: &Writers, id: u64, what: &str) -> f64 {
     let started = Instant::now();
     let mut rates = vec![];

@@ -1,4 +1,4 @@
-//! What the checkpoints themselves cost, without a cluster around them: time, disk and memory.
+//! Measures the time, disk space and memory that checkpoints take, without a cluster.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -12,12 +12,12 @@ use tempfile::TempDir;
 
 use crate::load::as_float;
 
-/// Of sled's cache, as a node has it.
+/// The size of sled's cache, as in a node.
 const CACHE_BYTES: u64 = 64 << 20;
 const VALUE_BYTES: usize = 256;
 
-/// A small state that is overwritten again and again; then one of so many keys: whole, a tenth of
-/// it, and a start with it.
+/// First checkpoints a small state that is overwritten repeatedly. Then, for a state of `keys`
+/// keys, measures a full checkpoint, a checkpoint of a tenth, and loading.
 pub(crate) fn run(keys: u64) {
     let dir = TempDir::new().expect("a directory");
     let mut store = open(dir.path()).0;
@@ -37,7 +37,7 @@ pub(crate) fn run(keys: u64) {
     let dir = TempDir::new().expect("a directory");
     let mut store = open(dir.path()).0;
     let mut state = StateMachine::new();
-    // In no order, as clients do.
+    // Write in scattered order, as clients do.
     (0..keys).for_each(|key| put(&mut state, key * 7_919 % keys));
     let whole = save(&mut store, &mut state);
     (0..keys / 10).for_each(|key| put(&mut state, key * 10));

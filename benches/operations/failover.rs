@@ -1,4 +1,4 @@
-//! How long nothing is acknowledged when the leader goes.
+//! Measures how long writes stall during a failover.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ pub(crate) enum End {
     Stop,
 }
 
-/// Ends the leader so many times, and starts it again each time.
+/// Kills or stops the leader `rounds` times, and restarts it each time.
 pub(crate) async fn run(rounds: u64, end: End) {
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
@@ -44,7 +44,7 @@ pub(crate) async fn run(rounds: u64, end: End) {
     failed.iter().take(5).for_each(|error| println!("  {error}"));
 }
 
-/// The longest time without an acknowledged write until writes are acknowledged again.
+/// Takes the leader down and returns the longest gap between acknowledged writes.
 async fn end_and_wait(cluster: &mut Cluster, leader: u64, writers: &Writers, end: End) -> Duration {
     let mut longest = Duration::ZERO;
     let mut last = Instant::now();
@@ -59,7 +59,7 @@ async fn end_and_wait(cluster: &mut Cluster, leader: u64, writers: &Writers, end
             Instant::now()
         }
     };
-    // A stop takes as long as it takes: the gap is looked for until well behind it.
+    // A graceful stop has no fixed duration, so keep measuring until well after it.
     loop {
         let now = Instant::now();
         if writers.done() > seen {

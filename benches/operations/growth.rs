@@ -1,4 +1,4 @@
-//! Whether anything grows when a small working set is overwritten for a long time.
+//! Checks whether resource use grows while a small working set is overwritten for a long time.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use quorate_harness::bare::resident_kib;
 use crate::load::{Shape, Writers};
 use crate::quorate;
 
-/// Overwrites 10 MB for so many minutes, and prints a line each half minute.
+/// Overwrites 10 MB for `minutes` minutes, and prints a line every 30 s.
 pub(crate) async fn run(minutes: u64) {
     let cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;

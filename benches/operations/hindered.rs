@@ -1,4 +1,4 @@
-//! One node that is slow while a quorum is fast: its disk, its processor.
+//! Measures the effect of one node with a slow disk or CPU, while a quorum is fast.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use crate::quorate;
 
 const LOAD: &str = "put --clients 32 --outstanding 256 --seconds 5";
 
-/// Puts without a hindrance and with each, in turns.
+/// Measures puts with no slow node and with each kind of slowness, in turn.
 pub(crate) async fn run(rounds: u64) {
     let shim = match Shim::compile() {
         Ok(shim) => shim,
@@ -44,7 +44,7 @@ async fn say(cluster: &Cluster, what: &str) {
     println!("{what}: {rate:.0} puts/s, p50 {p50:.2} ms, p99 {p99:.2} ms");
 }
 
-/// A process that may run for a tenth of the time, until this is dropped.
+/// Lets a process run only a tenth of the time, until dropped.
 struct Brake {
     released: Arc<AtomicBool>,
     thread: Option<std::thread::JoinHandle<()>>,

@@ -8,10 +8,10 @@ use quorate_harness::Cluster;
 use crate::load::{Shape, Writers, client, fill};
 use crate::{percentile, quorate};
 
-/// Writes while a state of so many MB is checkpointed whole, by the leader and then by a follower,
-/// and while that follower, which has lost it, gets all of it.
+/// Measures writes while a state of `megabytes` is fully checkpointed, first by the leader and then
+/// by a follower. Then the follower loses its state and receives a snapshot.
 pub(crate) async fn pause(megabytes: u64) {
-    // No checkpoint by itself, or that of a small state would be the last whole one.
+    // Disable automatic checkpoints. An early one would make the measured checkpoint incremental.
     let never = "[raft]\nsnapshot_entries = 1000000000\nsnapshot_bytes = 1000000000000\n";
     let mut cluster = Cluster::start(quorate(), 3, never);
     cluster.leader().await;
@@ -51,7 +51,7 @@ pub(crate) async fn pause(megabytes: u64) {
         );
     }
     println!("{} writes failed", writers.finish().await.len());
-    // All nodes are on one disk: who writes a state makes the others' syncs wait.
+    // All nodes share one disk, so a node that writes its state delays the others' syncs.
     for id in cluster.ids() {
         let log = std::fs::read_to_string(cluster.log_of(id)).expect("its lines");
         log.lines()
@@ -84,7 +84,7 @@ fn both(sorted: &[Duration]) -> String {
     format!("{} and {} ms", half.as_millis(), most.as_millis())
 }
 
-/// How long a node with so many keys of 256 bytes takes from its start to its first answer.
+/// Measures the time from start to first answer, for a node with `keys` values of 256 bytes.
 pub(crate) async fn boot(keys: u64) {
     let mut cluster = Cluster::start(quorate(), 1, "");
     cluster.leader().await;

@@ -1,4 +1,4 @@
-//! Writers that go on until they are told to stop, and what they saw.
+//! Background writers that run until stopped, and their statistics.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -9,14 +9,14 @@ use quorate_client::Client;
 use quorate_core::wire::client::{Op, Put};
 use tokio::task::JoinHandle;
 
-/// Some clients, each with some writes outstanding, over a working set of keys.
+/// The shape of a load: clients, outstanding writes, and working set.
 #[derive(Clone, Copy)]
 pub(crate) struct Shape {
     pub(crate) clients: u64,
     pub(crate) outstanding: u64,
     pub(crate) keys: u64,
     pub(crate) value_bytes: usize,
-    /// Each writer waits so long between two writes.
+    /// How long each writer waits between two writes.
     pub(crate) pause: Duration,
 }
 
@@ -24,7 +24,7 @@ pub(crate) struct Shape {
 pub(crate) struct Writers {
     stop: Arc<AtomicBool>,
     done: Arc<AtomicU64>,
-    /// The slowest write since it was last asked for.
+    /// The slowest write since the last call of `slowest`.
     slowest: Arc<Mutex<Duration>>,
     failed: Arc<Mutex<Vec<String>>>,
     running: Vec<JoinHandle<()>>,
@@ -81,7 +81,7 @@ impl Writers {
         std::mem::take(&mut *self.slowest.lock().expect("not poisoned"))
     }
 
-    /// Writes a second, over so long.
+    /// Measures writes per second over `time`.
     pub(crate) async fn rate(&self, time: Duration) -> f64 {
         let started = Instant::now();
         let before = self.done();
@@ -105,7 +105,7 @@ impl Writers {
         started.elapsed()
     }
 
-    /// Ends them; what failed.
+    /// Stops the writers and returns their errors.
     pub(crate) async fn finish(self) -> Vec<String> {
         self.stop.store(true, Ordering::Relaxed);
         for writer in self.running {
@@ -115,7 +115,7 @@ impl Writers {
     }
 }
 
-/// Writes over a time in which the machine's host may have had other things to do.
+/// Counts writes, and the CPU time that the virtual machine's host steals meanwhile.
 pub(crate) struct Count<'a> {
     writers: &'a Writers,
     done: u64,
@@ -124,8 +124,8 @@ pub(crate) struct Count<'a> {
 }
 
 impl Count<'_> {
-    /// Writes a second, by the time that the host left to this machine: on a shared one the rate itself
-    /// varies more from second to second than by anything that is measured here.
+    /// Writes per second, corrected for stolen CPU time. On a shared host, the raw rate varies more
+    /// from second to second than any effect measured here.
     pub(crate) fn rate(self) -> f64 {
         let (all, stolen) = processor();
         let all = all - self.before.0;
@@ -135,7 +135,7 @@ impl Count<'_> {
     }
 }
 
-/// The processors' time since the machine's start, and how much of it the host took, in ticks.
+/// Total and stolen CPU time since boot, in ticks.
 fn processor() -> (u64, u64) {
     let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
     let ticks = stat.lines().next().unwrap_or_default().split_whitespace().skip(1).take(8);
@@ -154,7 +154,7 @@ pub(crate) async fn client(endpoints: &[String]) -> Client {
 }
 
 pub(crate) fn put(key: u64, bytes: usize, seed: u64) -> Op {
-    // Not all equal, so that nothing is gained by compressing it.
+    // Vary the bytes, so that compression gains nothing.
     let mut value = Vec::with_capacity(bytes + 8);
     let mut word = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
     while value.len() < bytes {
@@ -169,7 +169,7 @@ pub(crate) fn put(key: u64, bytes: usize, seed: u64) -> Op {
     Op::Put(Put { key, value, ..Put::default() })
 }
 
-/// Fills so many keys, once each.
+/// Writes each of `keys` keys once.
 pub(crate) async fn fill(endpoints: &[String], keys: u64, value_bytes: usize) {
     let client = client(endpoints).await;
     let mut waiting = std::collections::VecDeque::new();

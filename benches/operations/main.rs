@@ -1,7 +1,7 @@
-//! What operating a cluster costs its clients, measured on real processes: kills and planned
-//! stops of the leader, checkpoints of a large state, followers that catch up, a long overwriting
-//! of a small working set, the start of a large node; and whether it stays as fast with many keys,
-//! large values, more nodes, idle sessions, one slow node, and for minutes.
+//! Measures, on real processes, how cluster operations affect clients: leader kills and planned
+//! stops, large checkpoints, follower catch-up, long overwrite loads, and the start of a large
+//! node. Also measures how speed changes with many keys, large values, more nodes, idle sessions,
+//! one slow node, and sustained load.
 //!
 //! ```console
 //! $ cargo bench --features jemalloc --bench operations -- kills 60     # the leader, with SIGKILL
@@ -14,7 +14,7 @@
 //! $ cargo bench --features jemalloc --bench operations -- absences 7 256   # with 256 writes under way instead of 64
 //! $ cargo bench --features jemalloc --bench operations -- replacements 7 # an empty node in place of a lost one, repeatedly
 //! $ cargo bench --features jemalloc --bench operations -- newcomers 7  # empty new nodes, one after the other
-//! $ cargo bench --features jemalloc --bench operations -- newcomer 600 # one, to so many MB of state that are overwritten
+//! $ cargo bench --features jemalloc --bench operations -- newcomer 600 # one new node; MB of state
 //! $ cargo bench --features jemalloc --bench operations -- boot 1000000
 //! $ cargo bench --features jemalloc --bench operations -- memory 200 10000 # MB of state, bytes of a value
 //! $ cargo bench --features jemalloc --bench operations -- keys 1000000
@@ -26,7 +26,7 @@
 //! $ cargo bench --features jemalloc --bench operations -- saturated 60 # seconds
 //! ```
 //!
-//! It prints what it measures and judges nothing: timings depend on the machine.
+//! It prints measurements and sets no thresholds, because timings depend on the machine.
 
 #![expect(clippy::print_stdout, reason = "it prints what it measures")]
 
@@ -82,7 +82,7 @@ async fn main() {
     }
 }
 
-/// The value below which so many percent of them are.
+/// The given percentile of sorted durations.
 fn percentile(sorted: &[Duration], percent: usize) -> Duration {
     let place = (sorted.len() * percent).div_ceil(100).max(1) - 1;
     sorted.get(place).copied().unwrap_or_default()

@@ -1,4 +1,4 @@
-//! The most memory that a node needs for a state of some size: while it runs, and at a start.
+//! Measures a node's peak memory for a given state size, while running and during startup.
 
 use quorate_harness::Cluster;
 

@@ -1,4 +1,4 @@
-//! What somebody who looks at the live picture costs: bytes, processor time, writes.
+//! Measures the cost of an open web UI in traffic, CPU time and write throughput.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,8 @@ use crate::quorate;
 const LOAD: &str = "put --clients 32 --outstanding 256 --seconds 5";
 const LOOK: Duration = Duration::from_secs(10);
 
-/// Bytes and processor time of one open page, then the writes of a cluster without and with one, in turns.
+/// Measures the traffic and CPU time of one open page. Then alternates write loads with and without
+/// a page.
 pub(crate) async fn run(rounds: u64) {
     let cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
@@ -24,7 +25,7 @@ pub(crate) async fn run(rounds: u64) {
     let writers = Writers::start(&cluster.endpoints(), shape).await;
     for looks in [false, true] {
         let page = looks.then(|| Page::open(cluster.endpoint(1)));
-        // The whole picture comes first, then what changes.
+        // The node sends the full status first, and then only changes.
         tokio::time::sleep(Duration::from_secs(1)).await;
         let before = used(&cluster);
         let began = Instant::now();
@@ -59,7 +60,7 @@ fn used(cluster: &Cluster) -> f64 {
     f64::from(cluster.ids().into_iter().map(ticks).sum::<u32>()) / 100.0
 }
 
-/// An open page, as far as a node can tell.
+/// A connection that looks like an open page to the node.
 struct Page {
     reading: JoinHandle<()>,
     counted: tokio::sync::watch::Receiver<(u64, Option<Instant>)>,
@@ -74,7 +75,7 @@ impl Page {
             socket.send(Message::text("{}")).await.expect("it listens");
             while let Some(Ok(message)) = socket.next().await {
                 count.send_modify(|(bytes, since)| {
-                    // The first message is all there is.
+                    // Do not count the first message, which holds the full status.
                     if since.is_some() {
                         *bytes += message.len() as u64;
                     }

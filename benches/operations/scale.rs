@@ -1,5 +1,5 @@
-//! Whether it stays as fast: with many keys, small and large values, more nodes, idle sessions,
-//! for minutes at the most that it can do.
+//! Measures how speed changes with the number of keys, value size, cluster size, idle sessions, and
+//! sustained full load.
 
 use std::io::Write as _;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use crate::bench::{Measured, bench};
 use crate::load::as_float;
 use crate::quorate;
 
-/// Puts and gets of 16 bytes with 10,000 keys, then with so many.
+/// Measures 16-byte puts and gets with 10,000 keys, then with `most` keys.
 pub(crate) async fn keys(most: u64) {
     for keys in [10_000, most] {
         let cluster = cluster(3, "").await;
@@ -25,7 +25,7 @@ pub(crate) async fn keys(most: u64) {
     }
 }
 
-/// Puts of each size, and how many bytes a second that is; beside it what the disk takes.
+/// Measures put throughput for each value size, next to the disk's raw throughput.
 pub(crate) async fn values() {
     println!("the disk takes {:.0} MB/s, synced after each MiB", disk_megabytes());
     for size in [16, 256, 4_096, 65_536, 1 << 20] {
@@ -51,7 +51,7 @@ pub(crate) async fn nodes() {
     }
 }
 
-/// Before, with so many clients that have a session and ask nothing, and after.
+/// Measures before, while and after `count` idle sessions are open.
 pub(crate) async fn sessions(count: u64) {
     let most = count + 1_000;
     let more = format!(
@@ -77,7 +77,7 @@ async fn both(cluster: &Cluster, when: &str) {
     }
 }
 
-/// Puts at the most that it can do, for so many seconds; whether the leader stays.
+/// Runs puts at full speed for `seconds`, and reports whether the leader changed.
 pub(crate) async fn saturated(seconds: u64) {
     let cluster = cluster(3, "").await;
     let before = cluster.settled().await;
@@ -113,7 +113,7 @@ fn say(what: &str, measured: &Measured) {
     );
 }
 
-/// Bytes in MB that a file takes in a second, over zeros that are there, synced after each MiB.
+/// The disk's throughput in MB/s when overwriting a zero-filled file, with a sync after each MiB.
 fn disk_megabytes() -> f64 {
     let mut file = tempfile::tempfile().expect("a file");
     let piece = vec![0x5A; 1 << 20];

@@ -1,5 +1,5 @@
-//! Quorate beside etcd, ZooKeeper, NATS KV, Valkey and Redis: the same loads, in turns, on one disk. Each is there
-//! where it is installed.
+//! Compares Quorate with etcd, ZooKeeper, NATS KV, Valkey and Redis under the same loads, on one
+//! disk. Stores that are not installed are skipped.
 //!
 //! ```console
 //! $ apt-get install etcd-server golang-go golang-etcd-server-dev libzookeeper-java default-jre-headless redis-server
@@ -7,9 +7,9 @@
 //! $ cargo bench --features jemalloc --bench side_by_side -- 1 2 --json out.json
 //! ```
 //!
-//! In each round all of them run, and one after the other has load. etcd gets it from a program over its own Go client
-//! (`etcd_load/`), shaped as etcd's own load tool; Quorate from `quorate bench`; the others over plain sockets (`wire/`).
-//! The directories are where `TMPDIR` says.
+//! In each round, all stores run and are loaded one at a time. etcd's load comes from a program
+//! that uses its Go client (`etcd_load/`) and mimics its own load tool. Quorate's comes from
+//! `quorate bench`, and the others' over plain sockets (`wire/`). Data goes under `TMPDIR`.
 
 #![expect(clippy::print_stdout, reason = "it prints what it measures")]
 
@@ -29,9 +29,9 @@ use stores::Store;
 use table::{LOADS, LONG, LONG_SECONDS, Load, Runs, Sample};
 use wire::Ask;
 
-/// Of 8 bytes each.
+/// The number of keys, each 8 bytes long.
 const KEYS: u64 = 10_000;
-/// Java compiles what is used, and is slow until then.
+/// The warm-up for ZooKeeper, which is slow until the JVM has compiled its hot code.
 const HEAT_SECONDS: u64 = 8;
 
 fn quorate() -> &'static Path {
@@ -80,12 +80,12 @@ async fn main() -> io::Result<()> {
     }
 }
 
-/// All of them run; one after the other has load.
+/// Starts all stores and loads them one at a time.
 async fn measure_round(stores: &[Store], all: &mut [(Load, Runs)], seconds: u64) -> io::Result<()> {
     let mut running = vec![];
     for store in stores {
         let servers = store.start().await?;
-        // All keys are there from then on.
+        // This first run also creates all keys.
         let heat = if *store == Store::ZooKeeper { HEAT_SECONDS } else { 1 };
         for load in LOADS.into_iter().filter(|load| load.outstanding == 256 && store.answers(*load))
         {
@@ -134,7 +134,8 @@ fn json_of(mut command: Command) -> Value {
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
-/// This program as a load: `wire STORE OPERATION ADDRESS CONNECTIONS OUTSTANDING SECONDS`.
+/// Runs this program as a load generator: `wire STORE OPERATION ADDRESS CONNECTIONS OUTSTANDING
+/// SECONDS`.
 async fn ask_over_the_wire(words: &[String]) -> io::Result<()> {
     let [store, operation, address, numbers @ ..] = words else {
         return Err(io::Error::other("too few words"));
@@ -161,7 +162,7 @@ async fn ask_over_the_wire(words: &[String]) -> io::Result<()> {
     Ok(())
 }
 
-/// What it runs on, in a line.
+/// Describes the machine in one line.
 fn machine() -> String {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let cpu = read("/proc/cpuinfo");

@@ -1,4 +1,4 @@
-//! Servers under load, on this machine, in fresh directories of one disk; they end when dropped.
+//! The server processes under test. They use fresh directories on one disk, and stop when dropped.
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 /// The processes of one store.
 pub(crate) struct Servers {
-    /// Where its load goes.
+    /// The addresses that receive the load.
     pub(crate) endpoints: Vec<String>,
     pids: Vec<u32>,
     _processes: Processes,
@@ -31,11 +31,11 @@ impl Drop for Ended {
     }
 }
 
-/// What a program's processes have used.
+/// The resources that a store's processes have used.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Used {
     pub(crate) cpu_seconds: f64,
-    /// Of the largest of them.
+    /// The memory of the largest process.
     pub(crate) memory_mib: f64,
 }
 
@@ -63,7 +63,7 @@ impl Servers {
         Self { endpoints, pids, _processes: Processes::Quorate { _cluster: Box::new(cluster) } }
     }
 
-    /// Others, once all of them listen.
+    /// Wraps another store's processes, after waiting until they all listen.
     pub(crate) fn of(endpoints: Vec<String>, children: Vec<Ended>, directory: TempDir) -> Self {
         endpoints.iter().for_each(|address| await_port(address));
         let pids = children.iter().map(|child| child.0.id()).collect();
@@ -87,6 +87,6 @@ pub(crate) fn used(pid: u32) -> (f64, f64) {
     let field = |place: usize| -> f64 {
         rest.split_whitespace().nth(place).and_then(|field| field.parse().ok()).unwrap_or(0.0)
     };
-    // Ticks of a hundredth of a second and pages of 4 KiB, as Linux counts for programs.
+    // Linux reports time in ticks of 10 ms and memory in pages of 4 KiB.
     ((field(11) + field(12)) / 100.0, field(21) * 4_096.0 / f64::from(1 << 20))
 }

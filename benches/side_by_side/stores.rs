@@ -1,4 +1,4 @@
-//! The stores that are compared: what each needs here, how it is started, and who asks it.
+//! The compared stores: their prerequisites, how to start them, and their load generators.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use crate::table::Load;
 use crate::wire::{Nats, ZooKeeper, fill};
 use crate::{KEYS, quorate};
 
-/// Where Debian's `libzookeeper-java` puts it; it names what it needs beside it.
+/// The jar from Debian's `libzookeeper-java`. Its manifest lists its dependencies.
 const ZOOKEEPER: &str = "/usr/share/java/zookeeper.jar";
 
 /// A store. Each write is on the disks of a majority before it is answered (Redis: on its own).
@@ -41,12 +41,12 @@ impl Store {
         }
     }
 
-    /// Whether it has linearizable gets.
+    /// Whether the store supports this load. Gets count only if they are linearizable.
     pub(crate) fn answers(self, load: Load) -> bool {
         load.operation == "put" || matches!(self, Self::Quorate | Self::Etcd | Self::ZooKeeper)
     }
 
-    /// Why it is left out.
+    /// The reason why the store cannot run on this machine, if any.
     pub(crate) fn missing(self) -> Option<&'static str> {
         let lacks = |program: &str| {
             let version = Command::new(program)
@@ -70,7 +70,7 @@ impl Store {
         }
     }
 
-    /// Starts it with all that its load needs.
+    /// Starts the store and prepares it for the load.
     pub(crate) async fn start(self) -> io::Result<Servers> {
         match self {
             Self::Quorate => Ok(Servers::quorate(quorate()).await),
@@ -82,7 +82,8 @@ impl Store {
         }
     }
 
-    /// What asks it for so many seconds, and prints what came of it. `first`: on an empty store.
+    /// The command that loads the store for `seconds` and prints the result. `first` means that the
+    /// store is still empty.
     pub(crate) fn load(self, servers: &Servers, load: Load, seconds: u64, first: bool) -> Command {
         let keys = KEYS.to_string();
         let seconds = seconds.to_string();
@@ -117,8 +118,9 @@ impl Store {
             }
             Self::ZooKeeper | Self::Nats | Self::Valkey | Self::Redis => {
                 let this = std::env::current_exe().expect("this program has a path");
-                // A wait for a copy blocks its connection; and pipelined, Redis answers several with one sync,
-                // which no client that waits for its answers gets.
+                // Valkey and Redis are not pipelined. Waiting for a replica blocks the connection,
+                // and a pipeline would share one sync in a way that a client waiting for each
+                // answer cannot.
                 let pipelines = matches!(self, Self::ZooKeeper | Self::Nats);
                 let connections = if pipelines { &connections } else { &outstanding };
                 let mut command = Command::new(this);
@@ -145,7 +147,7 @@ fn etcd_load_is_built() -> bool {
     built.is_ok_and(|status| status.success())
 }
 
-/// Three addresses for clients and as many of each other kind, with a directory for all.
+/// Three free addresses of each kind, client addresses first, and a shared directory.
 fn places(kinds: u64) -> io::Result<(Vec<Vec<String>>, TempDir)> {
     let addresses = free_addresses(3 * kinds);
     Ok((addresses.chunks(3).map(<[String]>::to_vec).collect(), tempdir()?))
@@ -202,7 +204,7 @@ async fn zookeeper() -> io::Result<Servers> {
         children.push(spawn(java.arg(config)));
     }
     let mut servers = Servers::of(clients.clone(), children, directory);
-    // Its clients do best beside the leader, and so do those of the others.
+    // Connect to the leader, which is fastest here as for the other stores.
     servers.endpoints = vec![ZooKeeper::leader(clients).await?];
     fill::<ZooKeeper>(&servers.endpoints[0]).await?;
     Ok(servers)
@@ -231,7 +233,7 @@ async fn nats() -> io::Result<Servers> {
     Ok(servers)
 }
 
-/// One that takes the writes, and replicas.
+/// Starts a primary and its replicas.
 fn redis(program: &str, count: usize) -> io::Result<Servers> {
     let (addresses, directory) = places(1)?;
     let clients = addresses[0][..count].to_vec();

@@ -1,10 +1,10 @@
-//! What is asked for, and how the runs are put side by side.
+//! The loads, the performance targets, and the comparison table.
 
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 
-/// A load: so many requests under way over so many connections, and what is asked of the ratios.
+/// A load and its target.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
     /// `put` or `get`.
@@ -13,7 +13,7 @@ pub(crate) struct Load {
     pub(crate) outstanding: usize,
     /// Connections.
     pub(crate) connections: usize,
-    /// The least ratio to etcd's rate.
+    /// The lowest acceptable ratio to etcd's rate.
     pub(crate) floor: f64,
 }
 
@@ -21,7 +21,7 @@ const fn load(operation: &'static str, outstanding: usize, connections: usize, f
     Load { operation, outstanding, connections, floor }
 }
 
-/// What is measured.
+/// The loads that are measured.
 pub(crate) const LOADS: [Load; 8] = [
     load("put", 1, 1, 1.6),
     load("put", 64, 8, 5.0),
@@ -33,17 +33,17 @@ pub(crate) const LOADS: [Load; 8] = [
     load("get", 1_000, 100, 18.0),
 ];
 
-/// After which memory is compared, and for so long: etcd keeps the history of its keys, Quorate
-/// memory that checkpoints and buffers have needed once.
+/// The load after which memory is compared. It runs longer, because etcd accumulates key history,
+/// and Quorate keeps memory that checkpoints and buffers once needed.
 pub(crate) const LONG: Load = LOADS[3];
-/// In seconds.
+/// The duration of the long load, in seconds.
 pub(crate) const LONG_SECONDS: u64 = 20;
 
-/// Processor time of a put over all nodes, at 256 outstanding, in microseconds.
+/// The target CPU time per put over all nodes, at 256 outstanding requests, in microseconds.
 pub(crate) const PUT_MICROS: f64 = 16.0;
-/// The memory of the largest node, by etcd's.
+/// The target for the largest node's memory, as a fraction of etcd's.
 pub(crate) const MEMORY: f64 = 0.25;
-/// The rate of puts by that of one Redis that syncs each write.
+/// The target put rate, as a fraction of that of a single Redis that syncs each write.
 pub(crate) const REDIS: f64 = 0.7;
 
 /// One run of a load on one of the stores.
@@ -55,11 +55,11 @@ pub(crate) struct Sample {
     pub(crate) p99: f64,
     /// The longest wait, in milliseconds.
     pub(crate) longest: f64,
-    /// Processor time of all nodes for a request, in microseconds.
+    /// CPU time per request, summed over all nodes, in microseconds.
     pub(crate) cpu_micros: f64,
     /// Memory of the largest node, in MiB.
     pub(crate) memory: f64,
-    /// Cores that the program which makes the load took.
+    /// The cores used by the load generator.
     pub(crate) generator: f64,
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct Sample {
 pub(crate) struct Runs(Vec<(&'static str, Vec<Sample>)>);
 
 impl Runs {
-    /// Another run.
+    /// Adds a run.
     pub(crate) fn add(&mut self, store: &'static str, sample: Sample) {
         match self.0.iter_mut().find(|(name, _)| *name == store) {
             Some((_, samples)) => samples.push(sample),
@@ -76,26 +76,26 @@ impl Runs {
         }
     }
 
-    /// The median of each figure, of a store that was there.
+    /// The median of each figure for a store, or `None` if it did not run.
     pub(crate) fn of(&self, store: &str) -> Option<Sample> {
         self.0.iter().find(|(name, _)| *name == store).map(|(_, samples)| medians(samples))
     }
 
-    /// As [`Runs::of`], of all but Quorate.
+    /// Like [`Runs::of`], for every store except Quorate.
     fn rivals(&self) -> impl Iterator<Item = (&'static str, Sample)> {
         let rivals = self.0.iter().filter(|(name, _)| *name != "Quorate");
         rivals.map(|(name, samples)| (*name, medians(samples)))
     }
 }
 
-/// The value that so large a share of them does not exceed; 0 of none.
+/// The quantile `share` of sorted values, or 0 if there are none.
 pub(crate) fn quantile(sorted: &[f64], share: f64) -> f64 {
     #[expect(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     let place = (sorted.len().saturating_sub(1) as f64 * share) as usize;
     sorted.get(place).copied().unwrap_or_default()
 }
 
-/// The value in the middle; of two, their mean; 0 of none.
+/// The median, or 0 if there are no values. For an even count, the mean of the middle two.
 pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);
@@ -119,12 +119,12 @@ fn medians(samples: &[Sample]) -> Sample {
     }
 }
 
-/// A by b; 0 where there is no b.
+/// `a / b`, or 0 if `b` is 0.
 pub(crate) fn ratio(a: f64, b: f64) -> f64 {
     if b > 0.0 { a / b } else { 0.0 }
 }
 
-/// What was asked for, and whether it is so.
+/// For each target, whether it is met and a description.
 pub(crate) fn verdicts(all: &[(Load, Runs)]) -> Vec<(bool, String)> {
     let mut said = vec![];
     for (load, runs) in all {
@@ -172,7 +172,7 @@ pub(crate) fn verdicts(all: &[(Load, Runs)]) -> Vec<(bool, String)> {
     said
 }
 
-/// The verdict on memory, after a run that is long enough for what each keeps.
+/// The verdict on memory use after the long run.
 pub(crate) fn memory(long: &Runs) -> Option<(bool, String)> {
     let ours = long.of("Quorate")?.memory;
     let theirs = long.of("etcd")?.memory;
@@ -185,7 +185,7 @@ pub(crate) fn memory(long: &Runs) -> Option<(bool, String)> {
     Some((memory <= MEMORY, said))
 }
 
-/// The table, in Markdown: requests a second, the 99th percentile, and how many times as much Quorate answers.
+/// The results as a Markdown table: request rate, 99th percentile, and Quorate's relative speed.
 pub(crate) fn markdown(all: &[(Load, Runs)]) -> String {
     let stores =
         all.first().map(|(_, runs)| runs.0.iter().map(|(name, _)| *name).collect::<Vec<_>>());
@@ -214,7 +214,7 @@ pub(crate) fn markdown(all: &[(Load, Runs)]) -> String {
     out
 }
 
-/// Everything, for other programs.
+/// All results as JSON.
 pub(crate) fn report(all: &[(Load, Runs)]) -> Value {
     let sample = |sample: &Sample| {
         json!({

@@ -1,5 +1,5 @@
-// Loads etcd as its own load tool does: so many connections, so many goroutines in a closed loop,
-// random keys of a key space. Prints one JSON object.
+// Generates load for etcd as etcd's own tool does: goroutines in a closed loop share a set of
+// connections and use random keys. Prints one JSON object.
 package main
 
 import (
@@ -52,7 +52,7 @@ func cpuSeconds() float64 {
 	return seconds(use.Utime) + seconds(use.Stime)
 }
 
-// load runs one closed loop until the end, and keeps what was sent behind the warm-up.
+// load runs one closed loop until the end, and records the requests sent after the warm-up.
 func load(client *clientv3.Client, operation, value string, keys int, random *rand.Rand, from, until time.Time) measured {
 	var out measured
 	for {

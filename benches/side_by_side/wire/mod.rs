@@ -1,5 +1,6 @@
-//! The load for stores whose protocol is short enough to be spoken here: a closed loop over plain sockets, so many
-//! requests under way on each. A process of its own makes it, so that its processor time is its own.
+//! A load generator for stores with simple protocols: a closed loop over plain sockets, with a
+//! fixed number of requests in flight on each. It runs as a separate process, so that its CPU time
+//! is measured separately.
 
 mod nats;
 mod resp;
@@ -23,13 +24,13 @@ use crate::KEYS;
 use crate::servers::used;
 use crate::table::quantile;
 
-/// What is asked of a key.
+/// An operation on a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ask {
-    /// Where keys must be made before they are written.
+    /// Creates a key, for stores that need this before the first write.
     Create,
     Put,
-    /// Linearizable.
+    /// A linearizable read.
     Get,
 }
 
@@ -39,14 +40,14 @@ pub(crate) trait Speaks: Default {
         Ok(())
     }
 
-    /// Puts a request into the buffer; its answer will bear that place.
+    /// Buffers a request. Its answer will carry the slot number `place`.
     fn ask(&mut self, line: &mut Line, what: Ask, place: usize, key: u64);
 
-    /// Reads one answer. The place of the request that is done with it, if one is.
+    /// Reads one answer. Returns the slot of the request that it completes, if any.
     async fn hear(&mut self, line: &mut Line) -> io::Result<Option<usize>>;
 }
 
-/// A connection, and what is to be sent together.
+/// A connection and its output buffer.
 pub(crate) struct Line {
     input: BufReader<OwnedReadHalf>,
     output: OwnedWriteHalf,
@@ -74,7 +75,7 @@ impl Line {
     }
 }
 
-/// So many bytes that do not shorten.
+/// An incompressible value.
 fn value() -> Vec<u8> {
     let mut chance = Random::new(7);
     (0..256).map(|_| u8::try_from(chance.below(256)).unwrap_or(0)).collect()
@@ -84,7 +85,7 @@ fn refused(said: impl Into<String>) -> io::Error {
     io::Error::other(said.into())
 }
 
-/// Makes all keys.
+/// Creates all keys.
 pub(crate) async fn fill<S: Speaks>(address: &str) -> io::Result<()> {
     const TOGETHER: u64 = 200;
     let mut line = Line::to(address).await?;
@@ -100,7 +101,7 @@ pub(crate) async fn fill<S: Speaks>(address: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Loads for so long; what came of it has the shape of what `quorate bench --json` prints.
+/// Runs the load and returns the result in the format of `quorate bench --json`.
 pub(crate) async fn load<S: Speaks>(
     address: &str,
     what: Ask,
@@ -124,7 +125,7 @@ pub(crate) async fn load<S: Speaks>(
     }))
 }
 
-/// One connection: the milliseconds that each answer took.
+/// Drives one connection and returns each answer's latency in milliseconds.
 async fn drive<S: Speaks>(
     address: &str,
     what: Ask,
@@ -143,7 +144,7 @@ async fn drive<S: Speaks>(
     let mut took = vec![];
     let mut open = depth;
     while open > 0 {
-        // What can be sent together is.
+        // Flush only after all buffered answers are read, so that requests are batched.
         if line.input.buffer().is_empty() {
             line.flush().await?;
         }

@@ -1,5 +1,6 @@
-//! NATS' protocol (docs.nats.io, "Client Protocol"), and a bucket as its clients make it: a stream `KV_…` that keeps
-//! the newest message of each subject `$KV.….KEY` (NATS' ADR-8). What is published there is acknowledged to an inbox.
+//! NATS' protocol (docs.nats.io, "Client Protocol"), and a bucket as its clients make it: a stream
+//! `KV_…` that keeps the newest message of each subject `$KV.….KEY` (NATS' ADR-8). Each publish is
+//! acknowledged to an inbox.
 
 use std::io;
 use std::io::Write as _;
@@ -32,7 +33,7 @@ impl Nats {
         line.out.extend(b"\r\n");
     }
 
-    /// The next message: its place, and what it says.
+    /// Reads the next message. Returns its slot and payload.
     async fn message(line: &mut Line) -> io::Result<(usize, Value)> {
         loop {
             let mut head = String::new();
@@ -50,13 +51,13 @@ impl Nats {
                     let place = place.ok_or_else(|| refused(&*head))?;
                     return Ok((place, serde_json::from_slice(&payload)?));
                 }
-                // Nobody is there to answer, among others.
+                // For example, "no responders".
                 _ => return Err(refused(head)),
             }
         }
     }
 
-    /// Makes the bucket, once the servers can; whoever leads it is told by the number of its server, from 0.
+    /// Creates the bucket once the servers are ready. Returns the zero-based index of its leader.
     pub(crate) async fn bucket(address: &str) -> io::Result<usize> {
         for _ in 0..100 {
             if let Ok(Ok(leader)) = timeout(Duration::from_secs(2), Self::try_bucket(address)).await

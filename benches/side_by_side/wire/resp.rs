@@ -14,7 +14,7 @@ pub(crate) type Valkey = Resp<true>;
 
 pub(crate) struct Resp<const REPLICATED: bool> {
     value: Vec<u8>,
-    /// The value is set, and its copy waited for.
+    /// The value is set, and the request is waiting for replication.
     is_set: bool,
 }
 
@@ -24,7 +24,8 @@ impl<const REPLICATED: bool> Default for Resp<REPLICATED> {
     }
 }
 
-/// One disk here and one elsewhere, within 10 ms. One that waits for long is woken late: it is asked again instead.
+/// Waits up to 10 ms for a local and a remote sync. Longer waits are woken late, so the command is
+/// repeated instead.
 const WAIT: &[u8] = b"*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$1\r\n1\r\n$2\r\n10\r\n";
 
 async fn reply(line: &mut Line) -> io::Result<String> {

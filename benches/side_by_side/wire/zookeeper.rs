@@ -53,7 +53,8 @@ async fn answer(line: &mut Line) -> io::Result<Vec<u8>> {
 impl Speaks for ZooKeeper {
     async fn hello(&mut self, line: &mut Line) -> io::Result<()> {
         frame(&mut line.out, |out| {
-            // A version, nothing seen yet, milliseconds until the session ends, and a new session.
+            // The protocol version, the last seen ID (none), the session timeout in ms, and a new
+            // session.
             int(out, 0);
             out.extend([0; 8]);
             int(out, 30_000);
@@ -65,7 +66,8 @@ impl Speaks for ZooKeeper {
         if timeout > 0 { Ok(()) } else { Err(refused("no session")) }
     }
 
-    /// A linearizable get is `sync` and `getData`; the second one's number is odd, as all that complete a request.
+    /// A linearizable get is `sync` followed by `getData`. Every message that completes a request
+    /// has an odd number.
     fn ask(&mut self, line: &mut Line, what: Ask, place: usize, key: u64) {
         let path = format!("/{key:07}");
         let xid = i32::try_from(2 * place + 1).expect("few are under way");
@@ -112,7 +114,7 @@ impl Speaks for ZooKeeper {
 }
 
 impl ZooKeeper {
-    /// Who leads, once one does and takes sessions.
+    /// Waits for a leader that accepts sessions, and returns its address.
     pub(crate) async fn leader(addresses: &[String]) -> io::Result<String> {
         for _ in 0..300 {
             for address in addresses {
@@ -120,7 +122,7 @@ impl ZooKeeper {
                 line.out.extend(b"srvr");
                 line.flush().await?;
                 let mut said = String::new();
-                // It closes the connection behind its answer.
+                // The server closes the connection after its answer.
                 let leads = line.input.read_to_string(&mut said).await.is_ok()
                     && said.contains("Mode: leader");
                 let Ok(mut line) = Line::to(address).await else { continue };

@@ -2,9 +2,9 @@
 //! Consensus Algorithm (Extended Version)*, 2014 ("Raft §..."), and Ongaro's dissertation,
 //! *Consensus: Bridging Theory and Practice*, 2014 ("dissertation §...").
 //!
-//! Each test says in its first line where its sentence stands. What is in quotation marks is the
-//! author's wording; what is not is a paraphrase. Where Quorate deviates on purpose (the table in
-//! `raft/mod.rs`), the test says "Here:" and checks what holds instead.
+//! Each test's comment cites its source. Text in quotation marks is the author's wording; the rest
+//! is paraphrase. If Quorate deviates on purpose (see the table in `raft/mod.rs`), the comment says
+//! "Here:" and the test checks what holds instead.
 //!
 //! The servers are real nodes, alone or a few; every message is delivered by hand.
 

@@ -1,5 +1,5 @@
-//! docs/protocol.md is kept true: each of its frames is decoded, compared with the line above it,
-//! and encoded again to the same bytes; and it names everything there is.
+//! Checks docs/protocol.md. Each frame in it is decoded, compared with the line above it, and
+//! encoded back to the same bytes. The page must also cover the whole protocol.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -70,7 +70,7 @@ impl<'a> Line<'a> {
         self.get(name).filter(|text| *text != "nil").map(entry)
     }
 
-    /// What stands between commas.
+    /// A comma-separated list.
     fn list(&self, name: &str) -> Vec<&'a str> {
         self.get(name).map_or(vec![], |list| list.split(',').collect())
     }
@@ -230,7 +230,7 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// An operation that may have been answered so, enough to decode its success by.
+    /// An operation that could get this reply, which is needed to decode it.
     fn asked(&self) -> Op {
         if self.words[1] != "transaction" {
             return asked(self.words[1]);
@@ -286,7 +286,7 @@ fn step(text: &str) -> Op {
     }
 }
 
-/// An operation of that name, enough to decode its success by.
+/// A placeholder operation with this name, which is needed to decode its reply.
 fn asked(name: &str) -> Op {
     match name {
         "hello" => Op::Hello(Hello::default()),
@@ -440,7 +440,8 @@ fn every_status_field_is_documented() {
     let status = Status { peers: vec![Default::default()], ..Status::default() };
     let section =
         PAGE.split("## 9. ").nth(1).expect("as the page has it").split("## 10. ").next().unwrap();
-    // The names are the only strings in it, because the values are empty or numbers.
+    // The field names are the only strings in the encoding, because all values are empty or
+    // numbers.
     let named = encode_result(&Ok(Success::Status(Box::new(status))));
     let names: Vec<String> = named
         .split(|byte| !(byte.is_ascii_lowercase() || *byte == b'_'))

@@ -1,11 +1,10 @@
-//! Golden scripts of the Raft core: each file of `scripts/` is a claim, played by real nodes
-//! through their public API, with all that they do written below each command.
+//! Golden scripts for the Raft core. Each file in `scripts/` tests one claim by driving real nodes
+//! through their public API, and records everything that they do after each command.
 //!
 //! # How to read one
 //!
-//! The file's name is the claim, its first lines say why it holds (`§` is a section of the
-//! Raft paper). Commands stand above
-//! `---`, what came of them below:
+//! The file's name is the claim, its first lines say why it holds (`§` is a section of the Raft
+//! paper). Commands are above `---`, and their output is below:
 //!
 //! ```text
 //! propose n1 x                       n1 is asked to write x
@@ -49,7 +48,7 @@ fn title(path: &Path) -> String {
     path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default()
 }
 
-/// Plays one script; says what differs.
+/// Runs one script and reports how its output differs from the expected output.
 fn play(path: &Path, rewrite: bool) -> Result<(), String> {
     let expected = fs::read_to_string(path).map_err(|why| why.to_string())?;
     let actual = file::render(&runner::run(&file::parse(&expected))?);

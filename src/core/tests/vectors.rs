@@ -1,5 +1,6 @@
-//! `clients/vectors.json`: frames as this codec writes them, what they say, and what a client is to make of them. The
-//! clients of other languages are tested with it; this test keeps it true. `QUORATE_REWRITE=1` writes it anew.
+//! Checks `clients/vectors.json`, which lists frames from this codec, their decoded form, and how a
+//! client must interpret them. The Python and JavaScript clients are tested against it.
+//! `QUORATE_REWRITE=1` regenerates the file.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -15,7 +16,7 @@ use quorate_core::wire::client::{
     encode_event, encode_reply, encode_request, encode_result,
 };
 
-/// Numbers at each border of their encodings.
+/// Numbers at the boundaries between integer encodings.
 const NUMBERS: [u64; 12] = [
     1,
     127,
@@ -150,7 +151,7 @@ fn successes() -> Vec<Success> {
     all
 }
 
-/// What a client does about a write that was sent once and refused so.
+/// How a client must treat a write whose first attempt fails with this code.
 fn outcome(code: ErrorCode) -> &'static str {
     match code {
         ErrorCode::NotLeader | ErrorCode::NoLeader | ErrorCode::Overloaded => "again",
@@ -161,8 +162,8 @@ fn outcome(code: ErrorCode) -> &'static str {
     }
 }
 
-/// A MessagePack value as JSON: bytes as `{"bytes": HEX}`, numbers that JSON's readers may round as
-/// `{"integer": "N"}`. By hand, so that it shares nothing with what it describes.
+/// Writes a MessagePack value as JSON. Bytes become `{"bytes": HEX}`, and numbers that JSON parsers
+/// may round become `{"integer": "N"}`. Shares no code with the codec under test.
 fn write_json(frame: &mut &[u8], out: &mut String) {
     fn number(frame: &mut &[u8], bytes: usize) -> u64 {
         let (head, rest) = frame.split_at(bytes);

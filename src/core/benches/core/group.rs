@@ -1,5 +1,4 @@
-//! Three nodes in one thread: their messages arrive, their disks sync and their states apply at
-//! once.
+//! Three nodes in one thread, with instant message delivery, syncs and applies.
 
 use std::time::Duration;
 
@@ -13,11 +12,11 @@ pub(crate) struct Group {
     leader: usize,
     now: u64,
     next: u64,
-    /// The end of the leader's log, behind which all is committed and applied.
+    /// The end of the leader's log. Everything up to it is committed and applied.
     done: Index,
 }
 
-/// A checkpoint of so many entries is pretended, so that the log in memory stays short.
+/// How many entries pass between simulated checkpoints, which keep the in-memory log short.
 const TRIM_EVERY: u64 = 50_000;
 
 impl Group {
@@ -46,7 +45,7 @@ impl Group {
         group
     }
 
-    /// Proposes so many commands at once, and goes on until the leader has applied them.
+    /// Proposes `count` commands at once, and runs until the leader has applied them.
     ///
     /// # Panics
     /// When they are not committed.
@@ -60,7 +59,7 @@ impl Group {
         assert!(self.done >= wanted, "only {} of {wanted} are applied", self.done);
     }
 
-    /// Carries out what comes of it until nothing more does.
+    /// Processes inputs and their effects until none are left.
     fn settle(&mut self, mut inputs: Vec<(usize, Input)>) {
         let now = Moment(self.now);
         while !inputs.is_empty() {

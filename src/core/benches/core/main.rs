@@ -1,4 +1,5 @@
-//! What the pure core costs, without a disk, a socket or a thread: `cargo bench -p quorate-core`.
+//! Benchmarks of the pure core, without a disk, a socket or a thread: `cargo bench -p
+//! quorate-core`.
 //!
 //! Timings depend on the machine; compare two builds side by side, in one run.
 
@@ -19,12 +20,12 @@ use quorate_core::wire::peer::{decode_messages, encode_message};
 
 use group::Group;
 
-/// Keys that are written, and the size of a value.
+/// The number of keys, and the size of a value.
 const KEYS: u64 = 10_000;
 const VALUE_BYTES: usize = 256;
-/// What is kept of the newest events where any are.
+/// The history size in the benchmarks that keep history.
 const HISTORY_BYTES: usize = 16 << 20;
-/// The session that writes; the index of the entry that opens it.
+/// The writing session, which is the index of the entry that opens it.
 const SESSION: u64 = 1;
 
 fn put(number: u64, keys: u64) -> Command {
@@ -59,7 +60,7 @@ fn commit(criterion: &mut Criterion) {
     bench.finish();
 }
 
-/// What a leader sends and a follower reads.
+/// Measures encoding on the leader and decoding on a follower.
 fn codec(criterion: &mut Criterion) {
     let mut bench = criterion.benchmark_group("appends of 64 entries");
     bench.throughput(Throughput::Elements(64));
@@ -89,7 +90,7 @@ fn codec(criterion: &mut Criterion) {
     bench.finish();
 }
 
-/// Puts of one session, beside what a checkpoint does now and then.
+/// Measures one session's puts, with the work of an occasional checkpoint.
 fn apply(criterion: &mut Criterion) {
     let mut bench = criterion.benchmark_group("apply");
     bench.throughput(Throughput::Elements(64));
@@ -130,7 +131,7 @@ fn apply(criterion: &mut Criterion) {
     bench.finish();
 }
 
-/// Into memory: what staging and checksums cost, without a disk.
+/// Measures log staging and checksums in memory, without a disk.
 fn log(criterion: &mut Criterion) {
     let identity = Identity { cluster: 1, node: NodeId(1), incarnation: 1 };
     let options = Options { segment_bytes: 64 << 20, preallocate_bytes: 64 << 20, identity };

@@ -15,7 +15,7 @@ struct Replica {
     log: Vec<Payload>,
 }
 
-/// The entry that follows what a state has applied.
+/// Builds the next entry for a state machine to apply.
 fn behind(state: &StateMachine, payload: &Payload) -> Entry {
     Entry { term: Term(1), index: state.applied().next(), payload: payload.clone() }
 }
@@ -103,8 +103,8 @@ fn a_retry_with_a_new_leader_is_not_executed_a_second_time() {
 }
 
 /// Dissertation §6.3: "Instead of the client's session tracking just the client's most recent
-/// sequence number and response, it includes a set of sequence number and response pairs." So that
-/// a client may have several commands under way, in any order.
+/// sequence number and response, it includes a set of sequence number and response pairs." This
+/// lets a client have several commands in flight, in any order.
 #[test]
 fn a_session_remembers_a_set_of_responses() {
     let mut replica = Replica::default();
@@ -128,8 +128,8 @@ fn acknowledged_responses_are_discarded() {
     let before = replica.state.summary().state_bytes;
     replica.add(session, 5, 3).expect("it adds");
     assert!(replica.state.summary().state_bytes < before);
-    // And they are never executed again. Figure 6.1 answers SESSION_EXPIRED here as well; this
-    // store says which of the two it was.
+    // Acknowledged commands are never executed again. Figure 6.1 answers SESSION_EXPIRED here too;
+    // Quorate distinguishes the two cases.
     for id in 1..=3 {
         assert_eq!(code(&replica.add(session, id, 0)), Some(ErrorCode::StaleRequest));
     }
@@ -193,9 +193,9 @@ fn sessions_expire_at_the_same_entry_everywhere() {
     }
 }
 
-/// Dissertation §6.3: the leader augments each command with its current time, and live clients
-/// keep their sessions by keep-alive requests during inactivity. Here: only the leader's clock
-/// entries bear time, as what has passed, so that no step of a clock can expire a session.
+/// Dissertation §6.3: the leader augments each command with its current time, and live clients keep
+/// their sessions by keep-alive requests during inactivity. Here: only the leader's clock entries
+/// carry time, and only elapsed time, so that a clock jump cannot expire a session.
 #[test]
 fn the_leaders_time_and_keep_alives_decide_over_sessions() {
     let mut replica = Replica::default();

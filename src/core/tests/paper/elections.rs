@@ -71,7 +71,7 @@ fn a_follower_redirects_to_the_leader() {
     server.hear(3, heartbeat(1, 0, 1));
     let leader = Refusal::NotLeader(NodeId(3));
     assert_eq!(server.propose(2).refused, [(Ticket(2), leader)]);
-    // A read it answers itself, at the index that the leader names (dissertation §6.4).
+    // A follower serves reads itself, at an index from the leader (dissertation §6.4).
     let asked = server.read(3).sent;
     assert!(matches!(asked[..], [(3, Message::ReadIndex { .. })]), "{asked:?}");
 }
@@ -116,7 +116,8 @@ fn a_candidate_votes_for_itself_and_asks_all_at_once() {
 }
 
 /// Raft §5.2: "A candidate wins an election if it receives votes from a majority of the servers in
-/// the full cluster for the same term." Neither doubles, nor strangers, nor votes of another term.
+/// the full cluster for the same term." Duplicate votes, votes of non-members and votes of other
+/// terms do not count.
 #[test]
 fn only_votes_of_members_for_the_term_count_and_each_once() {
     let mut server = Server::new(5, &[], 1);
@@ -131,7 +132,7 @@ fn only_votes_of_members_for_the_term_count_and_each_once() {
 }
 
 /// Raft §5.2: "Each server will vote for at most one candidate in a given term, on a
-/// first-come-first-served basis". Also across a crash.
+/// first-come-first-served basis". This also holds across a crash.
 #[test]
 fn votes_are_given_first_come_first_served() {
     for first in 2..=5 {
@@ -150,7 +151,7 @@ fn votes_are_given_first_come_first_served() {
 }
 
 /// Raft §5.2: "The majority rule ensures that at most one candidate can win the election for a
-/// particular term". Every way in which five servers can divide their votes between two.
+/// particular term". Tests every way in which five servers can divide their votes between two.
 #[test]
 fn at_most_one_of_two_candidates_wins() {
     for division in 0..8u64 {

@@ -86,7 +86,7 @@ fn a_leaders_state_is_reinitialized_after_each_election() {
 }
 
 /// Raft figure 2, all servers: "If commitIndex > lastApplied: increment lastApplied, apply
-/// log[lastApplied] to state machine". Here: only what is also on the own disk is applied.
+/// log[lastApplied] to state machine". Here: a node applies only entries that are on its own disk.
 #[test]
 fn what_is_committed_is_applied_in_order() {
     let mut server = Server::new(3, &[1, 1, 1], 1);
@@ -165,7 +165,7 @@ fn a_silent_election_timeout_makes_a_candidate() {
     assert_eq!((server.role(), server.term()), (RoleKind::Candidate, 2));
 }
 
-/// The same sentence: what the timeout starts over at, and what not.
+/// The same sentence: which messages reset the timeout, and which do not.
 #[test]
 fn only_the_current_leader_and_a_granted_vote_reset_the_timeout() {
     let patience = {
@@ -313,8 +313,8 @@ fn an_inconsistency_moves_the_next_index_back_and_is_tried_again() {
 }
 
 /// Raft figure 2, leaders: "If there exists an N such that N > commitIndex, a majority of
-/// matchIndex[i] ≥ N, and log[N].term == currentTerm: set commitIndex = N". All that two, three
-/// and four followers can hold, with the leader's own log as one more copy.
+/// matchIndex[i] ≥ N, and log[N].term == currentTerm: set commitIndex = N". Tests all match indexes
+/// of two, three and four followers, with the leader's own log as one more copy.
 #[test]
 fn the_commit_index_is_the_largest_that_a_majority_holds() {
     // Entries 1 to 3 are of term 1, the leader's own term begins with entry 4.

@@ -1,4 +1,4 @@
-//! Who disturbs whom: Raft §5.6 and §6 (disruptive servers), dissertation §4.2.3, §6.2 (a leader
+//! Leader stability: Raft §5.6 and §6 (disruptive servers), dissertation §4.2.3, §6.2 (a leader
 //! without its cluster) and §9.6 (pre-vote).
 
 use quorate_core::raft::{Message, Refusal, RoleKind};
@@ -12,7 +12,8 @@ fn pre_vote_answer(said: &Said) -> (u64, bool) {
 }
 
 /// Raft §5.6: "Raft will be able to elect and maintain a steady leader as long as the system
-/// satisfies" broadcast time ≪ election timeout ≪ mean time between failures. A minute of it.
+/// satisfies" broadcast time ≪ election timeout ≪ mean time between failures. Checked for one
+/// minute.
 #[test]
 fn a_leader_is_steady_while_broadcasts_are_quick() {
     let mut group = Group::new(&[&[], &[], &[]]);
@@ -50,7 +51,7 @@ fn a_normal_election_is_not_affected() {
     let mut group = Group::new(&[&[], &[], &[]]);
     assert!(group.elect(1, &[1, 2, 3]));
     group.beat(1, &[1, 2, 3]);
-    // The leader dies; its followers' clocks go on alike.
+    // The leader dies. The followers' clocks advance together.
     for _ in 0..4 * T {
         for id in [2, 3] {
             let said = group.server(id).wait(1);
@@ -75,7 +76,7 @@ fn a_leader_is_not_voted_away() {
 
 /// Dissertation §6.2: "a leader in Raft steps down if an election timeout elapses without a
 /// successful round of heartbeats to a majority of its cluster; this allows clients to retry their
-/// requests with another server." A write that waited is unknown, a read did not happen.
+/// requests with another server." Pending writes end as unknown, and pending reads as not executed.
 #[test]
 fn a_leader_without_its_cluster_steps_down() {
     let mut leader = Server::leader(5, &[], 1);
@@ -96,7 +97,7 @@ fn a_leader_without_its_cluster_steps_down() {
     assert_eq!(refused, [(Ticket(1), Refusal::Unknown), (Ticket(2), Refusal::NoLeader)]);
 }
 
-/// The same sentence: with a majority it stays, whoever the majority is.
+/// The same sentence: the leader stays as long as any majority answers.
 #[test]
 fn a_leader_with_a_majority_stays() {
     let mut leader = Server::leader(5, &[], 1);
@@ -192,7 +193,7 @@ fn a_server_that_rejoins_disturbs_nobody() {
         group.server(2).wait(HEARTBEAT);
         group.server(3).wait(HEARTBEAT);
     }
-    // Its question comes first, then the leader's heartbeat.
+    // Its pre-vote request arrives before the leader's heartbeat.
     let said = group.server(3).time_out();
     group.deliver(3, said, &all);
     assert_eq!(group.server(3).role(), RoleKind::PreCandidate);

@@ -35,7 +35,7 @@ fn a_read_waits_for_an_entry_of_the_current_term() {
         for follower in [2, 3] {
             assert!(leader.hear(follower, beaten(2, round, 3)).reads.is_empty());
         }
-        // What earlier leaders wrote is on all servers, and says nothing.
+        // Replicating earlier leaders' entries on all servers is not enough.
         assert!(leader.hear(2, accepted(2, 1, 3)).reads.is_empty());
     }
     let said = leader.hear(2, accepted(2, 3, 4));
@@ -90,15 +90,15 @@ fn a_superseded_leader_answers_no_read() {
     assert_eq!(leader.role(), RoleKind::Follower);
 }
 
-/// Dissertation §6.4, step 4: "The leader waits for its state machine to advance at least as far
-/// as the readIndex; this is current enough to satisfy linearizability." Here: the core names the
-/// index, and whoever owns the state machine waits for it.
+/// Dissertation §6.4, step 4: "The leader waits for its state machine to advance at least as far as
+/// the readIndex; this is current enough to satisfy linearizability." Here: the core names the
+/// index, and the state machine's owner waits for it.
 #[test]
 fn a_read_names_the_index_that_must_be_applied() {
     let mut leader = settled();
     leader.step([Input::Propose(vec![(Ticket(7), "x".into())])]);
     leader.sync();
-    // Handed out to be applied; the state machine has not said that it is done.
+    // The entry is handed to the state machine, which has not applied it yet.
     let effects = leader.step([received(2, accepted(2, 2, 3)), Input::Read(vec![Ticket(1)])]);
     assert!(effects.apply.is_some());
     let round = effects.messages.iter().find_map(|(_, message)| match message {

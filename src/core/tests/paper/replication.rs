@@ -1,4 +1,4 @@
-//! §5.3 and §5.5: log replication, and what happens again; dissertation §10.2: in parallel.
+//! Raft §5.3 and §5.5: log replication and retries. Dissertation §10.2: parallel writes.
 
 use quorate_core::raft::{AppendOutcome, Input, Message, ProgressState};
 use quorate_core::types::{Index, NodeId, Ticket};
@@ -171,8 +171,8 @@ fn the_first_append_of_a_leader_begins_after_its_last_entry() {
 
 /// Raft §5.3: "Eventually nextIndex will reach a point where the leader and follower logs match.
 /// When this happens, AppendEntries will succeed, which removes any conflicting entries in the
-/// follower's log and appends entries from the leader's log (if any)." For many pairs of logs: a
-/// shared beginning, and then terms of which each saw only its own.
+/// follower's log and appends entries from the leader's log (if any)." Tests many pairs of logs
+/// that share a prefix and then diverge.
 #[test]
 fn any_two_logs_come_to_match() {
     let logs = |tails: [&[u64]; 5]| -> Vec<Vec<u64>> {
@@ -329,7 +329,7 @@ fn followers_may_commit_what_the_leaders_disk_does_not_hold() {
 }
 
 /// Dissertation §10.2.2: with pipelining, the leader does not wait for an answer before it sends
-/// the next entries; where one is lost, it goes back.
+/// the next entries; if an append is lost, it goes back.
 #[test]
 fn appends_are_pipelined_and_go_back_on_a_loss() {
     let mut leader = Server::leader(3, &[], 1);

@@ -30,8 +30,8 @@ fn entries_keep_their_terms_when_a_later_leader_sends_them() {
 }
 
 /// Figure 8 up to (c). S1 led term 2 and wrote entry 2 to itself and S2; S5 led term 3 and wrote
-/// another entry 2 to itself; S1 leads term 4 and has brought entry 2, and no more, to S3. What S1
-/// said on winning is lost.
+/// another entry 2 to itself; S1 leads term 4 and has brought entry 2, and no more, to S3. The
+/// messages that S1 sent on winning are lost.
 fn figure_8_c() -> Group {
     let mut group = Group::new(&[&[2], &[2], &[], &[], &[3]]);
     let s1 = group.server(1);
@@ -94,10 +94,10 @@ fn a_second_leader_of_a_term_stops_the_server() {
 }
 
 /// Raft figure 3, Log Matching: "if two logs contain an entry with the same index and term, then
-/// the logs are identical in all entries up through the given index." And State Machine Safety:
-/// "if a server has applied a log entry at a given index to its state machine, no other server
-/// will ever apply a different log entry for the same index." After a change of leaders in which
-/// each leaves entries that nobody else has.
+/// the logs are identical in all entries up through the given index." And State Machine Safety: "if
+/// a server has applied a log entry at a given index to its state machine, no other server will
+/// ever apply a different log entry for the same index." Checked after leader changes in which each
+/// leader leaves entries that nobody else has.
 #[test]
 fn logs_match_and_state_machines_agree_through_changes_of_leaders() {
     let mut group = Group::new(&[&[], &[], &[]]);
@@ -137,8 +137,8 @@ fn logs_match(group: &Group, one: u64, other: u64) {
 }
 
 /// Raft figure 3, Leader Completeness: "if a log entry is committed in a given term, then that
-/// entry will be present in the logs of the leaders for all higher-numbered terms." Whoever lacks
-/// it loses.
+/// entry will be present in the logs of the leaders for all higher-numbered terms." A candidate
+/// without the entry loses.
 #[test]
 fn a_node_that_lacks_a_committed_entry_cannot_lead() {
     let mut group = Group::new(&[&[], &[], &[], &[], &[]]);
@@ -147,7 +147,7 @@ fn a_node_that_lacks_a_committed_entry_cannot_lead() {
     group.deliver(1, said, &[1, 2, 3]);
     assert!(group.server(1).commit() >= 3);
     for behind in [4, 5] {
-        // Any majority has one that holds it; it denies its vote.
+        // Every majority includes a server that has the entry and denies its vote.
         for among in [[2, 4, 5], [3, 4, 5]] {
             assert!(!group.elect(behind, &among), "{behind} among {among:?}");
         }

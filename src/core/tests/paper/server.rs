@@ -1,4 +1,4 @@
-//! One server driven by hand, and a few of them that talk to each other.
+//! Test drivers for a single server and for a small group of servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,14 +20,14 @@ pub(crate) struct Server {
     pub(crate) node: Node,
     pub(crate) now: u64,
     config: Config,
-    /// What a crash leaves.
+    /// The durable log, which survives a crash.
     pub(crate) log: Vec<Entry>,
     pub(crate) hard_state: HardState,
-    /// What is on its way to the disk.
+    /// Writes that are not synced yet.
     pending: Vec<Persist>,
 }
 
-/// What came out of a server, the disk's answers included.
+/// A server's output, including that released by syncs.
 #[derive(Debug, Default)]
 pub(crate) struct Said {
     pub(crate) sent: Vec<(u64, Message)>,
@@ -38,13 +38,13 @@ pub(crate) struct Said {
 }
 
 impl Server {
-    /// Server 1 of so many, with these terms in its log behind the first entry, which is of term
-    /// 1 and holds the members. Its own term is `term`, in which it has not voted.
+    /// Creates server 1 of `size`. Its log has the membership entry of term 1, followed by entries
+    /// of `terms`. Its current term is `term`, in which it has not voted.
     pub(crate) fn new(size: u64, terms: &[u64], term: u64) -> Self {
         Self::numbered(1, size, terms, term, 7)
     }
 
-    /// Server `id` of so many, whose chance comes from `seed`.
+    /// Creates server `id` of `size`, with `seed` for its random timeouts.
     pub(crate) fn numbered(id: u64, size: u64, terms: &[u64], term: u64, seed: u64) -> Self {
         let member = |id| Member::voter(NodeId(id), String::new(), String::new());
         let mut boot = Boot::first(Membership::of((1..=size).map(member).collect()));
@@ -64,8 +64,8 @@ impl Server {
         server
     }
 
-    /// Lets it time out and win the election of the next term with every vote. What it said from
-    /// the last vote that it needed on.
+    /// Makes the server time out and win the next term with every vote. Returns its output from the
+    /// deciding vote on.
     pub(crate) fn win(&mut self) -> Said {
         let term = self.campaign().0;
         let mut said = Said::default();
@@ -78,7 +78,7 @@ impl Server {
         said
     }
 
-    /// Lets it time out and hear that all would vote for it. Its new term, and what it said.
+    /// Makes the server time out and receive every pre-vote. Returns its new term and its output.
     pub(crate) fn campaign(&mut self) -> (u64, Said) {
         let mut said = self.time_out();
         let term = self.term() + 1;
@@ -89,7 +89,7 @@ impl Server {
         (term, said)
     }
 
-    /// Absorbs all of it and drains once; the disk takes its time.
+    /// Feeds the inputs and drains once, without syncing.
     pub(crate) fn step(&mut self, inputs: impl IntoIterator<Item = Input>) -> Effects {
         let now = Moment(self.now * 1_000);
         for input in inputs {
@@ -100,7 +100,7 @@ impl Server {
         effects
     }
 
-    /// Everything that was handed out is written and synced; what leaves then.
+    /// Syncs all pending writes and returns the output that this releases.
     pub(crate) fn sync(&mut self) -> Said {
         let mut said = Said::default();
         while !self.pending.is_empty() {
@@ -119,7 +119,7 @@ impl Server {
         said
     }
 
-    /// Absorbs, drains, syncs, applies, until nothing more comes of it.
+    /// Feeds the inputs, then drains, syncs and applies until the server is idle.
     pub(crate) fn feed(&mut self, inputs: impl IntoIterator<Item = Input>) -> Said {
         let mut said = Said::default();
         said.absorb(self, inputs.into_iter().collect());
@@ -151,7 +151,7 @@ impl Server {
         said
     }
 
-    /// Waits for its election timeout; what it said then.
+    /// Waits for the election timeout and returns the server's output.
     pub(crate) fn time_out(&mut self) -> Said {
         for _ in 0..=2 * T {
             let said = self.wait(1);
@@ -163,7 +163,7 @@ impl Server {
         panic!("no election timeout");
     }
 
-    /// The process dies with what was not synced, and starts again.
+    /// Crashes and restarts the server, losing unsynced writes.
     pub(crate) fn restart(&mut self) {
         self.pending.clear();
         let hard_state = self.hard_state;
@@ -188,7 +188,7 @@ impl Server {
         self.node.status().last_index.0
     }
 
-    /// The terms of the log on its disk, behind the first entry.
+    /// The terms of the durable entries after the first.
     pub(crate) fn terms(&self) -> Vec<u64> {
         self.log.iter().skip(1).map(|entry| entry.term.0).collect()
     }
@@ -207,7 +207,7 @@ impl Server {
 }
 
 impl Said {
-    /// Takes in what a drain gave; what was applied is reported at once.
+    /// Collects a drain's effects. Entries are reported as applied at once.
     fn absorb(&mut self, server: &mut Server, mut inputs: Vec<Input>) {
         loop {
             let effects = server.step(inputs);
@@ -235,7 +235,7 @@ impl Said {
         self.sent.iter().filter(|(to, _)| *to == id).map(|(_, message)| message).collect()
     }
 
-    /// The answer, where there is exactly one message.
+    /// The only message sent. Panics unless there is exactly one.
     #[track_caller]
     pub(crate) fn only(&self) -> &Message {
         let [(_, message)] = self.sent.as_slice() else { panic!("not one: {:?}", self.sent) };
@@ -251,7 +251,7 @@ impl Said {
         *granted
     }
 
-    /// What became of an AppendEntries.
+    /// The outcome in the reply to an AppendEntries.
     #[track_caller]
     pub(crate) fn outcome(&self) -> AppendOutcome {
         let Message::AppendEntriesReply { outcome, .. } = self.only() else {
@@ -283,13 +283,13 @@ impl Said {
 /// A few servers and the messages between them.
 pub(crate) struct Group {
     pub(crate) servers: BTreeMap<u64, Server>,
-    /// Refused appends, by who refused.
+    /// The rejected appends, by rejecting server.
     pub(crate) rejections: Vec<u64>,
     pub(crate) applied: BTreeMap<u64, Vec<Entry>>,
 }
 
 impl Group {
-    /// Servers 1, 2, ... with these logs behind the first entry; each has seen its log's terms.
+    /// Creates servers 1, 2, ... with these logs after the first entry. Each knows its log's terms.
     pub(crate) fn new(logs: &[&[u64]]) -> Self {
         let size = u64::try_from(logs.len()).expect("a few");
         let server = |(id, terms): (u64, &&[u64])| {
@@ -304,7 +304,7 @@ impl Group {
         self.servers.get_mut(&id).expect("a server of the group")
     }
 
-    /// Delivers what `from` said, and all that is said in return, among these; the rest is lost.
+    /// Delivers the output of `from`, and all replies, within `among`. Other messages are lost.
     pub(crate) fn deliver(&mut self, from: u64, said: Said, among: &[u64]) {
         let among: BTreeSet<u64> = among.iter().copied().collect();
         let mut wire: Vec<(u64, u64, Message)> = vec![];
@@ -329,12 +329,13 @@ impl Group {
         }
     }
 
-    /// Lets a server campaign until it leads, with the votes of these, who have forgotten any
-    /// leader. Whether it won within three elections.
+    /// Makes a server campaign among servers that have forgotten their leader. Returns whether it
+    /// won within three elections.
     pub(crate) fn elect(&mut self, id: u64, among: &[u64]) -> bool {
         for _ in 0..3 {
             for other in among {
-                // Nobody hears a leader any more; pauses are no evidence, so time passes slowly.
+                // Let the voters forget their leader. A jump in time only counts as a pause, so
+                // time must also pass in small steps.
                 self.server(*other).now += 10 * T;
                 self.server(*other).wait(2 * HEARTBEAT);
             }
@@ -347,7 +348,7 @@ impl Group {
         false
     }
 
-    /// A heartbeat's time at the leader, delivered among these.
+    /// Advances the leader by one heartbeat interval and delivers its messages within `among`.
     pub(crate) fn beat(&mut self, leader: u64, among: &[u64]) {
         let said = self.server(leader).wait(HEARTBEAT);
         self.deliver(leader, said, among);
@@ -358,7 +359,7 @@ pub(crate) fn at(index: u64, term: u64) -> Position {
     Position { term: Term(term), index: Index(index) }
 }
 
-/// The entry of that index and term; the same wherever it is.
+/// The entry with this index and term, which is identical on every server.
 pub(crate) fn entry(index: u64, term: u64) -> Entry {
     let payload = Payload::Command(Bytes::from(format!("{index}@{term}")));
     Entry { term: Term(term), index: Index(index), payload }
@@ -368,7 +369,7 @@ pub(crate) fn received(from: u64, message: Message) -> Input {
     Input::Received { from: NodeId(from), message }
 }
 
-/// An AppendEntries of entries of these terms behind `prev`.
+/// An AppendEntries with entries of these terms after `prev`.
 pub(crate) fn append(term: u64, prev: Position, terms: &[u64], commit: u64) -> Message {
     let entries = (prev.index.0 + 1..).zip(terms).map(|(index, term)| entry(index, *term));
     let entries = entries.collect();

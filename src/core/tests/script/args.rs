@@ -1,4 +1,4 @@
-//! The words of a command.
+//! Parses the arguments of a script command.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,7 +7,7 @@ use quorate_core::types::NodeId;
 use super::cluster::Cluster;
 use super::notation::{parse_name, parse_number};
 
-/// The words behind a command: names and the like, and `key=value`.
+/// A command's arguments: positional words and `key=value` options.
 pub(crate) struct Args<'a> {
     pub(crate) words: VecDeque<&'a str>,
     pub(crate) options: BTreeMap<&'a str, &'a str>,
@@ -25,7 +25,7 @@ impl<'a> Args<'a> {
         parse_name(self.words.pop_front().ok_or("which node?")?)
     }
 
-    /// The nodes named, or all when none is.
+    /// The named nodes, or all nodes if none is named.
     pub(crate) fn nodes(&mut self, cluster: &Cluster) -> Result<Vec<NodeId>, String> {
         let named: Result<Vec<_>, _> = self.words.drain(..).map(parse_name).collect();
         let named = named?;
@@ -50,7 +50,7 @@ impl<'a> Args<'a> {
         self.number("ms")?.ok_or_else(|| "how many ms=?".to_owned())
     }
 
-    /// Nothing may be left: a word that is not understood is a mistake.
+    /// Fails if any argument is left unused.
     pub(crate) fn end(&self) -> Result<(), String> {
         match self.words.is_empty() && self.options.is_empty() {
             true => Ok(()),

@@ -1,4 +1,4 @@
-//! What no script may ever show, whatever its expected output says.
+//! Safety checks that apply to every script, whatever its expected output.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use quorate_core::types::{Entry, Index, NodeId, Term, Ticket};
 
 use super::dump;
 
-/// The history that every event is held against.
+/// The history that each event is checked against.
 #[derive(Debug, Default)]
 pub(crate) struct Checks {
     leaders: BTreeMap<Term, NodeId>,
@@ -16,10 +16,10 @@ pub(crate) struct Checks {
 }
 
 impl Checks {
-    /// One leader a term, one entry an index, one end for each ticket.
+    /// Checks that each term has one leader, each index one entry, and each ticket one outcome.
     ///
     /// # Errors
-    /// When one of them is broken: then the core is wrong, and no output is expected.
+    /// If one of these is violated, which means a bug in the core.
     pub(crate) fn look(&mut self, status: &Status, effects: &Effects) -> Result<(), String> {
         if status.role == RoleKind::Leader {
             let known = *self.leaders.entry(status.term).or_insert(status.id);

@@ -1,5 +1,5 @@
 //! A cluster under a script's control: messages wait in flight until they are delivered, writes
-//! wait until they are synced, and a node's clock stands until the script lets it run.
+//! wait until they are synced, and a node's clock advances only on command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -28,18 +28,18 @@ pub(crate) struct Packet {
 #[derive(Debug, Default)]
 pub(crate) struct Cluster {
     pub(crate) machines: BTreeMap<NodeId, Machine>,
-    /// In the order in which they were sent.
+    /// The messages in flight, in the order sent.
     pub(crate) flight: Vec<Packet>,
-    /// Taken out of the flight by `hold`, until `release`.
+    /// The messages set aside by `hold`, until `release`.
     pub(crate) held: Vec<Packet>,
     pub(crate) cut: BTreeSet<(NodeId, NodeId)>,
     /// Whether entries count as applied as soon as they are handed out.
     pub(crate) applies_at_once: bool,
-    /// Snapshots on their way: who sends them to whom.
+    /// The snapshots in flight, by sender and receiver.
     pub(crate) sending: BTreeMap<(NodeId, NodeId), Snapshot>,
-    /// What happened, for people.
+    /// The output so far.
     pub(crate) lines: Vec<String>,
-    /// How deep the lines are indented: consequences stand below their cause.
+    /// The current indentation. Effects are indented under their cause.
     depth: usize,
     writes: u64,
     reads: u64,
@@ -71,7 +71,7 @@ impl Cluster {
         self.lines.push(format!("{:1$}{2}", "", self.depth * 2, line.as_ref()));
     }
 
-    /// A cause, with what follows from it below.
+    /// Prints a cause, with its effects indented below it.
     pub(crate) fn below(
         &mut self,
         cause: impl AsRef<str>,
@@ -86,7 +86,7 @@ impl Cluster {
 
     // ---- one node ----
 
-    /// Facts for a node, and what it does about them.
+    /// Feeds inputs to a node and carries out its effects.
     pub(crate) fn feed(
         &mut self,
         id: NodeId,
@@ -163,7 +163,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Messages leave; those over a cut link are lost.
+    /// Sends messages. Those on a cut link are lost.
     fn post(&mut self, from: NodeId, messages: Vec<(NodeId, Message)>) {
         let is_cut = |to: &NodeId| self.cut.contains(&(from, *to));
         let (lost, sent): (Vec<_>, Vec<_>) = messages.into_iter().partition(|(to, _)| is_cut(to));
@@ -176,7 +176,7 @@ impl Cluster {
         self.flight.extend(sent.into_iter().map(|(to, message)| Packet { from, to, message }));
     }
 
-    /// The state machine reports, for so many of what it was handed.
+    /// Reports up to `most` pending batches as applied.
     pub(crate) fn applied(&mut self, id: NodeId, most: usize) -> Result<(), String> {
         for _ in 0..most {
             let Some(index) = self.machine(id)?.applying.pop_front() else { break };
@@ -214,7 +214,7 @@ impl Cluster {
         self.feed(id, [Input::TransferLeadership { ticket: Ticket(self.writes), to }])
     }
 
-    /// A node with an empty disk starts, with the settings that all have.
+    /// Starts a node with an empty disk and the cluster's settings.
     pub(crate) fn join(&mut self, id: NodeId) -> Result<(), String> {
         let like = self.machines.values().next().ok_or("there is no cluster")?;
         let config = Config { id, seed: id.0, ..like.config.clone() };
@@ -255,8 +255,8 @@ impl Cluster {
 
     // ---- disks ----
 
-    /// The disk does so many writes; what waited for each leaves, then the node hears of it. Then it
-    /// reads what it was asked for.
+    /// Completes up to `most` writes. For each, sends the messages that waited for it and then
+    /// notifies the node. Finally serves the pending reads.
     pub(crate) fn sync(&mut self, id: NodeId, most: usize) -> Result<(), String> {
         for _ in 0..most {
             let Some(persist) = self.machine(id)?.write_one() else { break };
@@ -292,7 +292,7 @@ impl Cluster {
 
     // ---- time ----
 
-    /// A node's clock runs, and it is told.
+    /// Advances a node's clock and sends it a tick.
     pub(crate) fn tick(&mut self, id: NodeId, ms: u64) -> Result<(), String> {
         self.machine(id)?.clock += ms;
         match self.is_up(id) {

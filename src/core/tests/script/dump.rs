@@ -1,4 +1,4 @@
-//! What a node did and what it is, as lines of text.
+//! Formats a node's effects and state as text.
 
 use quorate_core::raft::{Apply, Message, Persist, Refusal, RoleKind, Status};
 use quorate_core::types::{NodeId, Ticket};
@@ -17,7 +17,7 @@ pub(crate) fn ticket(ticket: Ticket) -> String {
     }
 }
 
-/// Messages to one or several nodes; equal ones that follow each other share a line.
+/// Formats sent messages. Consecutive identical messages share a line.
 pub(crate) fn sends(messages: &[(NodeId, Message)]) -> Vec<String> {
     let mut lines = vec![];
     let mut rest = messages;
@@ -30,7 +30,7 @@ pub(crate) fn sends(messages: &[(NodeId, Message)]) -> Vec<String> {
     lines
 }
 
-/// What is to be made durable, and what may leave only then.
+/// Formats a disk write and the messages that wait for it.
 pub(crate) fn persist(id: NodeId, persist: &Persist) -> Vec<String> {
     let mut parts = vec![];
     if let Some(base) = persist.reset {
@@ -52,7 +52,7 @@ pub(crate) fn persist(id: NodeId, persist: &Persist) -> Vec<String> {
     write.into_iter().chain(then).collect()
 }
 
-/// What is applied, each entry with who waits for it.
+/// Formats applied entries, each with its waiting request.
 pub(crate) fn apply(apply: &Apply) -> String {
     let entry = |entry: &quorate_core::types::Entry| {
         let waits = apply.waiting.iter().find(|(index, _)| *index == entry.index);
@@ -76,7 +76,7 @@ pub(crate) fn refusal(refusal: Refusal) -> String {
     }
 }
 
-/// A node's state; a leader's followers below it.
+/// Formats a node's state, with a leader's followers below it.
 pub(crate) fn status(machine: &Machine) -> Vec<String> {
     let start = name(machine.config.id);
     let Some(node) = &machine.node else { return vec![format!("{start} is down")] };
@@ -105,7 +105,7 @@ pub(crate) fn status(machine: &Machine) -> Vec<String> {
     lines
 }
 
-/// A machine's term, vote and log: on disk, and on the way there.
+/// Formats a machine's term, vote and log, both durable and pending.
 pub(crate) fn log(machine: &Machine) -> String {
     let disk = &machine.disk;
     let term = disk.hard_state.term;

@@ -1,5 +1,4 @@
-//! A script's file: comments, commands and what they are expected to print; and the difference
-//! between two of them.
+//! Parses, renders and compares script files, which hold comments, commands and expected output.
 
 /// How many equal lines are shown around a difference.
 const CONTEXT: usize = 3;
@@ -43,7 +42,7 @@ pub(crate) fn render(blocks: &[Block]) -> String {
     blocks.iter().map(text).collect::<Vec<_>>().join("\n")
 }
 
-/// The lines that differ, with a few around them: `-` as expected, `+` as it is.
+/// The differing lines with some context: `-` is expected, `+` is actual.
 pub(crate) fn difference(expected: &str, actual: &str) -> String {
     let old: Vec<&str> = expected.lines().collect();
     let new: Vec<&str> = actual.lines().collect();
@@ -65,7 +64,7 @@ pub(crate) fn difference(expected: &str, actual: &str) -> String {
     shown
 }
 
-/// Every line of both, marked by where it occurs, over their longest common subsequence.
+/// Marks each line as old, new or common, using the longest common subsequence.
 fn mark<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
     // common[i][j]: how many lines old[i..] and new[j..] have in common.
     let mut common = vec![vec![0; new.len() + 1]; old.len() + 1];

@@ -6,7 +6,7 @@ use quorate_core::raft::{Boot, Config, Fetch, Node, Persist};
 use quorate_core::store::Fetched;
 use quorate_core::types::{Entry, HardState, Index, Membership, Moment, Payload, Position};
 
-/// A state, as far as scripts look at it: what it holds, and who the members are there.
+/// The parts of a state that scripts care about: its log position and its members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Snapshot {
     /// The last entry in it.
@@ -18,7 +18,7 @@ pub(crate) struct Snapshot {
 #[derive(Clone, Debug)]
 pub(crate) struct Storing {
     pub(crate) snapshot: Snapshot,
-    /// It came from another member, and is to become the state, too.
+    /// Whether it came from another member and will also replace the state.
     pub(crate) installs: bool,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// With nothing on it.
+    /// An empty disk.
     pub(crate) fn empty() -> Self {
         Self {
             hard_state: HardState::default(),
@@ -49,7 +49,7 @@ impl Disk {
         self.entries.last().map_or(self.base, Entry::position)
     }
 
-    /// Lets go of what the log holds up to there.
+    /// Discards the entries up to `to`.
     pub(crate) fn trim(&mut self, to: Index) {
         let behind = self.entries.iter().take_while(|entry| entry.index <= to).count();
         let behind = self.entries.split_off(behind);
@@ -57,7 +57,7 @@ impl Disk {
         self.entries = behind;
     }
 
-    /// What a follower lacks, if it is there.
+    /// Reads entries for a lagging follower, if the log still has them.
     pub(crate) fn read(&self, fetch: &Fetch) -> Option<Fetched> {
         let Fetch { after, to, entries: most, .. } = *fetch;
         let before = self.entries.iter().find(|entry| entry.index == after).map(Entry::position);
@@ -85,16 +85,16 @@ impl Disk {
 #[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) config: Config,
-    /// `None`: it is down.
+    /// The running node, or `None` if it is down.
     pub(crate) node: Option<Node>,
     /// Its own clock, in milliseconds.
     pub(crate) clock: u64,
     pub(crate) disk: Disk,
-    /// What waits for the disk, oldest first.
+    /// Pending disk writes, oldest first.
     pub(crate) pending: VecDeque<Persist>,
-    /// What is to be read from the disk, oldest first.
+    /// Pending disk reads, oldest first.
     pub(crate) fetches: VecDeque<Fetch>,
-    /// The ends of what waits to be applied, oldest first.
+    /// The last index of each batch that waits to be applied, oldest first.
     pub(crate) applying: VecDeque<Index>,
     /// The state machine's state.
     pub(crate) state: Snapshot,
@@ -102,7 +102,7 @@ pub(crate) struct Machine {
     pub(crate) storing: VecDeque<Storing>,
     /// A durable checkpoint that is to become the state.
     pub(crate) replacing: Option<Snapshot>,
-    /// A snapshot of another member that has come in whole.
+    /// A completely received snapshot from another member.
     pub(crate) received: Option<Snapshot>,
     /// The disk hangs.
     pub(crate) stalled: bool,
@@ -134,7 +134,7 @@ impl Machine {
         Moment(self.clock * 1_000)
     }
 
-    /// Starts the node from what the disk holds. Its chance differs from start to start.
+    /// Starts the node from its disk, with a different random seed each time.
     pub(crate) fn start(&mut self) {
         self.starts += 1;
         let mut config = self.config.clone();
@@ -156,7 +156,7 @@ impl Machine {
         self.node = Some(Node::new(config, boot, self.moment()));
     }
 
-    /// Stops the node. Of the writes that wait, the first `keep` had reached the disk.
+    /// Stops the node. Only the first `keep` pending writes reach the disk.
     pub(crate) fn stop(&mut self, keep: usize) {
         self.node = None;
         self.applying.clear();
@@ -185,7 +185,7 @@ impl Machine {
         }
     }
 
-    /// The node's log in memory: the disk's, and what is on its way there.
+    /// The node's in-memory log: durable and pending entries.
     pub(crate) fn log(&self) -> Vec<Entry> {
         let mut disk = self.disk.clone();
         self.pending.iter().for_each(|persist| disk.write(persist));

@@ -1,4 +1,4 @@
-//! How messages and entries are written in a script. What the dump says can be injected: every
+//! How messages and entries are written in a script. Any printed message can be injected: every
 //! text that [`message`] makes is read back by [`parse_message`] as the same message.
 //!
 //! ```text
@@ -17,7 +17,7 @@ use bytes::Bytes;
 use quorate_core::raft::{AppendOutcome, Message};
 use quorate_core::types::{Entry, Index, Member, Membership, NodeId, Payload, Position, Term};
 
-/// What an entry from before the script says; written without any payload.
+/// The payload of entries that predate the script. They are printed without it.
 const OLD: &[u8] = b"old";
 
 /// The name of a node.
@@ -58,8 +58,8 @@ pub(crate) fn membership(ids: impl IntoIterator<Item = NodeId>) -> Membership {
     Membership::of(ids.into_iter().map(member).collect())
 }
 
-/// A membership: `1,2,3` of voters only; `1,2 with 4 before 1,2,3` with a learner, while the voters
-/// change. Only the first kind is read back.
+/// Formats a membership: `1,2,3` for voters only, or `1,2 with 4 before 1,2,3` with a learner
+/// during a change of voters. Only the first form can be parsed.
 pub(crate) fn members(membership: &Membership) -> String {
     let list = |ids: Vec<NodeId>| ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(",");
     let voters: Vec<NodeId> = membership.voters().collect();
@@ -164,7 +164,7 @@ pub(crate) fn message(message: &Message) -> String {
     format!("{} term {}, {rest}", kind(message), message.term())
 }
 
-/// The fields of a message's text: what follows the first word of each.
+/// The fields of a message's text, keyed by the first word of each.
 struct Fields<'a>(BTreeMap<&'a str, &'a str>);
 
 impl<'a> Fields<'a> {
@@ -207,7 +207,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// The message of a text.
+/// Parses a message.
 pub(crate) fn parse_message(text: &str) -> Result<Message, String> {
     let (kind, rest) = text.split_once(' ').ok_or_else(|| format!("no message: {text:?}"))?;
     let (head, list) = rest.split_once(": ").unwrap_or((rest, "nothing"));

@@ -1,4 +1,4 @@
-//! `cluster`: new nodes, with the settings and disks that its options say.
+//! The `cluster` command, which creates nodes with the given settings and disks.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub(crate) fn new_cluster(args: &mut Args<'_>) -> Result<Cluster, String> {
         let term = args.number(&format!("{}.term", name(id)))?;
         disks.push((id, new_disk(id, size, args)?, term));
     }
-    // A term's entries mean that a quorum knows of the term.
+    // If a term has entries, a quorum must know that term.
     let newest = disks.iter().map(|(_, disk, _)| disk.last().term.0).max().unwrap_or(1).max(1);
     for (id, mut disk, term) in disks {
         disk.hard_state.term = Term(term.or(common_term).unwrap_or(newest));

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `cluster nodes=3 [option=..]` | new nodes with empty logs, but for the first entry, the membership; options below |
 //! | `tick [n1 ..] ms=100` | their clocks run in steps of 10 ms, a `Tick` at each; without names: all |
-//! | `pause n1 ms=600` | its clock runs and it is not told: it is absent |
+//! | `pause n1 ms=600` | its clock runs without a `Tick`, as in a paused process |
 //! | `timeout n1` | its clock runs until it asks for pre-votes |
 //! | `elect n1` | its followers-to-be are absent for an election timeout, it times out, all stabilize |
 //! | `run ms=1000` | all clocks run; what is sent arrives and what is written syncs within 10 ms |
@@ -12,39 +12,39 @@
 //! | `read n1` | a linearizable read; tickets r1, r2, .. |
 //! | `deliver [filter] [together] [reverse]` | what is in flight arrives; together: before its receiver acts |
 //! | `drop [filter]`, `duplicate [filter]` | what is in flight is lost, or is in flight twice |
-//! | `hold [filter]`, `release [filter]` | what is in flight waits aside; comes back behind the rest |
+//! | `hold [filter]`, `release [filter]` | what is in flight waits aside; comes back after the rest |
 //! | `inject n2 -> n1 MESSAGE` | n1 gets a message as if n2 had sent it; notation.rs has the notation |
-//! | `sync [n1] [only=1]` | the disk writes and reads what waits, what waited for it leaves, the node hears of it |
+//! | `sync [n1] [only=1]` | pending disk work completes, waiting messages are sent, the node is notified |
 //! | `stall n1`, `unstall n1` | its disk hangs for `run`, `stabilize` and `sync` without a name |
-//! | `applied n1 [only=1]` | the state machine reports, where `apply=by-hand` |
-//! | `crash n1 [keep=1]` | the process ends; of the writes that wait, so many had reached the disk |
+//! | `applied n1 [only=1]` | the state machine reports, with `apply=by-hand` |
+//! | `crash n1 [keep=1]` | the process ends; `keep` pending writes reach the disk |
 //! | `restart n1` | it starts from what its disk holds |
 //! | `cut n1 n2`, `cut n1 -> n2`, `isolate n1`, `heal` | links break, both ways or one way; all come back |
-//! | `connect n1 n2`, `disconnect n1 n2`, `silence n1 n2` | n1 is told so of its connection to (or from) n2 |
+//! | `connect n1 n2`, `disconnect n1 n2`, `silence n1 n2` | n1 is notified of this change in its connection to (or from) n2 |
 //! | `stepdown n1` | n1 is about to stop |
 //! | `join n4` | a new node with an empty disk starts; nobody knows it |
-//! | `change n1 add n4 remove n2` | n1 is to change the members so: add, promote, demote, remove; tickets as writes |
+//! | `change n1 add n4 remove n2` | n1 is asked to change the members: add, promote, demote, remove; tickets as writes |
 //! | `transfer n1 [n2]` | n1 is to hand leadership over; tickets as writes |
 //! | `checkpoint n1` | an operator wants a checkpoint; it is durable at `store` |
-//! | `send n1 n2` | n1 begins to send a snapshot of its state to n2; anew, if it did already |
-//! | `arrive n1 n2` | all of it is there, and n2 accepts or drops it |
+//! | `send n1 n2` | n1 begins to send a snapshot of its state to n2; restarts a transfer in progress |
+//! | `arrive n1 n2` | the whole snapshot arrives, and n2 accepts or drops it |
 //! | `store n1` | the oldest checkpoint or snapshot that waits is durable; n1 hears of a checkpoint |
 //! | `install n2` | the snapshot that is durable becomes the state, and n2 hears of it |
 //! | `sent n1 n2` | n1 hears that n2 holds the snapshot |
-//! | `snapshot n1 n2` | all of it: sent, arrived, stored, installed, and told |
+//! | `snapshot n1 n2` | all steps: `send`, `arrive`, `store`, `install`, `sent` |
 //! | `lose n1` | the checkpoint of a node that is down is lost |
 //! | `stabilize [n1 n2 ..]` | messages among them arrive and disks sync until all is quiet |
-//! | `status [n1]`, `log [n1]`, `members n1`, `flight` | what is: nodes, disks, a membership, messages |
+//! | `status [n1]`, `log [n1]`, `members n1`, `flight` | prints nodes, disks, a membership, messages |
 //!
-//! Before a command, `quiet` hides all that happens, `notes` all but the notes.
+//! The prefix `quiet` hides a command's output. The prefix `notes` shows only the notes.
 //!
 //! A filter is any of `from=n1 to=n2 kind=AppendEntries only=2` (the first two that match).
 //!
-//! Options of `cluster`: `term=4`, `heartbeat-ms=`, `election-ms=`, `batch=` (entries),
-//! `inflight=` (batches), `uncommitted-bytes=`, `apply-bytes=`, `apply=by-hand`, `trailing=`
-//! (entries), `snapshot-entries=`, `snapshot-bytes=`, `memory-bytes=`, `catch-up-bytes=`, and for
-//! one node `n1.log=2,2,3` (the terms of entries behind the first), `n1.term=4`, `n1.vote=n2`, `n1.base=3` (compacted up to there,
-//! behind a checkpoint). An entry weighs 32 bytes and its command's.
+//! Options of `cluster`: `term=4`, `heartbeat-ms=`, `election-ms=`, `batch=` (entries), `inflight=`
+//! (batches), `uncommitted-bytes=`, `apply-bytes=`, `apply=by-hand`, `trailing=` (entries),
+//! `snapshot-entries=`, `snapshot-bytes=`, `memory-bytes=`, `catch-up-bytes=`, and for one node
+//! `n1.log=2,2,3` (the terms of entries after the first), `n1.term=4`, `n1.vote=n2`, `n1.base=3`
+//! (compacted up to there, with a checkpoint). An entry counts as 32 bytes plus its command.
 
 use quorate_core::raft::{Input, Node, RoleKind};
 use quorate_core::types::{Change, Member, NodeId};
@@ -63,7 +63,7 @@ const STEP: u64 = 10;
 /// Runs a script's commands; every block's output is replaced by what happens.
 ///
 /// # Errors
-/// When a command cannot be read or makes no sense where it stands.
+/// If a command is malformed or impossible in the current state.
 pub(crate) fn run(blocks: &[Block]) -> Result<Vec<Block>, String> {
     let mut cluster = Cluster::default();
     let mut done = vec![];
@@ -83,7 +83,7 @@ pub(crate) fn run(blocks: &[Block]) -> Result<Vec<Block>, String> {
     Ok(done)
 }
 
-/// One command, and what of it is shown.
+/// Runs one command and filters its output.
 fn execute(cluster: &mut Cluster, line: &str) -> Result<(), String> {
     let shown = cluster.lines.len();
     let (mode, rest) = line.split_once(' ').unwrap_or((line, ""));
@@ -207,7 +207,7 @@ fn elect(cluster: &mut Cluster, id: NodeId) -> Result<(), String> {
     let ids = cluster.ids();
     let mut voters = vec![];
     for other in &ids {
-        // Who leads now would speak up in the middle of it: it learns of it at the end.
+        // Keep the current leader out until the end, because it would interrupt the election.
         let leads = |node: &Node| node.status().role == RoleKind::Leader;
         if !cluster.node(*other).is_ok_and(leads) {
             voters.push(*other);
@@ -237,7 +237,7 @@ fn inject(cluster: &mut Cluster, rest: &str) -> Result<(), String> {
     cluster.deliver(Packet { from, to, message: parse_message(text.trim())? })
 }
 
-/// Takes out what a filter says, in order.
+/// Removes and returns the packets that match a filter, in order.
 fn take(packets: &mut Vec<Packet>, args: &mut Args<'_>) -> Result<Vec<Packet>, String> {
     let from = args.options.remove("from").map(parse_name).transpose()?;
     let to = args.options.remove("to").map(parse_name).transpose()?;
@@ -347,7 +347,7 @@ fn machine(cluster: &mut Cluster, verb: &str, args: &mut Args<'_>) -> Result<(),
     }
 }
 
-// ---- looking ----
+// ---- inspection ----
 
 fn show(cluster: &mut Cluster, verb: &str, args: &mut Args<'_>) -> Result<(), String> {
     if verb == "flight" {

@@ -14,7 +14,7 @@ use super::notation::{members, name, names};
 /// A command about checkpoints and snapshots.
 ///
 /// # Errors
-/// When it makes no sense where it stands.
+/// If a command is malformed or impossible in the current state.
 pub(crate) fn command(
     cluster: &mut Cluster,
     verb: &str,
@@ -45,7 +45,7 @@ fn text(snapshot: &Snapshot) -> String {
 }
 
 impl Cluster {
-    /// What a node wants done about its log, its checkpoints and others' snapshots.
+    /// Carries out a node's log, checkpoint and snapshot effects.
     pub(crate) fn keep_up(&mut self, id: NodeId, effects: &Effects) -> Result<(), String> {
         let own = name(id);
         if effects.capture {
@@ -107,7 +107,7 @@ impl Cluster {
         })
     }
 
-    /// All of it has come in.
+    /// Delivers a complete snapshot.
     fn arrive(&mut self, from: NodeId, to: NodeId) -> Result<(), String> {
         let snapshot = self.sending.get(&(from, to)).cloned().ok_or("none is on its way")?;
         if self.cut.contains(&(from, to)) {
@@ -121,8 +121,8 @@ impl Cluster {
         })
     }
 
-    /// The oldest checkpoint that waits is durable. One that was begun before a snapshot was
-    /// installed is older than that, and takes no place.
+    /// Makes the oldest pending checkpoint durable. A checkpoint that began before a snapshot was
+    /// installed is outdated and is discarded.
     fn store(&mut self, id: NodeId) -> Result<(), String> {
         self.node(id)?;
         let machine = self.machine(id)?;
@@ -146,7 +146,7 @@ impl Cluster {
         })
     }
 
-    /// What was stored becomes the state.
+    /// Replaces the state with the stored snapshot.
     fn install(&mut self, id: NodeId) -> Result<(), String> {
         let machine = self.machine(id)?;
         let snapshot = machine.replacing.take().ok_or("no snapshot is stored")?;
@@ -159,14 +159,14 @@ impl Cluster {
         })
     }
 
-    /// The sender is told that all of it is there.
+    /// Notifies the sender that the snapshot has arrived.
     fn sent(&mut self, from: NodeId, to: NodeId) -> Result<(), String> {
         let snapshot = self.sending.remove(&(from, to)).ok_or("none was on its way")?;
         let index = snapshot.position.index;
         self.feed(from, [Input::SnapshotSent { peer: to, index }])
     }
 
-    /// A checkpoint rots, or somebody removes it.
+    /// Simulates a damaged or deleted checkpoint.
     fn lose_checkpoint(&mut self, id: NodeId) -> Result<(), String> {
         if self.is_up(id) {
             return Err(format!("{} is up", name(id)));
