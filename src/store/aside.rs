@@ -56,7 +56,9 @@ fn next(path: &Path) -> PathBuf {
 fn put_within(path: &Path) -> io::Result<PathBuf> {
     let aside = Builder::new().prefix("damaged-").tempdir_in(path)?.keep();
     for entry in std::fs::read_dir(path)? {
-        let (from, name) = entry.map(|entry| (entry.path(), entry.file_name()))?;
+        let entry = entry?;
+        let from = entry.path();
+        let name = entry.file_name();
         let stays = name == "lost+found" || name.to_string_lossy().starts_with("damaged-");
         if !stays {
             std::fs::rename(from, aside.join(name))?;
@@ -112,7 +114,7 @@ pub fn take_back(
             Ok((store, Some(state))) if state.applied() >= least => {
                 let position = state.position();
                 log::warn!(
-                    "checkpoint: {} is whole, as of {position}, and was taken back into use",
+                    "checkpoint: {} is intact, as of {position}, and was taken back into use",
                     aside.display()
                 );
                 let (replaced, old) = std::mem::replace(poor, (store, state));

@@ -212,7 +212,7 @@ impl SledCheckpoints {
 
     /// Whether the next checkpoint should store only these changes. If most of the state has
     /// changed, a full checkpoint costs no more and frees all earlier runs.
-    fn takes(&self, state: &StateMachine, changes: &Changes) -> bool {
+    fn fits_as_changes(&self, state: &StateMachine, changes: &Changes) -> bool {
         let usual = self.whole / state.record_count().max(1);
         let new =
             changes.noted().saturating_mul(usual).saturating_add(changes.history_bytes(state));
@@ -235,7 +235,7 @@ impl SledCheckpoints {
             written.map_err(|error| self.failed(error))?;
         }
         self.changed += run.finish().map_err(|error| self.failed(error))?;
-        self.count(next)
+        self.make_current(next)
     }
 
     /// Writes the whole state.
@@ -247,13 +247,13 @@ impl SledCheckpoints {
         }
         self.whole = run.finish().map_err(|error| self.failed(error))?;
         self.changed = 0;
-        self.count(next)?;
+        self.make_current(next)?;
         self.in_one_tree = false;
         self.drop_others().map_err(|error| self.failed(error))
     }
 
     /// Syncs the new run, and then makes `next` the current checkpoint.
-    fn count(&mut self, next: Current) -> Result<(), StoreError> {
+    fn make_current(&mut self, next: Current) -> Result<(), StoreError> {
         self.db.sync()?;
         self.db.db.insert(CURRENT, next.encode()).map_err(|error| self.failed(error))?;
         self.current = next;
@@ -268,7 +268,9 @@ impl SledCheckpoints {
 impl CheckpointStore for SledCheckpoints {
     fn save(&mut self, state: StateMachine, changes: Option<Changes>) -> Result<(), StoreError> {
         match changes {
-            Some(changes) if self.takes(&state, &changes) => self.save_changes(state, changes)?,
+            Some(changes) if self.fits_as_changes(&state, &changes) => {
+                self.save_changes(state, changes)?
+            }
             Some(_) | None => self.save_all(&state)?,
         }
         self.bytes = self.db.bytes()?;
@@ -279,7 +281,7 @@ impl CheckpointStore for SledCheckpoints {
     fn room(&self, state: &StateMachine, changes: Option<&Changes>) -> u64 {
         let all = state.summary();
         let written = match changes {
-            Some(changes) if self.takes(state, changes) => {
+            Some(changes) if self.fits_as_changes(state, changes) => {
                 let usual = all.state_bytes / (all.keys + all.sessions).max(1);
                 let records = changes.noted().saturating_mul(usual).min(all.state_bytes);
                 records + changes.history_bytes(state)

@@ -61,10 +61,9 @@ impl Copied {
 fn bytes(dir: &Path) -> io::Result<u64> {
     let mut sum = 0;
     for entry in std::fs::read_dir(dir)? {
-        let (path, found) = {
-            let entry = entry?;
-            (entry.path(), entry.metadata()?)
-        };
+        let entry = entry?;
+        let path = entry.path();
+        let found = entry.metadata()?;
         sum += if found.is_dir() { bytes(&path)? } else { found.len() };
     }
     Ok(sum)
@@ -73,10 +72,9 @@ fn bytes(dir: &Path) -> io::Result<u64> {
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     std::fs::create_dir(to)?;
     for entry in std::fs::read_dir(from)? {
-        let (path, name) = {
-            let entry = entry?;
-            (entry.path(), entry.file_name())
-        };
+        let entry = entry?;
+        let path = entry.path();
+        let name = entry.file_name();
         if path.is_dir() {
             copy(&path, &to.join(name))?;
         } else {

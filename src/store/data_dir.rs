@@ -67,7 +67,7 @@ struct Identity {
 pub enum DataDirError {
     /// Another process is using the directory.
     #[error(
-        "data directory {path} is in use by process {holder}: one node runs on it already. \
+        "data directory {path} is in use by process {holder}: a node is already running on it. \
          Stop that process, or give this node a `data_dir` of its own"
     )]
     InUse {
@@ -93,7 +93,7 @@ pub enum DataDirError {
     },
     /// A restore into the directory was interrupted.
     #[error(
-        "data directory {path} is not whole: a restore was interrupted. Run the same restore again, or \
+        "data directory {path} is incomplete: a restore was interrupted. Run the same restore again, or \
          remove {leftover} to begin without its state"
     )]
     Restoring {
@@ -113,7 +113,7 @@ pub enum DataDirError {
     },
     /// The directory was written by a newer version.
     #[error(
-        "data directory {path} is of format {format}, this version reads {FORMAT}: run the newer version"
+        "data directory {path} has format {format}, this version reads {FORMAT}: run the newer version"
     )]
     Newer {
         /// The directory.
@@ -123,7 +123,7 @@ pub enum DataDirError {
     },
     /// The directory's contents are inconsistent.
     #[error(
-        "data directory {path} is damaged: {what}. The other nodes have what this one had: keep the \
+        "data directory {path} is damaged: {what}. The other nodes have this node's data: keep the \
          directory for inspection and replace the node"
     )]
     Damaged {
@@ -275,7 +275,8 @@ impl DataDir {
             None => {
                 return Err(DataDirError::Damaged {
                     path: path.display().to_string(),
-                    what: "there is no identity.toml in it: it is no node's".to_owned(),
+                    what: "there is no identity.toml in it: it is not a node's data directory"
+                        .to_owned(),
                 });
             }
         };
@@ -383,7 +384,7 @@ fn lock(dir: &Path) -> Result<File, DataDirError> {
 
 fn first_identity(path: &Path, wanted: &Wanted) -> Result<Identity, DataDirError> {
     if path.join("log").exists() || path.join("peers.toml").exists() {
-        let what = "there is a log, and identity.toml, which says whose it is, is missing";
+        let what = "there is a log, but identity.toml, which names its owner, is missing";
         return Err(DataDirError::Damaged {
             path: path.display().to_string(),
             what: what.to_owned(),

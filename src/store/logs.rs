@@ -26,11 +26,11 @@ pub fn kept_in(data_dir: &Path) -> Option<&'static str> {
 /// The same as for [`Wal::open`] and [`SledLog::open`].
 pub fn open(
     data_dir: &Path,
-    home: &str,
+    engine: &str,
     options: Options,
     keep: Keep,
 ) -> Result<(Box<dyn LogStore>, Recovered), StoreError> {
-    if home == "sled" {
+    if engine == "sled" {
         let (log, found) = SledLog::open(&data_dir.join("log"), options.identity, keep)?;
         return Ok((Box::new(log), found));
     }

@@ -21,11 +21,11 @@ use std::path::{Path, PathBuf};
 use super::data_dir::{DataDir, DataDirError, Wanted, failed, take};
 
 /// The marker file of a directory that is being restored.
-const NOTE: &str = "restoring";
+const MARKER: &str = "restoring";
 /// The file whose existence means that all directories are complete.
 const DONE: &str = "restored";
 /// The names allowed in an empty directory: its lock, and the directory that `mkfs` creates.
-const NOTHING: [&str; 2] = ["LOCK", "lost+found"];
+const ALLOWED_IF_EMPTY: [&str; 2] = ["LOCK", "lost+found"];
 
 /// The locked directories of a restore in progress. If this is dropped before
 /// [`Restoring::finish`], they are emptied except for their markers.
@@ -57,8 +57,8 @@ impl Restoring {
         let restoring = Self { places, done: first.join(DONE), is_done: false };
         // Mark all directories before changing any.
         for (dir, _) in &restoring.places {
-            let marked = write(&dir.join(NOTE), restoring.done.as_os_str().as_bytes());
-            marked.map_err(|error| failed("write", &dir.join(NOTE), error))?;
+            let marked = write(&dir.join(MARKER), restoring.done.as_os_str().as_bytes());
+            marked.map_err(|error| failed("write", &dir.join(MARKER), error))?;
         }
         for (dir, _) in &restoring.places {
             clear(dir).map_err(|error| failed("empty", dir, error))?;
@@ -88,7 +88,7 @@ impl Restoring {
         self.is_done = true;
         // If this loop is interrupted, each node removes its own marker at startup.
         for (dir, _) in &self.places {
-            remove(&dir.join(NOTE))?;
+            remove(&dir.join(MARKER))?;
         }
         remove(&self.done)
     }
@@ -110,12 +110,12 @@ impl Drop for Restoring {
 /// # Errors
 /// Any I/O error.
 pub fn is_unfinished(dir: &Path) -> io::Result<bool> {
-    Ok(holds_a_part(dir)? || DataDir::is_new(dir) && beside(dir).exists())
+    Ok(has_unfinished_marker(dir)? || DataDir::is_new(dir) && beside(dir).exists())
 }
 
 /// Whether a directory has the marker of an unfinished restore.
-fn holds_a_part(dir: &Path) -> io::Result<bool> {
-    match std::fs::read(dir.join(NOTE)) {
+fn has_unfinished_marker(dir: &Path) -> io::Result<bool> {
+    match std::fs::read(dir.join(MARKER)) {
         // A truncated marker names no file, so it counts as unfinished.
         Ok(done) => Ok(!Path::new(OsStr::from_bytes(&done)).is_file()),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
@@ -126,7 +126,7 @@ fn holds_a_part(dir: &Path) -> io::Result<bool> {
 /// Whether a restore has left a marker in a directory, or a `DIR.restoring` next to it.
 #[must_use]
 pub fn is_marked(dir: &Path) -> bool {
-    dir.join(NOTE).exists() || beside(dir).exists()
+    dir.join(MARKER).exists() || beside(dir).exists()
 }
 
 /// Whether a backup may be restored into a directory: it must be missing, empty, or contain only an
@@ -140,8 +140,8 @@ pub fn is_free(dir: &Path) -> io::Result<bool> {
         entries => entries?,
     };
     for entry in entries {
-        if !is_one_of(&entry?.file_name(), &NOTHING) {
-            return holds_a_part(dir);
+        if !is_one_of(&entry?.file_name(), &ALLOWED_IF_EMPTY) {
+            return has_unfinished_marker(dir);
         }
     }
     Ok(true)
@@ -149,16 +149,16 @@ pub fn is_free(dir: &Path) -> io::Result<bool> {
 
 /// Removes the marker of a finished restore.
 pub(super) fn settle(dir: &Path) -> io::Result<()> {
-    remove(&dir.join(NOTE))
+    remove(&dir.join(MARKER))
 }
 
 /// Describes the files that an operator must remove to discard an interrupted restore.
 pub(super) fn leftover(dir: &Path) -> String {
     let beside = beside(dir);
-    if beside.exists() && !dir.join(NOTE).exists() {
+    if beside.exists() && !dir.join(MARKER).exists() {
         return beside.display().to_string();
     }
-    format!("all that is in {}", dir.display())
+    format!("everything in {}", dir.display())
 }
 
 /// The temporary directory that version 0.1.0 restored into.
@@ -179,7 +179,7 @@ fn clear(dir: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name();
-        if is_one_of(&name, &NOTHING) || name == NOTE {
+        if is_one_of(&name, &ALLOWED_IF_EMPTY) || name == MARKER {
             continue;
         }
         if entry.file_type()?.is_dir() {

@@ -55,7 +55,7 @@ pub(super) enum NotOpened {
 impl Db {
     /// Opens or creates a database. May panic; see [`quietly`].
     pub(super) fn open(path: &Path, cache_bytes: u64) -> Result<Self, NotOpened> {
-        let ready = sled_files::put_in_order(path);
+        let ready = sled_files::repair(path);
         ready.map_err(|error| NotOpened::Store(io_error("read", path, &error)))?;
         let config = sled::Config::new()
             .path(path)
@@ -97,10 +97,10 @@ impl Db {
     fn flush_and_sync(&self) -> Result<(), sled::Error> {
         self.db.flush()?;
         #[cfg(test)]
-        power::may_fail(&self.path, power::Stage::Flushed)?;
+        power::may_fail(&self.path, power::SyncStage::Flushed)?;
         self.file.sync_data()?;
         #[cfg(test)]
-        power::may_fail(&self.path, power::Stage::Durable)?;
+        power::may_fail(&self.path, power::SyncStage::Durable)?;
         Ok(())
     }
 

@@ -31,7 +31,7 @@ pub(super) fn note_failed_sync(path: &Path) {
 }
 
 /// Repairs sled's directory, if it exists. The database must not be open.
-pub(super) fn put_in_order(path: &Path) -> io::Result<()> {
+pub(super) fn repair(path: &Path) -> io::Result<()> {
     let entries = match std::fs::read_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries?,

@@ -91,7 +91,7 @@ impl SledLog {
         let before = staged.before.unwrap_or(self.terms.last());
         let mut meta = Meta { last: number, checksum, ..self.meta };
         meta.hard_state = staged.hard_state.unwrap_or(meta.hard_state);
-        if staged.begins_anew {
+        if staged.restarts {
             meta.first = number;
             meta.base = before;
         }
@@ -103,7 +103,7 @@ impl SledLog {
         let last = self.terms.last().index;
         let hard_state = meta.hard_state;
         self.watermark.save(Mark { batch: number, checksum, last, hard_state })?;
-        if staged.begins_anew {
+        if staged.restarts {
             let gone = std::mem::take(&mut self.extents);
             self.remove(gone.into_iter().flat_map(Extent::keys))?;
         }
@@ -151,7 +151,7 @@ impl SledLog {
         self.db.sync()?;
         let gone: Vec<Extent> = self.extents.drain(..count).collect();
         self.remove(gone.into_iter().flat_map(Extent::keys))?;
-        self.terms.begin_behind(first.base);
+        self.terms.trim_through(first.base);
         Ok(())
     }
 }
@@ -187,14 +187,14 @@ impl LogStore for SledLog {
 
     fn reset(&mut self, base: Position) -> Result<(), StoreError> {
         self.usable()?;
-        self.staged.begin_anew(base);
-        self.terms = Terms::behind(base);
+        self.staged.restart_after(base);
+        self.terms = Terms::after(base);
         Ok(())
     }
 
     fn trim(&mut self, through: Index) -> Result<(), StoreError> {
         self.usable()?;
-        if self.staged.begins_anew {
+        if self.staged.restarts {
             // The next sync removes all old records anyway.
             return Ok(());
         }

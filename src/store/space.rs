@@ -35,7 +35,7 @@ impl FileSystem {
         let full = disk.free_bytes().is_ok_and(|free| free < RESERVE_BYTES);
         if full && std::fs::remove_file(disk.reserve()).is_ok() {
             log::warn!(
-                "disk: it is full: the node starts on the {} MiB set aside",
+                "disk: it is full: the node starts by freeing the {} MiB set aside",
                 RESERVE_BYTES >> 20
             );
         }

@@ -26,7 +26,7 @@ fn code(dir: &TempDir, wanted: &Wanted) -> Option<(i32, String)> {
 }
 
 #[test]
-fn a_directory_keeps_who_it_is_and_whom_it_met() {
+fn a_directory_remembers_its_identity_and_its_peers() {
     let dir = TempDir::new().unwrap();
     let mut first = DataDir::open(dir.path(), &wanted(1, "demo")).unwrap();
     assert!(!first.initialized());

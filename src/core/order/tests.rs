@@ -81,7 +81,7 @@ fn an_unknown_outcome_is_awaited_where_it_can_be_asked_for_again() {
 }
 
 #[test]
-fn whoever_never_sends_again_is_held_up_for_a_while_only() {
+fn a_client_that_never_sends_again_is_held_up_for_a_while_only() {
     for window in [1_024, 10] {
         never_sends_again(Order::new(window));
     }

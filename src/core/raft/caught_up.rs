@@ -16,7 +16,7 @@ pub(super) struct CaughtUp {
     heard: Index,
     /// The last two samples of `heard`, newest first.
     then: [Option<Index>; 2],
-    next_look: Moment,
+    next_sample: Moment,
 }
 
 impl CaughtUp {
@@ -26,10 +26,10 @@ impl CaughtUp {
     }
 
     /// Takes at most one sample per `interval`. `commit` is the node's own commit index.
-    pub(super) fn look(&mut self, now: Moment, interval: Duration, commit: Index) {
+    pub(super) fn sample(&mut self, now: Moment, interval: Duration, commit: Index) {
         self.hear(commit);
-        if now >= self.next_look {
-            self.next_look = now + interval;
+        if now >= self.next_sample {
+            self.next_sample = now + interval;
             self.then = [Some(self.heard), self.then[0]];
         }
     }
@@ -40,7 +40,7 @@ impl CaughtUp {
     }
 
     /// Whether a node with this applied index has caught up. False during the first interval.
-    pub(super) fn is_by(&self, applied: Index) -> bool {
+    pub(super) fn is_reached_by(&self, applied: Index) -> bool {
         self.then[1].is_some_and(|known| known <= applied)
     }
 }
@@ -50,15 +50,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_applies_what_comes_has_caught_up_though_there_is_always_more() {
+    fn a_node_that_keeps_pace_with_a_growing_log_has_caught_up() {
         let mut it = CaughtUp::default();
         let interval = Duration::from_micros(100);
-        assert!(!it.is_by(Index(0)), "it knows nothing yet");
+        assert!(!it.is_reached_by(Index(0)), "it knows nothing yet");
         for now in 0..1_000 {
-            it.look(Moment(now), interval, Index(now));
+            it.sample(Moment(now), interval, Index(now));
             let applied = Index(now.saturating_sub(50));
-            assert_eq!(it.is_by(applied), now >= 100, "at {now}");
-            assert!(now < 300 || !it.is_by(Index(now - 201)), "at {now}");
+            assert_eq!(it.is_reached_by(applied), now >= 100, "at {now}");
+            assert!(now < 300 || !it.is_reached_by(Index(now - 201)), "at {now}");
         }
     }
 
@@ -68,9 +68,9 @@ mod tests {
         let interval = Duration::from_micros(100);
         it.hear(Index(1_000));
         for now in 0..500 {
-            it.look(Moment(now), interval, Index(7));
+            it.sample(Moment(now), interval, Index(7));
         }
-        assert!(!it.is_by(Index(7)));
-        assert!(it.is_by(it.known()));
+        assert!(!it.is_reached_by(Index(7)));
+        assert!(it.is_reached_by(it.known()));
     }
 }

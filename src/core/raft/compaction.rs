@@ -47,17 +47,17 @@ pub(super) struct Compaction {
     /// Bytes of entries handed out since the last capture.
     pub(super) bytes: usize,
     /// When the latest chunk of a snapshot arrived.
-    pub(super) comes: Option<Moment>,
+    pub(super) last_chunk_at: Option<Moment>,
     /// The snapshot that is being installed.
     pub(super) installing: Option<(Position, Membership)>,
     /// Entries after this index are kept for lagging members. Set by the leader's heartbeats.
-    pub(super) kept_behind: Index,
+    pub(super) kept_after: Index,
     /// Whether the last trim kept extra entries for lagging members.
     pub(super) keeps_more: bool,
     /// Whether the disk is short of space. If so, no entries are kept for lagging members.
     pub(super) short_of_space: bool,
     /// The followers last reported as needing a snapshot. `None` forces a new report.
-    pub(super) told: Option<Vec<NodeId>>,
+    pub(super) reported_snapshots: Option<Vec<NodeId>>,
 }
 
 /// The rest after a checkpoint ends early when the new entries or bytes reach a percentage of their
@@ -81,7 +81,7 @@ impl Node {
     /// resumes if the chunks stop or this node campaigns.
     pub(super) fn expects_state(&self, now: Moment) -> bool {
         let comes = |last: Moment| now.since(last) < self.config.election_timeout;
-        matches!(self.role, Role::Follower) && self.compaction.comes.is_some_and(comes)
+        matches!(self.role, Role::Follower) && self.compaction.last_chunk_at.is_some_and(comes)
     }
 
     /// Schedules a checkpoint for the next drain, or for when the current checkpoint is done.
@@ -92,7 +92,8 @@ impl Node {
     /// Whether to make a checkpoint after the entries of this drain are applied.
     pub(super) fn capture(&mut self, now: Moment) -> bool {
         let Compaction { capturing, asked, rests_until, rest_ends_at, .. } = self.compaction;
-        let due = self.has_for_checkpoint(if now < rests_until { rest_ends_at } else { 100 });
+        let due =
+            self.reached_checkpoint_threshold(if now < rests_until { rest_ends_at } else { 100 });
         let due = due && !self.is_loading();
         if capturing || self.awaits_state() || !(due || asked) {
             return false;
@@ -107,11 +108,11 @@ impl Node {
 
     /// Whether a checkpoint is due, or will be once the rest from the last one is over.
     pub(super) fn wants_checkpoint(&self) -> bool {
-        self.compaction.asked || self.has_for_checkpoint(100)
+        self.compaction.asked || self.reached_checkpoint_threshold(100)
     }
 
     /// Whether the new entries or bytes have reached `percent` of their checkpoint threshold.
-    fn has_for_checkpoint(&self, percent: u64) -> bool {
+    fn reached_checkpoint_threshold(&self, percent: u64) -> bool {
         let of = |limit: u64| limit.saturating_mul(percent) / 100;
         let Config { snapshot_entries, snapshot_bytes, .. } = self.config;
         let entries = self.applying.handed.0.saturating_sub(self.compaction.checkpoint.0);
@@ -148,7 +149,7 @@ impl Node {
         let entries = self.config.trailing_entries;
         let bytes = self.config.snapshot_bytes as u64;
         let needless = self.log.before_the_tail(entries, bytes).min(limit);
-        let kept = self.kept_behind(now);
+        let kept = self.kept_after(now);
         self.compaction.keeps_more = kept < needless;
         let to = needless.min(kept);
         if to >= self.log.first_index() {
@@ -180,7 +181,7 @@ impl Node {
         {
             progress.snapshot_installed(index);
             // Report the list again: the follower may need another snapshot at once.
-            self.compaction.told = None;
+            self.compaction.reported_snapshots = None;
             self.note(Note::SnapshotSent { peer, index });
         }
     }
@@ -223,8 +224,8 @@ impl Node {
             }
             Role::Follower | Role::PreCandidate(_) | Role::Candidate(_) => vec![],
         };
-        let news = self.compaction.told.as_ref() != Some(&due);
-        news.then(|| self.compaction.told.insert(due).clone())
+        let news = self.compaction.reported_snapshots.as_ref() != Some(&due);
+        news.then(|| self.compaction.reported_snapshots.insert(due).clone())
     }
 
     // ---- the follower's side ----
@@ -278,7 +279,7 @@ impl Node {
         self.loading.piece.clear();
         self.compaction.checkpoint = self.compaction.checkpoint.max(position.index);
         self.compaction.bytes = 0;
-        self.compaction.comes = None;
+        self.compaction.last_chunk_at = None;
         // The new state may differ in size from the old one.
         self.compaction.state_bytes = None;
         self.rest_from_checkpoints(now, position, rest);

@@ -52,7 +52,7 @@ impl Node {
     /// needs this node's vote, so the voters may be unable to elect one of their own. This node has
     /// the newest log, and leads until the voters have it too.
     fn is_needed(&self) -> bool {
-        self.holds_more && self.membership.member(self.config.id).is_some()
+        self.has_newer_log && self.membership.member(self.config.id).is_some()
     }
 
     /// The previous membership, if the newest one is not known to be committed.
@@ -165,7 +165,7 @@ impl Node {
         let would = !live && term > self.term();
         let granted = would && self.is_up_to_date(last);
         // This node has to lead if the others cannot elect each other; see `is_needed`.
-        self.holds_more |= would && last < self.log.last();
+        self.has_newer_log |= would && last < self.log.last();
         self.note(match (granted, live, would) {
             (true, _, _) => Note::WouldVote { term, candidate: from },
             (_, true, _) => {
@@ -294,7 +294,7 @@ impl Node {
         }
         self.role = Role::Follower;
         self.leader = leader;
-        self.holds_more &= leader.is_none();
+        self.has_newer_log &= leader.is_none();
         if changed {
             self.stop_asking();
             self.note(Note::Follows { term, leader });

@@ -22,7 +22,7 @@ impl Node {
         self.commit.hash(into);
         self.leader.hash(into);
         self.hears_a_leader(now).hash(into);
-        self.holds_more.hash(into);
+        self.has_newer_log.hash(into);
         self.connected.hash(into);
         self.log.base().hash(into);
         self.log.durable().hash(into);

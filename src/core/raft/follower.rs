@@ -49,8 +49,8 @@ impl Node {
             Message::Heartbeat { term, commit, round, kept_behind } => {
                 self.hear_leader(now, from, term);
                 self.set_commit(commit.min(self.log.last().index));
-                self.compaction.kept_behind = kept_behind;
-                self.trim_what_was_kept(now);
+                self.compaction.kept_after = kept_behind;
+                self.trim_kept_entries(now);
                 let last = self.log.last().index;
                 self.send(from, Message::HeartbeatReply { term, round, last });
                 if self.lacks_state() && self.compaction.installing.is_none() {

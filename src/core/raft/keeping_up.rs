@@ -46,7 +46,7 @@ impl KeepingUp {
         self.overdue
     }
 
-    fn look(&mut self, now: Moment, stored: Index, ends: Ends, longest: Duration) {
+    fn sample(&mut self, now: Moment, stored: Index, ends: Ends, longest: Duration) {
         let reached = self.goal.is_some_and(|goal| stored >= goal.index);
         self.proven |= reached || stored >= ends.last;
         // Require at least one more entry: if all followers stall, so does the commit index.
@@ -64,12 +64,12 @@ impl KeepingUp {
 
 impl Node {
     /// A leader compares what each follower has stored with its own log.
-    pub(super) fn look_at_followers(&mut self, now: Moment) {
+    pub(super) fn check_follower_pace(&mut self, now: Moment) {
         let ends = Ends { commit: self.commit, last: self.log.last().index };
         let longest = longest_lag(self.config.election_timeout);
         let Role::Leader(leader) = &mut self.role else { return };
         for progress in leader.progress.values_mut() {
-            progress.keeping_up.look(now, progress.match_index, ends, longest);
+            progress.keeping_up.sample(now, progress.match_index, ends, longest);
         }
     }
 }
@@ -84,7 +84,7 @@ mod tests {
         let mut pace = KeepingUp::default();
         let keeps_up = |now: &u64| {
             let [stored, commit, last] = at(*now).map(Index);
-            pace.look(Moment(*now), stored, Ends { commit, last }, Duration::from_micros(100));
+            pace.sample(Moment(*now), stored, Ends { commit, last }, Duration::from_micros(100));
             pace.is_confirmed()
         };
         (0..1_000).filter(keeps_up).collect()

@@ -42,7 +42,7 @@ impl Node {
         let lacked_by_none = match &self.role {
             Role::Leader(leader) => leader.progress.values().map(Progress::holds).min(),
             Role::Follower | Role::PreCandidate(_) | Role::Candidate(_) => {
-                Some(self.compaction.kept_behind)
+                Some(self.compaction.kept_after)
             }
         };
         let lacked_by_none = lacked_by_none.unwrap_or(limit);
@@ -56,7 +56,7 @@ impl Node {
     }
 
     /// The index after which entries are kept on disk for members that lack them.
-    pub(super) fn kept_behind(&self, now: Moment) -> Index {
+    pub(super) fn kept_after(&self, now: Moment) -> Index {
         let nobody = Index(u64::MAX);
         if self.compaction.short_of_space {
             return nobody;
@@ -65,11 +65,11 @@ impl Node {
             let index = index.max(self.log.begin());
             // Usually all entries in memory are within the limit, so there is no need to sum sizes.
             let few = index >= self.log.before_memory().index && self.log.bytes() as u64 <= most;
-            if few || self.log.bytes_behind(index) <= most { index } else { nobody }
+            if few || self.log.bytes_after(index) <= most { index } else { nobody }
         };
         let most = self.config.catch_up_bytes;
         let Role::Leader(leader) = &self.role else {
-            return within(self.compaction.kept_behind, most);
+            return within(self.compaction.kept_after, most);
         };
         // A member that has been away for long is better served by a snapshot than by a long log.
         let less = most.min(2 * self.config.snapshot_bytes as u64);
@@ -84,7 +84,7 @@ impl Node {
     }
 
     /// Trims the entries that were kept for lagging members, once they are no longer needed.
-    pub(super) fn trim_what_was_kept(&mut self, now: Moment) {
+    pub(super) fn trim_kept_entries(&mut self, now: Moment) {
         if self.compaction.keeps_more {
             self.trim(now);
         }
@@ -93,7 +93,7 @@ impl Node {
     /// Records that the disk is short of space, or has room again.
     pub(super) fn short_of_space(&mut self, now: Moment, short: bool) {
         self.compaction.short_of_space = short;
-        self.trim_what_was_kept(now);
+        self.trim_kept_entries(now);
     }
 
     /// Handles a follower whose next entry is not in memory: reads it from disk if it is there, and
@@ -104,15 +104,15 @@ impl Node {
         let begin = self.log.begin();
         let to = self.log.before_memory().index;
         let there = (begin..to).contains(&after) && after >= added;
-        let shorter = |state_bytes| self.log.bytes_behind(after) > state_bytes;
+        let shorter = |state_bytes| self.log.bytes_after(after) > state_bytes;
         // A snapshot holds only what is applied.
         let is_long =
             after < self.log.base().index && self.compaction.state_bytes.is_some_and(shorter);
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(progress) = leader.progress.get_mut(&peer) else { return };
-        let may_choose = is_long && progress.returns;
+        let may_choose = is_long && progress.reconnected;
         if !there || may_choose {
-            progress.has_choice = there;
+            progress.snapshot_is_optional = there;
             progress.state = ProgressState::Snapshot;
             self.note(Note::NeedsSnapshot { peer });
         } else if progress.fetching.is_none() {
@@ -164,7 +164,7 @@ impl Node {
             return;
         };
         let last = last_of(prev, &entries);
-        assert!(prev.index == after, "entries behind {prev} instead of {after}");
+        assert!(prev.index == after, "entries after {prev} instead of {after}");
         if last.index > self.log.base().index && self.log.term_at(last.index) != Some(last.term) {
             return;
         }

@@ -115,7 +115,7 @@ impl Node {
         let mut refusal = None;
         for (ticket, command) in proposals {
             refusal = refusal.or_else(|| match (&self.role, self.leader) {
-                (Role::Leader(leader), _) => self.not_now(leader),
+                (Role::Leader(leader), _) => self.proposal_refusal(leader),
                 (_, Some(leader)) => Some(Refusal::NotLeader(leader)),
                 (_, None) => Some(Refusal::NoLeader),
             });
@@ -133,7 +133,7 @@ impl Node {
 
     /// Why the leader cannot accept a command now. The command's size is ignored; otherwise, under
     /// load, small commands would take all the free space and starve large ones.
-    fn not_now(&self, leader: &Leader) -> Option<Refusal> {
+    fn proposal_refusal(&self, leader: &Leader) -> Option<Refusal> {
         if let Some(transfer) = &leader.transfer {
             return Some(Refusal::Transferring(transfer.to));
         }
@@ -161,7 +161,7 @@ impl Node {
         for peer in self.others() {
             self.replicate_to(now, peer);
         }
-        self.look_at_followers(now);
+        self.check_follower_pace(now);
     }
 
     /// Sends heartbeats if they are due. They keep followers from campaigning, and the replies show
@@ -175,7 +175,7 @@ impl Node {
             leader.heartbeat_due = now + interval;
             leader.ends = [leader.ends[1], last];
             self.beat(now);
-            self.trim_what_was_kept(now);
+            self.trim_kept_entries(now);
         }
     }
 
@@ -183,7 +183,7 @@ impl Node {
     pub(super) fn beat(&mut self, now: Moment) {
         let term = self.term();
         let commit = self.commit;
-        let kept_behind = self.kept_behind(now).min(self.log.last().index);
+        let kept_behind = self.kept_after(now).min(self.log.last().index);
         let Role::Leader(leader) = &mut self.role else { return };
         leader.round += 1;
         let round = leader.round;
@@ -392,7 +392,7 @@ impl Node {
     /// Steps down if no quorum answers (check-quorum) or the local disk has stalled. Nodes that
     /// hear this leader elect no other, so it must resign when it cannot commit (dissertation
     /// §6.2).
-    pub(super) fn judge_leadership(&mut self, now: Moment, absent: bool) {
+    pub(super) fn check_leadership(&mut self, now: Moment, absent: bool) {
         let timeout = self.config.election_timeout;
         if self.disk_waits(now) >= timeout {
             self.step_down(now, StepDownReason::DiskStalled);
@@ -464,7 +464,7 @@ impl Node {
             && let Some(progress) = leader.progress.get_mut(&peer)
         {
             progress.connected = true;
-            progress.returns = true;
+            progress.reconnected = true;
             if progress.state != ProgressState::Snapshot {
                 progress.probe_from(progress.next_index);
             }

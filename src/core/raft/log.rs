@@ -188,7 +188,7 @@ impl Log {
     }
 
     /// An upper estimate of the size of the entries after `index`, in memory or on disk.
-    pub(crate) fn bytes_behind(&self, index: Index) -> u64 {
+    pub(crate) fn bytes_after(&self, index: Index) -> u64 {
         if index >= self.before_memory().index {
             return self.weight(index, self.last().index) as u64;
         }

@@ -21,7 +21,7 @@ impl Node {
         changes: &[Change],
         force: bool,
     ) {
-        match self.judge_change(now, changes, force) {
+        match self.check_change(now, changes, force) {
             Ok(membership) => self.append_membership(now, membership, Some(ticket)),
             Err(refusal) => self.out.refused.push((ticket, refusal)),
         }
@@ -30,7 +30,7 @@ impl Node {
     /// Returns the resulting membership, or why the changes are refused. Only one change runs at a
     /// time, and none starts before an entry of this term is committed (dissertation §4.1 and its
     /// erratum). A member that lacks the log cannot become a voter.
-    fn judge_change(
+    fn check_change(
         &self,
         now: Moment,
         changes: &[Change],
@@ -63,7 +63,7 @@ impl Node {
         }
         // `force` skips this check: the unreachable members may be the ones to remove.
         if !force && new.is_joint() {
-            self.judge_reach(now, &new, changes).map_err(Refusal::Change)?;
+            self.check_reachability(now, &new, changes).map_err(Refusal::Change)?;
         }
         Ok(new)
     }
@@ -75,7 +75,7 @@ impl Node {
 
     /// Checks that the change will not stall the cluster: each new voter has caught up, and a
     /// quorum of the resulting voters is reachable.
-    fn judge_reach(
+    fn check_reachability(
         &self,
         now: Moment,
         new: &Membership,
@@ -229,7 +229,7 @@ impl Node {
         }
         // A refused promotion is tried again in the next drain.
         if !ready.is_empty()
-            && let Ok(new) = self.judge_change(now, &ready, false)
+            && let Ok(new) = self.check_change(now, &ready, false)
         {
             self.append_membership(now, new, None);
         }

@@ -54,7 +54,7 @@ pub struct Node {
     /// Whether this node campaigns because the leader asked it to.
     pub(super) campaign_asked: bool,
     /// Whether a node with an older log has asked for a pre-vote since a leader was last heard.
-    pub(super) holds_more: bool,
+    pub(super) has_newer_log: bool,
     /// The transfer that ended this node's leadership, kept until the next leader is known.
     pub(super) handed_over: Option<Transfer>,
     /// With read leases, this node does not vote before this moment. That keeps the promises that
@@ -197,7 +197,7 @@ impl Node {
             },
             compaction: Compaction {
                 checkpoint: state,
-                told: Some(vec![]),
+                reported_snapshots: Some(vec![]),
                 // Extra entries may have been kept for a lagging member before the restart.
                 keeps_more: true,
                 ..Compaction::default()
@@ -205,7 +205,7 @@ impl Node {
             loading: Loading::until(log.before_memory().index),
             asking: Asking::default(),
             campaign_asked: false,
-            holds_more: false,
+            has_newer_log: false,
             handed_over: None,
             no_vote_before: now + no_vote,
             last_drain: now,
@@ -247,7 +247,7 @@ impl Node {
             Input::ShortOfSpace(short) => self.short_of_space(now, short),
             Input::SnapshotStarted { peer, index } => self.snapshot_started(peer, index),
             Input::SnapshotSent { peer, index } => self.snapshot_sent(peer, index),
-            Input::SnapshotComes => self.compaction.comes = Some(now),
+            Input::SnapshotComes => self.compaction.last_chunk_at = Some(now),
             Input::SnapshotFailed { peer } => self.snapshot_failed(peer),
             Input::SnapshotReceived { position, membership } => {
                 self.snapshot_received(position, membership);
@@ -261,10 +261,10 @@ impl Node {
     /// # Panics
     /// In the same cases as `step`.
     pub fn drain(&mut self, now: Moment) -> Effects {
-        self.judge_deadlines(now);
+        self.check_deadlines(now);
         self.lead(now);
-        self.judge_successor(now);
-        self.caught_up.look(now, self.config.heartbeat, self.commit);
+        self.check_successor(now);
+        self.caught_up.sample(now, self.config.heartbeat, self.commit);
         self.ask_read_index(now);
         let messages_wait = self.disk.handed != self.disk.durable || self.hard_state_changed();
         if messages_wait {
@@ -424,7 +424,7 @@ impl Node {
 
     /// Checks the timers. A long gap since the last drain means that this process was paused, so it
     /// gets time to read its sockets before it suspects other nodes.
-    fn judge_deadlines(&mut self, now: Moment) {
+    fn check_deadlines(&mut self, now: Moment) {
         let absent = now.since(self.last_drain) > self.config.election_timeout / 2;
         self.last_drain = now;
         if absent {
@@ -432,7 +432,7 @@ impl Node {
             self.election_deadline = self.election_deadline.max(grace);
         }
         match &self.role {
-            Role::Leader(_) => self.judge_leadership(now, absent),
+            Role::Leader(_) => self.check_leadership(now, absent),
             Role::Follower | Role::PreCandidate(_) | Role::Candidate(_) => {
                 if now >= self.election_deadline {
                     self.ask_pre_votes(now);

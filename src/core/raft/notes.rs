@@ -154,7 +154,7 @@ impl fmt::Display for NoVote {
             NoVote::Lacks { own, theirs } => {
                 write!(f, "its log ends at {own}, the candidate's at {theirs}")
             }
-            NoVote::Given => f.write_str("its vote of that term is given"),
+            NoVote::Given => f.write_str("it has already voted or has a leader"),
             NoVote::Promised => f.write_str("it has promised a leader to elect nobody for now"),
         }
     }
@@ -182,7 +182,7 @@ impl fmt::Display for StepDownReason {
             StepDownReason::DiskStalled => "own disk has not synced for an election timeout",
             StepDownReason::Asked => "asked to",
             StepDownReason::HigherTerm => "saw a higher term",
-            StepDownReason::Removed => "no voter any more",
+            StepDownReason::Removed => "no longer a voter",
         })
     }
 }
@@ -214,7 +214,7 @@ impl fmt::Display for Note {
             Note::Truncated { from, count } => {
                 write!(f, "removed {count} conflicting entries from index {from}")
             }
-            Note::Dropped { from, what } => write!(f, "dropped a message of node {from}: {what}"),
+            Note::Dropped { from, what } => write!(f, "dropped a message from node {from}: {what}"),
             Note::NeedsSnapshot { peer } => {
                 write!(f, "node {peer} lacks too much of the log and gets a snapshot")
             }
@@ -237,7 +237,7 @@ impl fmt::Display for Note {
                 write!(f, "leadership did not go to node {to} in time, and stays here")
             }
             Note::Installed { position, reset } => {
-                let log = if *reset { "the log begins behind it" } else { "the log goes on" };
+                let log = if *reset { "the log begins after it" } else { "the log goes on" };
                 write!(f, "installed the snapshot up to {position}; {log}")
             }
         }

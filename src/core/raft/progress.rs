@@ -75,9 +75,9 @@ pub(crate) struct Progress {
     /// The follower has reconnected and has not yet accepted an append or a snapshot. Only then may
     /// a snapshot replace a long log. Otherwise heavy writes would cause one snapshot after
     /// another, and each would end the watches on a follower that is only slow.
-    pub(super) returns: bool,
+    pub(super) reconnected: bool,
     /// The snapshot is optional: the log has the missing entries, but the state is smaller.
-    pub(super) has_choice: bool,
+    pub(super) snapshot_is_optional: bool,
     /// The pending disk read for this follower: the index that it starts after, and when it began.
     pub(super) fetching: Option<(Index, Moment)>,
     /// Since when a learner has been caught up.
@@ -104,8 +104,8 @@ impl Progress {
             probe: None,
             wants_snapshot: false,
             snapshot: None,
-            returns: false,
-            has_choice: false,
+            reconnected: false,
+            snapshot_is_optional: false,
             fetching: None,
             caught_up: None,
             acked_sent: Moment(0),
@@ -124,7 +124,7 @@ impl Progress {
     pub(crate) fn holds(&self) -> Index {
         match self.snapshot {
             // The follower may refuse the snapshot and need the log after all.
-            Some(_) if self.has_choice => self.match_index,
+            Some(_) if self.snapshot_is_optional => self.match_index,
             Some(snapshot) => snapshot,
             None if self.needs_snapshot() => Index(0),
             None => self.match_index,
@@ -135,8 +135,8 @@ impl Progress {
     pub(crate) fn snapshot_installed(&mut self, index: Index) {
         self.wants_snapshot = false;
         self.snapshot = None;
-        self.returns = false;
-        self.has_choice = false;
+        self.reconnected = false;
+        self.snapshot_is_optional = false;
         if self.state == ProgressState::Snapshot {
             self.probe_from(index.next());
         }
@@ -180,7 +180,7 @@ impl Progress {
 
     /// Records that the follower has all entries up to `index`.
     pub(crate) fn accepted(&mut self, index: Index) {
-        self.returns = false;
+        self.reconnected = false;
         self.match_index = self.match_index.max(index);
         self.next_index = self.next_index.max(self.match_index.next());
         while self.flights.front().is_some_and(|flight| flight.last <= self.match_index) {

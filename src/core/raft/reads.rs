@@ -194,8 +194,15 @@ impl Node {
 
     /// Whether this node is the leader and has applied all entries of earlier terms.
     #[must_use]
-    pub fn has_applied_what_was_before(&self) -> bool {
+    pub fn has_applied_earlier_terms(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.term_start <= self.applied_index())
+    }
+
+    /// The former name of [`Self::has_applied_earlier_terms`].
+    #[deprecated(note = "renamed to `has_applied_earlier_terms`")]
+    #[must_use]
+    pub fn has_applied_what_was_before(&self) -> bool {
+        self.has_applied_earlier_terms()
     }
 
     /// Whether the read lease is valid. This assumes that clock drift stays within the margin.

@@ -14,7 +14,7 @@ impl Node {
     #[must_use]
     pub fn rests_until(&self, now: Moment) -> Option<Moment> {
         let due = match &self.role {
-            _ if !self.is_level() => None,
+            _ if !self.is_idle() => None,
             Role::Follower => Some(self.election_deadline),
             Role::Leader(leader) => self.leader_rests_until(leader),
             Role::PreCandidate(_) | Role::Candidate(_) => None,
@@ -24,7 +24,7 @@ impl Node {
     }
 
     /// Whether all entries are durable and applied, and no checkpoint or request is pending.
-    fn is_level(&self) -> bool {
+    fn is_idle(&self) -> bool {
         let last = self.log.last().index;
         self.log.durable() == last
             && self.applying.applied == last

@@ -151,7 +151,7 @@ impl Status {
             commit: node.commit,
             applied: node.applied_index(),
             known_commit: node.caught_up.known(),
-            caught_up: node.caught_up.is_by(node.applied_index()),
+            caught_up: node.caught_up.is_reached_by(node.applied_index()),
             first_index: node.log.first_index(),
             last_index: node.log.last().index,
             newest_terms: node.log.newest_terms(NEWEST),

@@ -16,27 +16,27 @@ pub(super) struct Transfer {
     /// When the transfer is abandoned.
     deadline: Moment,
     /// When TimeoutNow was last sent to the target.
-    told: Option<Moment>,
+    sent_at: Option<Moment>,
 }
 
 impl Node {
     /// Starts a transfer, for an operator or before a shutdown. The ticket is answered when the
     /// target leads or the transfer has failed.
     pub(super) fn transfer_leadership(&mut self, now: Moment, ticket: Ticket, to: Option<NodeId>) {
-        match self.judge_transfer(to) {
+        match self.transfer_target(to) {
             Err(refusal) => self.out.refused.push((ticket, refusal)),
             Ok(None) => self.out.done.push(ticket),
             Ok(Some(to)) => {
                 self.note(Note::Transfers { to });
                 let deadline = now + self.config.election_timeout;
                 let Role::Leader(leader) = &mut self.role else { return };
-                leader.transfer = Some(Transfer { to, ticket, deadline, told: None });
+                leader.transfer = Some(Transfer { to, ticket, deadline, sent_at: None });
             }
         }
     }
 
     /// Chooses and checks the target. Returns `None` if there is nothing to do.
-    fn judge_transfer(&self, to: Option<NodeId>) -> Result<Option<NodeId>, Refusal> {
+    fn transfer_target(&self, to: Option<NodeId>) -> Result<Option<NodeId>, Refusal> {
         let Role::Leader(leader) = &self.role else {
             return Err(self.leader.map_or(Refusal::NoLeader, Refusal::NotLeader));
         };
@@ -66,9 +66,9 @@ impl Node {
         let level = leader.progress.get(&to).is_some_and(|progress| progress.match_index == last);
         // No write may be left pending: every entry must be committed and handed out.
         let answered = self.applying.handed == last;
-        let again = transfer.told.is_none_or(|told| now.since(told) >= self.config.heartbeat);
+        let again = transfer.sent_at.is_none_or(|at| now.since(at) >= self.config.heartbeat);
         if again && answered && level {
-            transfer.told = Some(now);
+            transfer.sent_at = Some(now);
             // From now on the target may win at any time, even if the transfer is abandoned,
             // because voters ignore their promise for it. So the read lease ends for this term.
             leader.lease_from = Moment(u64::MAX);
@@ -107,7 +107,7 @@ impl Node {
     }
 
     /// Completes or fails the waiting transfer once a leader is known or its deadline has passed.
-    pub(super) fn judge_successor(&mut self, now: Moment) {
+    pub(super) fn check_successor(&mut self, now: Moment) {
         let Some(Transfer { to, ticket, deadline, .. }) = self.handed_over else { return };
         match self.leader {
             Some(leader) if leader == to => {

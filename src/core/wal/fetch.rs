@@ -23,12 +23,12 @@ const PLACES: u64 = 256;
 pub(super) struct Places {
     /// The minimum distance in bytes between two recorded offsets of a segment.
     step: u64,
-    segments: BTreeMap<u64, Inside>,
+    segments: BTreeMap<u64, SegmentPlaces>,
 }
 
 /// The recorded offsets of one segment.
 #[derive(Debug)]
-struct Inside {
+struct SegmentPlaces {
     /// The lowest index in the segment.
     lowest: Index,
     /// The log's last index before a record, and the record's offset.
@@ -42,7 +42,7 @@ impl Places {
 
     /// Notes that the record at `offset` contains the entry `index`.
     pub(super) fn pass(&mut self, sequence: u64, offset: u64, index: Index) {
-        let new = || Inside { lowest: index, places: Vec::new() };
+        let new = || SegmentPlaces { lowest: index, places: Vec::new() };
         let inside = self.segments.entry(sequence).or_insert_with(new);
         inside.lowest = inside.lowest.min(index);
         let last = inside.places.last().map_or(HEADER as u64, |(_, offset)| *offset);
@@ -55,18 +55,18 @@ impl Places {
     /// an offset after the entry `until`.
     fn around(&self, wanted: Index, until: Index) -> Option<(u64, u64, Option<u64>)> {
         let mut segments = self.segments.iter().rev();
-        let (sequence, Inside { places, .. }) =
+        let (sequence, SegmentPlaces { places, .. }) =
             segments.find(|(_, inside)| inside.lowest <= wanted)?;
-        let (before, behind) = places.split_at(
+        let (before, after) = places.split_at(
             places.iter().rposition(|(last, _)| *last < wanted).map_or(0, |place| place + 1),
         );
         let from = before.last().map_or(HEADER as u64, |(_, offset)| *offset);
-        let end = behind.iter().find(|(last, _)| *last >= until).map(|(_, offset)| *offset);
+        let end = after.iter().find(|(last, _)| *last >= until).map(|(_, offset)| *offset);
         Some((*sequence, from, end))
     }
 
     /// Forgets the segments before `sequence`.
-    pub(super) fn let_go_before(&mut self, sequence: u64) {
+    pub(super) fn forget_before(&mut self, sequence: u64) {
         self.segments = self.segments.split_off(&sequence);
     }
 }

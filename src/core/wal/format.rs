@@ -179,7 +179,7 @@ impl Header {
 
 /// A record with a valid checksum. Its `chain` shows whether it belongs at its position.
 #[derive(Clone, Debug)]
-pub(super) struct Record {
+pub(super) struct LogRecord {
     pub(super) kind: Kind,
     pub(super) chain: u64,
     pub(super) synced: u64,
@@ -245,7 +245,7 @@ fn decode_head(head: &[u8]) -> Option<(Kind, usize)> {
 }
 
 /// Decodes the record at `offset`, if it is complete and its checksum is valid.
-pub(super) fn decode_record(file: &Bytes, offset: usize, seed: u64) -> Option<Record> {
+pub(super) fn decode_record(file: &Bytes, offset: usize, seed: u64) -> Option<LogRecord> {
     let (kind, length) = decode_head(file.get(offset..offset + RECORD)?)?;
     let size = record_size(length);
     let whole = file.get(offset..offset.checked_add(size)?)?;
@@ -256,7 +256,7 @@ pub(super) fn decode_record(file: &Bytes, offset: usize, seed: u64) -> Option<Re
     let payload = file.slice(offset + RECORD..offset + RECORD + length);
     let chain = number(whole, 8)?;
     let synced = number(whole, 16)?;
-    Some(Record { kind, chain, synced, checksum: written, payload, size })
+    Some(LogRecord { kind, chain, synced, checksum: written, payload, size })
 }
 
 fn number(bytes: &[u8], at: usize) -> Option<u64> {

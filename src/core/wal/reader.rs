@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::format::{self, RECORD, Record, io};
+use super::format::{self, LogRecord, RECORD, io};
 use crate::fs::{File, Fs};
 use crate::store::StoreError;
 
@@ -50,7 +50,7 @@ impl Reader {
         &mut self,
         offset: usize,
         seed: u64,
-    ) -> Result<Option<Record>, StoreError> {
+    ) -> Result<Option<LogRecord>, StoreError> {
         let size = format::claimed_size(self.bytes(offset, RECORD)?);
         let Some(size) = size.filter(|size| *size <= self.length - offset) else {
             return Ok(None);

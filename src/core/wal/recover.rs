@@ -3,7 +3,7 @@
 
 use super::fetch::Places;
 use super::format::{
-    self, BadHeader, HEADER, Header, Kind, RECORD, Record, decode_entry, decode_hard_state,
+    self, BadHeader, HEADER, Header, Kind, LogRecord, RECORD, decode_entry, decode_hard_state,
     decode_index, decode_position, io,
 };
 use super::reader::Reader;
@@ -13,7 +13,7 @@ use crate::store::StoreError;
 use crate::types::{HardState, Index, Position};
 
 /// The contents of the segments, and the position at which writing resumes.
-pub(super) struct Found {
+pub(super) struct Scan {
     pub(super) recovered: Recovered,
     /// The last segment, if there is one.
     pub(super) tail: Option<Tail>,
@@ -59,14 +59,14 @@ pub(super) struct Tail {
 }
 
 /// Reads and checks all segments, and keeps the entries that `keep` selects in memory.
-pub(super) fn recover(fs: &dyn Fs, options: &Options, keep: Keep) -> Result<Found, StoreError> {
+pub(super) fn recover(fs: &dyn Fs, options: &Options, keep: Keep) -> Result<Scan, StoreError> {
     let first = first(fs, options)?;
     let (leftovers, sequences): (Vec<u64>, Vec<u64>) =
         sequences(fs)?.into_iter().partition(|s| *s < first);
     check_numbers(first, &leftovers, &sequences)?;
     let log = Replay::new(Position::default(), keep);
-    let mut state = State { log, ..State::default() };
-    let mut found = Found {
+    let mut state = LogState { log, ..LogState::default() };
+    let mut found = Scan {
         recovered: Recovered::default(),
         tail: None,
         next_sequence: sequences.last().map_or(first, |last| last + 1),
@@ -91,7 +91,7 @@ pub(super) fn recover(fs: &dyn Fs, options: &Options, keep: Keep) -> Result<Foun
             found.next_sequence = sequence;
             break;
         };
-        segment.check_sequel(place == 0, &header, &mut state)?;
+        segment.check_continuity(place == 0, &header, &mut state)?;
         state.cuts_from = None;
         found.tail = Some(segment.read(header.reused, &mut state, &mut found)?);
         let base = header.base;
@@ -126,13 +126,13 @@ fn check_numbers(first: u64, leftovers: &[u64], sequences: &[u64]) -> Result<(),
     // A trimmed log has at least one segment, because the last one is never removed.
     let there = first == 1 || !sequences.is_empty();
     let gap = sequences.windows(2).find(|pair| matches!(pair, [a, b] if a + 1 != *b));
-    let behind = match (begins && there, gap) {
+    let after = match (begins && there, gap) {
         (true, None) => return Ok(()),
-        (_, Some([_, behind])) => *behind,
+        (_, Some([_, after])) => *after,
         (_, _) => sequences.first().or(leftovers.last()).copied().unwrap_or(first),
     };
     Err(StoreError::Damaged {
-        path: format::path(behind),
+        path: format::path(after),
         offset: 0,
         what: "the segment before it is missing".to_owned(),
     })
@@ -156,7 +156,7 @@ fn sequences(fs: &dyn Fs) -> Result<Vec<u64>, StoreError> {
 
 /// The log's state after the records read so far.
 #[derive(Default)]
-struct State {
+struct LogState {
     hard_state: HardState,
     log: Replay,
     sealed: bool,
@@ -164,9 +164,9 @@ struct State {
     cuts_from: Option<Index>,
 }
 
-impl State {
+impl LogState {
     /// Applies a record, or returns what is wrong with it.
-    fn take(&mut self, record: &Record) -> Result<(), &'static str> {
+    fn take(&mut self, record: &LogRecord) -> Result<(), &'static str> {
         match record.kind {
             Kind::Entry => self
                 .log
@@ -200,7 +200,7 @@ impl State {
     }
 
     fn reset(&mut self, base: Position) {
-        self.log.begin_anew(base);
+        self.log.restart_after(base);
     }
 }
 
@@ -223,7 +223,7 @@ impl Segment {
         let header = match Header::decode(self.file.bytes(0, HEADER)?) {
             Ok(header) => header,
             Err(BadHeader::Format(format)) => {
-                let what = format!("it is of format {format}, which this version does not read");
+                let what = format!("it has format {format}, which this version does not read");
                 return Err(StoreError::Foreign { path: self.path.clone(), what });
             }
             Err(BadHeader::Damaged)
@@ -237,7 +237,7 @@ impl Segment {
             let ours = options.identity;
             let theirs = header.identity;
             let what = format!(
-                "it is of node {} in cluster {:016x}, incarnation {:x}; this is node {} in cluster {:016x}, incarnation {:x}",
+                "it belongs to node {} in cluster {:016x}, incarnation {:x}; this is node {} in cluster {:016x}, incarnation {:x}",
                 theirs.node,
                 theirs.cluster,
                 theirs.incarnation,
@@ -248,29 +248,31 @@ impl Segment {
             return Err(StoreError::Foreign { path: self.path.clone(), what });
         }
         if header.sequence != self.sequence {
-            return Err(self.damaged(0, format!("its header is of segment {}", header.sequence)));
+            return Err(
+                self.damaged(0, format!("its header belongs to segment {}", header.sequence))
+            );
         }
         Ok(Some(header))
     }
 
     /// Checks that this segment continues exactly where the previous one was sealed.
-    fn check_sequel(
+    fn check_continuity(
         &self,
         first: bool,
         header: &Header,
-        state: &mut State,
+        state: &mut LogState,
     ) -> Result<(), StoreError> {
         if first {
             if (header.base != Position::default()) == (self.sequence == 1) {
-                return Err(self.damaged(0, "it is not where a log begins"));
+                return Err(self.damaged(0, "it is not a valid first segment"));
             }
-            state.log.begin_anew(header.base);
+            state.log.restart_after(header.base);
             state.hard_state = header.hard_state;
             return Ok(());
         }
         if header.base != state.log.last() || header.hard_state != state.hard_state || !state.sealed
         {
-            return Err(self.damaged(0, "it does not go on where the segment before it ends"));
+            return Err(self.damaged(0, "it does not continue where the segment before it ends"));
         }
         state.sealed = false;
         Ok(())
@@ -280,8 +282,8 @@ impl Segment {
     fn read(
         &mut self,
         reused: bool,
-        state: &mut State,
-        found: &mut Found,
+        state: &mut LogState,
+        found: &mut Scan,
     ) -> Result<Tail, StoreError> {
         let mut offset = HEADER;
         let mut chain = checksum_of_header(self.file.bytes(0, HEADER)?);

@@ -59,7 +59,7 @@ impl Replay {
     /// Begins to read a log whose first entry follows `base`.
     #[must_use]
     pub fn new(base: Position, keep: Keep) -> Self {
-        Self { terms: Terms::behind(base), base, keep, ..Self::default() }
+        Self { terms: Terms::after(base), base, keep, ..Self::default() }
     }
 
     /// The last entry, or the log's base if it is empty.
@@ -115,8 +115,14 @@ impl Replay {
     }
 
     /// Discards all entries and restarts the log after `base`.
-    pub fn begin_anew(&mut self, base: Position) {
+    pub fn restart_after(&mut self, base: Position) {
         *self = Self::new(base, self.keep);
+    }
+
+    /// The former name of [`Self::restart_after`].
+    #[deprecated(note = "renamed to `restart_after`")]
+    pub fn begin_anew(&mut self, base: Position) {
+        self.restart_after(base);
     }
 
     /// Returns the rebuilt log.

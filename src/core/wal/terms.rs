@@ -15,8 +15,15 @@ pub struct Terms {
 impl Terms {
     /// An empty log whose first entry will follow `begin`.
     #[must_use]
-    pub fn behind(begin: Position) -> Self {
+    pub fn after(begin: Position) -> Self {
         Self { begin, last: begin, runs: Vec::new() }
+    }
+
+    /// The former name of [`Self::after`].
+    #[deprecated(note = "renamed to `after`")]
+    #[must_use]
+    pub fn behind(begin: Position) -> Self {
+        Self::after(begin)
     }
 
     /// The last entry that was trimmed, or zero.
@@ -58,11 +65,17 @@ impl Terms {
     }
 
     /// Removes the entries up to and including `begin`.
-    pub fn begin_behind(&mut self, begin: Position) {
+    pub fn trim_through(&mut self, begin: Position) {
         self.begin = begin;
         let older = self.runs.iter().filter(|run| run.index <= begin.index).count();
         // The last of these terms may continue after `begin`.
         self.runs.drain(..older.saturating_sub(1));
+    }
+
+    /// The former name of [`Self::trim_through`].
+    #[deprecated(note = "renamed to `trim_through`")]
+    pub fn begin_behind(&mut self, begin: Position) {
+        self.trim_through(begin);
     }
 
     /// The position at `index`, which must be between `begin` and `last`.

@@ -143,7 +143,7 @@ fn names(fs: &MemoryFs) -> Vec<String> {
 }
 
 #[test]
-fn a_log_that_began_anew_behind_a_snapshot_does_so_after_a_restart() {
+fn a_log_reset_by_a_snapshot_stays_reset_after_a_restart() {
     let fs = MemoryFs::default();
     let mut wal = long_log(&fs, 20);
     let base = Position { term: Term(20), index: Index(500) };
@@ -320,7 +320,7 @@ fn any_flipped_byte_of_a_reused_segment_is_found_and_never_shortens_what_was_syn
 }
 
 #[test]
-fn a_reused_segment_is_gone_on_with_after_any_crash() {
+fn a_reused_segment_accepts_writes_after_any_crash() {
     for mask in 0..64 {
         let (fs, all) = reusing_log();
         fs.crash(Crash::Subset(mask));

@@ -8,7 +8,7 @@ use super::format::{
     self, HEADER, Header, Kind, encode_entry, encode_hard_state, encode_position, encode_record,
     io, record_size,
 };
-use super::recover::{Extent, Found, recover};
+use super::recover::{Extent, Scan, recover};
 use super::segment::{Segment, Spare};
 use super::{Keep, Options, Recovered, Terms};
 use crate::fs::Fs;
@@ -76,7 +76,7 @@ impl Wal {
         keep: Keep,
     ) -> Result<(Self, Recovered), StoreError> {
         fs.create_dir(format::DIR).map_err(|error| io("create", format::DIR, &error))?;
-        let Found { recovered, tail, next_sequence, mut segments, places, terms, leftovers } =
+        let Scan { recovered, tail, next_sequence, mut segments, places, terms, leftovers } =
             recover(&*fs, &options, keep)?;
         let reopened = match (&tail, segments.last()) {
             (Some(tail), Some(extent)) => Segment::reopen(&*fs, &options, tail, extent)?,
@@ -201,11 +201,11 @@ impl Wal {
         let gone: Vec<Extent> = self.sealed.drain(..keep).collect();
         let first = self.sealed.front().copied().unwrap_or(current);
         self.name_first(first.sequence)?;
-        self.places.let_go_before(first.sequence);
-        self.let_go(&gone)?;
+        self.places.forget_before(first.sequence);
+        self.retire(&gone)?;
         if first.base.index > self.terms.begin().index {
             // Do not use the header's term: a snapshot may have replaced that entry since.
-            self.terms.begin_behind(self.terms.at(first.base.index));
+            self.terms.trim_through(self.terms.at(first.base.index));
         }
         Ok(())
     }
@@ -227,7 +227,7 @@ impl Wal {
 
     /// Retires trimmed segments. Some are kept for reuse: they need no zero-filling, and their
     /// blocks are already allocated and usually cached.
-    fn let_go(&mut self, gone: &[Extent]) -> Result<(), StoreError> {
+    fn retire(&mut self, gone: &[Extent]) -> Result<(), StoreError> {
         let before = self.spares.len();
         for extent in gone {
             let path = format::path(extent.sequence);
@@ -304,7 +304,7 @@ impl LogStore for Wal {
     fn reset(&mut self, base: Position) -> Result<(), StoreError> {
         self.usable()?;
         self.stage(Kind::Reset, |out| out.extend_from_slice(&encode_position(base)));
-        self.terms = Terms::behind(base);
+        self.terms = Terms::after(base);
         Ok(())
     }
 

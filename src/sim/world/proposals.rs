@@ -60,7 +60,7 @@ impl World {
         let machine = self.machine_mut(id);
         let local = machine.clock.at(now);
         let Some(process) = &mut machine.process else { return };
-        let leads = process.node.has_applied_what_was_before();
+        let leads = process.node.has_applied_earlier_terms();
         let timed = process.timed();
         let Some(advance_ms) = process.pacemaker.due(local, leads, timed) else {
             return self.refuse_renewals(id);

@@ -87,7 +87,7 @@ impl World {
     fn levels(&mut self, node: NodeId) -> Option<(&Levels, &Membership)> {
         let levels = self.versions.levels.get_mut(&node)?;
         let process = self.machines.get(&node)?.process.as_ref()?;
-        levels.follow(process.state.store(), process.node.has_applied_what_was_before());
+        levels.follow(process.state.store(), process.node.has_applied_earlier_terms());
         Some((levels, &process.status.membership))
     }
 
@@ -121,7 +121,7 @@ impl World {
     /// Only a leader postpones, and only until it has caught up: otherwise clients would retry for ever.
     fn postpones(&self, node: NodeId) -> bool {
         let Some(process) = &self.machine(node).process else { return false };
-        let is_current = process.node.has_applied_what_was_before();
+        let is_current = process.node.has_applied_earlier_terms();
         assert!(!is_current, "node {node} neither proposes a request nor refuses it for good");
         process.node.status().role == quorate_core::raft::RoleKind::Leader
     }

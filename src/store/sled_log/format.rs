@@ -193,7 +193,7 @@ pub(super) struct Staged {
     /// The lowest truncation in it.
     pub(super) cuts_from: Option<Index>,
     /// A snapshot was installed, so all earlier records are obsolete.
-    pub(super) begins_anew: bool,
+    pub(super) restarts: bool,
 }
 
 impl Staged {
@@ -216,8 +216,8 @@ impl Staged {
         self.cuts_from = Some(self.cuts_from.map_or(from, |lowest| lowest.min(from)));
     }
 
-    pub(super) fn begin_anew(&mut self, base: Position) {
+    pub(super) fn restart_after(&mut self, base: Position) {
         let hard_state = self.hard_state;
-        *self = Self { hard_state, before: Some(base), begins_anew: true, ..Self::default() };
+        *self = Self { hard_state, before: Some(base), restarts: true, ..Self::default() };
     }
 }

@@ -45,10 +45,10 @@ pub(super) fn open(
     };
     check_identity(path, &whose, identity)?;
     let Some(watermark) = watermark else {
-        return Err(damaged(path, "its watermark is missing, which tells how far it was durable"));
+        return Err(damaged(path, "its watermark is missing, so lost entries cannot be detected"));
     };
-    let meta = get(META)?.ok_or_else(|| damaged(path, "its beginning is missing"))?;
-    let meta = Meta::decode(&meta).ok_or_else(|| damaged(path, "its beginning is unreadable"))?;
+    let meta = get(META)?.ok_or_else(|| damaged(path, "its metadata is missing"))?;
+    let meta = Meta::decode(&meta).ok_or_else(|| damaged(path, "its metadata is unreadable"))?;
     check_mark(path, &meta, &watermark.newest())?;
     read(path, db, watermark, meta, keep)
 }
@@ -70,19 +70,19 @@ fn begin(path: &Path, db: Db, identity: &Identity) -> Result<(SledLog, Recovered
     batch.insert(META, meta.encode());
     db.db.apply_batch(batch).map_err(|error| db.failed("write", error))?;
     db.sync()?;
-    let (log, _) = Found::new(meta, Keep::ALL).into_log(db, watermark, meta)?;
+    let (log, _) = SledScan::new(meta, Keep::ALL).into_log(db, watermark, meta)?;
     Ok((log, Recovered::default()))
 }
 
 fn check_identity(path: &Path, whose: &[u8], ours: &Identity) -> Result<(), StoreError> {
     let foreign = |what| Err(StoreError::Foreign { path: path.display().to_string(), what });
     match decode_identity(whose) {
-        None => Err(damaged(path, "whose it is cannot be read")),
+        None => Err(damaged(path, "its identity cannot be read")),
         Some(Err(format)) => {
-            foreign(format!("it is of format {format}, which this version does not read"))
+            foreign(format!("it has format {format}, which this version does not read"))
         }
         Some(Ok(theirs)) if theirs != *ours => foreign(format!(
-            "it is of node {} in cluster {:016x}, incarnation {:x}; this is node {} in cluster {:016x}, incarnation {:x}",
+            "it belongs to node {} in cluster {:016x}, incarnation {:x}; this is node {} in cluster {:016x}, incarnation {:x}",
             theirs.node,
             theirs.cluster,
             theirs.incarnation,
@@ -122,7 +122,7 @@ fn read(
     meta: Meta,
     keep: Keep,
 ) -> Result<(SledLog, Recovered), StoreError> {
-    let mut found = Found::new(meta, keep);
+    let mut found = SledScan::new(meta, keep);
     for item in db.db.scan_prefix([RECORD]) {
         let (key, piece) = item.map_err(|error| refused(path, NotOpened::of(path, error)))?;
         let taken = found.piece(&key, &piece, &watermark.newest());
@@ -139,7 +139,7 @@ fn read(
 }
 
 /// The log's state after the records read so far.
-struct Found {
+struct SledScan {
     log: Replay,
     first: u64,
     next: u64,
@@ -151,7 +151,7 @@ struct Found {
     leftovers: Vec<Vec<u8>>,
 }
 
-impl Found {
+impl SledScan {
     fn new(meta: Meta, keep: Keep) -> Self {
         Self {
             log: Replay::new(meta.base, keep),
@@ -166,7 +166,7 @@ impl Found {
 
     /// Adds the next piece, or returns what is wrong with it.
     fn piece(&mut self, key: &[u8], piece: &sled::IVec, mark: &Mark) -> Result<(), String> {
-        let parsed = parse_key(key).ok_or_else(|| "a key that is not the log's".to_owned());
+        let parsed = parse_key(key).ok_or_else(|| "a key does not belong to the log".to_owned());
         let (number, place) = parsed?;
         if number < self.first {
             self.leftovers.push(key.to_vec());
@@ -199,7 +199,7 @@ impl Found {
             return Err(format!("record {number} does not follow the one before it"));
         }
         if number == mark.batch && checksum != mark.checksum {
-            return Err(format!("record {number} is another than was durable once"));
+            return Err(format!("record {number} differs from the one that was durable once"));
         }
         while let Some(item) = next_item(&mut payload) {
             self.take_item(item, &mut extent).map_err(|what| format!("record {number}: {what}"))?;

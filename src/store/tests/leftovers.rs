@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::checkpoint::{open, put, same, save};
 use super::sled_log::{copied, open as open_log, written};
 use crate::store::checkpoint::CheckpointError;
-use crate::store::sled_files::put_in_order;
+use crate::store::sled_files::repair;
 
 /// A checkpoint's directory, including the files that sled can rebuild from its database.
 fn of_a_checkpoint() -> (TempDir, StateMachine) {
@@ -130,7 +130,7 @@ fn a_log_s_database_that_ends_anywhere_is_damage_and_not_the_disk_s_refusal() {
 }
 
 #[test]
-fn a_file_that_was_cut_short_anywhere_is_made_anew_and_a_whole_one_stays() {
+fn a_file_that_was_cut_short_anywhere_is_recreated_and_a_whole_one_stays() {
     let (from, _) = of_a_checkpoint();
     let dir = TempDir::new().unwrap();
     for path in [snapshot(from.path()), from.path().join("conf")] {
@@ -138,7 +138,7 @@ fn a_file_that_was_cut_short_anywhere_is_made_anew_and_a_whole_one_stays() {
         let path = dir.path().join(path.file_name().unwrap());
         for cut in 0..=whole.len() {
             std::fs::write(&path, &whole[..cut]).unwrap();
-            put_in_order(dir.path()).unwrap();
+            repair(dir.path()).unwrap();
             assert_eq!(path.exists(), cut == whole.len(), "{} at {cut}", path.display());
         }
     }

@@ -10,18 +10,18 @@ use quorate_core::types::Position;
 use tempfile::TempDir;
 
 use super::checkpoint::{open, put, save};
-use crate::store::sled_files::put_in_order;
+use crate::store::sled_files::repair;
 
 /// How far a sync has progressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::store) enum Stage {
+pub(in crate::store) enum SyncStage {
     /// The data is written but not durable.
     Flushed,
     /// The data is durable.
     Durable,
 }
 
-type Watcher = Box<dyn FnMut(&Path, Stage) -> io::Result<()>>;
+type Watcher = Box<dyn FnMut(&Path, SyncStage) -> io::Result<()>>;
 
 thread_local! {
     /// A hook that inspects the disk during this thread's syncs.
@@ -29,7 +29,7 @@ thread_local! {
 }
 
 /// Called by each sync of sled's file, which may fail here.
-pub(in crate::store) fn may_fail(path: &Path, stage: Stage) -> io::Result<()> {
+pub(in crate::store) fn may_fail(path: &Path, stage: SyncStage) -> io::Result<()> {
     // Remove the hook while it runs: it opens copies of the database, which also sync.
     let Some(mut watcher) = WATCHER.take() else { return Ok(()) };
     let answer = watcher(path, stage);
@@ -85,9 +85,9 @@ fn a_loss_of_power_in_the_middle_of_a_checkpoint_leaves_the_one_before() {
         let may_be = saved[saved.len() - 2..].to_vec();
         let mut before = std::mem::take(&mut durable);
         let mut count = losses;
-        let watcher = move |path: &Path, stage: Stage| {
+        let watcher = move |path: &Path, stage: SyncStage| {
             let db = std::fs::read(path.join("db")).unwrap();
-            if stage == Stage::Durable {
+            if stage == SyncStage::Durable {
                 before = db;
                 return Ok(());
             }
@@ -124,10 +124,10 @@ fn after_a_sync_that_failed_the_next_start_writes_everything_again() {
     let db = dir.path().join("db");
     let found = || (std::fs::read(&db).unwrap(), db.metadata().unwrap().modified().unwrap());
     let (before, written) = found();
-    put_in_order(dir.path()).unwrap();
+    repair(dir.path()).unwrap();
     let (after, again) = found();
     assert!(before == after && again > written, "it was not written");
-    put_in_order(dir.path()).unwrap();
+    repair(dir.path()).unwrap();
     assert_eq!(found().1, again, "once is enough");
     assert!(open(dir.path()).unwrap().1.is_some());
 }

@@ -1,4 +1,4 @@
-//! Numbers that no correct node sends (8).
+//! Numbers that no correct node sends.
 
 use super::solo::{Solo, at};
 use crate::raft::{AppendOutcome, Message, Note};

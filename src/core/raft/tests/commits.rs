@@ -1,4 +1,4 @@
-//! Commit and apply (5), reads (6), and how requests end (9).
+//! Commit and apply, reads, and how requests end.
 
 use super::checks::Outcome;
 use super::harness::{Cluster, foreign};
@@ -35,7 +35,7 @@ fn entries_of_earlier_terms_commit_only_with_one_of_the_own() {
     assert_eq!(solo.node.status().commit, Index(4));
 }
 
-// 5.1: figure 8 of the paper, scripted: what is on a majority in (c) may be overwritten in (d).
+// Figure 8 of the paper, scripted: what is on a majority in (c) may be overwritten in (d).
 #[test]
 fn figure_8_commits_nothing_that_can_be_overwritten() {
     // (b): S1 has an entry of term 2, S5 one of term 3 at the same index.
@@ -76,7 +76,7 @@ fn a_follower_commits_no_further_than_what_matches() {
     assert_eq!(solo.node.status().commit, Index(2));
 }
 
-// 5.4: a heartbeat commits what is known to match, and no more.
+// A heartbeat commits what is known to match, and no more.
 #[test]
 fn a_heartbeat_carries_the_commit_clamped_to_the_match() {
     let mut solo = Solo::new(3, &[], 1, None);
@@ -215,7 +215,7 @@ fn a_deposed_leader_fails_its_reads_and_writes() {
 
 // Covers both a higher term and a request to stop.
 #[test]
-fn stepping_down_answers_everyone_who_waits() {
+fn stepping_down_answers_every_pending_request() {
     for asked in [true, false] {
         let mut solo = Solo::new(3, &[], 1, None);
         let term = solo.lead();
@@ -243,7 +243,7 @@ fn stepping_down_answers_everyone_who_waits() {
 
 // A different entry at the awaited index must not be reported as success.
 #[test]
-fn who_waits_for_an_overwritten_entry_is_not_told_it_happened() {
+fn an_overwritten_write_is_not_reported_as_done() {
     let mut cluster = Cluster::new(3);
     cluster.elect_node(1);
     cluster.isolate(1);

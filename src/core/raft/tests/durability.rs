@@ -59,7 +59,7 @@ fn entries_are_saved_before_they_are_acknowledged() {
     assert!(effects.messages.is_empty() && effects.persist.unwrap().then.len() == 1);
 }
 
-// 12.2: the leader counts itself only after its own sync.
+// The leader counts itself only after its own sync.
 #[test]
 fn a_leaders_own_copy_counts_only_when_durable() {
     let mut solo = Solo::new(3, &[], 1, None);

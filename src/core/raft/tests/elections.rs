@@ -1,4 +1,4 @@
-//! Elections (1).
+//! Elections.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use super::solo::{Solo, at, messages};
 use crate::raft::{Message, RoleKind};
 use crate::types::{HardState, Index, Moment, NodeId, Term};
 
-// 1.3, 1.13: the first leader's no-op commits everywhere.
+// The first leader's no-op commits everywhere.
 #[test]
 fn a_cluster_of_any_size_elects_one_leader() {
     for size in 1..=7 {
@@ -39,7 +39,7 @@ fn a_node_waits_a_full_timeout_of_its_own_before_it_campaigns() {
 
 // A timeout is not reused for the next election.
 #[test]
-fn each_election_draws_its_timeout_anew() {
+fn each_election_draws_a_new_timeout() {
     let mut solo = Solo::new(3, &[], 1, None);
     let mut drawn = BTreeSet::new();
     for _ in 0..10 {
@@ -103,7 +103,7 @@ fn a_vote_is_given_once_a_term_also_across_a_restart() {
     }
 }
 
-// 1.7: a lower term is refused with ours, so that the sender learns it.
+// A lower term is refused with ours, so that the sender learns it.
 #[test]
 fn a_request_of_an_old_term_is_refused_with_the_current_one() {
     let mut solo = Solo::new(3, &[], 7, None);
@@ -125,7 +125,7 @@ fn a_split_vote_resolves_in_a_later_round() {
     }
 }
 
-// 1.9: the loser of the same term follows.
+// The loser of the same term follows.
 #[test]
 fn a_candidate_follows_the_winner_of_its_term() {
     let mut solo = Solo::new(3, &[], 1, None);
@@ -136,7 +136,7 @@ fn a_candidate_follows_the_winner_of_its_term() {
         3,
         Message::Heartbeat { term: Term(2), commit: Index(0), round: 1, kept_behind: Index(0) },
     );
-    // 2.8: a vote that comes late changes nothing.
+    // A vote that comes late changes nothing.
     solo.hear(2, Message::RequestVoteReply { term: Term(2), granted: true });
     let status = solo.node.status();
     assert_eq!((status.role, status.leader), (RoleKind::Follower, Some(NodeId(3))));
@@ -160,7 +160,7 @@ fn votes_that_are_late_double_or_foreign_do_not_count() {
 
 // A winner needs only the entries that are on a quorum.
 #[test]
-fn who_is_behind_a_quorum_cannot_win() {
+fn a_node_that_is_behind_a_quorum_cannot_win() {
     let logs = [vec![2, 2], vec![2], vec![]];
     for seed in 1..=20 {
         let mut cluster = Cluster::from_logs(&logs, seed, |_| {});
@@ -168,7 +168,7 @@ fn who_is_behind_a_quorum_cannot_win() {
     }
 }
 
-// 1.12: a longer tail of an older term loses.
+// A longer tail of an older term loses.
 #[test]
 fn a_new_leader_overwrites_a_longer_uncommitted_tail() {
     let logs = [vec![3], vec![3], vec![2, 2, 2]];

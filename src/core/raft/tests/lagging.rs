@@ -100,7 +100,7 @@ fn a_leader_does_not_rest_while_its_disk_owes_what_a_follower_has_got_meanwhile(
 #[test]
 fn a_state_that_is_shorter_than_what_a_follower_lacks_is_sent_instead() {
     let mut solo = with_a_laggard(100);
-    let lacks = solo.node.log.bytes_behind(Index(2));
+    let lacks = solo.node.log.bytes_after(Index(2));
     checkpoint_of(&mut solo, lacks);
     let back = solo.feed([Input::Connected { peer: NodeId(3) }]);
     assert_eq!((back.fetches.len(), back.snapshots), (1, None), "as long as it: the log");
@@ -111,7 +111,7 @@ fn a_state_that_is_shorter_than_what_a_follower_lacks_is_sent_instead() {
 }
 
 #[test]
-fn who_is_slow_and_was_not_away_gets_the_log() {
+fn a_node_that_is_slow_and_was_not_away_gets_the_log() {
     let mut solo = leader();
     solo.node.config.memory_bytes = 100;
     accept(&mut solo, 3);
@@ -124,7 +124,7 @@ fn who_is_slow_and_was_not_away_gets_the_log() {
 }
 
 #[test]
-fn who_does_not_take_the_state_gets_the_log_if_it_is_there() {
+fn a_node_that_does_not_take_the_state_gets_the_log_if_it_is_there() {
     let mut solo = with_a_laggard(100);
     checkpoint_of(&mut solo, 1);
     solo.feed([Input::Connected { peer: NodeId(3) }]);
@@ -184,7 +184,7 @@ fn what_was_written_meanwhile_comes_from_the_log_however_short_the_state_is() {
 }
 
 #[test]
-fn who_has_applied_all_that_it_has_but_not_all_that_is_committed_has_not_caught_up() {
+fn a_node_that_lacks_committed_entries_has_not_caught_up() {
     let mut solo = Solo::new(3, &[], 1, None);
     let mut get = |from: u64| {
         let entries = (from..from + 10).map(|index| foreign(index, 1)).collect();
@@ -240,7 +240,7 @@ fn nothing_is_applied_while_the_state_that_holds_it_comes_in() {
 }
 
 #[test]
-fn who_is_to_lead_applies_what_it_has_though_a_state_comes_in() {
+fn a_future_leader_applies_its_entries_while_a_snapshot_arrives() {
     let (mut solo, _) = with_something_to_apply();
     let deadline = 3 * solo.node.config.election_timeout.as_millis();
     let mut waited = 0;
@@ -277,7 +277,7 @@ fn a_rejection_below_memory_is_followed_up_on_the_disk() {
 }
 
 #[test]
-fn a_checkpoint_leaves_on_disk_what_somebody_lacks_until_he_has_it() {
+fn a_checkpoint_leaves_on_disk_the_entries_that_a_member_still_lacks() {
     let mut solo = with_a_laggard(100);
     assert_eq!(checkpoint(&mut solo), Some(Index(2)), "no further than node 3");
     solo.feed([Input::Connected { peer: NodeId(3) }]);
@@ -318,13 +318,13 @@ fn kept_at_most(solo: &mut Solo) -> u64 {
         if solo.node.status().first_index > Index(3) {
             return kept;
         }
-        kept = solo.node.log.bytes_behind(Index(2));
+        kept = solo.node.log.bytes_after(Index(2));
     }
     panic!("{kept} bytes are kept, and there is no end to it");
 }
 
 #[test]
-fn there_is_an_end_to_what_is_kept_for_who_lags() {
+fn the_log_kept_for_a_lagging_member_is_bounded() {
     let mut solo = with_a_laggard(0);
     solo.node.config.catch_up_bytes = 5_000;
     let kept = kept_at_most(&mut solo);
@@ -332,7 +332,7 @@ fn there_is_an_end_to_what_is_kept_for_who_lags() {
 }
 
 #[test]
-fn for_who_is_away_less_is_kept() {
+fn less_log_is_kept_for_a_member_that_is_away() {
     let mut solo = with_a_laggard(0);
     solo.node.config.snapshot_bytes = 1_000;
     solo.wait(10_001);

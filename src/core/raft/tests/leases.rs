@@ -32,7 +32,7 @@ fn a_voter_that_starts_again_keeps_the_promise_it_may_have_given_before() {
 }
 
 #[test]
-fn who_is_asked_to_take_over_is_elected_all_the_same() {
+fn a_node_that_is_asked_to_take_over_is_elected_all_the_same() {
     let mut solo = started();
     assert!(grants(&mut solo, 2, true), "the leader has given its lease up");
 }

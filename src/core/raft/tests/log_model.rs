@@ -122,34 +122,34 @@ impl Model {
     }
 
     /// The size of the entries after `index`, on disk and in memory.
-    fn bytes_behind(&self, index: Index) -> u64 {
+    fn bytes_after(&self, index: Index) -> u64 {
         let held = self.entries.iter().map(|entry| (entry.index, entry.weight()));
         let all = self.on_disk.iter().copied().chain(held);
         all.filter(|(at, _)| *at > index).map(|(_, weight)| weight as u64).sum()
     }
 
     /// Asserts that the log never underestimates the size of the entries on disk.
-    fn is_weighed_by(&self, log: &Log) {
+    fn assert_sizes_match(&self, log: &Log) {
         let last = self.last().index;
-        let mut before = log.bytes_behind(self.begin);
+        let mut before = log.bytes_after(self.begin);
         for index in (self.begin.0..=last.0).map(Index) {
-            let told = log.bytes_behind(index);
-            let behind = self.bytes_behind(index);
+            let told = log.bytes_after(index);
+            let behind = self.bytes_after(index);
             assert!((behind..=before).contains(&told), "{told} behind {index} are {behind}");
             assert!(index < self.base.index || told == behind, "{told} of {behind} in memory");
             before = told;
         }
         for (entries, bytes) in [(0, 0), (3, 1 << 20), (100, 300), (100, 1_000), (100, 1 << 20)] {
             let to = log.before_the_tail(entries, bytes);
-            assert!(last.0 - to.0 <= entries && self.bytes_behind(to) <= bytes, "{to} of {last}");
+            assert!(last.0 - to.0 <= entries && self.bytes_after(to) <= bytes, "{to} of {last}");
             let more = to.previous();
-            let full = last.0 - more.0 > entries || log.bytes_behind(more) > bytes;
+            let full = last.0 - more.0 > entries || log.bytes_after(more) > bytes;
             assert!(full || to <= self.base.index, "{to} of {last}: less than there is room for");
         }
     }
 
     /// Asserts that the log answers every query as the model does.
-    fn is_told_by(&self, log: &Log) {
+    fn assert_matches(&self, log: &Log) {
         let last = self.last();
         assert_eq!((log.base(), log.last()), (self.base, last));
         assert_eq!(log.first_index(), self.begin.next());
@@ -232,8 +232,8 @@ proptest! {
         };
         for op in &ops {
             model.apply(&mut log, op);
-            model.is_told_by(&log);
-            model.is_weighed_by(&log);
+            model.assert_matches(&log);
+            model.assert_sizes_match(&log);
             for (after, to, max, max_bytes) in &asked {
                 let after = (*after).max(model.base.index.0);
                 let slice = log.slice(Index(after), Index(*to), *max, *max_bytes);
@@ -245,6 +245,6 @@ proptest! {
         model.begin = model.base.index;
         let membership = model.base_membership.clone();
         let again = Log::recovered(model.base, Settled::default(), membership, Unloaded::default(), model.entries.clone());
-        model.is_told_by(&again);
+        model.assert_matches(&again);
     }
 }

@@ -150,7 +150,7 @@ fn a_leader_that_is_removed_commits_that_then_asks_another_to_take_over() {
 }
 
 #[test]
-fn leadership_goes_once_the_target_is_level_and_nobody_waits_or_not_at_all() {
+fn a_transfer_waits_for_the_target_and_for_pending_writes_or_fails() {
     let mut solo = settled_leader(3);
     solo.feed([Input::Propose(vec![(Ticket(7), bytes::Bytes::from_static(b"x"))])]);
     let transfer = Input::TransferLeadership { ticket: Ticket(8), to: Some(NodeId(2)) };
@@ -275,7 +275,7 @@ fn a_snapshot_that_the_log_does_not_hold_replaces_it_once_it_is_durable() {
 }
 
 #[test]
-fn the_end_of_a_followers_need_for_a_snapshot_is_said() {
+fn the_end_of_a_followers_need_for_a_snapshot_is_reported() {
     let mut solo = settled_leader(3);
     let wants = Message::WantSnapshot { term: Term(2) };
     assert_eq!(solo.hear(3, wants).snapshots, Some(vec![NodeId(3)]));
@@ -286,7 +286,7 @@ fn the_end_of_a_followers_need_for_a_snapshot_is_said() {
 }
 
 #[test]
-fn a_lease_answers_at_once_for_a_while_and_never_after_a_transfer() {
+fn a_read_lease_answers_at_once_for_a_while_and_never_after_a_transfer() {
     let mut solo = settled_leader(3);
     let lease_read = |solo: &mut Solo, ticket| {
         let effects = solo.feed([Input::LeaseRead(vec![Ticket(ticket)])]);

@@ -1,4 +1,4 @@
-//! Pre-votes (2), check-quorum and partial connectivity (3).
+//! Pre-votes, check-quorum and partial connectivity.
 
 use super::harness::Cluster;
 use super::solo::{Solo, at, messages};
@@ -7,7 +7,7 @@ use crate::types::{Index, NodeId, Term};
 
 use super::checks::Outcome;
 
-// 2.1: neither asking nor answering touches term, vote or disk.
+// Neither asking nor answering touches term, vote or disk.
 #[test]
 fn a_pre_vote_changes_nothing_on_either_side() {
     let mut solo = Solo::new(3, &[], 3, Some(3));
@@ -126,7 +126,7 @@ fn a_follower_of_a_live_leader_ignores_requests_of_a_higher_term() {
     assert_eq!(messages(&effects).1, [&reply]);
 }
 
-// 3.3: the leader learns the term from the replies, and the next election includes it.
+// The leader learns the term from the replies, and the next election includes it.
 #[test]
 fn a_stuck_candidate_of_a_higher_term_is_freed() {
     let mut cluster = Cluster::new(3);
@@ -205,7 +205,7 @@ fn a_leader_that_reaches_only_the_bridge_gives_way() {
     stays(&mut cluster, 5_000);
 }
 
-// 1.18: it hears the leader, so it does not campaign.
+// It hears the leader, so it does not campaign.
 #[test]
 fn a_follower_that_only_hears_does_not_campaign() {
     let mut cluster = Cluster::new(3);
@@ -218,7 +218,7 @@ fn a_follower_that_only_hears_does_not_campaign() {
     assert_eq!((cluster.node(1).term(), cluster.node(3).term()), (term, term));
 }
 
-// 3.5: a follower that does not hear disturbs nobody.
+// A follower that does not hear disturbs nobody.
 #[test]
 fn a_follower_that_cannot_hear_deposes_nobody() {
     let mut cluster = Cluster::new(3);

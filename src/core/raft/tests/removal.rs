@@ -124,7 +124,7 @@ fn a_learner_whose_log_a_voter_needs_leads_until_the_voters_have_it() {
 }
 
 #[test]
-fn who_was_removed_does_not_disturb_and_leads_again_once_it_was_added_again() {
+fn a_removed_node_does_not_disturb_and_leads_again_once_it_was_added_again() {
     let mut solo = with_memberships(removal(&[1, 2, 3], 3), 3);
     let last = at(3, 1);
     let ask = |last: Position| Message::PreVote { term: Term(2), last };
@@ -223,7 +223,7 @@ fn a_promise_to_a_leader_outlives_its_term() {
 }
 
 #[test]
-fn a_lease_holds_through_more_rounds_than_a_follower_answers_at_once() {
+fn a_read_lease_holds_through_more_rounds_than_a_follower_answers_at_once() {
     let mut solo = settled_leader(3);
     solo.node.config.lease_reads = true;
     let effects = solo.wait(100);
@@ -278,7 +278,7 @@ fn a_member_cannot_go_and_come_back_in_one_change() {
 }
 
 #[test]
-fn who_is_added_gets_a_snapshot_and_not_the_log_from_before() {
+fn a_node_that_is_added_gets_a_snapshot_and_not_the_log_from_before() {
     let mut solo = settled_leader(1);
     assert_eq!(change(&mut solo, 1, vec![Change::Add(member(2))]), None);
     let added = solo.node.status().last_index;

@@ -1,4 +1,4 @@
-//! Replication and conflicts (4), and its bounds (8).
+//! Replication and conflicts, and its bounds.
 
 use super::checks::Outcome;
 use super::harness::{Cluster, foreign};
@@ -36,7 +36,7 @@ fn is_append(message: &Message) -> bool {
 
 // This also holds for an empty append. The hint is the last entry that could match.
 #[test]
-fn an_append_is_accepted_only_behind_what_matches() {
+fn an_append_is_accepted_only_after_a_matching_entry() {
     let cases = [
         (append(6, (4, 3), 0, &[(5, 6)]), AppendOutcome::Accepted(Index(5))),
         (append(6, (4, 2), 0, &[(5, 6)]), AppendOutcome::Rejected(at(3, 2))),
@@ -105,13 +105,13 @@ fn a_conflict_is_repaired_one_term_a_round_trip() {
         let sent = repair(&[leader.clone(), leader, log(other)], 3);
         assert!(sent <= 6, "{sent} appends, {other} against {own}");
     }
-    // 4.6: very long tails.
+    // Very long tails.
     let long = |term| vec![term; 3_000];
     let sent = repair(&[long(9), long(9), long(5)], 3);
     assert!(sent <= 8, "{sent} appends");
 }
 
-// 4.5, 4.14: figure 7 of the paper, each of its followers.
+// Figure 7 of the paper, each of its followers.
 #[test]
 fn figure_7_heals_in_a_few_messages() {
     // The first entry, of term 1, is everyone's already.
@@ -305,7 +305,7 @@ fn a_long_command_is_taken_where_a_short_one_would_be() {
 
 // The caller relies on the order of a batch, so no command may overtake a refused one.
 #[test]
-fn behind_a_refused_command_none_of_the_same_batch_is_taken() {
+fn after_a_refused_command_none_of_the_same_batch_is_taken() {
     let mut solo = Solo::new(3, &[], 1, None);
     solo.node.config.uncommitted_bytes = 1_000;
     solo.lead();

@@ -400,7 +400,7 @@ proptest! {
 }
 
 #[test]
-fn what_was_cut_does_not_come_back_behind_what_is_written_in_its_place() {
+fn what_was_cut_does_not_come_back_after_what_is_written_in_its_place() {
     let fs = MemoryFs::default();
     let (mut wal, _) = open(&fs, 1 << 20).unwrap();
     wal.append(&[entry(1, 1, 64)]).unwrap();

@@ -4,7 +4,7 @@ use super::*;
 use crate::store::Fetched;
 
 /// Fetches all entries after `after`, in as many calls as needed.
-fn all_behind(wal: &mut Wal, after: Index, most: (usize, usize)) -> Vec<Entry> {
+fn all_after(wal: &mut Wal, after: Index, most: (usize, usize)) -> Vec<Entry> {
     let to = wal.last_index();
     let mut all = Vec::<Entry>::new();
     let mut from = after;
@@ -22,13 +22,13 @@ fn all_behind(wal: &mut Wal, after: Index, most: (usize, usize)) -> Vec<Entry> {
 }
 
 #[test]
-fn what_is_behind_any_entry_is_read_back_in_pieces() {
+fn what_is_after_any_entry_is_read_back_in_pieces() {
     let fs = MemoryFs::default();
     let mut wal = long_log(&fs, 40);
     let entries: Vec<Entry> = (1..=40).map(|index| entry(index, index, 200)).collect();
     for (place, after) in (0..40).enumerate() {
         for most in [(1, 1), (3, 1 << 20), (1_000, 700), (1_000, 1 << 20)] {
-            assert_eq!(all_behind(&mut wal, Index(after), most), entries[place..]);
+            assert_eq!(all_after(&mut wal, Index(after), most), entries[place..]);
         }
     }
     assert_eq!(wal.fetch(Index(40), Index(90), 9, 9_999).unwrap(), None, "there is no more");
@@ -36,7 +36,7 @@ fn what_is_behind_any_entry_is_read_back_in_pieces() {
     assert_eq!(few.entries, entries[4..6], "no further than it is told to");
     wal.trim(Index(30)).unwrap();
     assert_eq!(wal.fetch(Index(3), Index(40), 9, 9_999).unwrap(), None, "it is gone");
-    assert_eq!(all_behind(&mut wal, Index(30), (9, 9_999)), entries[30..]);
+    assert_eq!(all_after(&mut wal, Index(30), (9, 9_999)), entries[30..]);
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn an_entry_larger_than_all_that_is_asked_for_comes_alone() {
 }
 
 #[test]
-fn what_rotted_is_told_and_the_log_goes_on() {
+fn a_fetch_reports_damage_and_the_log_stays_usable() {
     let fs = MemoryFs::default();
     let mut wal = long_log(&fs, 5);
     let first = format!("log/{}", names(&fs)[0]);
@@ -60,7 +60,7 @@ fn what_rotted_is_told_and_the_log_goes_on() {
     file.write_at(at as u64, &[9]).unwrap();
     let refused = wal.fetch(Index(1), Index(5), 9, 9_999);
     assert!(matches!(refused, Err(StoreError::Damaged { .. })), "{refused:?}");
-    assert_eq!(all_behind(&mut wal, Index(2), (9, 9_999)).len(), 3);
+    assert_eq!(all_after(&mut wal, Index(2), (9, 9_999)).len(), 3);
     wal.append(&[entry(6, 6, 1)]).unwrap();
     wal.sync().unwrap();
 }
@@ -173,7 +173,7 @@ proptest! {
                 let before = before.map_or(model.base, |last| model.entries[last].position());
                 let first = wal.fetch(Index(after), Index(after + 1), 1, 1).unwrap().unwrap();
                 prop_assert_eq!(first.prev, before);
-                let found = all_behind(&mut wal, Index(after), (7, 1_000));
+                let found = all_after(&mut wal, Index(after), (7, 1_000));
                 prop_assert_eq!(&found, &model.entries[place..], "behind {}", after);
             }
         }

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_trimmed_log_keeps_what_is_behind_the_checkpoint_and_its_term_and_vote() {
+fn a_trimmed_log_keeps_what_is_after_the_checkpoint_and_its_term_and_vote() {
     let fs = MemoryFs::default();
     let mut wal = long_log(&fs, 40);
     let before = names(&fs).len();
@@ -62,7 +62,7 @@ fn what_was_trimmed_is_freed_in_small_steps_and_counted_until_then() {
 }
 
 #[test]
-fn a_restart_keeps_the_room_behind_the_end_of_a_reused_segment() {
+fn a_restart_keeps_the_room_after_the_end_of_a_reused_segment() {
     let fs = MemoryFs::default();
     let mut wal = long_log(&fs, 40);
     wal.trim(Index(30)).unwrap();

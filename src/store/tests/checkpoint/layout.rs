@@ -214,7 +214,7 @@ fn changes_of_many_parts_come_back() {
 }
 
 #[test]
-fn there_are_only_so_many_runs() {
+fn the_number_of_runs_is_bounded() {
     let dir = TempDir::new().unwrap();
     let (mut store, _) = open(dir.path()).unwrap();
     let mut state = StateMachine::new();
