@@ -269,7 +269,7 @@ impl CheckpointStore for SledCheckpoints {
     fn save(&mut self, state: StateMachine, changes: Option<Changes>) -> Result<(), StoreError> {
         match changes {
             Some(changes) if self.fits_as_changes(&state, &changes) => {
-                self.save_changes(state, changes)?
+                self.save_changes(state, changes)?;
             }
             Some(_) | None => self.save_all(&state)?,
         }
