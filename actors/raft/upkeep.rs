@@ -73,7 +73,7 @@ impl RaftActor {
     pub(super) fn initialize_store(&mut self, ctx: &mut Context<Self>) {
         let store = self.view.store.load(Ordering::Relaxed);
         let history = self.view.history_bytes.load(Ordering::Relaxed);
-        self.view.levels.follow(store, self.node.has_applied_what_was_before());
+        self.view.levels.follow(store, self.node.has_applied_earlier_terms());
         let name = (store == 0).then(|| Command::NameStore { number: levels::draw() });
         let keep = Command::KeepHistory { bytes: self.history_bytes };
         let lacks = name.into_iter().chain((history != self.history_bytes).then_some(keep));
@@ -103,7 +103,7 @@ impl RaftActor {
     /// On the leader, advances the cluster's clock while sessions or leases depend on it.
     pub(super) fn propose_clock(&mut self, ctx: &mut Context<Self>) {
         let timed = Timed { has_renewals: !self.renewals.0.is_empty(), ..self.timed };
-        let leads = self.node.has_applied_what_was_before();
+        let leads = self.node.has_applied_earlier_terms();
         let Some(advance_ms) = self.pacemaker.due(self.view.clock.now(), leads, timed) else {
             return self.refuse_renewals();
         };
