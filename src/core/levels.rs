@@ -112,8 +112,8 @@ impl Levels {
         self.first_below(V0_2, members).is_none()
     }
 
-    /// Why an encoded command must not be proposed now. Its client sends the request again, and then
-    /// it is either taken or refused by [`Levels::too_new`].
+    /// Why an encoded command must not be proposed now. The client resends its request, which is
+    /// then either accepted or refused by [`Levels::too_new`].
     #[must_use]
     pub fn postponed(&self, command: &Bytes, members: &Membership) -> Option<Failure> {
         if self.reach(LEVEL, members) {

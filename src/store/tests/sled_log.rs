@@ -18,10 +18,10 @@ const IDENTITY: Identity = Identity { cluster: 9, node: NodeId(2), incarnation: 
 
 /// Opens the log, with retries: a closed sled releases its lock in a background thread.
 pub(super) fn open(dir: &Path) -> Result<(SledLog, Recovered), StoreError> {
-    open_behind(dir, Index(0))
+    open_after(dir, Index(0))
 }
 
-fn open_behind(dir: &Path, settled: Index) -> Result<(SledLog, Recovered), StoreError> {
+fn open_after(dir: &Path, settled: Index) -> Result<(SledLog, Recovered), StoreError> {
     let deadline = Instant::now() + Duration::from_secs(10);
     loop {
         match SledLog::open(dir, IDENTITY, Keep::after(settled)) {
@@ -290,7 +290,7 @@ impl Mirror {
         let has_checkpoint = self.synced.entries.len() % 2 == 1;
         let settled = Index(if has_checkpoint { self.synced.trimmed } else { 0 });
         let (wal, in_segments) = Wal::open_keeping(disk, options, Keep::after(settled)).unwrap();
-        let (sled, in_sled) = open_behind(&self.dir.path().join("sled-log"), settled).unwrap();
+        let (sled, in_sled) = open_after(&self.dir.path().join("sled-log"), settled).unwrap();
         assert!(in_segments.base.index >= settled && in_sled.base.index >= settled);
         self.synced.check("segments", &in_segments);
         self.synced.check("sled", &in_sled);
