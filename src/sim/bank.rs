@@ -44,7 +44,7 @@ pub struct Teller {
 
 /// A read of the whole bank.
 #[must_use]
-pub fn look() -> Op {
+pub fn read_all() -> Op {
     Op::Range(Range::of(KeyRange::prefix(PREFIX)))
 }
 
@@ -131,10 +131,10 @@ impl Teller {
     /// Its next call.
     pub fn call(&mut self) -> Op {
         if self.seen.is_empty() {
-            return if self.chance.percent(50) { self.open() } else { look() };
+            return if self.chance.percent(50) { self.open() } else { read_all() };
         }
         match self.chance.below(10) {
-            0..3 => look(),
+            0..3 => read_all(),
             3..5 => self.transfer(),
             5..7 => self.transfer_by_adding(),
             7 => self.transfer_that_fails(),
@@ -167,7 +167,7 @@ impl Teller {
         let relation = Relation::Equal;
         let compare = vec![Compare { key, relation, target: Target::Version(0) }];
         let success = deposits(|_| DEPOSIT);
-        Op::Transaction(Transaction { compare, success, failure: vec![look()] })
+        Op::Transaction(Transaction { compare, success, failure: vec![read_all()] })
     }
 
     /// Both accounts are written as they must be, if they are as they were.
@@ -176,8 +176,8 @@ impl Teller {
         let compare = self.unchanged([&from, &to]);
         let less = self.balance_of(&from) - amount;
         let more = self.balance_of(&to) + amount;
-        let success = vec![put(from, &less), put(to, &more), look()];
-        Op::Transaction(Transaction { compare, success, failure: vec![look()] })
+        let success = vec![put(from, &less), put(to, &more), read_all()];
+        Op::Transaction(Transaction { compare, success, failure: vec![read_all()] })
     }
 
     /// Only who pays must be as he was.
@@ -206,7 +206,7 @@ impl Teller {
         let inner = Transaction {
             compare: self.unchanged([&to]),
             success: vec![put(from.clone(), &less), put(to, &more)],
-            failure: vec![look()],
+            failure: vec![read_all()],
         };
         let compare = self.unchanged([&from]);
         let success = vec![Op::Transaction(inner)];
@@ -220,7 +220,7 @@ impl Teller {
         let keys = KeyRange::prefix(PREFIX);
         let mut success = vec![Op::DeleteRange(DeleteRange { keys, return_previous: false })];
         success.extend(deposits(|number| self.balance_of(&account((number + turn) % ACCOUNTS))));
-        Op::Transaction(Transaction { compare, success, failure: vec![look()] })
+        Op::Transaction(Transaction { compare, success, failure: vec![read_all()] })
     }
 }
 

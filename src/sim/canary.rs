@@ -12,7 +12,7 @@ const SEED: u64 = 7;
 ///
 /// # Errors
 /// What was seen instead, where it was not.
-pub fn sings() -> Result<(), String> {
+pub fn check() -> Result<(), String> {
     let wish = Wish { nodes: Some(3), run_ms: Some(3_000) };
     let mut plan = Plan::of_seed(SEED, wish);
     plan.knobs.lying_disks = true;
@@ -29,6 +29,6 @@ pub fn sings() -> Result<(), String> {
 mod tests {
     #[test]
     fn disks_that_lie_are_found_out() {
-        super::sings().unwrap();
+        super::check().unwrap();
     }
 }

@@ -264,7 +264,7 @@ sometimes! {
     /// a client with nothing to do kept its connection for longer than a session lives
     IdleClientStayed,
     /// a store was made anew in the place of the one before, and clients went on
-    StoreMadeAnew,
+    StoreRecreated,
     /// a watch ended because the nodes had another store
     WatchOutlivedItsStore,
     /// the cluster was whole again after all had healed

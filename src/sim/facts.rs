@@ -203,7 +203,7 @@ pub enum Fact<'a> {
         is_old: bool,
     },
     /// All nodes begin anew, with empty disks and at the same addresses; clients live on.
-    MadeAnew,
+    StoreRecreated,
     /// A client calls.
     Invoked {
         /// The client.
@@ -263,7 +263,7 @@ pub enum Fact<'a> {
         revision: u64,
     },
     /// A client is told events, or that there were none up to a revision.
-    Told {
+    WatchDelivered {
         /// The client.
         client: u64,
         /// The watch.

@@ -203,7 +203,7 @@ mod tests {
         workload.bank_percent = 50;
         workload.lease_percent = 50;
         let mut habits = Habits::new(1, 1);
-        habits.learn(&bank::look(), &books());
+        habits.learn(&bank::read_all(), &books());
         let grant = Op::Lease(LeaseOp::Grant { lease: 7, ttl_ms: 1_000 });
         habits
             .learn(&grant, &Outcome::Done(Success::Lease(Lease { lease: 7, ..Lease::default() })));

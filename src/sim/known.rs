@@ -325,7 +325,7 @@ impl Known {
             Fact::Installed { node, position, .. } => {
                 self.node_mut(*node).applied = position.index;
             }
-            Fact::MadeAnew
+            Fact::StoreRecreated
             | Fact::Version { .. }
             | Fact::TooNew { .. }
             | Fact::Clock { .. }
@@ -341,7 +341,7 @@ impl Known {
             | Fact::Completed { .. }
             | Fact::Watched { .. }
             | Fact::WatchBegan { .. }
-            | Fact::Told { .. }
+            | Fact::WatchDelivered { .. }
             | Fact::WatchEnded { .. } => {}
         }
     }

@@ -14,7 +14,7 @@ pub struct Ledger {
     /// What the newest campaign saw how often.
     pub seen: Vec<Seen>,
     /// Bugs on purpose, and what found them.
-    pub mutants: Vec<Found>,
+    pub mutants: Vec<MutantResult>,
     /// Runs of real processes under faults, the newest last.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tortures: Vec<Torture>,
@@ -70,7 +70,7 @@ pub struct Seen {
 
 /// A bug on purpose, and what found it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Found {
+pub struct MutantResult {
     /// Its name.
     pub mutant: String,
     /// What it does.

@@ -101,9 +101,9 @@ impl Observer {
 
     /// Another store takes the place of the one before: all claims begin anew, but for the one about
     /// what clients still have of the old one.
-    pub fn made_anew(&mut self, now: u64) {
-        self.tell(now, &Fact::MadeAnew);
-        self.invariants.begin_anew();
+    pub fn store_recreated(&mut self, now: u64) {
+        self.tell(now, &Fact::StoreRecreated);
+        self.invariants.reset();
         self.leaders.clear();
         self.campaigned.clear();
     }
@@ -188,7 +188,7 @@ impl Observer {
                 self.sometimes(Sometimes::ChangeRefused);
             }
             Fact::Started { .. }
-            | Fact::MadeAnew
+            | Fact::StoreRecreated
             | Fact::Version { .. }
             | Fact::TooNew { .. }
             | Fact::Clock { .. }
@@ -208,7 +208,7 @@ impl Observer {
             | Fact::Completed { .. }
             | Fact::Watched { .. }
             | Fact::WatchBegan { .. }
-            | Fact::Told { .. }
+            | Fact::WatchDelivered { .. }
             | Fact::WatchEnded { .. } => {}
         }
     }
@@ -402,12 +402,14 @@ fn mark(fact: &Fact<'_>) -> u64 {
         Fact::AskedAgain { client, call } => join(26, *client, *call),
         Fact::Watched { client, token, .. } => join(21, *client, *token),
         Fact::WatchBegan { client, token, revision } => join(22, *client, token ^ (revision << 8)),
-        Fact::Told { client, token, events } => join(23, *client, token ^ (events.revision << 8)),
+        Fact::WatchDelivered { client, token, events } => {
+            join(23, *client, token ^ (events.revision << 8))
+        }
         Fact::WatchEnded { client, token, .. } => join(24, *client, *token),
         Fact::Replaced { node } => join(20, node.0, 0),
         Fact::Version { node, is_old } => join(32, node.0, u64::from(*is_old)),
         Fact::TooNew { session, id } => join(33, 0, session ^ id),
-        Fact::MadeAnew => join(25, 0, 0),
+        Fact::StoreRecreated => join(25, 0, 0),
         Fact::Clock { node, rate, jumped_us } => join(26, node.0, rate ^ (jumped_us << 24)),
         Fact::Ordered { node, ticket, .. } => join(18, node.0, ticket.0),
         Fact::Done { node, ticket } => join(19, node.0, ticket.0),

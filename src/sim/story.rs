@@ -4,7 +4,7 @@
 use std::fmt::Write;
 
 use quorate_core::client::Outcome;
-use quorate_core::raft::{Message, Note, Persist};
+use quorate_core::raft::{Message, Note, Persist, Status};
 use quorate_core::types::{Entry, Member, Membership, NodeId, Payload};
 use quorate_core::wire::client::Op;
 
@@ -20,14 +20,14 @@ pub struct Story {
 struct Line {
     at: u64,
     /// Worth a line in the overview; the others only among the last events.
-    weighty: bool,
+    in_overview: bool,
     text: String,
 }
 
 impl Story {
     /// Something a person wants to know.
     pub fn tell(&mut self, at: u64, text: String) {
-        self.lines.push(Line { at, weighty: true, text });
+        self.lines.push(Line { at, in_overview: true, text });
     }
 
     /// What a node says.
@@ -37,116 +37,10 @@ impl Story {
 
     /// A fact.
     pub fn fact(&mut self, at: u64, fact: &Fact<'_>) {
-        let weighty =
+        let in_overview =
             matches!(fact, Fact::Started { .. } | Fact::Stopped { .. } | Fact::Replaced { .. });
-        let text = match fact {
-            Fact::Drained { node, status, .. } => format!(
-                "n{node}          is {} of term {}, commit {}, applied {}, last {}, durable {}",
-                status.role.as_str(),
-                status.term,
-                status.commit,
-                status.applied,
-                status.last_index,
-                status.durable_index
-            ),
-            Fact::Started { node, hard_state, base, log, state, reset, .. } => format!(
-                "n{node}          starts: term {}, vote {}, log from {base} up to {}, checkpoint {state}{}",
-                hard_state.term,
-                hard_state.vote.map_or("none".to_owned(), |vote| format!("n{vote}")),
-                log.last().map_or("nothing".to_owned(), |entry| entry.position().to_string()),
-                reset.map_or(String::new(), |base| format!(", the log begins anew at {base}"))
-            ),
-            Fact::Stopped { node, for_good } => {
-                format!("n{node}          ends{}", if *for_good { ", for good" } else { "" })
-            }
-            Fact::Version { node, is_old: true } => format!("n{node}          has version 0.1.0"),
-            Fact::Version { node, is_old: false } => format!("n{node}          is upgraded"),
-            Fact::TooNew { session, id } => format!("request {session}:{id} is refused as too new"),
-            Fact::MadeAnew => "== the store is made anew, and its clients live on".to_owned(),
-            Fact::Clock { node, rate, jumped_us } => {
-                format!(
-                    "n{node}          has a clock of rate {rate}, {jumped_us} us ahead of before"
-                )
-            }
-            Fact::Replaced { node } => format!("n{node}          has another disk, an empty one"),
-            Fact::Asked { node, ticket, command, lease } => {
-                let what = match (command, lease) {
-                    (Some(_), _) => "a write",
-                    (None, None) => "a read",
-                    (None, Some(_)) => "a read under a lease",
-                };
-                format!("n{node}          is asked for {what}, ticket {}", number(ticket.0))
-            }
-            Fact::Staged { node, persist } => {
-                format!("n{node} disk     is handed {}", persist_words(persist))
-            }
-            Fact::Durable { node, persist } => {
-                format!("n{node} disk     holds {}", persist_words(persist))
-            }
-            Fact::Ordered { node, ticket, changes } => {
-                let what = if *changes { "to change the members" } else { "to hand over" };
-                format!("n{node}          is told {what}, ticket {}", number(ticket.0))
-            }
-            Fact::Done { node, ticket } => {
-                format!("n{node}          has carried out order {}", number(ticket.0))
-            }
-            Fact::Members { node, membership } => {
-                format!("n{node}          goes by {}", members_words(membership))
-            }
-            Fact::Captured { node, position } => {
-                format!("n{node} disk     holds a checkpoint up to {position}")
-            }
-            Fact::Trimmed { node, to } => format!("n{node} disk     lets go of entries up to {to}"),
-            Fact::Installed { node, position, .. } => {
-                format!("n{node}          has the state of a snapshot up to {position}")
-            }
-            Fact::Sent { from, to, message } => {
-                format!("n{from} -> n{to}    {}", message_words(message))
-            }
-            Fact::Applied { node, entry, result, .. } => {
-                let how = match result {
-                    None => "",
-                    Some(Ok(_)) => ": ok",
-                    Some(Err(_)) => ": refused",
-                };
-                format!("n{node}          applies {}{how}", entry_words(entry))
-            }
-            Fact::Released { node, ticket, index } => {
-                format!("n{node}          allows read {} at {index}", number(ticket.0))
-            }
-            Fact::Refused { node, ticket, why } => {
-                format!("n{node}          refuses {}: {why:?}", number(ticket.0))
-            }
-            Fact::Invoked { client, call, op } => {
-                format!("client {client}    call {call}: {}", op_words(op))
-            }
-            Fact::Posted { client, call, session, id, .. } => {
-                format!("client {client}    sends call {call} as {session}:{id}")
-            }
-            Fact::AskedAgain { client, call } => {
-                format!("c{client}          asks what became of call {call}")
-            }
-            Fact::Completed { client, call, outcome } => {
-                format!("client {client}    call {call} ends: {}", outcome_words(outcome))
-            }
-            Fact::Watched { client, token, watch } => {
-                format!("client {client}    watch {token}: {watch:?}")
-            }
-            Fact::WatchBegan { client, token, revision } => {
-                format!("client {client}    watch {token} begins at revision {revision}")
-            }
-            Fact::Told { client, token, events } => {
-                let revision = events.revision;
-                let count = events.events.len();
-                format!(
-                    "client {client}    watch {token} tells revision {revision}: {count} events"
-                )
-            }
-            Fact::WatchEnded { client, token, failure } => {
-                format!("client {client}    watch {token} ends: {}", failure.message)
-            }
-        };
-        self.lines.push(Line { at, weighty, text });
+        let text = format!("{}{}", subject(fact), fact_words(fact));
+        self.lines.push(Line { at, in_overview, text });
     }
 
     /// The overview, then the last `last` events in full.
@@ -158,7 +52,7 @@ impl Story {
             if place == from && from > 0 {
                 out.push_str("    ---- the last events, in full ----\n");
             }
-            if line.weighty || place >= from {
+            if line.in_overview || place >= from {
                 let ms = line.at / 1_000;
                 let us = line.at % 1_000;
                 writeln!(out, "{ms:>6}.{us:03} ms  {}", line.text).expect("writes into memory");
@@ -168,7 +62,126 @@ impl Story {
     }
 }
 
-/// Tickets bear the start in their upper bits.
+/// The first column of a fact's line: the node, disk, link or client that the fact is about.
+fn subject(fact: &Fact<'_>) -> String {
+    match fact {
+        Fact::Drained { node, .. }
+        | Fact::Started { node, .. }
+        | Fact::Stopped { node, .. }
+        | Fact::Version { node, .. }
+        | Fact::Clock { node, .. }
+        | Fact::Asked { node, .. }
+        | Fact::Ordered { node, .. }
+        | Fact::Done { node, .. }
+        | Fact::Members { node, .. }
+        | Fact::Installed { node, .. }
+        | Fact::Applied { node, .. }
+        | Fact::Released { node, .. }
+        | Fact::Refused { node, .. }
+        | Fact::Replaced { node } => format!("n{node}          "),
+        Fact::Staged { node, .. }
+        | Fact::Durable { node, .. }
+        | Fact::Captured { node, .. }
+        | Fact::Trimmed { node, .. } => format!("n{node} disk     "),
+        Fact::Sent { from, to, .. } => format!("n{from} -> n{to}    "),
+        Fact::Invoked { client, .. }
+        | Fact::Posted { client, .. }
+        | Fact::AskedAgain { client, .. }
+        | Fact::Completed { client, .. }
+        | Fact::Watched { client, .. }
+        | Fact::WatchBegan { client, .. }
+        | Fact::WatchDelivered { client, .. }
+        | Fact::WatchEnded { client, .. } => format!("client {client}    "),
+        Fact::TooNew { .. } | Fact::StoreRecreated => String::new(),
+    }
+}
+
+/// The rest of a fact's line, after its [`subject`].
+fn fact_words(fact: &Fact<'_>) -> String {
+    match fact {
+        Fact::Drained { status, .. } => status_words(status),
+        Fact::Started { hard_state, base, log, state, reset, .. } => format!(
+            "starts: term {}, vote {}, log from {base} up to {}, checkpoint {state}{}",
+            hard_state.term,
+            hard_state.vote.map_or("none".to_owned(), |vote| format!("n{vote}")),
+            log.last().map_or("nothing".to_owned(), |entry| entry.position().to_string()),
+            reset.map_or(String::new(), |base| format!(", the log is reset to {base}"))
+        ),
+        Fact::Stopped { for_good: true, .. } => "stops permanently".to_owned(),
+        Fact::Stopped { for_good: false, .. } => "stops".to_owned(),
+        Fact::Version { is_old: true, .. } => "runs version 0.1.0".to_owned(),
+        Fact::Version { is_old: false, .. } => "is upgraded".to_owned(),
+        Fact::TooNew { session, id } => format!("request {session}:{id} is refused as too new"),
+        Fact::StoreRecreated => {
+            "== the store is recreated, and its clients keep running".to_owned()
+        }
+        Fact::Clock { rate, jumped_us, .. } => format!("clock: rate {rate}, jumped {jumped_us} us"),
+        Fact::Replaced { .. } => "gets a new, empty disk".to_owned(),
+        Fact::Asked { ticket, command, lease, .. } => {
+            let what = match (command, lease) {
+                (Some(_), _) => "a write",
+                (None, None) => "a read",
+                (None, Some(_)) => "a read under a read lease",
+            };
+            format!("is asked for {what}, ticket {}", number(ticket.0))
+        }
+        Fact::Staged { persist, .. } => format!("stages {}", persist_words(persist)),
+        Fact::Durable { persist, .. } => format!("has synced {}", persist_words(persist)),
+        Fact::Ordered { ticket, changes, .. } => {
+            let what = if *changes { "change the members" } else { "transfer leadership" };
+            format!("is asked to {what}, ticket {}", number(ticket.0))
+        }
+        Fact::Done { ticket, .. } => format!("completes operator request {}", number(ticket.0)),
+        Fact::Members { membership, .. } => format!("has members {}", members_words(membership)),
+        Fact::Captured { position, .. } => format!("holds a checkpoint up to {position}"),
+        Fact::Trimmed { to, .. } => format!("drops entries up to {to}"),
+        Fact::Installed { position, .. } => format!("installs a snapshot up to {position}"),
+        Fact::Sent { message, .. } => message_words(message),
+        Fact::Applied { entry, result, .. } => {
+            let how = match result {
+                None => "",
+                Some(Ok(_)) => ": ok",
+                Some(Err(_)) => ": refused",
+            };
+            format!("applies {}{how}", entry_words(entry))
+        }
+        Fact::Released { ticket, index, .. } => {
+            format!("allows read {} at {index}", number(ticket.0))
+        }
+        Fact::Refused { ticket, why, .. } => format!("refuses {}: {why:?}", number(ticket.0)),
+        Fact::Invoked { call, op, .. } => format!("call {call}: {}", op_words(op)),
+        Fact::Posted { call, session, id, .. } => format!("sends call {call} as {session}:{id}"),
+        Fact::AskedAgain { call, .. } => format!("resolves call {call}"),
+        Fact::Completed { call, outcome, .. } => {
+            format!("call {call} ends: {}", outcome_words(outcome))
+        }
+        Fact::Watched { token, watch, .. } => format!("watch {token}: {watch:?}"),
+        Fact::WatchBegan { token, revision, .. } => {
+            format!("watch {token} begins at revision {revision}")
+        }
+        Fact::WatchDelivered { token, events, .. } => {
+            let count = events.events.len();
+            format!("watch {token} delivers revision {}: {count} events", events.revision)
+        }
+        Fact::WatchEnded { token, failure, .. } => {
+            format!("watch {token} ends: {}", failure.message)
+        }
+    }
+}
+
+fn status_words(status: &Status) -> String {
+    format!(
+        "is {} of term {}, commit {}, applied {}, last {}, durable {}",
+        status.role.as_str(),
+        status.term,
+        status.commit,
+        status.applied,
+        status.last_index,
+        status.durable_index
+    )
+}
+
+/// Formats a ticket as `start.number`. Its upper bits count the node's starts.
 fn number(ticket: u64) -> String {
     format!("{}.{}", ticket >> 40, ticket & ((1 << 40) - 1))
 }
@@ -247,7 +260,7 @@ fn entry_words(entry: &Entry) -> String {
 fn persist_words(persist: &Persist) -> String {
     let mut out = format!("#{}", persist.seq);
     if let Some(base) = persist.reset {
-        write!(out, ", begins anew at {base}").expect("writes into memory");
+        write!(out, ", reset to {base}").expect("writes into memory");
     }
     if let Some(from) = persist.truncate_from {
         write!(out, ", cut from {from}").expect("writes into memory");

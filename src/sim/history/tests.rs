@@ -112,7 +112,7 @@ impl Run {
     }
 
     /// What an operation was told, to falsify it.
-    fn told(&mut self, operation: usize) -> &mut Success {
+    fn success_mut(&mut self, operation: usize) -> &mut Success {
         match &mut self.history[operation].outcome {
             Some(Outcome::Done(success)) => success,
             other => panic!("not answered: {other:?}"),
@@ -121,7 +121,7 @@ impl Run {
 
     /// The entry that an operation was shown, to falsify it.
     fn shown(&mut self, operation: usize) -> &mut KeyValue {
-        match self.told(operation) {
+        match self.success_mut(operation) {
             Success::Get { entry: Some(entry), .. }
             | Success::CompareAndSwap { entry: Some(entry), .. }
             | Success::Put { previous: Some(Some(entry)), .. }

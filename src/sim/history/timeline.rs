@@ -102,7 +102,7 @@ fn end(operation: &Operation) -> Option<u64> {
 fn call(operation: &Operation) -> String {
     let mut line = format!("client {:<3} {}", operation.client, asked(&operation.op));
     if let Some(Outcome::Done(success)) = &operation.outcome {
-        line += &told(success);
+        line += &success_words(success);
     }
     line
 }
@@ -157,7 +157,7 @@ fn asked(op: &Op) -> String {
     }
 }
 
-fn told(success: &Success) -> String {
+fn success_words(success: &Success) -> String {
     match success {
         Success::Put { previous, .. } => before(previous.as_ref()),
         Success::Append { length, .. } => format!(" -> length {length}"),

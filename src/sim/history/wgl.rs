@@ -109,12 +109,12 @@ fn check_keys(
     for (key, operations) in keys {
         let mut left = budget;
         match search(&operations, u64::MAX, &mut left) {
-            Found::Order => {}
-            Found::OutOfBudget if guess(&operations) => {}
-            Found::OutOfBudget => {
+            SearchResult::Order => {}
+            SearchResult::OutOfBudget if guess(&operations) => {}
+            SearchResult::OutOfBudget => {
                 verdict = Verdict::Unknown { key: key.clone(), steps: budget };
             }
-            Found::NoOrder => {
+            SearchResult::NoOrder => {
                 let operations = shrink(operations, budget.saturating_mul(SHRINK_FACTOR));
                 return Verdict::Violation(Counterexample { key: key.clone(), operations });
             }
@@ -124,20 +124,20 @@ fn check_keys(
 }
 
 /// Searches an order of operations of one key, with what is known at the time `until`.
-fn search(operations: &[&Operation], until: u64, budget: &mut u64) -> Found {
+fn search(operations: &[&Operation], until: u64, budget: &mut u64) -> SearchResult {
     for chain in CHAINS {
         let mut search = Search::new(operations, until, chain);
         match search.run(budget) {
-            Found::NoOrder if search.is_limited => {}
+            SearchResult::NoOrder if search.is_limited => {}
             found => return found,
         }
     }
-    Found::OutOfBudget
+    SearchResult::OutOfBudget
 }
 
 /// The end of a search.
 #[derive(Debug)]
-enum Found {
+enum SearchResult {
     Order,
     NoOrder,
     OutOfBudget,
@@ -218,10 +218,10 @@ impl<'a> Search<'a> {
         Self { calls, maybes, list, taken, state: None, memo, path, chain, is_limited: false }
     }
 
-    fn run(&mut self, budget: &mut u64) -> Found {
+    fn run(&mut self, budget: &mut u64) -> SearchResult {
         let mut cursor = self.list.first();
         while let Some(next) = cursor {
-            let Some(left) = budget.checked_sub(1) else { return Found::OutOfBudget };
+            let Some(left) = budget.checked_sub(1) else { return SearchResult::OutOfBudget };
             *budget = left;
             cursor = match self.after(next) {
                 Some(after) if self.take(next, &after) => {
@@ -230,13 +230,13 @@ impl<'a> Search<'a> {
                     if let Cursor::Entry(entry) = next {
                         self.list.lift(entry);
                     }
-                    let Some(first) = self.list.first() else { return Found::Order };
+                    let Some(first) = self.list.first() else { return SearchResult::Order };
                     Some(first)
                 }
                 Some(_) | None => self.following(next).or_else(|| self.undo()),
             };
         }
-        if self.list.is_empty() { Found::Order } else { Found::NoOrder }
+        if self.list.is_empty() { SearchResult::Order } else { SearchResult::NoOrder }
     }
 
     /// The state after what is at `cursor`; `None` if that does not go, or is of no use.
@@ -449,7 +449,7 @@ fn shrink(mut operations: Vec<&Operation>, mut budget: u64) -> Vec<Operation> {
 }
 
 fn fails(operations: &[&Operation], until: u64, budget: &mut u64) -> bool {
-    matches!(search(operations, until, budget), Found::NoOrder)
+    matches!(search(operations, until, budget), SearchResult::NoOrder)
 }
 
 /// When the first answer came that has no order; `None` if the budget does not suffice to tell.

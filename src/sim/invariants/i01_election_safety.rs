@@ -24,7 +24,7 @@ impl Invariant for ElectionSafety {
     }
 
     fn claim(&self) -> &'static str {
-        "at most one node leads in a term, over the whole run"
+        "each term has at most one leader"
     }
 
     fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {

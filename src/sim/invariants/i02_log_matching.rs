@@ -37,7 +37,8 @@ impl Invariant for LogMatching {
     }
 
     fn claim(&self) -> &'static str {
-        "an index and a term name one entry, and everything before it, in all logs"
+        "if two logs have an entry with the same index and term, they are identical up to that \
+         entry"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -38,7 +38,7 @@ impl Invariant for StateMachineSafety {
     }
 
     fn claim(&self) -> &'static str {
-        "what is committed or applied at an index is the same on all nodes, for ever"
+        "all nodes commit and apply the same entry at each index, and that entry never changes"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -23,7 +23,7 @@ impl Invariant for CommittedOnAQuorum {
     }
 
     fn claim(&self) -> &'static str {
-        "an entry is on the disks of a majority before anyone says that it is committed"
+        "an entry is on the disks of a majority before any node treats it as committed"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

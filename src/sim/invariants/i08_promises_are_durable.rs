@@ -73,7 +73,7 @@ impl Invariant for PromisesAreDurable {
     }
 
     fn claim(&self) -> &'static str {
-        "votes, acknowledgements and terms leave a node only when they are on its disk"
+        "a node sends a vote, an acknowledgement or a new term only after syncing it to disk"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -23,7 +23,7 @@ impl Invariant for OneVote {
     }
 
     fn claim(&self) -> &'static str {
-        "a node votes for at most one candidate in a term, also over restarts"
+        "a node votes for at most one candidate in a term, even across restarts"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

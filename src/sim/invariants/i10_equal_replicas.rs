@@ -22,7 +22,7 @@ impl Invariant for EqualReplicas {
     }
 
     fn claim(&self) -> &'static str {
-        "at equal applied index all nodes have the same state, sessions and replies included"
+        "nodes at the same applied index have the same state, including sessions and replies"
     }
 
     fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -108,7 +108,8 @@ impl Invariant for ClientOutcomes {
     }
 
     fn claim(&self) -> &'static str {
-        "what a client is told happened did, what it is told did not never does, each call ends once"
+        "a write reported as done was executed, a write reported as not executed never is, and \
+         each call ends once"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -28,7 +28,7 @@ impl Invariant for Reads {
     }
 
     fn claim(&self) -> &'static str {
-        "a read sees everything that was committed when it was asked for, and a leader allows it"
+        "a read is approved by a leader and sees everything that was committed before it began"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -102,7 +102,8 @@ impl Invariant for NoWaiterLeft {
     }
 
     fn claim(&self) -> &'static str {
-        "each request is answered once, with its own answer; what is refused for certain is in no log"
+        "a node answers each request exactly once, and a request that it definitely refused is in \
+         no log"
     }
 
     fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -118,7 +118,7 @@ impl Invariant for MembershipOfTheLog {
     }
 
     fn claim(&self) -> &'static str {
-        "the members in effect are the log's newest, and one change is complete before the next"
+        "each node uses the newest membership in its log, and membership changes never overlap"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

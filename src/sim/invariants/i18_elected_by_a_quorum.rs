@@ -25,7 +25,7 @@ impl Invariant for ElectedByAQuorum {
     }
 
     fn claim(&self) -> &'static str {
-        "a leader has the votes of a majority, given to it in its own term"
+        "a leader received the votes of a majority in its own term"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -57,7 +57,8 @@ impl Invariant for ReadsAreConfirmed {
     }
 
     fn claim(&self) -> &'static str {
-        "a read waits for the term's first commit and a round that a majority answered and that began later"
+        "a read waits until the leader has committed in its term and a majority has answered a \
+         heartbeat sent after the read arrived"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

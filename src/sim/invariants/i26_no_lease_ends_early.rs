@@ -61,7 +61,7 @@ impl Invariant for NoLeaseEndsEarly {
     }
 
     fn claim(&self) -> &'static str {
-        "no lease ends before its time to live is over since its holder last renewed it"
+        "a lease lasts at least its time to live after its last renewal"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -24,7 +24,8 @@ impl Invariant for NoIdIsUsedTwice {
     }
 
     fn claim(&self) -> &'static str {
-        "no id of a session is used twice, whichever program resumes it at a node of any version"
+        "a session never reuses a request id, even if another program resumes it at a node of any \
+         version"
     }
 
     fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -61,7 +61,8 @@ impl Invariant for TimeIsCountedOnce {
     }
 
     fn claim(&self) -> &'static str {
-        "the clock that ends leases and sessions counts no time twice, also across leaders"
+        "the clock that expires leases and sessions never counts time twice, even across leader \
+         changes"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -10,8 +10,8 @@ mod i02_log_matching;
 mod i03_leader_completeness;
 mod i04_state_machine_safety;
 mod i05_committed_on_a_quorum;
-mod i06_monotone;
-mod i07_order;
+mod i06_monotonic_state;
+mod i07_index_order;
 mod i08_promises_are_durable;
 mod i09_one_vote;
 mod i10_equal_replicas;
@@ -19,25 +19,25 @@ mod i11_at_most_once;
 mod i12_client_outcomes;
 mod i13_reads;
 mod i14_no_waiter_left;
-mod i15_leases;
+mod i15_read_leases;
 mod i16_membership;
-mod i17_the_disk_keeps;
+mod i17_disk_recovery;
 mod i18_elected_by_a_quorum;
 mod i19_reads_are_confirmed;
-mod i20_what_matches_matches;
-mod i21_clients_keep_to_the_protocol;
-mod i22_the_bank_balances;
-mod i23_watches_tell_everything;
-mod i24_no_store_fits_another;
+mod i20_match_index;
+mod i21_client_protocol;
+mod i22_atomic_transactions;
+mod i23_watch_delivery;
+mod i24_store_isolation;
 mod i25_writes_in_order;
 mod i26_no_lease_ends_early;
-mod i27_reads_fit_their_revision;
-mod i28_what_is_resolved_stays_so;
-mod i29_who_lost_their_token;
-mod i30_health_is_true;
-mod i31_no_place_outlives_its_owner;
+mod i27_reads_at_a_revision;
+mod i28_resolve_is_final;
+mod i29_revoked_tokens;
+mod i30_health_reports;
+mod i31_lock_places_expire;
 mod i32_old_members_read_the_log;
-mod i33_tokens_keep_to_their_keys;
+mod i33_token_prefixes;
 mod i34_no_id_is_used_twice;
 mod i35_time_is_counted_once;
 mod rounds;
@@ -129,7 +129,7 @@ impl Invariants {
     }
 
     /// Another store is there, of which nothing is known yet. What outlives stores goes on.
-    pub fn begin_anew(&mut self) {
+    pub fn reset(&mut self) {
         let outlives = std::mem::take(&mut self.list).into_iter().filter(|it| it.outlives_stores());
         let outlives: Vec<_> = outlives.collect();
         let new = all().into_iter().filter(|it| !it.outlives_stores());
@@ -156,8 +156,8 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i03_leader_completeness::LeaderCompleteness::default()),
         Box::new(i04_state_machine_safety::StateMachineSafety::default()),
         Box::new(i05_committed_on_a_quorum::CommittedOnAQuorum),
-        Box::new(i06_monotone::Monotone::default()),
-        Box::new(i07_order::Order),
+        Box::new(i06_monotonic_state::Monotone::default()),
+        Box::new(i07_index_order::Order),
         Box::new(i08_promises_are_durable::PromisesAreDurable),
         Box::new(i09_one_vote::OneVote::default()),
         Box::new(i10_equal_replicas::EqualReplicas::default()),
@@ -165,25 +165,25 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i12_client_outcomes::ClientOutcomes::default()),
         Box::new(i13_reads::Reads::default()),
         Box::new(i14_no_waiter_left::NoWaiterLeft::default()),
-        Box::new(i15_leases::LeasesExclude::default()),
+        Box::new(i15_read_leases::LeasesExclude::default()),
         Box::new(i16_membership::MembershipOfTheLog::default()),
-        Box::new(i17_the_disk_keeps::TheDiskKeeps),
+        Box::new(i17_disk_recovery::DiskRecovery),
         Box::new(i18_elected_by_a_quorum::ElectedByAQuorum::default()),
         Box::new(i19_reads_are_confirmed::ReadsAreConfirmed::default()),
-        Box::new(i20_what_matches_matches::WhatMatchesMatches),
-        Box::new(i21_clients_keep_to_the_protocol::ClientsKeepToTheProtocol::default()),
-        Box::new(i22_the_bank_balances::TheBankBalances::default()),
-        Box::new(i23_watches_tell_everything::WatchesTellEverything::default()),
-        Box::new(i24_no_store_fits_another::NoStoreFitsAnother::default()),
+        Box::new(i20_match_index::MatchIndex),
+        Box::new(i21_client_protocol::ClientProtocol::default()),
+        Box::new(i22_atomic_transactions::AtomicTransactions::default()),
+        Box::new(i23_watch_delivery::WatchDelivery::default()),
+        Box::new(i24_store_isolation::StoreIsolation::default()),
         Box::new(i25_writes_in_order::WritesInOrder::default()),
         Box::new(i26_no_lease_ends_early::NoLeaseEndsEarly::default()),
-        Box::new(i27_reads_fit_their_revision::ReadsFitTheirRevision::default()),
-        Box::new(i28_what_is_resolved_stays_so::WhatIsResolvedStaysSo::default()),
-        Box::new(i29_who_lost_their_token::WhoLostTheirToken::default()),
-        Box::new(i30_health_is_true::HealthIsTrue::default()),
-        Box::new(i31_no_place_outlives_its_owner::NoPlaceOutlivesItsOwner::default()),
+        Box::new(i27_reads_at_a_revision::ReadsAtARevision::default()),
+        Box::new(i28_resolve_is_final::ResolveIsFinal::default()),
+        Box::new(i29_revoked_tokens::RevokedTokens::default()),
+        Box::new(i30_health_reports::HealthReports::default()),
+        Box::new(i31_lock_places_expire::LockPlacesExpire::default()),
         Box::new(i32_old_members_read_the_log::OldMembersReadTheLog::default()),
-        Box::new(i33_tokens_keep_to_their_keys::TokensKeepToTheirKeys::default()),
+        Box::new(i33_token_prefixes::TokenPrefixes::default()),
         Box::new(i34_no_id_is_used_twice::NoIdIsUsedTwice::default()),
         Box::new(i35_time_is_counted_once::TimeIsCountedOnce::default()),
     ]

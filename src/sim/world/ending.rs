@@ -293,7 +293,7 @@ impl World {
             self.ask(&Op::Get(Get { key, ..Get::default() }));
         }
         if self.plan.workload.bank_percent > 0 {
-            self.ask(&bank::look());
+            self.ask(&bank::read_all());
         }
         if self.observer.violation.is_none() {
             let all = self.machines.values().all(|it| it.absent || core.contains(&it.id));

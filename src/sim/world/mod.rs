@@ -20,7 +20,7 @@
 //!                             ├── handshake.rs which nodes speak to each other
 //!                             ├── versions.rs  members of two versions
 //!                             ├── idle.rs      clients with nothing to do
-//!                             ├── made_anew.rs another store in the place of the one before
+//!                             ├── recreate.rs  another store in the place of the one before
 //!                             ├── health.rs    as many nodes fail as is reported that may
 //!                             └── ending.rs    healing, and the checks at the end
 //! ```
@@ -60,13 +60,13 @@ mod health;
 mod idle;
 mod lives;
 mod machine;
-mod made_anew;
 mod network;
 mod operator;
 mod order;
 mod proposals;
 mod puzzles;
 mod queue;
+mod recreate;
 mod snapshots;
 mod tokens;
 mod upkeep;

@@ -121,7 +121,7 @@ impl World {
                 WatcherAction::Disconnect => self.hang_up(id),
                 WatcherAction::Send(frame) => self.send_up(id, frame),
                 WatcherAction::Began { token, revision } => self.began(id, token, revision),
-                WatcherAction::Told { token, events } => self.told(id, token, &events),
+                WatcherAction::Told { token, events } => self.on_watch_events(id, token, &events),
                 WatcherAction::Ended { token, failure } => self.ended(id, token, &failure),
             }
         }
@@ -141,7 +141,7 @@ impl World {
         self.observer.tell(self.now, &Fact::WatchBegan { client: id, token, revision });
     }
 
-    fn told(&mut self, id: u64, token: u64, events: &Events) {
+    fn on_watch_events(&mut self, id: u64, token: u64, events: &Events) {
         let now = self.now;
         let calm = self.calm;
         let conn = self.ends.get(&id).and_then(|end| end.conn).unwrap_or(0);
@@ -156,7 +156,7 @@ impl World {
         if !events.events.is_empty() && followed.begun_on != conn {
             self.observer.sometimes(Sometimes::WatchWentOnElsewhere);
         }
-        self.observer.tell(now, &Fact::Told { client: id, token, events });
+        self.observer.tell(now, &Fact::WatchDelivered { client: id, token, events });
     }
 
     /// What it wanted is not kept any more: it reads the keys, in a real program, and goes on from

@@ -30,7 +30,7 @@ pub(crate) struct Findings {
     pub(crate) coverage: Coverage,
     pub(crate) failures: Vec<(u64, String)>,
     /// Seeds whose two runs differed.
-    pub(crate) unsteady: Vec<u64>,
+    pub(crate) nondeterministic: Vec<u64>,
 }
 
 impl Findings {
@@ -47,17 +47,17 @@ impl Findings {
 
 /// Runs a campaign.
 pub(crate) fn campaign(args: &Args) -> ExitCode {
-    if let Err(silent) = canary::sings() {
+    if let Err(silent) = canary::check() {
         eprintln!("sim: the canary: {silent}");
         return ExitCode::from(2);
     }
-    println!("canary: a cluster on disks that lie is found out, as it must be");
+    println!("canary: disks that fake their syncs were detected, as expected");
     let started = Instant::now();
     let cpu = cpu_time();
     let commit = ledger::commit();
     let findings = run_all(args);
     let cpu = cpu_time().saturating_sub(cpu);
-    tell(&findings, started.elapsed(), cpu);
+    report(&findings, started.elapsed(), cpu);
     if args.ledger {
         ledger::append(args, &findings, cpu, commit);
     }
@@ -66,8 +66,8 @@ pub(crate) fn campaign(args: &Args) -> ExitCode {
         println!("\nreplay it with: sim --seed {seed}");
         return ExitCode::FAILURE;
     }
-    if !findings.unsteady.is_empty() {
-        println!("seeds whose two runs differ: {:?}", findings.unsteady);
+    if !findings.nondeterministic.is_empty() {
+        println!("seeds whose two runs differ: {:?}", findings.nondeterministic);
         return ExitCode::from(2);
     }
     let missing = findings.coverage.missing();
@@ -96,7 +96,7 @@ fn run_all(args: &Args) -> Findings {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
                     let late = deadline.is_some_and(|deadline| Instant::now() >= deadline);
-                    if seed >= last || late || !one(args, seed, &findings, &bar) {
+                    if seed >= last || late || !run_seed(args, seed, &findings, &bar) {
                         break;
                     }
                 }
@@ -108,7 +108,7 @@ fn run_all(args: &Args) -> Findings {
 }
 
 /// Runs one seed; whether to go on.
-fn one(args: &Args, seed: u64, findings: &Mutex<Findings>, bar: &ProgressBar) -> bool {
+fn run_seed(args: &Args, seed: u64, findings: &Mutex<Findings>, bar: &ProgressBar) -> bool {
     let plan = Plan::of_seed(seed, args.wish());
     if args.theme.is_some() && args.theme != Theme::of_seed(plan.seed) {
         bar.inc(1);
@@ -123,7 +123,7 @@ fn one(args: &Args, seed: u64, findings: &Mutex<Findings>, bar: &ProgressBar) ->
         findings.twice += 1;
         let same = again.watch.trace == run.watch.trace && again.virtual_us == run.virtual_us;
         if !same || again.watch.tally != run.watch.tally {
-            findings.unsteady.push(seed);
+            findings.nondeterministic.push(seed);
         }
     }
     let faults = findings.tally.fault_count();
@@ -155,9 +155,9 @@ fn cpu_time() -> u64 {
     whole + u64::try_from(time.tv_nsec / 1_000).unwrap_or(0)
 }
 
-fn tell(findings: &Findings, took: Duration, cpu_us: u64) {
+fn report(findings: &Findings, took: Duration, cpu_us: u64) {
     let Findings { tally, coverage, .. } = findings;
-    println!("\nwhat must happen now and then:");
+    println!("\ncoverage (how often each situation occurred):");
     for what in Sometimes::ALL {
         println!("{:>12}  {}", coverage.count(*what), what.words());
     }
@@ -183,7 +183,7 @@ fn tell(findings: &Findings, took: Duration, cpu_us: u64) {
         tally.facts
     );
     println!(
-        "{:.1} s, {:.1} s of processor time: {} simulated cluster-seconds for each of these",
+        "{:.1} s, {:.1} s of processor time: {} simulated cluster-seconds per processor-second",
         took.as_secs_f64(),
         Duration::from_micros(cpu_us).as_secs_f64(),
         findings.virtual_us / cpu_us.max(1)

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_core::mutant::{self, Mutant};
-use quorate_sim::ledger::Found;
+use quorate_sim::ledger::MutantResult;
 use quorate_sim::plan::{Plan, Wish};
 use quorate_sim::world;
 
@@ -24,7 +24,7 @@ pub(crate) fn measure(seeds: u64, only: &str, keep: bool) -> ExitCode {
             scope.spawn(|| {
                 while let Some(mutant) = chosen.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let result = by_seeds(*mutant, seeds);
-                    tell(&result);
+                    report(&result);
                     let place = chosen.iter().position(|other| other == mutant).unwrap_or(0);
                     let mut found = found.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
                     if let Some(slot) = found.get_mut(place) {
@@ -35,10 +35,10 @@ pub(crate) fn measure(seeds: u64, only: &str, keep: bool) -> ExitCode {
         }
     });
     let found = found.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let mut found: Vec<Found> = found.into_iter().flatten().collect();
+    let mut found: Vec<MutantResult> = found.into_iter().flatten().collect();
     for result in found.iter_mut().filter(|result| result.by.is_none()) {
         result.by = by_tests(&result.mutant);
-        tell(result);
+        report(result);
     }
     let left = found.iter().filter(|result| result.by.is_none()).count();
     println!("{} of {} found", found.len() - left, found.len());
@@ -54,13 +54,13 @@ pub(crate) fn measure(seeds: u64, only: &str, keep: bool) -> ExitCode {
     if left == 0 { ExitCode::SUCCESS } else { ExitCode::from(2) }
 }
 
-fn tell(found: &Found) {
+fn report(found: &MutantResult) {
     let by = found.by.as_deref().unwrap_or("not found");
     let seeds = found.seeds.map_or(String::new(), |seeds| format!(", {seeds} seeds"));
     println!("{:<40} {by}{seeds}", found.mutant);
 }
 
-fn by_seeds(mutant: Mutant, seeds: u64) -> Found {
+fn by_seeds(mutant: Mutant, seeds: u64) -> MutantResult {
     mutant::arm(Some(mutant));
     let failing = (1..=seeds).find_map(|seed| {
         let run = world::run(&Plan::of_seed(seed, Wish::default()), false);
@@ -72,8 +72,9 @@ fn by_seeds(mutant: Mutant, seeds: u64) -> Found {
         id => format!("{id}: {}", crate::replay::claim(id)),
     });
     let seeds = failing.map(|(seed, _)| seed);
-    let (mutant, sentence) = (mutant.name().to_owned(), mutant.sentence().to_owned());
-    Found { mutant, sentence, seeds, by }
+    let sentence = mutant.sentence().to_owned();
+    let mutant = mutant.name().to_owned();
+    MutantResult { mutant, sentence, seeds, by }
 }
 
 /// The first test that fails with the bug in it: of the core, or of the exhaustive search.

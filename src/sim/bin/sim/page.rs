@@ -94,8 +94,8 @@ fn proof(ledger: &Ledger) -> String {
     let hours = sum(ledger, |campaign| campaign.virtual_ms) / 3_600_000;
     let found = ledger.mutants.iter().filter(|mutant| mutant.by.is_some()).count();
     format!(
-        "**{} simulated cluster-hours, {} faults, {} operations: {} violations open.** Of {} bugs\n\
-         put in on purpose {} were looked for, and {} found.",
+        "**{} simulated cluster-hours, {} faults, {} operations: {} violations open.** Of {} planted\n\
+         bugs, {} were tested and {} were found.",
         grouped(hours),
         grouped(sum(ledger, fault_count)),
         grouped(sum(ledger, |campaign| campaign.calls)),
@@ -215,7 +215,7 @@ fn claims() -> String {
 }
 
 fn seen(ledger: &Ledger) -> String {
-    let mut out = String::from("| what | times in the newest campaign |\n|---|---|\n");
+    let mut out = String::from("| situation | times in the newest campaign |\n|---|---|\n");
     for seen in &ledger.seen {
         writeln!(out, "| {} | {} |", seen.what, grouped(seen.times)).expect("writes into memory");
     }

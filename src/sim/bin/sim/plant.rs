@@ -57,13 +57,13 @@ pub(crate) fn plant(root: &Path, to: &Path) -> Result<(), String> {
     copied.insert(place);
     for name in COPIED {
         for stale in files(&to.join(name))?.into_iter().filter(|file| !copied.contains(file)) {
-            fs::remove_file(&stale).map_err(|error| told(&stale, &error))?;
+            fs::remove_file(&stale).map_err(|error| with_path(&stale, &error))?;
         }
     }
     let docs = to.join("docs");
     if !docs.exists() {
-        let own = fs::canonicalize(root.join("docs")).map_err(|error| told(&docs, &error))?;
-        std::os::unix::fs::symlink(own, &docs).map_err(|error| told(&docs, &error))?;
+        let own = fs::canonicalize(root.join("docs")).map_err(|error| with_path(&docs, &error))?;
+        std::os::unix::fs::symlink(own, &docs).map_err(|error| with_path(&docs, &error))?;
     }
     Ok(())
 }
@@ -86,9 +86,9 @@ fn with_bugs(root: &Path, place: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, Strin
     if place.extension().is_none_or(|kind| kind != "rs") || !diff.exists() {
         return Ok(bytes);
     }
-    let source = String::from_utf8(bytes).map_err(|error| told(place, &error))?;
-    let diff = String::from_utf8(read(&diff)?).map_err(|error| told(&diff, &error))?;
-    let planted = changed(&source, &diff).map_err(|error| told(place, &error))?;
+    let source = String::from_utf8(bytes).map_err(|error| with_path(place, &error))?;
+    let diff = String::from_utf8(read(&diff)?).map_err(|error| with_path(&diff, &error))?;
+    let planted = changed(&source, &diff).map_err(|error| with_path(place, &error))?;
     Ok(planted.into_bytes())
 }
 
@@ -122,7 +122,7 @@ fn only_place(source: &str, lines: &str) -> Result<Range<usize>, String> {
     let places = source.match_indices(lines).map(|(at, _)| at).filter(begins);
     match places.collect::<Vec<usize>>().as_slice() {
         [at] => Ok(*at..at + lines.len()),
-        found => Err(format!("these lines stand there {} times, not once:\n{lines}", found.len())),
+        found => Err(format!("these lines occur {} times, not once:\n{lines}", found.len())),
     }
 }
 
@@ -132,14 +132,14 @@ fn files(path: &Path) -> Result<Vec<PathBuf>, String> {
         return Ok(path.exists().then(|| path.to_owned()).into_iter().collect());
     }
     let mut found = Vec::new();
-    for entry in fs::read_dir(path).map_err(|error| told(path, &error))? {
-        found.extend(files(&entry.map_err(|error| told(path, &error))?.path())?);
+    for entry in fs::read_dir(path).map_err(|error| with_path(path, &error))? {
+        found.extend(files(&entry.map_err(|error| with_path(path, &error))?.path())?);
     }
     Ok(found)
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {
-    fs::read(path).map_err(|error| told(path, &error))
+    fs::read(path).map_err(|error| with_path(path, &error))
 }
 
 fn write(path: &Path, bytes: &[u8]) -> Result<(), String> {
@@ -148,10 +148,10 @@ fn write(path: &Path, bytes: &[u8]) -> Result<(), String> {
     }
     let parent = path.parent().unwrap_or(path);
     let written = fs::create_dir_all(parent).and_then(|()| fs::write(path, bytes));
-    written.map_err(|error| told(path, &error))
+    written.map_err(|error| with_path(path, &error))
 }
 
-fn told(path: &Path, error: &dyn std::fmt::Display) -> String {
+fn with_path(path: &Path, error: &dyn std::fmt::Display) -> String {
     format!("{}: {error}", path.display())
 }
 

@@ -31,7 +31,7 @@ pub(crate) fn replay_file(path: &Path, args: &Args) -> ExitCode {
 /// Runs a plan and tells its story.
 pub(crate) fn replay(plan: &Plan, args: &Args) -> ExitCode {
     let run = world::run(plan, true);
-    tell(&run, args.last);
+    report(&run, args.last);
     if run.watch.violation.is_none() {
         return ExitCode::SUCCESS;
     }
@@ -39,7 +39,7 @@ pub(crate) fn replay(plan: &Plan, args: &Args) -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn tell(run: &Run, last: usize) {
+fn report(run: &Run, last: usize) {
     println!("{}", run.plan.to_text());
     if let Some(story) = &run.watch.story {
         println!("{}", story.render(last));
@@ -66,28 +66,29 @@ fn tell(run: &Run, last: usize) {
 /// What a claim says, by its short name.
 pub(crate) fn claim(id: &str) -> String {
     let known = invariants::all().into_iter().find(|invariant| invariant.id() == id);
-    match (known, id) {
-        (Some(invariant), _) => invariant.claim().to_owned(),
-        (None, "H1") => "the log's order explains every answer and keeps real time".to_owned(),
-        (None, "H2") => "some order of each key's operations explains every answer".to_owned(),
-        (None, "L1") => "once all heals, one leader with equal members answers everyone".to_owned(),
-        (None, "L2") => "once all heals, fresh writes and reads succeed".to_owned(),
-        (None, "L3") => "logs hold no more than what is kept on purpose".to_owned(),
-        (None, "L4") => "once all heals, each watch is told everything".to_owned(),
-        (None, "L5") => {
-            "once all heals, an idle client keeps its connection and session".to_owned()
-        }
-        (None, _) => "an assertion of the code".to_owned(),
+    if let Some(invariant) = known {
+        return invariant.claim().to_owned();
     }
+    let sentence = match id {
+        "H1" => "the order of the log explains every answer and respects real time",
+        "H2" => "some order of each key's operations explains every answer",
+        "L1" => "after healing, there is one leader, replicas agree and every client is answered",
+        "L2" => "after healing, new writes and reads succeed",
+        "L3" => "logs are trimmed to the entries that must be kept",
+        "L4" => "after healing, every watch catches up",
+        "L5" => "after healing, an idle client keeps its connection and session",
+        _ => "an assertion in the code",
+    };
+    sentence.to_owned()
 }
 
 /// Makes a failing plan small, tells it, and says how to keep it.
 pub(crate) fn shrunk(plan: &Plan, args: &Args) {
-    eprintln!("\nmaking it smaller, with at most {} runs ...", args.shrink_runs);
+    eprintln!("\nshrinking the plan, with at most {} runs ...", args.shrink_runs);
     let small = shrink(plan, args.shrink_runs, |step| eprintln!("  {step}"));
     let run = world::run(&small, true);
     println!("\n==== the smallest plan found that fails the same way ====");
-    tell(&run, args.last);
+    report(&run, args.last);
     let name = format!("seed_{}", plan.seed);
     println!(
         "\nTo keep it as a test, save this as src/sim/plans/{name}.toml (name it after the\n\

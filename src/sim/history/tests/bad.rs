@@ -63,7 +63,7 @@ fn a_stale_read_with_a_fresh_index_is_seen() {
     run.done(1, (0, 10), put("a"));
     let stale = run.done(2, (40, 50), get());
     run.done(1, (20, 30), put("b"));
-    if let Success::Get { index, revision, .. } = run.told(stale) {
+    if let Success::Get { index, revision, .. } = run.success_mut(stale) {
         *index = 2;
         *revision = 3;
     }
@@ -217,7 +217,7 @@ fn a_delete_that_deletes_nothing_though_it_should_is_seen() {
     });
     run.done(1, (0, 10), put("a"));
     run.history.reverse();
-    if let Success::Delete { index, revision, .. } = run.told(1) {
+    if let Success::Delete { index, revision, .. } = run.success_mut(1) {
         *index = 2;
         *revision = 2;
     }
@@ -234,7 +234,7 @@ fn a_delete_that_does_not_last_is_seen() {
     });
     run.noop();
     let read = run.done(1, (40, 50), get());
-    if let Success::Get { revision, .. } = run.told(read) {
+    if let Success::Get { revision, .. } = run.success_mut(read) {
         *revision += 1;
     }
     run.fails(Rule::Answer, Rule::Execution);
@@ -267,7 +267,7 @@ fn a_wrong_previous_entry_is_seen() {
     falsified(replace("9"), |run, lie| run.shown(lie).version -= 1)
         .fails(Rule::Answer, Rule::Answer);
     falsified(replace("9"), |run, lie| {
-        if let Success::Put { previous, .. } = run.told(lie) {
+        if let Success::Put { previous, .. } = run.success_mut(lie) {
             *previous = Some(None);
         }
     })
@@ -277,7 +277,7 @@ fn a_wrong_previous_entry_is_seen() {
 #[test]
 fn a_wrong_length_is_seen() {
     falsified(append("x"), |run, lie| {
-        if let Success::Append { length, .. } = run.told(lie) {
+        if let Success::Append { length, .. } = run.success_mut(lie) {
             *length += 1;
         }
     })
@@ -287,7 +287,7 @@ fn a_wrong_length_is_seen() {
 #[test]
 fn a_wrong_number_is_seen() {
     falsified(increment(4), |run, lie| {
-        if let Success::Increment { number, .. } = run.told(lie) {
+        if let Success::Increment { number, .. } = run.success_mut(lie) {
             *number -= 4;
         }
     })
@@ -301,7 +301,7 @@ fn wrong_revisions_are_seen() {
     falsified(get(), |run, lie| run.shown(lie).mod_revision -= 1)
         .fails_by_numbers(Rule::Answer, Rule::Answer);
     falsified(append("x"), |run, lie| {
-        if let Success::Append { revision, .. } = run.told(lie) {
+        if let Success::Append { revision, .. } = run.success_mut(lie) {
             *revision += 1;
         }
     })
@@ -316,7 +316,7 @@ fn a_revision_that_rises_more_often_than_the_index_is_seen() {
     run.pending(3, 0, put_to("other", "c"));
     run.noop();
     let read = run.done(1, (20, 30), get());
-    if let Success::Get { revision, .. } = run.told(read) {
+    if let Success::Get { revision, .. } = run.success_mut(read) {
         *revision += 2;
     }
     run.fails_by_numbers(Rule::Revision, Rule::Revision);
@@ -330,7 +330,8 @@ fn a_wrong_lease_or_key_is_seen() {
 
 #[test]
 fn the_answer_to_another_operation_is_seen() {
-    falsified(get(), |run, lie| *run.told(lie) = Success::Empty).fails(Rule::Index, Rule::Index);
+    falsified(get(), |run, lie| *run.success_mut(lie) = Success::Empty)
+        .fails(Rule::Index, Rule::Index);
 }
 
 #[test]

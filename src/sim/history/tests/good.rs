@@ -206,7 +206,7 @@ fn what_the_data_refuse_has_no_effect() {
 }
 
 #[test]
-fn a_key_that_is_made_anew_begins_at_version_1() {
+fn a_recreated_key_begins_at_version_1() {
     let mut run = Run::new();
     run.done(1, (0, 10), put("a"));
     run.done(1, (20, 30), put("b"));

@@ -17,7 +17,7 @@ fn a_counterexample_is_the_shortest_prefix_as_a_timeline() {
     run.unknown(3, (3_000, 9_000), append("c"));
     run.done(2, (10_000, 11_000), get());
     run.done(2, (12_000, 13_000), put("d"));
-    if let Success::Get { index, revision, .. } = run.told(stale) {
+    if let Success::Get { index, revision, .. } = run.success_mut(stale) {
         *index = 2;
         *revision = 3;
     }
@@ -85,7 +85,7 @@ fn without_budget_the_order_of_the_indexes_counts_only_if_it_explains_all() {
     let read = run.done(1, (40, 50), get());
     assert_eq!(wgl::check_or_guess(&run.history, 1), Verdict::Linearizable);
     let good = run.history.clone();
-    if let Success::Get { entry: Some(entry), .. } = run.told(read) {
+    if let Success::Get { entry: Some(entry), .. } = run.success_mut(read) {
         entry.value = bytes("a");
     }
     let unknown = Verdict::Unknown { key: bytes("k"), steps: 1 };
@@ -104,7 +104,7 @@ fn a_violation_of_one_key_counts_more_than_the_budget_of_another() {
         run.done(1, (20 * round, 20 * round + 10), put_to("a", "a"));
     }
     let read = run.done(1, (200, 210), get());
-    if let Success::Get { entry, .. } = run.told(read) {
+    if let Success::Get { entry, .. } = run.success_mut(read) {
         *entry = Some(KeyValue {
             key: bytes("k"),
             value: bytes("a"),

@@ -41,10 +41,10 @@ fn end(feed: &mut Feed, call: u64, success: Success) -> Result<(), String> {
 }
 
 /// One look after the other, each made when the one before had ended.
-fn looks(seen: impl IntoIterator<Item = Success>) -> Result<(), String> {
+fn check_reads(seen: impl IntoIterator<Item = Success>) -> Result<(), String> {
     let mut feed = Feed::of("I22");
     for (number, success) in (1..).zip(seen) {
-        call(&mut feed, number, &look());
+        call(&mut feed, number, &read_all());
         end(&mut feed, number, success)?;
     }
     Ok(())
@@ -52,34 +52,34 @@ fn looks(seen: impl IntoIterator<Item = Success>) -> Result<(), String> {
 
 #[test]
 fn i22_money_that_moves_is_fine_and_so_is_a_bank_that_is_not_open_yet() {
-    looks([nothing(1), books(2, [100; 4]), books(3, [0, 200, 100, 100])]).unwrap();
+    check_reads([nothing(1), books(2, [100; 4]), books(3, [0, 200, 100, 100])]).unwrap();
     let within = transferred(4, vec![books(4, [50, 150, 100, 100])]);
-    looks([within, books(4, [50, 150, 100, 100])]).unwrap();
+    check_reads([within, books(4, [50, 150, 100, 100])]).unwrap();
 }
 
 #[test]
 fn i22_money_from_nowhere_or_gone_and_debts_are_noticed() {
-    looks([books(2, [100, 100, 100, 101])]).unwrap_err();
-    looks([books(2, [100, 100, 100, 50])]).unwrap_err();
-    looks([books(2, [-10, 110, 200, 100])]).unwrap_err();
-    looks([transferred(2, vec![transferred(2, vec![books(2, [0; 4])])])]).unwrap_err();
+    check_reads([books(2, [100, 100, 100, 101])]).unwrap_err();
+    check_reads([books(2, [100, 100, 100, 50])]).unwrap_err();
+    check_reads([books(2, [-10, 110, 200, 100])]).unwrap_err();
+    check_reads([transferred(2, vec![transferred(2, vec![books(2, [0; 4])])])]).unwrap_err();
 }
 
 #[test]
 fn i22_a_bank_that_is_gone_or_half_there_is_noticed() {
-    looks([books(2, [100; 4]), nothing(3)]).unwrap_err();
+    check_reads([books(2, [100; 4]), nothing(3)]).unwrap_err();
     let Success::Range { mut entries, .. } = books(2, [0, 0, 400, 0]) else { unreachable!() };
     entries.remove(0);
     let half = Success::Range { revision: 2, index: 2, entries, count: 4, more: false };
-    looks([half]).unwrap_err();
+    check_reads([half]).unwrap_err();
 }
 
 #[test]
 fn i22_a_look_into_the_past_is_noticed_unless_it_began_there() {
-    looks([books(5, [100; 4]), books(4, [100; 4])]).unwrap_err();
-    looks([transferred(5, vec![]), books(4, [100; 4])]).unwrap_err();
+    check_reads([books(5, [100; 4]), books(4, [100; 4])]).unwrap_err();
+    check_reads([transferred(5, vec![]), books(4, [100; 4])]).unwrap_err();
     let mut feed = Feed::of("I22");
-    [1, 2].into_iter().for_each(|number| call(&mut feed, number, &look()));
+    [1, 2].into_iter().for_each(|number| call(&mut feed, number, &read_all()));
     end(&mut feed, 1, books(5, [100; 4])).unwrap();
     end(&mut feed, 2, books(4, [100; 4])).unwrap();
 }

@@ -36,17 +36,17 @@ fn event(revision: u64, value: &'static str) -> Event {
     Event { kind: EventKind::Put, entry, previous: None }
 }
 
-fn told(feed: &mut Feed, revision: u64, events: Vec<Event>) -> Result<(), String> {
-    feed.tell(&Fact::Told { client: 1, token: 1, events: &Events { revision, events } })
+fn deliver(feed: &mut Feed, revision: u64, events: Vec<Event>) -> Result<(), String> {
+    feed.tell(&Fact::WatchDelivered { client: 1, token: 1, events: &Events { revision, events } })
 }
 
 #[test]
 fn i23_each_event_in_order_is_fine_and_so_is_progress() {
     let mut feed = written();
     watch(&mut feed, &from(3), 4);
-    told(&mut feed, 3, vec![event(3, "two")]).unwrap();
-    told(&mut feed, 4, vec![event(4, "three")]).unwrap();
-    told(&mut feed, 4, vec![]).unwrap();
+    deliver(&mut feed, 3, vec![event(3, "two")]).unwrap();
+    deliver(&mut feed, 4, vec![event(4, "three")]).unwrap();
+    deliver(&mut feed, 4, vec![]).unwrap();
 }
 
 #[test]
@@ -57,30 +57,30 @@ fn i23_an_event_that_is_missing_doubled_or_another_is_noticed() {
         let values = ["", "", "one", "two", "three"];
         let tell = |revision: &u64| {
             let value = values[usize::try_from(*revision).unwrap()];
-            told(&mut feed, *revision, vec![event(*revision, value)])
+            deliver(&mut feed, *revision, vec![event(*revision, value)])
         };
         revisions.iter().try_for_each(tell).expect_err(&format!("{revisions:?}"));
     }
     let mut feed = written();
     watch(&mut feed, &from(3), 4);
-    told(&mut feed, 3, vec![event(3, "three")]).unwrap_err();
+    deliver(&mut feed, 3, vec![event(3, "three")]).unwrap_err();
 }
 
 #[test]
 fn i23_progress_past_an_event_or_backwards_is_noticed() {
     let mut feed = written();
     watch(&mut feed, &from(3), 4);
-    told(&mut feed, 3, vec![]).unwrap_err();
+    deliver(&mut feed, 3, vec![]).unwrap_err();
     let mut feed = written();
     watch(&mut feed, &from(0), 4);
-    told(&mut feed, 3, vec![]).unwrap_err();
+    deliver(&mut feed, 3, vec![]).unwrap_err();
 }
 
 #[test]
 fn i23_progress_that_nobody_asked_for_is_noticed() {
     let mut feed = written();
     watch(&mut feed, &Watch { progress_ms: 0, ..from(5) }, 4);
-    told(&mut feed, 5, vec![]).unwrap_err();
+    deliver(&mut feed, 5, vec![]).unwrap_err();
 }
 
 #[test]
@@ -97,6 +97,6 @@ fn i23_only_what_is_not_kept_any_more_ends_a_watch() {
         let failure = Failure { revision, ..Failure::new(code, "") };
         let ended = feed.tell(&Fact::WatchEnded { client: 1, token: 1, failure: &failure });
         assert_eq!(ended.is_ok(), is_fine);
-        told(&mut feed, 3, vec![event(3, "two")]).unwrap_err();
+        deliver(&mut feed, 3, vec![event(3, "two")]).unwrap_err();
     }
 }

@@ -16,7 +16,7 @@ use crate::line::PREFIX;
 
 /// Places end with their owners.
 #[derive(Debug, Default)]
-pub(super) struct NoPlaceOutlivesItsOwner {
+pub(super) struct LockPlacesExpire {
     /// The lease of each place that exists, by the revision that wrote the place.
     places: BTreeMap<u64, u64>,
     /// The index at which the time of a place was over, by the revision that wrote the place.
@@ -25,7 +25,7 @@ pub(super) struct NoPlaceOutlivesItsOwner {
     past_reads: BTreeSet<u64>,
 }
 
-impl NoPlaceOutlivesItsOwner {
+impl LockPlacesExpire {
     fn executed(&mut self, known: &Known, index: u64) -> Result<(), String> {
         for lease in known.oracle.expired_at(index) {
             let owned = self.places.iter().filter(|(_, owner)| **owner == lease);
@@ -52,13 +52,13 @@ impl NoPlaceOutlivesItsOwner {
     }
 }
 
-impl Invariant for NoPlaceOutlivesItsOwner {
+impl Invariant for LockPlacesExpire {
     fn id(&self) -> &'static str {
         "I31"
     }
 
     fn claim(&self) -> &'static str {
-        "no place in a line outlives its owner by more than its time to live"
+        "a place in a lock's queue disappears when its owner's lease expires"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

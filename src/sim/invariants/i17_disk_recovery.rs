@@ -13,7 +13,7 @@ use crate::known::{Known, LogImage};
 
 /// Recovery neither loses what was synced nor makes anything up.
 #[derive(Debug, Default)]
-pub(super) struct TheDiskKeeps;
+pub(super) struct DiskRecovery;
 
 /// The records of a `Persist`, one by one, in the order in which they are staged.
 fn records(
@@ -57,13 +57,13 @@ fn records(
     true
 }
 
-impl Invariant for TheDiskKeeps {
+impl Invariant for DiskRecovery {
     fn id(&self) -> &'static str {
         "I17"
     }
 
     fn claim(&self) -> &'static str {
-        "a start finds what was synced, and at most a beginning of what was written after it"
+        "recovery finds all synced records, plus at most a prefix of the unsynced ones"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -19,10 +19,10 @@ type Name = (u64, u64);
 
 /// All watches, each with the revision up to which it has been told everything.
 #[derive(Debug, Default)]
-pub(super) struct WatchesTellEverything(BTreeMap<Name, (Watch, Option<u64>)>);
+pub(super) struct WatchDelivery(BTreeMap<Name, (Watch, Option<u64>)>);
 
-impl WatchesTellEverything {
-    fn told(&mut self, known: &Known, name: Name, events: &Events) -> Result<(), String> {
+impl WatchDelivery {
+    fn check_events(&mut self, known: &Known, name: Name, events: &Events) -> Result<(), String> {
         let (client, token) = name;
         let Some((watch, told)) = self.0.get_mut(&name) else {
             return Err(format!("client {client} is told of watch {token}, which has ended"));
@@ -63,13 +63,13 @@ impl WatchesTellEverything {
     }
 }
 
-impl Invariant for WatchesTellEverything {
+impl Invariant for WatchDelivery {
     fn id(&self) -> &'static str {
         "I23"
     }
 
     fn claim(&self) -> &'static str {
-        "a watch is told everything that becomes of its keys, in order, each change once"
+        "a watch delivers every change to its keys, in order and exactly once"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
@@ -83,8 +83,8 @@ impl Invariant for WatchesTellEverything {
                     *told = Some(if from == 0 { *revision } else { from - 1 });
                 }
             }
-            Fact::Told { client, token, events } => {
-                return self.told(known, (*client, *token), events);
+            Fact::WatchDelivered { client, token, events } => {
+                return self.check_events(known, (*client, *token), events);
             }
             Fact::WatchEnded { client, token, failure } => {
                 let told = self.0.remove(&(*client, *token)).and_then(|(_, told)| told);

@@ -14,15 +14,16 @@ use crate::known::Known;
 
 /// For the leader of each term: its clock and its commit index at the last look.
 #[derive(Debug, Default)]
-pub(super) struct HealthIsTrue(BTreeMap<(NodeId, Term), (Moment, Index)>);
+pub(super) struct HealthReports(BTreeMap<(NodeId, Term), (Moment, Index)>);
 
-impl Invariant for HealthIsTrue {
+impl Invariant for HealthReports {
     fn id(&self) -> &'static str {
         "I30"
     }
 
     fn claim(&self) -> &'static str {
-        "members that are reported as well store the log, and as many may fail as is reported"
+        "members reported as healthy are storing the log, and the cluster survives as many \
+         failures as it reports"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -17,7 +17,7 @@ use crate::known::Known;
 
 /// The bank's books are right, whenever they are looked at.
 #[derive(Debug, Default)]
-pub(super) struct TheBankBalances {
+pub(super) struct AtomicTransactions {
     /// The newest revision at which the bank was seen or changed, as clients know.
     known: u64,
     /// Of each open call: what was known when it was made.
@@ -38,7 +38,7 @@ fn wrong(entries: &[KeyValue]) -> Option<String> {
     (!fine).then(|| format!("{ACCOUNTS} accounts with {TOTAL} in all have {balances:?}"))
 }
 
-impl TheBankBalances {
+impl AtomicTransactions {
     fn seen(&mut self, call: u64, success: &Success) -> Result<(), String> {
         let Some(known) = self.calls.remove(&call) else { return Ok(()) };
         for (revision, entries) in ranges(success) {
@@ -64,13 +64,13 @@ impl TheBankBalances {
     }
 }
 
-impl Invariant for TheBankBalances {
+impl Invariant for AtomicTransactions {
     fn id(&self) -> &'static str {
         "I22"
     }
 
     fn claim(&self) -> &'static str {
-        "several keys change together or not at all, and are seen together"
+        "a transaction changes all of its keys or none, and no read sees only part of it"
     }
 
     fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {

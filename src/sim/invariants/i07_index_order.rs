@@ -20,8 +20,8 @@ impl Invariant for Order {
     }
 
     fn claim(&self) -> &'static str {
-        "applied <= commit <= last, durable <= last, and the disk holds what is called durable, the \
-         checkpoint what the log lacks"
+        "applied <= commit <= last and durable <= last; durable entries are on disk, and a \
+         checkpoint covers all trimmed entries"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

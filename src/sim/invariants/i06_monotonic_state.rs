@@ -38,7 +38,8 @@ impl Invariant for Monotone {
     }
 
     fn claim(&self) -> &'static str {
-        "a node's term, vote in a term, commit and applied index never go back"
+        "a node's term, commit index and applied index never decrease, and it never changes its \
+         vote within a term"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

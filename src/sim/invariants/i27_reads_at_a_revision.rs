@@ -15,18 +15,19 @@ use crate::known::Known;
 
 /// Reads give what was there.
 #[derive(Debug, Default)]
-pub(super) struct ReadsFitTheirRevision {
+pub(super) struct ReadsAtARevision {
     /// The reads that are open.
     asked: BTreeMap<u64, Op>,
 }
 
-impl Invariant for ReadsFitTheirRevision {
+impl Invariant for ReadsAtARevision {
     fn id(&self) -> &'static str {
         "I27"
     }
 
     fn claim(&self) -> &'static str {
-        "a read gives what was there at its revision, which is kept as long as there is room"
+        "a read returns the data as of its revision, and old revisions are kept while there is \
+         room"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

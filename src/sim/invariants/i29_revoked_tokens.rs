@@ -15,7 +15,7 @@ use crate::warden::{WARDEN, whose};
 
 /// Revoked tokens are worth nothing.
 #[derive(Debug, Default)]
-pub(super) struct WhoLostTheirToken {
+pub(super) struct RevokedTokens {
     /// The warden's open calls: whose token each is about, and whether it takes it.
     open: BTreeMap<u64, (u64, bool)>,
     /// The warden's newest call about each client's token.
@@ -28,7 +28,7 @@ pub(super) struct WhoLostTheirToken {
     vain: BTreeMap<u64, u64>,
 }
 
-impl WhoLostTheirToken {
+impl RevokedTokens {
     fn warden_calls(&mut self, call: u64, client: u64, takes: bool) {
         self.open.insert(call, (client, takes));
         self.newest.insert(client, call);
@@ -51,7 +51,7 @@ impl WhoLostTheirToken {
     }
 }
 
-impl Invariant for WhoLostTheirToken {
+impl Invariant for RevokedTokens {
     fn id(&self) -> &'static str {
         "I29"
     }

@@ -89,7 +89,7 @@ impl Invariant for LeasesExclude {
     }
 
     fn claim(&self) -> &'static str {
-        "a read is answered under a lease only while a quorum keeps everyone else from leading"
+        "a leader uses its read lease only while a quorum prevents any other node from leading"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

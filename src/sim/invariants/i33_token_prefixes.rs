@@ -24,7 +24,7 @@ struct Call {
 
 /// Limited tokens stay limited.
 #[derive(Debug, Default)]
-pub(super) struct TokensKeepToTheirKeys {
+pub(super) struct TokenPrefixes {
     /// By client; each always gets the same one.
     grants: BTreeMap<u64, Grant>,
     calls: BTreeMap<u64, Call>,
@@ -45,13 +45,14 @@ fn judge(known: &Known, grant: &Grant, call: &Call, success: &Success) -> Result
     Ok(())
 }
 
-impl Invariant for TokensKeepToTheirKeys {
+impl Invariant for TokenPrefixes {
     fn id(&self) -> &'static str {
         "I33"
     }
 
     fn claim(&self) -> &'static str {
-        "a token for some keys reads and changes no others, also through leases and transactions"
+        "a token limited to some keys cannot read or change others, even through leases or \
+         transactions"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

@@ -17,7 +17,7 @@ type Name = (u64, u64);
 
 /// Answers about writes hold.
 #[derive(Debug, Default)]
-pub(super) struct WhatIsResolvedStaysSo {
+pub(super) struct ResolveIsFinal {
     /// The open calls that ask.
     asked: BTreeMap<u64, Name>,
     /// Where each write was executed.
@@ -26,8 +26,13 @@ pub(super) struct WhatIsResolvedStaysSo {
     told: BTreeMap<Name, &'static str>,
 }
 
-impl WhatIsResolvedStaysSo {
-    fn told(&mut self, known: &Known, name: Name, resolved: &Resolved) -> Result<(), String> {
+impl ResolveIsFinal {
+    fn check_answer(
+        &mut self,
+        known: &Known,
+        name: Name,
+        resolved: &Resolved,
+    ) -> Result<(), String> {
         let (session, id) = name;
         let executed = self.executed.get(&name);
         let state = resolved.as_str();
@@ -56,13 +61,13 @@ impl WhatIsResolvedStaysSo {
     }
 }
 
-impl Invariant for WhatIsResolvedStaysSo {
+impl Invariant for ResolveIsFinal {
     fn id(&self) -> &'static str {
         "I28"
     }
 
     fn claim(&self) -> &'static str {
-        "who asks what became of a write is told so, and it stays so"
+        "the answer of `resolve` is true and never changes"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
@@ -73,7 +78,7 @@ impl Invariant for WhatIsResolvedStaysSo {
             Fact::Completed { call, outcome, .. } => {
                 let name = self.asked.remove(call);
                 if let (Some(name), Outcome::Done(Success::Resolved(resolved))) = (name, outcome) {
-                    return self.told(known, name, resolved);
+                    return self.check_answer(known, name, resolved);
                 }
             }
             Fact::Applied { .. } => {

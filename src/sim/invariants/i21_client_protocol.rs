@@ -20,17 +20,17 @@ struct Sent {
 
 /// Clients keep to the protocol.
 #[derive(Debug, Default)]
-pub(super) struct ClientsKeepToTheProtocol {
+pub(super) struct ClientProtocol {
     sessions: BTreeMap<(u64, u64), Sent>,
 }
 
-impl Invariant for ClientsKeepToTheProtocol {
+impl Invariant for ClientProtocol {
     fn id(&self) -> &'static str {
         "I21"
     }
 
     fn claim(&self) -> &'static str {
-        "a client acknowledges only what has ended, and its ids rise in each message"
+        "a client acknowledges only finished calls, and request ids increase within a message"
     }
 
     fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {

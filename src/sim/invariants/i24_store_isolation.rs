@@ -14,7 +14,7 @@ use crate::known::Known;
 
 /// What clients have, of the store that is there and of those before.
 #[derive(Debug, Default)]
-pub(super) struct NoStoreFitsAnother {
+pub(super) struct StoreIsolation {
     /// Sessions, each with its client.
     sessions: BTreeSet<(u64, u64)>,
     /// Watches that have begun, each with its client.
@@ -23,13 +23,13 @@ pub(super) struct NoStoreFitsAnother {
     old_watches: BTreeSet<(u64, u64)>,
 }
 
-impl Invariant for NoStoreFitsAnother {
+impl Invariant for StoreIsolation {
     fn id(&self) -> &'static str {
         "I24"
     }
 
     fn claim(&self) -> &'static str {
-        "no session and no watch goes on in another store than its own"
+        "sessions and watches of one store never continue in another store"
     }
 
     fn outlives_stores(&self) -> bool {
@@ -38,7 +38,7 @@ impl Invariant for NoStoreFitsAnother {
 
     fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
-            Fact::MadeAnew => {
+            Fact::StoreRecreated => {
                 self.old_sessions.append(&mut self.sessions);
                 self.old_watches.append(&mut self.watches);
             }
@@ -57,7 +57,7 @@ impl Invariant for NoStoreFitsAnother {
             Fact::WatchBegan { client, token, .. } => {
                 self.watches.insert((*client, *token));
             }
-            Fact::Told { client, token, events }
+            Fact::WatchDelivered { client, token, events }
                 if self.old_watches.contains(&(*client, *token)) =>
             {
                 let revision = events.revision;

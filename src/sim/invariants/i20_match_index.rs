@@ -10,15 +10,15 @@ use crate::known::Known;
 
 /// A leader's belief of its followers is so.
 #[derive(Debug, Default)]
-pub(super) struct WhatMatchesMatches;
+pub(super) struct MatchIndex;
 
-impl Invariant for WhatMatchesMatches {
+impl Invariant for MatchIndex {
     fn id(&self) -> &'static str {
         "I20"
     }
 
     fn claim(&self) -> &'static str {
-        "what a leader takes for matching is on the follower's disk, and is the leader's own entry"
+        "a follower's disk holds the leader's entries up to the leader's match index for it"
     }
 
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {

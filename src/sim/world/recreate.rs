@@ -41,7 +41,7 @@ impl World {
         self.history.clear();
         self.doubts.clear();
         self.executed_at.clear();
-        self.observer.made_anew(now);
+        self.observer.store_recreated(now);
         self.tell_clocks();
         self.tell_what_fits_any_store();
         for id in self.ids() {
@@ -56,7 +56,7 @@ impl World {
             self.queue.push(now + 1, Event::Call { client: id });
         }
         self.lose_all();
-        self.observer.sometimes(Sometimes::StoreMadeAnew);
+        self.observer.sometimes(Sometimes::StoreRecreated);
         self.until(now + CALLS_US, |_| false);
     }
 }
