@@ -1,11 +1,12 @@
-//! A bank, for what concerns several keys at once: a few accounts whose balances always add up to
-//! the same, because money only moves between them.
+//! The bank workload, which tests operations on several keys. Money only moves between a few
+//! accounts, so their total never changes.
 //!
-//! Its keys are no others', and what they begin with ends in the highest byte, behind which a range
-//! of them has no simple end. Tellers, of which each client has one, open it, move money
-//! in several ways, try what must fail, close all accounts and open them again in one transaction,
-//! and look at the books. Whatever is seen of it must balance, which is
-//! [I22](crate::invariants)'s claim.
+//! Each client has a teller. Tellers open the bank, transfer money in several ways, attempt
+//! transfers that must fail, recreate all accounts in one transaction and read the balances.
+//! [I22](crate::invariants) checks that every read adds up.
+//!
+//! No other workload uses these keys. Their prefix ends in `0xff`, an edge case for computing the
+//! end of a prefix range.
 
 use std::collections::BTreeMap;
 
@@ -19,26 +20,26 @@ use quorate_core::wire::client::{
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 
-/// What all keys of the bank begin with.
+/// The prefix of all keys of the bank.
 pub const PREFIX: &[u8] = b"bank\xff";
 
-/// A key of the bank that is no account, and whose value is no number.
+/// A key of the bank that is not an account. Its value is not a number.
 pub const NAME: &[u8] = b"bank\xffname";
 
-/// How many accounts it has.
+/// The number of accounts.
 pub const ACCOUNTS: u64 = 4;
 
-/// What each account has at first.
+/// The initial balance of each account.
 const DEPOSIT: i64 = 100;
 
-/// What all accounts have together, always.
+/// The sum of all balances.
 pub const TOTAL: i64 = 400;
 
-/// What one client knows of the bank.
+/// Generates one client's calls to the bank.
 #[derive(Debug)]
 pub struct Teller {
     chance: Chance,
-    /// The books as they were seen last.
+    /// The accounts as this client last read them.
     seen: BTreeMap<Bytes, KeyValue>,
 }
 
@@ -54,7 +55,7 @@ pub fn balance(entry: &KeyValue) -> Option<i64> {
     std::str::from_utf8(&entry.value).ok()?.parse().ok()
 }
 
-/// The ranges that an answer shows, also within a transaction.
+/// The range results in an answer, including those inside a transaction.
 #[must_use]
 pub fn ranges(success: &Success) -> Vec<(u64, &[KeyValue])> {
     match success {
@@ -64,14 +65,14 @@ pub fn ranges(success: &Success) -> Vec<(u64, &[KeyValue])> {
     }
 }
 
-/// Whether a call is a look at other things than the bank.
+/// Whether the call is a range read or transaction of another workload.
 #[must_use]
 pub fn looks_elsewhere(op: &Op) -> bool {
     matches!(op, Op::Range(range) if range.keys != KeyRange::prefix(PREFIX))
         || crate::explorer::is_its_transaction(op)
 }
 
-/// What an answer adds to what a campaign must have seen.
+/// The coverage situations that an answer shows.
 #[must_use]
 pub fn seen(op: &Op, success: &Success) -> Vec<Sometimes> {
     if looks_elsewhere(op) {
@@ -115,12 +116,12 @@ impl Teller {
         Self { chance: Chance::stream(seed, "teller", client, 0), seen: BTreeMap::new() }
     }
 
-    /// Whether the client's next call is the bank's.
+    /// Draws whether the client's next call goes to the bank.
     pub fn is_next(&mut self, percent: u64) -> bool {
         self.chance.percent(percent)
     }
 
-    /// Remembers the newest books that an answer shows.
+    /// Remembers the newest balances in an answer.
     pub fn learn(&mut self, outcome: &Outcome) {
         let Outcome::Done(success) = outcome else { return };
         if let Some((_, entries)) = ranges(success).pop() {
@@ -128,7 +129,7 @@ impl Teller {
         }
     }
 
-    /// Its next call.
+    /// Generates the next call.
     pub fn call(&mut self) -> Op {
         if self.seen.is_empty() {
             return if self.chance.percent(50) { self.open() } else { read_all() };
@@ -143,7 +144,7 @@ impl Teller {
         }
     }
 
-    /// Two accounts, and an amount that the first one had when it was seen.
+    /// Picks two accounts, and an amount within the first account's last known balance.
     fn choice(&mut self) -> (Bytes, Bytes, i64) {
         let from = self.chance.below(ACCOUNTS);
         let to = (from + 1 + self.chance.below(ACCOUNTS - 1)) % ACCOUNTS;
@@ -161,7 +162,7 @@ impl Teller {
         keys.into_iter().filter_map(|key| self.seen.get(key)).map(as_seen).collect()
     }
 
-    /// Deposits, unless the bank is there. Whoever loses looks at the books instead.
+    /// Creates the accounts, or reads them if they already exist.
     fn open(&self) -> Op {
         let key = Bytes::from_static(NAME);
         let relation = Relation::Equal;
@@ -170,7 +171,7 @@ impl Teller {
         Op::Transaction(Transaction { compare, success, failure: vec![read_all()] })
     }
 
-    /// Both accounts are written as they must be, if they are as they were.
+    /// Writes both new balances if neither account has changed.
     fn transfer(&mut self) -> Op {
         let (from, to, amount) = self.choice();
         let compare = self.unchanged([&from, &to]);
@@ -180,7 +181,7 @@ impl Teller {
         Op::Transaction(Transaction { compare, success, failure: vec![read_all()] })
     }
 
-    /// Only who pays must be as he was.
+    /// Transfers with increments, so only the paying account must be unchanged.
     fn transfer_by_adding(&mut self) -> Op {
         let (from, to, amount) = self.choice();
         let compare = self.unchanged([&from]);
@@ -189,7 +190,7 @@ impl Teller {
         Op::Transaction(Transaction { compare, success, failure: vec![] })
     }
 
-    /// The money is taken in two parts, and cannot be given to what is no account.
+    /// Withdraws in two steps, then fails by paying into a key that is not an account.
     fn transfer_that_fails(&mut self) -> Op {
         let (from, _, amount) = self.choice();
         let takes = [add(from.clone(), -1), add(from, -amount)];
@@ -198,7 +199,7 @@ impl Teller {
         Op::Transaction(Transaction { success, ..Transaction::default() })
     }
 
-    /// One transaction within the other, each with a condition of its own.
+    /// Transfers with two nested transactions, each with its own condition.
     fn transfer_in_two_steps(&mut self) -> Op {
         let (from, to, amount) = self.choice();
         let less = self.balance_of(&from) - amount;
@@ -213,7 +214,7 @@ impl Teller {
         Op::Transaction(Transaction { compare, success, failure: vec![] })
     }
 
-    /// All accounts are closed and opened again, with the money elsewhere.
+    /// Deletes all accounts and recreates them with the balances rotated.
     fn reopen(&mut self) -> Op {
         let compare = self.unchanged(self.seen.keys());
         let turn = 1 + self.chance.below(ACCOUNTS - 1);

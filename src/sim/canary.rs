@@ -1,6 +1,7 @@
-//! A run that must fail. It proves in each campaign that the alarm works: on disks that report
-//! every sync as done and do nothing, a loss of power loses what was acknowledged, and that must
-//! be noticed.
+//! The canary: a run that must fail, to show that the checks work.
+//!
+//! Its disks report every sync as done without doing anything. A power failure then loses
+//! acknowledged writes, and an invariant must detect that.
 
 use crate::plan::{Fault, Plan, Power, Timed, Wish};
 use crate::world;
@@ -8,10 +9,10 @@ use crate::world;
 /// The seed of the canary.
 const SEED: u64 = 7;
 
-/// Whether the canary is found out.
+/// Runs the canary and checks that its data loss is detected.
 ///
 /// # Errors
-/// What was seen instead, where it was not.
+/// Describes what happened instead.
 pub fn check() -> Result<(), String> {
     let wish = Wish { nodes: Some(3), run_ms: Some(3_000) };
     let mut plan = Plan::of_seed(SEED, wish);

@@ -1,17 +1,18 @@
-//! Chance from one seed, in independent streams: what one part draws never changes what
-//! another part sees, so a plan with one fault less is the same run without that fault.
+//! Independent streams of random numbers from one seed. Drawing from one stream never affects
+//! another, so removing a fault from a plan leaves the other random choices unchanged.
 //!
-//! Integers only: floating point may differ in its last bit from machine to machine.
+//! Only integers are used, because floating-point results can differ between machines.
 
 use quorate_core::raft::Random;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// One stream.
+/// A stream of random numbers.
 #[derive(Clone, Debug)]
 pub struct Chance(Random);
 
 impl Chance {
-    /// The stream of that name, for the part that `a` and `b` tell from its like.
+    /// The stream with this name. `a` and `b` distinguish streams of the same name, such as those
+    /// of different links.
     #[must_use]
     pub fn stream(seed: u64, name: &str, a: u64, b: u64) -> Self {
         let named = xxh3_64_with_seed(name.as_bytes(), seed);
@@ -39,26 +40,26 @@ impl Chance {
         from + self.0.below(to.saturating_sub(from) + 1)
     }
 
-    /// Whether one of so many in a hundred.
+    /// Returns true with the given probability in percent.
     pub fn percent(&mut self, percent: u64) -> bool {
         self.0.below(100) < percent
     }
 
-    /// Whether one of so many in a million.
+    /// Returns true with the given probability in millionths.
     pub fn millionths(&mut self, millionths: u64) -> bool {
         millionths > 0 && self.0.below(1_000_000) < millionths
     }
 
-    /// About exponentially distributed: half as likely for each further 0.7 of the mean.
+    /// A roughly exponentially distributed number: the probability halves every 0.7 × `mean`.
     pub fn around(&mut self, mean: u64) -> u64 {
         let step = mean * 7 / 10;
         u64::from(self.0.draw().leading_zeros()) * step + self.0.below(step + 1)
     }
 
-    /// One of several.
+    /// Picks a random element.
     ///
     /// # Panics
-    /// When there is none.
+    /// If the slice is empty.
     pub fn pick<T: Copy>(&mut self, of: &[T]) -> T {
         let place = usize::try_from(self.below(of.len() as u64)).unwrap_or(0);
         *of.get(place).expect("something to pick from")

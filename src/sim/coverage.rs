@@ -1,17 +1,17 @@
-//! What must happen now and then, or the proof proves little. A campaign in which one of these
-//! never happened fails.
+//! Situations that the simulation must reach for its result to mean anything. A large campaign
+//! fails if one of them never occurs.
 
 macro_rules! sometimes {
     ($($(#[doc = $doc:literal])+ $name:ident,)*) => {
-        /// Something that a campaign must have seen.
+        /// A situation that must occur at least once in a campaign.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Sometimes { $($(#[doc = $doc])+ $name,)* }
 
         impl Sometimes {
-            /// All of them.
+            /// All situations.
             pub const ALL: &'static [Sometimes] = &[$(Sometimes::$name,)*];
 
-            /// What it is, in words.
+            /// The description shown in reports.
             #[must_use]
             pub fn words(self) -> &'static str {
                 match self { $(Sometimes::$name => concat!($($doc),+).trim_ascii(),)* }
@@ -23,7 +23,7 @@ macro_rules! sometimes {
 sometimes! {
     /// a leader was elected
     LeaderElected,
-    /// a leader followed another that had committed something
+    /// the leader changed after entries had been committed
     LeaderChanged,
     /// two leaders of different terms were alive at once
     TwoLeadersAlive,
@@ -33,13 +33,13 @@ sometimes! {
     PreVoteRefused,
     /// a vote was refused
     VoteRefused,
-    /// a leader stepped down because it heard no quorum
+    /// a leader stepped down because it lost contact with a quorum
     NoQuorumStepDown,
     /// a leader stepped down because its disk hung
     DiskStalledStepDown,
     /// a leader stepped down because it saw a higher term
     HigherTermStepDown,
-    /// a leader stepped down because it was told to
+    /// a leader stepped down on request
     AskedStepDown,
     /// leadership was handed over
     LeadershipTransferred,
@@ -55,99 +55,99 @@ sometimes! {
     SeveralTermsTruncated,
     /// a tail that was durable was removed
     DurableTailTruncated,
-    /// an append carried as many entries as one may
+    /// an append carried the maximum number of entries
     BatchFull,
-    /// a message of long ago arrived again
+    /// an old message was delivered again
     OldMessageReplayed,
-    /// a message of long ago arrived in a later term
+    /// an old message was delivered in a later term
     OldMessageOfAnOlderTerm,
-    /// a torn tail was cut at a start
+    /// recovery cut off a torn tail
     TornTailCut,
-    /// more than was known to be durable was found at a start
+    /// recovery found records that had not been reported as synced
     UnsyncedSurvived,
-    /// something that was handed to the log was lost with a crash
+    /// a crash lost unsynced records
     UnsyncedLost,
     /// a log of several segments was recovered
     SegmentsRecovered,
-    /// damage of what was synced was noticed at a start
+    /// recovery detected corruption of synced data
     DamageNoticed,
-    /// a failed sync ended a node
+    /// a failed sync stopped a node
     SyncErrorEnded,
-    /// a failed write ended a node
+    /// a failed write stopped a node
     WriteErrorEnded,
-    /// a full disk ended a node
+    /// a full disk stopped a node
     FullDiskEnded,
-    /// a node ended after a drain, before anything of it was done
+    /// a node crashed before acting on its core's output
     EndedDrained,
-    /// a node ended between two messages
+    /// a node crashed between sending two messages
     EndedBetweenMessages,
-    /// a node ended before anything handed to the log was written
+    /// a node crashed before staged records were written
     EndedHanded,
-    /// a node ended in the middle of a sync
+    /// a node crashed during a sync
     EndedInSync,
-    /// a node ended after a sync, before anyone knew
+    /// a node crashed after a sync, before reporting it
     EndedSynced,
-    /// a node ended between two messages that had waited for a sync
+    /// a node crashed between two messages that had waited for a sync
     EndedBetweenPromises,
-    /// a node ended before its core heard of a sync
+    /// a node crashed before its core was notified of a sync
     EndedPromised,
-    /// a node ended in the middle of applying
+    /// a node crashed while applying entries
     EndedBetweenApplies,
-    /// a node ended before anyone heard what was applied
+    /// a node crashed after applying entries, before sending the results
     EndedApplied,
-    /// a node ended right after its start
+    /// a node crashed right after starting
     EndedStarted,
-    /// a node ended before a checkpoint was durable
+    /// a node crashed before a checkpoint was durable
     EndedCapturing,
-    /// a node ended when a checkpoint was durable, before its core heard of it
+    /// a node crashed after writing a checkpoint, before its core was notified
     EndedCaptured,
-    /// a node ended when a snapshot was accepted, before anything of it was durable
+    /// a node crashed after accepting a snapshot, before storing it
     EndedAccepted,
-    /// a node ended when a snapshot was its durable checkpoint, and nothing else had changed
+    /// a node crashed right after storing a snapshot as its checkpoint
     EndedInstalled,
-    /// a node ended when a snapshot was its state, before its core heard of it
+    /// a node crashed after loading a snapshot, before its core was notified
     EndedReplaced,
-    /// a node ended right after its log was trimmed
+    /// a node crashed right after its log was trimmed
     EndedTrimmed,
     /// a node started from a checkpoint
     StartedFromACheckpoint,
     /// a node started from a checkpoint that made its log obsolete
     StartedBehindItsLog,
-    /// a node started without the state under its log
+    /// a node started without the checkpoint that its log builds on
     StartedWithoutState,
     /// segments of a log were removed
     SegmentsTrimmed,
     /// a follower got entries that only the leader's disk held
     ServedFromDisk,
-    /// a follower got the state, as that was shorter than what it lacked of the log
+    /// a follower got a snapshot because it was smaller than the missing entries
     StateInsteadOfLog,
-    /// a follower held all of a snapshot
+    /// a follower received a complete snapshot
     SnapshotSent,
-    /// a snapshot was installed, and the log went on
+    /// a snapshot was installed, and the log was kept
     InstallKeptTheLog,
     /// a snapshot was installed, and the log replaced
     InstallReplacedTheLog,
-    /// a snapshot that had come in whole was not accepted
+    /// a complete snapshot was rejected
     SnapshotRefused,
     /// a piece of a snapshot was sent again
     PieceRepeated,
-    /// the sending of a snapshot went on where another node had left off
+    /// a node resumed a snapshot transfer that another node had begun
     SnapshotResumed,
-    /// a snapshot was begun again from the start
+    /// a snapshot transfer restarted from the beginning
     SnapshotRestarted,
-    /// a snapshot was of no use to a node without its state
+    /// a snapshot was too old for a node that had lost its checkpoint
     SnapshotTooOld,
     /// a follower answered a read
     FollowerRead,
-    /// a read was answered under a lease
+    /// a read was answered under a read lease
     LeaseRead,
-    /// a read could have been answered under a lease, and there was none
+    /// read leases were enabled, but a read arrived while none was held
     LeaseNotHeld,
     /// a joint membership was committed
     JointCommitted,
-    /// a joint membership was completed by another leader than began it
+    /// one leader began a membership change and another completed it
     ChangeCompletedByAnother,
-    /// a membership that was not committed was removed again
+    /// an uncommitted membership was overwritten
     MembershipOverwritten,
     /// a learner became a voter
     LearnerPromoted,
@@ -155,23 +155,23 @@ sometimes! {
     VoterDemoted,
     /// a leader that was removed stepped down
     LeaderRemovedItself,
-    /// a node came with another disk
+    /// a node came back with a new disk
     NodeReplaced,
     /// a node that was added got everything in a snapshot
     AddedNodeGotASnapshot,
-    /// a change of the members was refused
+    /// a membership change was refused
     ChangeRefused,
-    /// a change of the members was refused because another was under way
+    /// a membership change was refused because another was in progress
     ChangeUnderWay,
-    /// a change of the members ended as unknown
+    /// a membership change had an unknown outcome
     ChangeEndedUnknown,
-    /// an operator's change of the members was answered as done
+    /// a membership change was reported as done
     ChangeDone,
     /// a removed node was turned away
     RemovedTurnedAway,
-    /// a disk that is not the member's was turned away
+    /// a node with a member's id but a different disk was turned away
     OtherDiskTurnedAway,
-    /// the disk that a member had before it was added again was turned away
+    /// a node with the old disk of a re-added member was turned away
     FormerDiskTurnedAway,
     /// a message of a removed node reached a member
     RemovedNodeSpoke,
@@ -181,11 +181,11 @@ sometimes! {
     ReadRefusedOnStepDown,
     /// a write was refused because too much was uncommitted
     Overloaded,
-    /// a write was refused because one before it was to come again
+    /// a write was refused because an earlier write had to be retried first
     HeldUp,
-    /// a write that had held up others came again and was taken
+    /// a write that had blocked later ones was retried and accepted
     CameAgain,
-    /// a client was sent to the leader
+    /// a client was redirected to the leader
     SentToLeader,
     /// a client resumed its session on another connection
     SessionResumed,
@@ -201,79 +201,79 @@ sometimes! {
     UnknownHappened,
     /// a write whose outcome was unknown had not happened
     UnknownDidNotHappen,
-    /// a compare-and-swap found something else
+    /// the comparison of a compare-and-swap failed
     SwapRefused,
     /// an append would have made a value too large
     AppendTooLarge,
-    /// an increment met what is no number
+    /// an increment found a value that is not a number
     NotANumber,
-    /// a transaction found all as expected, and wrote several keys
+    /// a transaction's conditions held, and it wrote several keys
     TransactionDone,
-    /// a transaction found something else, and took its other branch
+    /// a transaction's conditions failed, and it took the failure branch
     TransactionRefused,
-    /// an operation of a transaction failed, and what those before it wrote was taken back
+    /// a transaction was rolled back because one of its operations failed
     TransactionTakenBack,
-    /// a range was removed and written anew within a transaction
+    /// a transaction deleted a range and wrote it again
     RangeReplaced,
-    /// the whole bank was seen by one read
+    /// one read returned all accounts of the bank workload
     BankSeen,
-    /// a watch went on at another node, or on another connection
+    /// a watch continued on another node or connection
     WatchWentOnElsewhere,
-    /// a watch was told again what its client had had no room for
+    /// a watch resent events that had not fitted into its client's queue
     WatchResumed,
-    /// a watch was told from the history in more than one part
+    /// a watch caught up from the history in several parts
     WatchCaughtUpInParts,
-    /// a watch wanted what no node kept any more
+    /// a watch asked for revisions that all nodes had compacted
     WatchCompacted,
-    /// a session was taken up by another program than the one that had made it
+    /// a program resumed another program's session
     SessionTakenOver,
-    /// a client learned what had become of a write whose outcome had been unknown
+    /// a client resolved a write with an unknown outcome
     UnknownResolved,
-    /// a lease ended because nobody renewed it
+    /// a lease expired
     LeaseExpired,
-    /// keys went with a lease that nobody renewed
+    /// keys were deleted because their lease expired
     KeysWentWithTheirLease,
     /// a lease was renewed
     LeaseRenewed,
-    /// a lease was to be renewed after it had ended
+    /// a client tried to renew a lease that had ended
     LeaseRenewedTooLate,
     /// a key was read as it had been at an old revision
     PastRead,
-    /// a revision was asked for that was not kept any more
+    /// a client asked for a compacted revision
     PastForgotten,
     /// the history was compacted
     HistoryCompacted,
-    /// somebody else learned that a write had been executed
+    /// `resolve` reported another client's write as executed
     ResolvedAsExecuted,
-    /// somebody else learned that a write had not been executed, and never would be
+    /// `resolve` reported another client's write as not executed
     ResolvedAsNotExecuted,
-    /// a write came after somebody had been told that it never would be executed
+    /// a write arrived after `resolve` had reported it as not executed
     ResolvedWriteCameLate,
     /// a token was revoked
     TokenRevoked,
-    /// somebody was refused whose token had been revoked
+    /// a client with a revoked token was refused
     RevokedTokenRefused,
-    /// a token for some keys was not allowed to revoke a lease
+    /// a token limited to some keys was not allowed to revoke a lease
     ForeignLeaseKept,
     /// a range between two keys was read at an old revision
     PastRangeRead,
-    /// an upgraded node refused what an old member cannot read
+    /// an upgraded node refused a request that an old member cannot read
     RefusedDuringUpgrade,
     /// a session was resumed at a node of version 0.1.0
     ResumedAtAnOldNode,
-    /// a client with nothing to do kept its connection for longer than a session lives
+    /// an idle client kept its connection for longer than a session's time to live
     IdleClientStayed,
-    /// a store was made anew in the place of the one before, and clients went on
+    /// the store was recreated while its clients kept running
     StoreRecreated,
-    /// a watch ended because the nodes had another store
+    /// a watch ended because the store had been recreated
     WatchOutlivedItsStore,
-    /// the cluster was whole again after all had healed
+    /// the whole cluster recovered after all faults were healed
     WholeAgain,
-    /// a quorum served alone in the end
+    /// a bare quorum served clients at the end of a run
     QuorumServedAlone,
 }
 
-/// How often each of them happened.
+/// How often each situation occurred.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Coverage(Vec<u64>);
 
@@ -284,27 +284,27 @@ impl Default for Coverage {
 }
 
 impl Coverage {
-    /// It happened.
+    /// Counts one occurrence.
     pub fn hit(&mut self, what: Sometimes) {
         if let Some(count) = self.0.get_mut(what as usize) {
             *count += 1;
         }
     }
 
-    /// How often it happened.
+    /// How often the situation occurred.
     #[must_use]
     pub fn count(&self, what: Sometimes) -> u64 {
         self.0.get(what as usize).copied().unwrap_or(0)
     }
 
-    /// Adds another run's.
+    /// Adds the counts of another run.
     pub fn add(&mut self, other: &Coverage) {
         for (count, more) in self.0.iter_mut().zip(&other.0) {
             *count += more;
         }
     }
 
-    /// What never happened.
+    /// The situations that never occurred.
     #[must_use]
     pub fn missing(&self) -> Vec<Sometimes> {
         Sometimes::ALL.iter().copied().filter(|what| self.count(*what) == 0).collect()

@@ -1,9 +1,8 @@
-//! What happens in a simulated cluster, as the invariants hear of it.
+//! The events of a simulated cluster that the invariants check.
 //!
-//! The world tells one [`Fact`] after the other, in the order of true time, to
-//! [`crate::invariants::Invariants`]; it keeps [`crate::known::Known`] up to date with each
-//! and asks every invariant. Facts are about what left a process or reached a disk, never
-//! about what a process intends.
+//! The world reports each [`Fact`] to [`crate::invariants::Invariants`], in order of true time.
+//! That updates [`crate::known::Known`] and then runs every invariant. Facts describe what left a
+//! process or reached a disk, never what a process intends.
 
 use std::time::Duration;
 
@@ -13,20 +12,20 @@ use quorate_core::raft::{Message, Persist, Refusal, Status};
 use quorate_core::types::{Entry, HardState, Index, Membership, Moment, NodeId, Position, Ticket};
 use quorate_core::wire::client::{Events, Failure, Op, OpResult, Watch};
 
-/// What a lease is where it may be used.
+/// The timing of a read that may use the read lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lease {
     /// When the read came, by the node's own clock.
     pub now: Moment,
-    /// How long a lease may last, from when its round was sent.
+    /// How long the read lease lasts after a heartbeat round was sent.
     pub length: Duration,
 }
 
 /// One thing that happened.
 #[derive(Clone, Copy, Debug)]
 pub enum Fact<'a> {
-    /// A node's process starts, from what it found on its disk. All nodes start once at the
-    /// beginning, with equal first entries.
+    /// A node's process starts and recovers from its disk. All nodes start once at the beginning of
+    /// a run, with identical first entries.
     Started {
         /// The node.
         node: NodeId,
@@ -34,93 +33,93 @@ pub enum Fact<'a> {
         hard_state: HardState,
         /// The entry before the first one of its log; zero when nothing was removed.
         base: Position,
-        /// The log it recovered, behind `base`.
+        /// The recovered entries after `base`.
         log: &'a [Entry],
-        /// The checkpoint it found holds everything up to here; zero where there is none.
+        /// The last entry covered by the recovered checkpoint; zero if there is none.
         state: Position,
-        /// The term and vote, raised where the log or the checkpoint is of a later term; durable.
+        /// The durable term and vote after recovery, which raises the term if the log or the
+        /// checkpoint has a later one.
         raised: HardState,
-        /// That checkpoint made the log obsolete: this is where the log begins anew, durably.
+        /// The position that the log was durably reset to, if the checkpoint made the log obsolete.
         reset: Option<Position>,
     },
-    /// A node's process ended: it answers nobody any more, and every ticket of it is void.
+    /// A node's process stopped. Its pending requests will never be answered.
     Stopped {
         /// The node.
         node: NodeId,
-        /// Its disk is lost, too (wiped, or damaged beyond what recovery may accept): the
-        /// node does not come back.
+        /// The disk was wiped or damaged beyond recovery, so the node will not come back.
         for_good: bool,
     },
-    /// A node that does not run has another disk now, an empty one: from here on it is another
-    /// node that bears its name.
+    /// A stopped node gets a new, empty disk. From now on it is a different node with the same id.
     Replaced {
         /// The node.
         node: NodeId,
     },
-    /// A node was asked for something by one of its clients.
+    /// A node received a client's request.
     Asked {
         /// The node.
         node: NodeId,
-        /// How the node names the request.
+        /// The node's id for the request.
         ticket: Ticket,
         /// The command to append; `None` for a linearizable read.
         command: Option<&'a Bytes>,
-        /// A read that may be answered under a lease.
+        /// Set for a read that may use the read lease.
         lease: Option<Lease>,
     },
-    /// A client was told that a call's outcome is unknown, and asks what became of it: the call goes on,
-    /// perhaps behind later ones.
+    /// A client resolves a call whose outcome was unknown. The call is pending again and may take
+    /// effect after later calls.
     AskedAgain {
         /// The client.
         client: u64,
         /// The call's number.
         call: u64,
     },
-    /// A node was asked for something by an operator.
+    /// A node received an operator's request.
     Ordered {
         /// The node.
         node: NodeId,
-        /// How the node names the request.
+        /// The node's id for the request.
         ticket: Ticket,
-        /// It is a change of the members, which ends with its entry.
+        /// Whether it is a membership change, which completes with its log entry.
         changes: bool,
     },
-    /// An operator's request is done, and no entry of the log.
+    /// An operator's request completed without a log entry.
     Done {
         /// The node.
         node: NodeId,
         /// The request.
         ticket: Ticket,
     },
-    /// A drain handed out what is to be made durable. From here on this is the node's log in
-    /// memory, and its term and vote.
+    /// The core handed out changes to be made durable. They already apply to the node's log, term
+    /// and vote in memory.
     Staged {
         /// The node.
         node: NodeId,
-        /// What.
+        /// The changes to the log, term and vote.
         persist: &'a Persist,
     },
-    /// A drain is over, and this is what the node says of itself.
+    /// The core's output has been drained, and the node reports its status.
     Drained {
         /// The node.
         node: NodeId,
-        /// Its own clock.
+        /// The time on the node's own clock.
         now: Moment,
-        /// Its word.
+        /// The status that the node reports.
         status: &'a Status,
     },
-    /// A staged `Persist` is durable; told in order of `seq`, before its `then` leaves.
+    /// A staged `Persist` is durable. Reported in order of `seq`, before its `then` messages are
+    /// sent.
     Durable {
         /// The node.
         node: NodeId,
-        /// What.
+        /// The changes to the log, term and vote.
         persist: &'a Persist,
     },
-    /// Another membership is in effect on a node; told before anything else of that drain.
+    /// A new membership takes effect on a node. Reported before the other facts of the same drain.
     Members {
         /// The node.
         node: NodeId,
-        /// Which.
+        /// The new membership.
         membership: &'a Membership,
     },
     /// A checkpoint is durable.
@@ -130,14 +129,14 @@ pub enum Fact<'a> {
         /// Its last entry.
         position: Position,
     },
-    /// A node lets go of the entries up to and including this one.
+    /// A node trims the beginning of its log.
     Trimmed {
         /// The node.
         node: NodeId,
-        /// The last one.
+        /// The last entry that is removed.
         to: Index,
     },
-    /// A node's state is now that of a snapshot, which is its durable checkpoint.
+    /// A node installed a snapshot as its state and as its durable checkpoint.
     Installed {
         /// The node.
         node: NodeId,
@@ -161,9 +160,9 @@ pub enum Fact<'a> {
         node: NodeId,
         /// The entry.
         entry: &'a Entry,
-        /// Who waited for it on this node.
+        /// The request that was waiting for the entry on this node.
         waiter: Option<Ticket>,
-        /// What the command gave; `None` for an entry that bears none.
+        /// The command's result; `None` for an entry without a command.
         result: Option<&'a OpResult>,
         /// The hash of the node's state afterwards.
         hash: u64,
@@ -174,7 +173,7 @@ pub enum Fact<'a> {
         node: NodeId,
         /// The read.
         ticket: Ticket,
-        /// The read point.
+        /// The read index.
         index: Index,
     },
     /// A node refuses a request.
@@ -183,10 +182,10 @@ pub enum Fact<'a> {
         node: NodeId,
         /// The request.
         ticket: Ticket,
-        /// Why.
+        /// The reason.
         why: Refusal,
     },
-    /// A node's clock is looked at: at the beginning, and when it jumps.
+    /// The state of a node's clock. Reported at the beginning and whenever the clock jumps.
     Clock {
         /// The node.
         node: NodeId,
@@ -195,22 +194,22 @@ pub enum Fact<'a> {
         /// How far it has just jumped ahead, in microseconds.
         jumped_us: u64,
     },
-    /// A node has this version from now on. Without this fact it has the new one.
+    /// A node runs this version from now on. By default, nodes run the current version.
     Version {
         /// The node.
         node: NodeId,
         /// Whether it is version 0.1.0.
         is_old: bool,
     },
-    /// All nodes begin anew, with empty disks and at the same addresses; clients live on.
+    /// All nodes restart with empty disks at the same addresses. Clients keep running.
     StoreRecreated,
-    /// A client calls.
+    /// A client starts a call.
     Invoked {
         /// The client.
         client: u64,
         /// The call: unique in the run.
         call: u64,
-        /// What it asks.
+        /// The requested operation.
         op: &'a Op,
     },
     /// A client sends a call's request, for the first time or again.
@@ -219,20 +218,21 @@ pub enum Fact<'a> {
         client: u64,
         /// The call.
         call: u64,
-        /// The session in which it asks; 0 is sessionless.
+        /// The request's session; 0 if it has none.
         session: u64,
-        /// The request's id there.
+        /// The request's id within the session.
         id: u64,
-        /// Up to where it acknowledges answers.
+        /// The id up to which the client acknowledges answers.
         acked: u64,
-        /// The number of the message that bears it; one message may bear many.
+        /// The number of the message that carries the request. A message can carry several.
         message: u64,
     },
-    /// A node refuses a request that an old member could not read. Its session does not remember that.
+    /// A node refuses a request that an old member could not read. The session does not record
+    /// this.
     TooNew {
         /// The session.
         session: u64,
-        /// The request's id there.
+        /// The request's id within the session.
         id: u64,
     },
     /// A client's call ends.
@@ -241,16 +241,16 @@ pub enum Fact<'a> {
         client: u64,
         /// The call.
         call: u64,
-        /// How.
+        /// The call's outcome.
         outcome: &'a Outcome,
     },
-    /// A client wants to watch.
+    /// A client requests a watch.
     Watched {
         /// The client.
         client: u64,
-        /// Its name for the watch.
+        /// The client's id for the watch.
         token: u64,
-        /// What it wants.
+        /// The watch request.
         watch: &'a Watch,
     },
     /// A client hears that a watch has begun.
@@ -262,13 +262,13 @@ pub enum Fact<'a> {
         /// The node's revision then.
         revision: u64,
     },
-    /// A client is told events, or that there were none up to a revision.
+    /// A client receives events, or a progress report without events.
     WatchDelivered {
         /// The client.
         client: u64,
         /// The watch.
         token: u64,
-        /// What.
+        /// The events and their revision.
         events: &'a Events,
     },
     /// A client hears that a watch has ended.
@@ -277,7 +277,7 @@ pub enum Fact<'a> {
         client: u64,
         /// The watch.
         token: u64,
-        /// Why.
+        /// The reason.
         failure: &'a Failure,
     },
 }

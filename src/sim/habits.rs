@@ -1,5 +1,4 @@
-//! What clients call, one call after another: for the simulator's clients and for those that
-//! load real processes.
+//! Generates the calls of a client. Used by the simulator and by the tests with real processes.
 
 use std::collections::BTreeMap;
 
@@ -16,19 +15,19 @@ use crate::plan::Workload;
 use crate::tenant::Tenant;
 use crate::warden::Warden;
 
-/// A client's way to choose its calls.
+/// One client's call generator, which mixes all workloads.
 #[derive(Debug)]
 pub struct Habits {
     client: u64,
     chance: Chance,
-    /// How many calls it has made.
+    /// How many calls the client has made.
     calls: u64,
-    /// What it last saw of each key, for compare-and-swap.
+    /// The last entry that the client saw for each key, for compare-and-swap.
     seen: BTreeMap<Bytes, Option<KeyValue>>,
     teller: Teller,
     tenant: Tenant,
     explorer: Explorer,
-    /// It does nothing but give and take tokens.
+    /// Set for the client that only creates and revokes tokens.
     warden: Option<Warden>,
 }
 
@@ -53,13 +52,13 @@ impl Habits {
         }
     }
 
-    /// The habits of a warden of so many clients.
+    /// The generator for the warden, which manages the tokens of `clients` clients.
     #[must_use]
     pub fn of_warden(seed: u64, client: u64, clients: u64) -> Self {
         Self { warden: Some(Warden::new(seed, clients)), ..Self::new(seed, client) }
     }
 
-    /// Remembers what a call told of its key.
+    /// Remembers what a call's outcome shows about its key.
     pub fn learn(&mut self, op: &Op, outcome: &Outcome) {
         if !looks_elsewhere(op) {
             self.teller.learn(outcome);
@@ -88,8 +87,8 @@ impl Habits {
         if quiet { pause * 100 } else { pause }
     }
 
-    /// The next call, on keys of this generation. Writes bear a token of their own, so that each
-    /// can be found again.
+    /// The next call, on keys of the given generation. Each write has a unique marker in its value,
+    /// so that it can be traced.
     pub fn next(&mut self, workload: &Workload, generation: u64) -> Op {
         if let Some(warden) = &mut self.warden {
             return warden.call(workload.limited_tokens);
@@ -152,8 +151,8 @@ mod tests {
     use crate::bank;
     use crate::plan::{Plan, Wish};
 
-    /// What no client calls by its habits: sessions, operators, wardens, those who watch and those who are in doubt
-    /// ask for these.
+    /// Operations that ordinary workloads do not generate. They come from sessions, operators,
+    /// wardens, watchers and clients that resolve a write.
     const OTHERS: [&str; 18] = [
         "hello",
         "ping",
@@ -182,7 +181,7 @@ mod tests {
         parts.flat_map(names).chain([op.name()]).collect()
     }
 
-    /// Books with one account, without which nobody moves money.
+    /// A read result with one account. Tellers transfer money only after seeing an account.
     fn books() -> Outcome {
         let entry = KeyValue {
             key: bank::account(0),
@@ -196,7 +195,7 @@ mod tests {
         Outcome::Done(Success::Range { revision: 2, index: 2, entries, count: 1, more: false })
     }
 
-    /// An operation that nobody calls here is one that the simulator proves nothing about.
+    /// The simulator proves nothing about an operation that is never generated.
     #[test]
     fn every_operation_on_keys_is_called() {
         let mut workload = Plan::of_seed(1, Wish { nodes: None, run_ms: None }).workload;

@@ -1,5 +1,5 @@
-//! What is known of a run from its facts: each node's log in memory and on disk, what was ever
-//! committed, what was executed. The invariants read it and never write it.
+//! The state of a run, reconstructed from its facts: each node's log in memory and on disk, and all
+//! committed and executed entries. Invariants read this state but never change it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::facts::Fact;
 use crate::oracle::Oracle;
 
-/// An entry in a few bytes: two entries are equal where these are.
+/// A fingerprint of an entry. Entries with equal digests count as equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Digest {
     /// The entry's term.
@@ -22,7 +22,7 @@ pub struct Digest {
 }
 
 impl Digest {
-    /// Of an entry.
+    /// The digest of an entry.
     #[must_use]
     pub fn of(entry: &Entry) -> Self {
         let hash = match &entry.payload {
@@ -34,18 +34,18 @@ impl Digest {
     }
 }
 
-/// A log as digests; place 0 is index 1. What a node has let go of is committed, so it is taken from
-/// what is known to be committed: a log never looks shorter for having been trimmed.
+/// A log as digests, starting at index 1. Trimmed entries are committed, so they are filled in from
+/// the committed log. Trimming therefore never shortens an image.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogImage {
     entries: Vec<Digest>,
-    /// The memberships in it.
+    /// The log's membership entries, by index.
     memberships: BTreeMap<Index, Membership>,
 }
 
 impl LogImage {
-    /// The beginning of this log up to and including `base`. Where this log is shorter, or has another
-    /// entry there, the last one is of `base`'s term and equal to no other.
+    /// This log up to and including `base`. If the log is shorter or has a different entry there,
+    /// the result ends with a placeholder of `base`'s term that equals no real entry.
     #[must_use]
     pub fn prefix(&self, base: Position) -> Self {
         let mut prefix = self.clone();
@@ -60,7 +60,7 @@ impl LogImage {
         prefix
     }
 
-    /// This log, and entries behind it.
+    /// This log with `entries` appended.
     #[must_use]
     pub fn with(mut self, entries: &[Entry]) -> Self {
         for entry in entries {
@@ -69,19 +69,19 @@ impl LogImage {
         self
     }
 
-    /// The memberships in it.
+    /// The log's membership entries, by index.
     #[must_use]
     pub fn memberships(&self) -> &BTreeMap<Index, Membership> {
         &self.memberships
     }
 
-    /// The newest membership in it.
+    /// The log's newest membership.
     #[must_use]
     pub fn membership(&self) -> Option<&Membership> {
         self.memberships.last_key_value().map(|(_, membership)| membership)
     }
 
-    /// Where the newest membership is.
+    /// The index of the newest membership.
     #[must_use]
     pub fn membership_index(&self) -> Index {
         self.memberships.last_key_value().map_or(Index(0), |(index, _)| *index)
@@ -101,14 +101,14 @@ impl LogImage {
         Position { term: self.get(index).map(|entry| entry.term).unwrap_or_default(), index }
     }
 
-    /// Removes the entry at `from` and all behind it.
+    /// Removes the entry at `from` and all later ones.
     pub fn truncate_from(&mut self, from: Index) {
         let keep = usize::try_from(from.0.saturating_sub(1)).unwrap_or(usize::MAX);
         self.entries.truncate(keep);
         self.memberships.split_off(&from);
     }
 
-    /// Adds an entry behind the last; whether it fits there.
+    /// Appends an entry. Returns whether it had the expected index.
     pub fn push(&mut self, entry: &Entry) -> bool {
         let fits = entry.index == self.last().index.next();
         self.entries.push(Digest::of(entry));
@@ -118,7 +118,7 @@ impl LogImage {
         fits
     }
 
-    /// Takes in what a `Persist` says of the log.
+    /// Applies the log changes of a `Persist`.
     pub fn take(&mut self, persist: &Persist, committed: &LogImage) {
         if let Some(base) = persist.reset {
             *self = committed.prefix(base);
@@ -137,29 +137,29 @@ impl LogImage {
 pub struct NodeImage {
     /// Whether its process runs.
     pub up: bool,
-    /// Its disk is lost for good.
+    /// Whether its disk is permanently lost.
     pub lost: bool,
-    /// Counts its starts.
+    /// How many times the node has started.
     pub incarnation: u64,
-    /// Its term and vote as handed out, durable or not.
+    /// The staged term and vote, which may not be durable yet.
     pub hard_state: HardState,
-    /// Its log as handed out, durable or not.
+    /// The staged log, which may not be durable yet.
     pub log: LogImage,
     /// Its term and vote on its disk.
     pub durable_hard_state: HardState,
     /// Its log on its disk. It outlives the process.
     pub durable_log: LogImage,
-    /// What is handed out and not durable, in order. Kept when the process ends, until it
-    /// starts again: any beginning of it, record by record, may have reached the disk.
+    /// Staged changes that are not yet durable, in order. They are kept from a crash until the next
+    /// start, because any prefix of their records may have reached the disk.
     pub waiting: VecDeque<Persist>,
-    /// What it last said of itself.
+    /// The role that the node last reported.
     pub role: Option<RoleKind>,
-    /// The newest term in which it said that it leads, in this incarnation or before.
+    /// The newest term in which the node was leader, including before restarts.
     pub led_in: Option<Term>,
-    /// The term it last told of. What a drain hands out was decided in this term, even where the
-    /// same drain then went on to a later one.
+    /// The term that the node last reported. A drain's output was decided in this term, even if the
+    /// same drain moves on to a later one.
     pub term: Term,
-    /// The commit index it last told of, in this incarnation.
+    /// The commit index that the node last reported since it started.
     pub commit: Index,
     /// The last index its state machine applied, or its checkpoint held.
     pub applied: Index,
@@ -167,22 +167,22 @@ pub struct NodeImage {
     pub checkpoint: Position,
     /// Everything up to here may be gone from its disk's log.
     pub let_go: Index,
-    /// Counts its disks: a node that was replaced is another one.
+    /// Counts the node's disks. With each new disk it counts as a different node.
     pub disk: u64,
-    /// What was on its earlier disks when they were lost or replaced. What they had acknowledged
-    /// was promised, and their leaders may go by it.
+    /// The logs on the node's earlier disks when they were lost or replaced. Leaders may still rely
+    /// on the entries that those disks acknowledged.
     pub earlier_logs: Vec<LogImage>,
-    /// Members added by entries up to here are not it, but bore its name before its disk came.
+    /// A member with this id that was added up to this index is a predecessor with an earlier disk.
     pub not_before: Index,
-    /// The memberships that it went by while it led in `led_in`.
+    /// The memberships that the node used as leader of the term `led_in`.
     pub led_with: Vec<Membership>,
-    /// The membership that it goes by, and the one that it went by when it last told of itself:
-    /// whatever it decides within a drain, it decides by one of them.
+    /// The node's current membership and the one at its previous status report. Every decision
+    /// within a drain uses one of the two.
     pub memberships: [Membership; 2],
 }
 
 impl NodeImage {
-    /// Whether these are a quorum by the members that the node goes by, or went by just before.
+    /// Whether the nodes selected by `of` are a quorum of the current or the previous membership.
     #[must_use]
     pub fn is_quorum(&self, of: impl Fn(NodeId) -> bool) -> bool {
         self.memberships.iter().any(|membership| is_quorum(membership, &of))
@@ -190,20 +190,20 @@ impl NodeImage {
 }
 
 impl NodeImage {
-    /// Whether a quorum, by any of the members that it went by as a leader, is of these.
+    /// Whether the nodes selected by `of` are a quorum of any membership in `led_with`.
     #[must_use]
     pub fn was_quorum(&self, of: impl Fn(NodeId) -> bool) -> bool {
         self.led_with.iter().any(|membership| is_quorum(membership, &of))
     }
 
-    /// Whether a disk of that name holds, or held, this entry at an index.
+    /// Whether the node's current disk or an earlier one has this entry at `index`.
     #[must_use]
     pub fn has_promised(&self, index: Index, entry: Option<Digest>) -> bool {
         let holds = |log: &LogImage| log.get(index) == entry;
         holds(&self.durable_log) || self.earlier_logs.iter().any(holds)
     }
 
-    /// Whether the member of its name in this membership is it, and not who bore the name before.
+    /// Whether the member `id` is this node, and not a predecessor with the same id.
     #[must_use]
     pub fn is_member(&self, membership: &Membership, id: NodeId) -> bool {
         let added = |member: &Member| member.added > self.not_before || self.not_before.0 == 0;
@@ -211,7 +211,8 @@ impl NodeImage {
     }
 }
 
-/// Whether these are a majority of the voters, and of the voters before the change that is under way.
+/// Whether the nodes selected by `of` are a majority of the voters and, during a change, also of
+/// the old voters.
 #[must_use]
 pub fn is_quorum(membership: &Membership, of: impl Fn(NodeId) -> bool) -> bool {
     let majority = |voters: Vec<NodeId>| {
@@ -229,29 +230,29 @@ pub struct Known {
     pub now: u64,
     /// The nodes.
     pub nodes: BTreeMap<NodeId, NodeImage>,
-    /// What was ever committed, by anyone, from index 1.
+    /// All entries that any node has committed, from index 1.
     pub committed: LogImage,
-    /// In which term each of these was committed first, from index 1.
+    /// The term in which each entry was first committed, from index 1.
     pub committed_in: Vec<Term>,
-    /// Committed with the newest fact: `(from, to]`; empty where nothing was.
+    /// The indexes `(from, to]` that the newest fact committed. May be empty.
     pub newly_committed: (Index, Index),
-    /// What the committed entries do, executed once, by a second state machine.
+    /// The reference state machine, which executes each committed entry once.
     pub oracle: Oracle,
     /// The entry that the oracle executed with the newest fact.
     pub newly_executed: Option<u64>,
-    /// The node of the newest `Started`, as it was known before.
+    /// The image of the most recently started node, from before that start.
     pub previous: NodeImage,
-    /// The log that the newest `Started` found, whether or not it counts.
+    /// The log recovered at the most recent start, even if a checkpoint made it obsolete.
     pub found: LogImage,
 }
 
 impl Known {
-    /// A node. One that was never told of is empty.
+    /// A node's image. It is empty if no fact has mentioned the node yet.
     pub fn node_mut(&mut self, id: NodeId) -> &mut NodeImage {
         self.nodes.entry(id).or_default()
     }
 
-    /// Takes in a fact.
+    /// Updates the state with a fact.
     pub fn absorb(&mut self, fact: &Fact<'_>) {
         let committed = self.committed.last().index;
         self.newly_committed = (committed, committed);
@@ -346,7 +347,7 @@ impl Known {
         }
     }
 
-    /// The node that bears this name from now on has an empty disk.
+    /// Records that the node now has a new, empty disk.
     fn replaced(&mut self, node: NodeId) {
         let not_before = self.committed.last().index;
         let image = self.node_mut(node);

@@ -1,5 +1,5 @@
-//! The ledger's form, `docs/reliability.json`: what has been run, appended by tools and never by
-//! hand. Reading and writing it is theirs.
+//! The format of the ledger, `docs/reliability.json`, which records test results. The `sim` command
+//! and the torture test read and write the file. Do not edit it by hand.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 pub struct Ledger {
     /// Campaigns of the simulator, the newest last.
     pub campaigns: Vec<Campaign>,
-    /// What the newest campaign saw how often.
+    /// The coverage counts of the newest campaign.
     pub seen: Vec<Seen>,
-    /// Bugs on purpose, and what found them.
+    /// The planted bugs, and what found each of them.
     pub mutants: Vec<MutantResult>,
     /// Runs of real processes under faults, the newest last.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -23,7 +23,7 @@ pub struct Ledger {
 /// One campaign.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Campaign {
-    /// The commit that was run; with a `+` where the tree had changes.
+    /// The tested commit, followed by `+` if the tree had uncommitted changes.
     pub commit: String,
     /// Seconds since 1970.
     pub unix_time: u64,
@@ -31,7 +31,7 @@ pub struct Campaign {
     pub first_seed: u64,
     /// How many runs.
     pub runs: u64,
-    /// How many of them were made twice and compared.
+    /// How many seeds were run twice to check determinism.
     pub twice: u64,
     /// Virtual time.
     pub virtual_ms: u64,
@@ -43,48 +43,48 @@ pub struct Campaign {
     pub entries: u64,
     /// Messages between nodes.
     pub messages: u64,
-    /// Of these, lost.
+    /// Messages that were lost.
     pub messages_lost: u64,
-    /// Of these, doubled.
+    /// Messages that were duplicated.
     pub messages_doubled: u64,
-    /// Old ones that came again.
+    /// Old messages that were delivered again.
     pub messages_replayed: u64,
     /// Starts of nodes.
     pub starts: u64,
     /// Facts that were checked.
     pub facts: u64,
-    /// What was found.
+    /// The number of violations found.
     pub violations: u64,
     /// Faults by kind.
     pub faults: BTreeMap<String, u64>,
 }
 
-/// Something that must happen now and then.
+/// The count of one coverage situation.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Seen {
-    /// What.
+    /// The situation's description.
     pub what: String,
-    /// How often.
+    /// How often it occurred.
     pub times: u64,
 }
 
-/// A bug on purpose, and what found it.
+/// A planted bug, and what found it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MutantResult {
-    /// Its name.
+    /// The bug's name.
     pub mutant: String,
-    /// What it does.
+    /// The bug's description.
     pub sentence: String,
-    /// The seeds that were tried until one found it.
+    /// How many seeds it took to find the bug.
     pub seeds: Option<u64>,
-    /// The claim, or the named test.
+    /// The claim or test that found the bug.
     pub by: Option<String>,
 }
 
-/// One torture of real processes.
+/// One torture run with real processes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Torture {
-    /// The commit that was run; with a `+` where the tree had changes.
+    /// The tested commit, followed by `+` if the tree had uncommitted changes.
     pub commit: String,
     /// Seconds since 1970.
     pub unix_time: u64,
@@ -98,19 +98,19 @@ pub struct Torture {
     pub faults: BTreeMap<String, u64>,
     /// Calls of clients.
     pub operations: u64,
-    /// Of these, answered with success.
+    /// Calls that succeeded.
     pub acknowledged: u64,
     /// Writes whose outcome is unknown.
     pub unknown: u64,
     /// Calls that certainly had no effect.
     pub refused: u64,
-    /// Acknowledged tokens that were not there in the end.
+    /// Acknowledged writes whose marker was missing at the end.
     pub lost: u64,
-    /// Tokens that were there more than once.
+    /// Writes whose marker appeared more than once.
     pub doubled: u64,
-    /// Reads that answered from the past.
+    /// Reads that returned outdated data.
     pub stale: u64,
-    /// Everything that was wrong, also what is counted above.
+    /// All violations, including those counted above.
     pub violations: u64,
     /// The longest time without a success.
     pub longest_outage_ms: u64,

@@ -1,4 +1,53 @@
-//! The proof: a whole cluster in one deterministic process, and what observes it.
+//! A deterministic simulator that runs a whole Quorate cluster in one thread, injects faults and
+//! checks the result. `docs/reliability.md` explains how to run it.
+//!
+//! ```text
+//! seed ──► plan ──► world ──► facts ──► observer ──► invariants, coverage, story
+//! ```
+//!
+//! # Map
+//!
+//! | Job | Modules |
+//! |---|---|
+//! | Turn a seed into settings and faults | [`plan`], [`chance`] |
+//! | Run nodes, network, disks and clients | [`world`] |
+//! | Choose each client's next call | [`habits`] |
+//! | Workloads: transactions, leases, tokens | [`bank`], [`tenant`], [`warden`] |
+//! | Workloads: random operations, lock queues | [`explorer`], `line` |
+//! | Record what happens | [`facts`], [`observer`], [`known`] |
+//! | Check the claims after every fact | [`invariants`] |
+//! | Reference models for the checks | [`oracle`], [`old_reader`] |
+//! | Check linearizability | [`history`] |
+//! | Explain a failure | [`story`], [`shrink`] |
+//! | Test the simulator itself | [`canary`], [`coverage`], `bugs/` |
+//! | Try every interleaving of a small cluster | [`search`] |
+//! | Run campaigns and record their results | `bin/sim/`, [`ledger`] |
+//!
+//! # To add a claim
+//!
+//! 1. Implement [`invariants::Invariant`] in a new file `invariants/iNN_name.rs`.
+//!    `i01_election_safety.rs` is a short example.
+//! 2. In `invariants/mod.rs`, declare the module and add the type to [`invariants::all`].
+//! 3. If no [`facts::Fact`] has the data that you need, add one and report it from [`world`].
+//! 4. In `invariants/tests/`, test one sequence of facts that passes and one that fails.
+//! 5. If the claim needs a rare situation, add that to [`coverage::Sometimes`] and count it with
+//!    [`observer::Observer::sometimes`].
+//! 6. Plant a bug that breaks the claim, and run `sim --page` to update the docs.
+//!
+//! # To add a planted bug
+//!
+//! 1. Add its name and a one-sentence description to the list in `bugs/mutant.rs`.
+//! 2. Add the faulty code, guarded by `mutant!(Name)`, to the source file's diff. For
+//!    `src/core/raft/leader.rs` that is `bugs/core/raft/leader.diff`. `bin/sim/plant.rs` describes
+//!    the format.
+//! 3. Check that the bug is found, and record the result:
+//!
+//! ```console
+//! $ cargo run -p quorate-sim --bin sim -- --plant target/bugs
+//! $ (cd target/bugs && cargo run --release -p quorate-sim --features mutants --bin sim -- \
+//!       --mutants 2000 --only Name --ledger)
+//! $ cargo run -p quorate-sim --bin sim -- --page
+//! ```
 
 pub mod bank;
 pub mod canary;

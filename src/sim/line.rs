@@ -1,5 +1,5 @@
-//! What tenants do in the line of a lock: take places and look at the line. Some are faulty clients,
-//! which try every way to write a place without a lease.
+//! The lock workload: tenants take places in a lock's queue (its "line") and read the queue. Some
+//! calls imitate faulty clients and try every way of writing a place without a lease.
 
 use bytes::Bytes;
 use quorate_core::wire::client::{
@@ -8,7 +8,7 @@ use quorate_core::wire::client::{
 
 use crate::chance::Chance;
 
-/// What the keys of all places begin with.
+/// The key prefix of all places in the queue.
 pub(crate) const PREFIX: &str = "lock/job/";
 
 /// A call by the owner of that lease.

@@ -1,4 +1,4 @@
-//! Who observes a run: the invariants, the counters, the trace and, for people, the story.
+//! Observes a run: passes each fact to the invariants, the counters, the trace hash and the story.
 
 use std::collections::BTreeMap;
 
@@ -14,20 +14,20 @@ use crate::invariants::{Invariants, Violation};
 use crate::known::Known;
 use crate::story::Story;
 
-/// What a run was made of, in numbers.
+/// The counters of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Events of the simulation.
     pub events: u64,
-    /// Facts that the invariants looked at.
+    /// Facts that the invariants checked.
     pub facts: u64,
     /// Messages that left a node.
     pub messages: u64,
-    /// Of these, lost.
+    /// Messages that were lost.
     pub lost: u64,
-    /// Of these, doubled.
+    /// Messages that were duplicated.
     pub doubled: u64,
-    /// Messages that arrived again after long.
+    /// Old messages that were delivered again.
     pub replayed: u64,
     /// Clients' calls that ended as done.
     pub done: u64,
@@ -42,7 +42,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Adds another run's.
+    /// Adds the counters of another run.
     pub fn add(&mut self, other: &Tally) {
         self.events += other.events;
         self.facts += other.facts;
@@ -59,7 +59,7 @@ impl Tally {
         }
     }
 
-    /// The plan's faults that struck.
+    /// How many of the plan's faults were injected.
     #[must_use]
     pub fn fault_count(&self) -> u64 {
         self.faults.values().sum()
@@ -69,22 +69,22 @@ impl Tally {
 /// The observer of one run.
 pub struct Observer {
     invariants: Invariants,
-    /// What happened at least once.
+    /// How often each coverage situation occurred.
     pub coverage: Coverage,
-    /// The run in numbers.
+    /// The counters of a run.
     pub tally: Tally,
     /// A hash of everything that happened, in order.
     pub trace: u64,
     /// The first claim that did not hold.
     pub violation: Option<Violation>,
-    /// What people read; kept only where asked for.
+    /// The readable log of the run, if one was requested.
     pub story: Option<Story>,
     leaders: BTreeMap<NodeId, Term>,
     campaigned: BTreeMap<NodeId, u64>,
 }
 
 impl Observer {
-    /// An observer; `story` where a person wants to read it.
+    /// Creates an observer. If `story` is set, it also keeps a readable log.
     #[must_use]
     pub fn new(story: bool) -> Self {
         Self {
@@ -99,8 +99,8 @@ impl Observer {
         }
     }
 
-    /// Another store takes the place of the one before: all claims begin anew, but for the one about
-    /// what clients still have of the old one.
+    /// Records that the store was recreated, and resets all invariants except those that span
+    /// stores.
     pub fn store_recreated(&mut self, now: u64) {
         self.tell(now, &Fact::StoreRecreated);
         self.invariants.reset();
@@ -114,12 +114,12 @@ impl Observer {
         self.invariants.known()
     }
 
-    /// It happened.
+    /// Counts one occurrence of a coverage situation.
     pub fn sometimes(&mut self, what: Sometimes) {
         self.coverage.hit(what);
     }
 
-    /// A claim does not hold. The first one counts.
+    /// Records a violation. Only the first one is kept.
     pub fn violated(&mut self, invariant: &str, what: impl Into<String>) {
         if self.violation.is_none() {
             let violation = Violation { invariant: invariant.to_owned(), what: what.into() };
@@ -133,7 +133,7 @@ impl Observer {
         self.trace = mixed ^ (mixed >> 29);
     }
 
-    /// A fact, at a true time.
+    /// Records and checks a fact that happened at the true time `now`.
     pub fn tell(&mut self, now: u64, fact: &Fact<'_>) {
         if self.violation.is_some() {
             return;
@@ -153,7 +153,7 @@ impl Observer {
         }
     }
 
-    /// The run is over, and these nodes are well again.
+    /// Runs the final checks. `whole` lists the nodes that have healed.
     pub fn end(&mut self, whole: &[NodeId]) {
         if self.violation.is_none() {
             self.violation = self.invariants.end(whole).err();
@@ -213,7 +213,7 @@ impl Observer {
         }
     }
 
-    /// Memberships that were committed with the newest fact.
+    /// Counts coverage for the memberships that the newest fact committed.
     fn cover_members(&mut self) {
         let Known { committed, newly_committed: (from, to), .. } = self.invariants.known();
         if from == to {
@@ -241,7 +241,7 @@ impl Observer {
         }
     }
 
-    /// What sessions did for a retried write, and when they ended.
+    /// Counts coverage for an executed entry, such as an answered retry or an expired session.
     fn cover_execution(&mut self, result: Option<&OpResult>) {
         let oracle = &self.invariants.known().oracle;
         let newest = self.invariants.known().newly_executed.and_then(|at| oracle.at(at));
@@ -251,7 +251,7 @@ impl Observer {
             Some(Ok(_)) | None => None,
         };
         let repeated = newest.op.is_some() && !newest.fresh && code.is_none();
-        // A repetition is answered with the place of the first execution.
+        // A retry is answered with the index of the first execution.
         let place = newest.result.as_ref().and_then(|result| result.as_ref().ok()?.place());
         let first = place.and_then(|(_, index)| oracle.at(index));
         let later = repeated && first.is_some_and(|first| first.term < newest.term);
@@ -316,7 +316,7 @@ impl Observer {
         }
     }
 
-    /// A node has something to say.
+    /// Records a note from a node's core.
     pub fn note(&mut self, now: u64, node: NodeId, note: &Note) {
         if let Some(story) = &mut self.story {
             story.note(now, node, note);

@@ -1,7 +1,7 @@
-//! Whether version 0.1.0 can read a command: the types of that release, decoded from the log's bytes.
+//! Checks whether version 0.1.0 can read a command, by decoding it with that release's types.
 //!
-//! It shares nothing with [`quorate_core::levels`], which it judges, and it never changes. An unknown
-//! name or an array with one more field is an error, as it is in that release.
+//! This module tests [`quorate_core::levels`], so it shares no code with it and must never change.
+//! As in that release, an unknown name or an extra array field is an error.
 
 #![expect(dead_code, reason = "fields are decoded to check their shape, and never used")]
 
@@ -11,7 +11,7 @@ use serde::Deserialize;
 /// Decodes a command as version 0.1.0 does.
 ///
 /// # Errors
-/// What that version would stop with.
+/// The error that would stop a node of that version.
 pub fn read(command: &[u8]) -> Result<(), String> {
     let [1, body @ ..] = command else { return Err("it is not of format 1".to_owned()) };
     rmp_serde::from_slice::<Command>(body).map(drop).map_err(|error| error.to_string())

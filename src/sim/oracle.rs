@@ -1,6 +1,5 @@
-//! A second state machine: naive, and written from what the operations are documented to do,
-//! not from the code that does it. It executes what is committed, once, and every node's
-//! results are compared with its.
+//! The oracle: a naive second state machine, written from the documentation instead of the real
+//! code. It executes each committed entry once, and every node's results are compared with its own.
 
 use std::collections::BTreeMap;
 
@@ -35,32 +34,31 @@ pub struct Execution {
     pub index: u64,
     /// Its term.
     pub term: u64,
-    /// The session of its write; 0 where it bears none.
+    /// The session of the entry's write; 0 if it has none.
     pub session: u64,
-    /// The request's id there.
+    /// The request's id within the session.
     pub id: u64,
     /// Its write.
     pub op: Option<WriteOp>,
-    /// The write was executed here, and was not a repetition of an earlier one or refused for
-    /// its session.
+    /// Whether this entry executed the write. False for a retry, or if the session refused it.
     pub fresh: bool,
-    /// By how much it raised the store's revision: the ends of several leases are several changes.
+    /// How many revisions the entry created. Each expired lease can create one.
     pub raised: u64,
-    /// What it gave; `None` for an entry that bears no command.
+    /// The result; `None` for an entry without a command.
     pub result: Option<OpResult>,
 }
 
-/// The model.
+/// The reference state machine.
 #[derive(Clone, Debug, Default)]
 pub struct Oracle {
     executions: Vec<Execution>,
     data: BTreeMap<Bytes, KeyValue>,
     sessions: BTreeMap<u64, Session>,
     leases: BTreeMap<u64, Lease>,
-    /// Those whose time was over, each with the index of the entry.
+    /// Expired leases, as pairs of the entry's index and the lease's id.
     expired: Vec<(u64, u64)>,
     kept: Kept,
-    /// The tokens that are there, by the index of the entry that made each.
+    /// The existing tokens, by the index of the entry that created each.
     tokens: BTreeMap<u64, Token>,
     /// The token of the command that is being executed; 0 for none.
     caller: u64,
@@ -88,8 +86,8 @@ impl Oracle {
         self.executions.get(usize::try_from(index.checked_sub(1)?).ok()?)
     }
 
-    /// The writes that took effect, as the checkers of histories want them. One on several keys, or on one
-    /// that may go with a lease, is among them for each revision that it made, and says nothing more.
+    /// The executed writes, in the form that the history checkers need. A write to several keys or
+    /// to a leased key appears only as one placeholder per revision that it created.
     #[must_use]
     pub fn logged_writes(&self) -> Vec<LoggedWrite> {
         self.executions.iter().flat_map(logged).collect()
@@ -229,7 +227,7 @@ impl Oracle {
         Ok(Success::Increment { revision, index, number })
     }
 
-    /// Writes a key, which hangs on that lease from then on; `None` for the one that it hung on.
+    /// Writes a key and attaches it to `lease`. With `None`, the key keeps its current lease.
     fn set(&mut self, key: Bytes, value: Bytes, lease: Option<u64>) -> u64 {
         self.writes += 1;
         let revision = self.writes + 1;
@@ -261,7 +259,7 @@ fn number(text: &[u8]) -> Option<i64> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// What the checkers of histories are told of an entry.
+/// Converts an executed entry for the history checkers.
 fn logged(done: &Execution) -> Vec<LoggedWrite> {
     let index = done.index;
     match &done.op {
@@ -276,12 +274,12 @@ fn logged(done: &Execution) -> Vec<LoggedWrite> {
     }
 }
 
-/// Whether a write is of those that the checkers of histories judge.
+/// Whether the history checkers cover this write.
 fn is_judged(op: &WriteOp) -> bool {
     op.key().is_some_and(|key| !is_leased(key))
 }
 
-/// The client's operation behind a write.
+/// The client operation that corresponds to a write.
 fn op_of(op: &WriteOp) -> Op {
     match op.clone() {
         WriteOp::Put { key, value, return_previous, lease } => {
@@ -302,7 +300,7 @@ fn op_of(op: &WriteOp) -> Op {
     }
 }
 
-/// Whether two results are the same but for their words, and for how much history there is.
+/// Whether two results are equal, ignoring message texts and the amount of history kept.
 #[must_use]
 pub fn same(one: &OpResult, other: &OpResult) -> bool {
     match (one, other) {

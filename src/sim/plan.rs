@@ -1,6 +1,6 @@
-//! A run, written down: everything that the seed decided before it began. A plan can be read,
-//! edited, made smaller ([`crate::shrink`]) and run again; the same plan gives the same run on
-//! every machine.
+//! A plan describes a run: all settings and faults that the seed chose in advance. Plans can be
+//! saved, edited, shrunk ([`crate::shrink`]) and replayed. A plan gives the same run on every
+//! machine.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,24 +16,24 @@ pub use members::{Members, Order};
 pub use text::PlanError;
 pub use themes::Theme;
 
-/// A run.
+/// The full description of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
-    /// Decides every draw during the run.
+    /// The seed for all random choices during the run.
     pub seed: u64,
     /// How many nodes the cluster begins with.
     pub nodes: u64,
-    /// Nodes that come and go.
+    /// The settings for membership changes.
     #[serde(default)]
     pub members: Members,
     /// How long clients work and faults happen, in milliseconds of virtual time.
     pub run_ms: u64,
-    /// What of the cluster heals in the end.
+    /// Which nodes heal before the final checks.
     pub ending: Ending,
     /// The nodes' settings.
     pub knobs: Knobs,
-    /// What clients do.
+    /// The clients' workload.
     pub workload: Workload,
     /// The links between nodes.
     pub network: NetworkPlan,
@@ -44,32 +44,34 @@ pub struct Plan {
     pub disks: DiskPlan,
     /// Each node's clock, in parts per million of true time; nodes without one keep true time.
     pub clock_rates: Vec<u64>,
-    /// When all is well in the end, the store is made anew at the same addresses, and clients go on.
+    /// Whether the store is recreated at the same addresses after healing, while clients keep
+    /// running.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub made_anew: bool,
-    /// When each founder is upgraded from version 0.1.0; empty where all begin with this version.
+    /// When each initial member is upgraded from version 0.1.0. Empty if all start with the current
+    /// version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub upgrade_ms: Vec<u64>,
-    /// How long clients have nothing to do, once all is well in the end.
+    /// How long clients stay idle after healing.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub idle_ms: u64,
-    /// What goes wrong, in order of time.
+    /// The faults, in time order.
     pub faults: Vec<Timed>,
 }
 
 impl Plan {
-    /// How many nodes there are, with those that are not members at the beginning.
+    /// The total number of nodes, including spares.
     #[must_use]
     pub fn machines(&self) -> u64 {
         self.nodes + self.members.spares
     }
 }
 
-/// What heals before the final checks.
+/// Which nodes heal before the final checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ending {
-    /// Everything.
+    /// All nodes.
     All,
     /// A random quorum; the others stay down, cut off, or cut off one way.
     Quorum,
@@ -99,17 +101,18 @@ pub struct Knobs {
     pub segment_bytes: u64,
     /// Segments grow by this much.
     pub preallocate_bytes: u64,
-    /// Between a fact's arrival and the drain: what arrives meanwhile shares it.
+    /// The delay between an input and the next drain. Inputs that arrive meanwhile share that
+    /// drain.
     pub drain_us: u64,
     /// How long applying a batch takes.
     pub apply_us: u64,
-    /// How often a node looks at its deadlines.
+    /// How often a node checks its deadlines.
     pub tick_ms: u64,
     /// Messages between nodes go through the wire's codec.
     pub wire: bool,
     /// How many writes of a session may be unanswered.
     pub window: u64,
-    /// How long a session lives without a sign.
+    /// How long a session lives without activity.
     pub session_ttl_ms: u64,
     /// How often the cluster's clock advances.
     pub clock_interval_ms: u64,
@@ -117,16 +120,15 @@ pub struct Knobs {
     pub max_sessions: u64,
     /// The longest value that an append may make.
     pub value_bytes: u64,
-    /// The disks lie: a sync reports success and does nothing. This must be found; a
-    /// campaign's canary.
+    /// Syncs report success without doing anything. Used by the canary, which must fail.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lying_disks: bool,
-    /// Reads are answered under a lease where there is one. Clocks then keep to its margin.
+    /// Whether leaders use read leases. If so, clock drift stays within the read lease's margin.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lease_reads: bool,
 }
 
-/// What clients do.
+/// The clients' workload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Workload {
@@ -134,54 +136,53 @@ pub struct Workload {
     pub clients: u64,
     /// How many keys.
     pub keys: u64,
-    /// The calls after which a key is left for a new one, so that histories stay short.
+    /// How many calls a key gets before clients move to a new one. This keeps histories short.
     pub calls_per_key: u64,
     /// How many calls of a client may be open.
     pub outstanding: u64,
     /// The mean time between a client's calls.
     pub think_us: u64,
-    /// How many of a hundred pauses are a hundred times as long.
+    /// The percentage of pauses that last a hundred times longer.
     pub quiet_percent: u64,
     /// How long a call may take.
     pub deadline_ms: u64,
-    /// How long a client waits for a word from a node before it leaves it.
+    /// How long a client waits for a silent node before disconnecting.
     pub silence_ms: u64,
-    /// How many of a hundred calls are reads.
+    /// The percentage of calls that are reads.
     pub read_percent: u64,
-    /// The longest value beside its token.
+    /// The most padding added to a value's unique marker.
     pub padding_bytes: u64,
     /// The mean latency between a client and a node.
     pub latency_us: u64,
     /// How many of a million messages between clients and nodes take up to three seconds more.
     pub late_millionths: u64,
-    /// How many of a hundred clients know only one node; every other of them follows no hint.
+    /// The percentage of clients that know only one node. Half of them also ignore leader hints.
     pub stuck_percent: u64,
-    /// How many of a hundred calls are the bank's, which are transactions and ranges.
+    /// The percentage of calls from the bank workload (transactions and ranges).
     #[serde(default, skip_serializing_if = "is_zero")]
     pub bank_percent: u64,
-    /// How many of a thousand calls are made by a new program, which takes up the session of the one
-    /// before.
+    /// How many calls in a thousand come from a new program that resumes the client's session.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub heirs_per_mille: u64,
-    /// How many of a hundred writes that end as unknown are asked about again.
+    /// The percentage of writes with an unknown outcome that clients resolve.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub resolved_percent: u64,
-    /// How many of a hundred calls are a tenant's, which are about leases and about the past.
+    /// The percentage of calls from the tenant workload (leases and old revisions).
     #[serde(default, skip_serializing_if = "is_zero")]
     pub lease_percent: u64,
-    /// How many of a hundred calls of a tenant are about the line of a lock.
+    /// The percentage of a tenant's calls that use a lock's queue.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub line_percent: u64,
-    /// Whether there is one more client, which gives tokens to the others and takes them: 1 or 0.
+    /// 1 adds a client that creates and revokes the other clients' tokens; 0 does not.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub wardens: u64,
-    /// Whether most of these tokens are for some keys only.
+    /// Whether most tokens are limited to some keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub limited_tokens: bool,
-    /// How many of a hundred calls are an explorer's, which are put together at random.
+    /// The percentage of calls from the explorer workload (randomly composed operations).
     #[serde(default, skip_serializing_if = "is_zero")]
     pub explorer_percent: u64,
-    /// How many more clients there are that only watch.
+    /// The number of additional clients that only watch.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub watchers: u64,
 }
@@ -195,12 +196,12 @@ fn is_zero(number: &u64) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NetworkPlan {
-    /// Links are streams, as websockets are: in order, nothing lost but with the connection.
-    /// Otherwise every message goes its own way.
+    /// Whether links are ordered streams, like websockets, that lose messages only when they break.
+    /// Otherwise each message is delivered independently.
     pub streams: bool,
     /// The shortest delay.
     pub delay_us: u64,
-    /// The mean of what comes on top.
+    /// The mean additional delay.
     pub jitter_us: u64,
     /// How many of a million messages are lost (streams: break the connection).
     pub loss_millionths: u64,
@@ -214,19 +215,19 @@ pub struct NetworkPlan {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Upkeep {
-    /// The entries after which a checkpoint is made, ...
+    /// The number of new entries that triggers a checkpoint.
     pub snapshot_entries: u64,
-    /// ... or their bytes, whichever is first.
+    /// The size of new entries that triggers a checkpoint.
     pub snapshot_bytes: usize,
-    /// The entries that stay in the log behind a checkpoint.
+    /// How many entries covered by a checkpoint stay in the log.
     pub trailing_entries: u64,
     /// The size of a piece of a snapshot.
     pub piece_bytes: usize,
-    /// A piece without an answer is sent again after so long.
+    /// How long to wait before resending an unanswered piece.
     pub resend_ms: u64,
     /// How long it takes until a checkpoint is durable.
     pub store_us: u64,
-    /// The most bytes of entries in memory beside what is not applied.
+    /// The most bytes of entries kept in memory, in addition to unapplied ones.
     #[serde(default = "plenty")]
     pub memory_bytes: usize,
     /// The most bytes of entries that the disk keeps for members that lag.
@@ -238,7 +239,7 @@ pub struct Upkeep {
     /// The most replies with events that may wait for a connection.
     #[serde(default = "plenty")]
     pub lag_events: usize,
-    /// How many events of the history are told at a time to watches that are behind.
+    /// How many events are sent at a time to a watch that is catching up.
     #[serde(default = "plenty")]
     pub part_events: usize,
     /// Whether a start loads only a piece of the log, however short the log is.
@@ -251,7 +252,7 @@ fn plenty() -> usize {
     1 << 30
 }
 
-/// As if there were none.
+/// The defaults effectively disable checkpoints.
 impl Default for Upkeep {
     fn default() -> Self {
         Self {
@@ -277,7 +278,7 @@ impl Default for Upkeep {
 pub struct DiskPlan {
     /// The shortest sync.
     pub sync_us: u64,
-    /// The mean of what comes on top.
+    /// The mean additional delay.
     pub jitter_us: u64,
     /// How many of a million syncs take a hundred times as long.
     pub slow_millionths: u64,

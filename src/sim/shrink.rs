@@ -1,12 +1,12 @@
-//! From a plan that fails to a small one that fails the same way: what a person has to read.
+//! Shrinks a failing plan to a small one that is easier to read.
 //!
-//! A step is kept if the run still violates the **same** invariant. Streams of chance are
-//! independent, so what is left does what it did before.
+//! A simplification is kept if the run still violates the **same** invariant. Random streams are
+//! independent, so the rest of the plan behaves as before.
 
 use crate::plan::{DiskPlan, Ending, NetworkPlan, Plan};
 use crate::world;
 
-/// Makes a failing plan smaller, with at most so many runs. `told` hears of each step.
+/// Shrinks a failing plan using at most `runs` runs. The callback gets a description of each step.
 #[must_use]
 pub fn shrink(plan: &Plan, runs: usize, mut told: impl FnMut(&str)) -> Plan {
     let first = world::run(plan, false);
@@ -46,7 +46,7 @@ struct Shrinking {
 }
 
 impl Shrinking {
-    /// Whether the plan fails the same way; then it is the new smallest.
+    /// Runs a plan and keeps it if it fails the same way. Returns whether it was kept.
     fn try_plan(&mut self, plan: Plan) -> bool {
         if self.left == 0 || plan == self.plan {
             return false;
@@ -67,7 +67,7 @@ impl Shrinking {
         self.try_plan(plan)
     }
 
-    /// Nothing happens after the violation, or as early as it still shows.
+    /// Ends the run as early as possible while it still fails.
     fn cut_time(&mut self) {
         let ended = self.ended_ms;
         self.try_change(|plan| {
@@ -77,7 +77,7 @@ impl Shrinking {
         while self.plan.run_ms > 100 && self.try_change(|plan| plan.run_ms = plan.run_ms * 3 / 4) {}
     }
 
-    /// Leaves out pieces of the list of faults, halves first, single ones last.
+    /// Removes chunks of the fault list, starting with halves and ending with single faults.
     fn fewer_faults(&mut self) {
         let mut piece = self.plan.faults.len().div_ceil(2);
         while piece > 0 && !self.plan.faults.is_empty() {
@@ -93,7 +93,7 @@ impl Shrinking {
         }
     }
 
-    /// Fewer nodes and clients, and everything that can be plain is plain.
+    /// Tries fewer nodes, fewer clients and simpler settings.
     fn plainer(&mut self) {
         while self.plan.nodes > 3 && self.try_change(|plan| plan.nodes -= 1) {}
         while self.plan.workload.clients > 1 && self.try_change(|plan| plan.workload.clients -= 1) {
@@ -105,7 +105,7 @@ impl Shrinking {
     }
 }
 
-/// Each makes one thing plain.
+/// Each function simplifies one setting.
 const PLAINER: &[fn(&mut Plan)] = &[
     |plan| plan.ending = Ending::All,
     |plan| plan.clock_rates.clear(),

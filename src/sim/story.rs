@@ -1,5 +1,5 @@
-//! A run as a person reads it: who led when, what went wrong, what clients were told, and the
-//! last events in full.
+//! The story: a readable log of a run. It gives an overview of leaders, faults and restarts,
+//! followed by the last events in full.
 
 use std::fmt::Write;
 
@@ -10,7 +10,7 @@ use quorate_core::wire::client::Op;
 
 use crate::facts::Fact;
 
-/// What was told, in order.
+/// The lines of a run's log, in order.
 #[derive(Clone, Debug, Default)]
 pub struct Story {
     lines: Vec<Line>,
@@ -19,23 +19,23 @@ pub struct Story {
 #[derive(Clone, Debug)]
 struct Line {
     at: u64,
-    /// Worth a line in the overview; the others only among the last events.
+    /// Whether the line is part of the overview. Other lines appear only among the last events.
     in_overview: bool,
     text: String,
 }
 
 impl Story {
-    /// Something a person wants to know.
+    /// Adds a line to the overview.
     pub fn tell(&mut self, at: u64, text: String) {
         self.lines.push(Line { at, in_overview: true, text });
     }
 
-    /// What a node says.
+    /// Adds a note from a node's core to the overview.
     pub fn note(&mut self, at: u64, node: NodeId, note: &Note) {
         self.tell(at, format!("n{node}          {note}"));
     }
 
-    /// A fact.
+    /// Adds a line for a fact.
     pub fn fact(&mut self, at: u64, fact: &Fact<'_>) {
         let in_overview =
             matches!(fact, Fact::Started { .. } | Fact::Stopped { .. } | Fact::Replaced { .. });

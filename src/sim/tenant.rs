@@ -1,7 +1,8 @@
-//! Tenants: what clients do with leases, and with what the store was. A tenant holds a few leases, keeps them
-//! alive or forgets them, hangs keys on them, and looks at keys as they were at revisions of long ago.
+//! The tenant workload: leases and reads at old revisions. A tenant holds a few leases, renews or
+//! abandons them, attaches keys to them and reads earlier values of those keys.
 //!
-//! The keys are common to all tenants, and no others': they go with a lease, without a write.
+//! All tenants share these keys. They are kept apart from ordinary keys because an expiring lease
+//! deletes them without a write.
 
 use bytes::Bytes;
 use quorate_core::client::Outcome;
@@ -13,7 +14,7 @@ use quorate_core::wire::client::{
 use crate::chance::Chance;
 use crate::line;
 
-/// What all keys that hang on leases begin with.
+/// The prefix of all keys that are attached to leases.
 const PREFIX: &str = "lease";
 
 /// How many keys there are.
@@ -22,20 +23,20 @@ const KEYS: u64 = 5;
 /// How many leases a tenant holds at most.
 const MOST_LEASES: usize = 3;
 
-/// Whether a key may go with a lease. The checkers of histories do not judge those.
+/// Whether a key may be deleted by a lease. The history checkers skip such keys.
 #[must_use]
 pub fn is_leased(key: &[u8]) -> bool {
     key.starts_with(PREFIX.as_bytes()) || key.starts_with(line::PREFIX.as_bytes())
 }
 
-/// What one client knows of its leases and of the past.
+/// Generates one client's calls on leases and old revisions.
 #[derive(Debug)]
 pub struct Tenant {
     chance: Chance,
     client: u64,
     calls: u64,
     leases: Vec<u64>,
-    /// The newest revision that it has seen.
+    /// The newest revision that the client has seen.
     revision: u64,
 }
 
@@ -47,12 +48,12 @@ impl Tenant {
         Self { chance, client, calls: 0, leases: Vec::new(), revision: 1 }
     }
 
-    /// Whether the next call is its.
+    /// Draws whether the client's next call comes from this workload.
     pub fn is_next(&mut self, percent: u64) -> bool {
         percent > 0 && self.chance.percent(percent)
     }
 
-    /// Learns from the outcome of a call, whoever made it.
+    /// Learns from the outcome of any of the client's calls.
     pub fn learn(&mut self, op: &Op, outcome: &Outcome) {
         match (op, outcome) {
             (Op::Lease(LeaseOp::Grant { .. }), Outcome::Done(Success::Lease(lease))) => {
@@ -76,7 +77,7 @@ impl Tenant {
         self.leases.retain(|held| *held != lease);
     }
 
-    /// Its next call. `line_percent`: how many of a hundred are about the line of a lock.
+    /// Generates the next call. `line_percent` is the percentage of calls that use a lock's queue.
     pub fn call(&mut self, line_percent: u64) -> Op {
         self.calls += 1;
         if self.chance.percent(25) {
@@ -88,7 +89,7 @@ impl Tenant {
         let place = usize::try_from(self.chance.below(self.leases.len() as u64)).unwrap_or(0);
         let lease = self.leases.get(place).copied().unwrap_or(1);
         if self.leases.len() > MOST_LEASES {
-            // Nobody renews it any more.
+            // Stop renewing the lease.
             self.forget(lease);
         }
         if line_percent > 0 && self.chance.percent(line_percent) {
@@ -108,7 +109,8 @@ impl Tenant {
         }
     }
 
-    /// Each lease lasts another time, so that no two calls are the same. Some have a number of the client's.
+    /// Grants a lease, sometimes with a chosen id. The time to live varies so that calls are
+    /// distinct.
     fn grant(&mut self) -> Op {
         let ttl_ms = self.chance.pick(&[1_000, 1_500, 3_000]) + self.calls % 400;
         let lease = if self.chance.percent(30) { 1 + self.chance.below(9) } else { 0 };
@@ -119,7 +121,7 @@ impl Tenant {
         Bytes::from(format!("{PREFIX}{}", self.chance.below(KEYS)))
     }
 
-    /// A value that nobody else writes.
+    /// A unique value.
     fn token(&self) -> Bytes {
         Bytes::from(format!("{}/{};", self.client, self.calls))
     }
@@ -130,7 +132,7 @@ impl Tenant {
         Op::Put(Put { key, value, lease, return_previous: self.chance.percent(30) })
     }
 
-    /// Moves keys to a lease, and then cannot add to what is no number.
+    /// A transaction that attaches keys to a lease and then fails by incrementing a non-number.
     fn put_in_vain(&mut self, lease: u64) -> Op {
         let other = self.put(lease);
         let key = self.key();
@@ -142,7 +144,7 @@ impl Tenant {
         Op::Transaction(Transaction { success, ..Transaction::default() })
     }
 
-    /// A read at an old revision; now and then it is said that nobody will want the oldest ones any more.
+    /// A read at an old revision, or occasionally a compaction.
     fn look_back(&mut self) -> Op {
         let back = self.chance.pick(&[3, 30, 300]);
         let revision = self.revision.saturating_sub(self.chance.below(back)).max(1);

@@ -1,7 +1,7 @@
-//! The warden: a client that gives tokens to the others, and takes them away again.
+//! The warden: a client that creates and revokes the other clients' tokens.
 //!
-//! Whoever calls shows a token of its own, always the same. It counts from when the warden has made it, and after it
-//! was revoked not before the warden makes it anew.
+//! Each client always presents the same token. That token is valid from each time the warden
+//! creates it until the warden revokes it.
 
 use quorate_core::client::Outcome;
 use quorate_core::wire::client::{AccessOp, ErrorCode, Grant, Op, Role, Token, TokenHash};
@@ -9,14 +9,14 @@ use quorate_core::wire::client::{AccessOp, ErrorCode, Grant, Op, Role, Token, To
 use crate::chance::Chance;
 use crate::explorer::grant_of;
 
-/// Its number is above all other clients'.
+/// The warden's client id, which is higher than all others.
 pub const WARDEN: u64 = 3_000_000;
 
 /// What one warden knows of the tokens.
 #[derive(Debug)]
 pub struct Warden {
     chance: Chance,
-    /// Of each client, whether it has its token, as far as is known.
+    /// For each client, whether the warden believes that its token exists.
     given: Vec<bool>,
 }
 
@@ -25,7 +25,7 @@ fn name(client: u64) -> String {
     format!("t{client}")
 }
 
-/// What stands for the hash of a client's token.
+/// A stand-in for the hash of a client's token.
 #[must_use]
 pub fn hash(client: u64) -> TokenHash {
     let mut hash = [0; 32];
@@ -33,7 +33,7 @@ pub fn hash(client: u64) -> TokenHash {
     hash
 }
 
-/// The client whose token an operation gives or takes, and whether it takes it.
+/// The client whose token an operation creates or revokes, and `true` if it revokes.
 #[must_use]
 pub fn whose(op: &Op) -> Option<(u64, bool)> {
     let (name, takes) = match op {
@@ -45,7 +45,7 @@ pub fn whose(op: &Op) -> Option<(u64, bool)> {
 }
 
 impl Warden {
-    /// One that has given nothing yet.
+    /// A warden that has created no tokens yet.
     #[must_use]
     pub fn new(seed: u64, clients: u64) -> Self {
         let chance = Chance::stream(seed, "warden", 0, 0);
@@ -57,7 +57,7 @@ impl Warden {
         let Some((client, takes)) = whose(op) else { return };
         let is_so = match outcome {
             Outcome::Done(_) => true,
-            // It was so before.
+            // The token was already in the requested state.
             Outcome::NotExecuted(failure) => {
                 matches!(failure.code, ErrorCode::NotFound | ErrorCode::BadRequest)
             }
@@ -69,7 +69,7 @@ impl Warden {
         }
     }
 
-    /// Its next call: whoever has no token gets one, and one who has may lose it.
+    /// The next call: creates a missing token, or may revoke an existing one.
     pub fn call(&mut self, limited_tokens: bool) -> Op {
         let without = self.given.iter().position(|given| !given);
         let any = usize::try_from(self.chance.below(self.given.len().max(1) as u64)).unwrap_or(0);

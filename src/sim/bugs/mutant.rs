@@ -1,27 +1,27 @@
-//! Bugs on purpose: their names, and the switch that puts one in.
+//! The list of planted bugs, and the switch that enables one of them.
 //!
-//! A suite is worth what it finds when known bugs are put back. This file and the lines of the `.diff` files
-//! beside it are planted into a copy of the sources (`plant.rs`), never into the core itself.
+//! Planted bugs measure how good the tests are. `src/sim/bin/sim/plant.rs` adds this file and the
+//! `.diff` files next to it to a copy of the sources. The real core never contains them.
 
 use std::cell::Cell;
 
 macro_rules! mutants {
     ($($(#[doc = $doc:literal])+ $name:ident,)*) => {
-        /// The bugs.
+        /// A planted bug.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Mutant { $($(#[doc = $doc])+ $name,)* }
 
         impl Mutant {
-            /// Every one.
+            /// All planted bugs.
             pub const ALL: &[Mutant] = &[$(Mutant::$name,)*];
 
-            /// Its name, as in the code.
+            /// The name of the variant.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self { $(Mutant::$name => stringify!($name),)* }
             }
 
-            /// What is wrong, in a sentence.
+            /// A sentence that describes the bug.
             #[must_use]
             pub fn sentence(self) -> &'static str {
                 match self { $(Mutant::$name => concat!($($doc),+).trim_ascii(),)* }
@@ -34,141 +34,142 @@ mutants! {
     // Members.
     /// Learners count in quorums.
     LearnersCount,
-    /// Members without a vote count among those that may fail.
+    /// Non-voting members are counted in the number of failures that the cluster can survive.
     HealthCountsStandbys,
-    /// A member that answers heartbeats is reported as well, though it stores nothing.
+    /// A member that answers heartbeats is reported as healthy even if it stores no entries.
     HealthGoesByHeartbeats,
     /// While the members change, a quorum of the new voters is enough.
     JointNeedsOneQuorum,
     /// Members are changed before the leader has committed an entry of its term.
     ChangeBeforeTheNoop,
-    /// A change may follow one that is not complete.
+    /// A membership change can start before the previous one is complete.
     ChangesOverlap,
-    /// Whoever was removed is heard like a member.
+    /// Messages from a removed node are accepted as if it were a member.
     RemovedNodesAreHeard,
-    /// A member gets the log from before it was added, in which its id may be another's.
+    /// A new member gets log entries from before it was added, when another node may have had its
+    /// id.
     ReplaysFromBeforeItWasAdded,
-    /// A node with a new disk votes for whoever takes it for the one that it replaces.
+    /// A node with a new disk votes for a candidate that mistakes it for the node it replaced.
     BlankNodesVote,
-    /// A node with a new disk takes a log, or a state that names it as a voter, from such a leader.
+    /// A node with a new disk accepts entries or a snapshot meant for the voter it replaced.
     BlankNodesAppend,
-    /// A voter whose disk was lost counts as heard, and confirms reads of a leader of the past.
+    /// A voter that lost its disk still counts as reachable and confirms a deposed leader's reads.
     LostDisksCount,
-    /// A lost connection to whom nothing is known of yet makes it need the log from its beginning.
+    /// After a lost connection, a follower with no known match is probed from the start of the log.
     ProbesFromTheBeginning,
-    /// Whoever moves a member without naming its client address takes that away.
+    /// Changing only a member's peer address erases its client address.
     MovesTakeTheOtherAddress,
-    /// A checkpoint of what changed keeps the keys that were removed.
+    /// An incremental checkpoint keeps deleted keys.
     CheckpointsKeepRemovedKeys,
-    /// A disk that does not answer a leader's reads of its log does not count as stalled.
+    /// A leader does not treat its disk as stalled when log reads hang.
     UnansweredFetchesAreForgotten,
-    /// A node whose removal is in its log only does not campaign, though nobody else may win.
+    /// A node whose removal is uncommitted does not campaign, even if no other node can win.
     RemovedNodesNeverCampaign,
-    /// A node whose removal is pending says that nothing added it: it is taken for a former disk.
+    /// A node whose removal is pending forgets when it was added, so peers reject its disk as old.
     RemovedNodesForgetTheyWereAdded,
-    /// A leader that was removed goes before those who wait on it are answered.
+    /// A removed leader steps down before answering its pending requests.
     RemovedLeaderForgetsWhoWaits,
-    // Leases.
-    /// A voter that learns of a later term forgets what it promised to the leader before.
+    // Read leases.
+    /// A voter that sees a later term forgets its read lease promise to the previous leader.
     PromiseEndsWithTheTerm,
     // Upgrades.
     /// A member that has not connected since the leader started counts as upgraded.
     SilentMembersReadEverything,
-    /// What is in a transaction within a transaction counts as readable by every version.
+    /// Operations in a nested transaction are assumed to be readable by every version.
     NestedTransactionsNeedNoLevel,
     /// A session that is resumed at a node of version 0.1.0 uses its last id again.
     OldNodesGetAUsedId,
     // Rights.
-    /// A token may revoke a lease whose first key is its own.
+    /// A token may revoke a lease if it has access to just the lease's first key.
     FirstKeyOwnsTheLease,
-    /// A token may renew a lease of which any key is its own.
+    /// A token may renew a lease if it has access to just one of the lease's keys.
     OneOwnKeyRenewsALease,
     /// The failure branch of a transaction is not checked against the token.
     FailureBranchesNeedNoRights,
-    // Ranges of the past.
+    // Ranges at old revisions.
     /// A range at an old revision includes its end, if that key has changed since.
     PastRangesIncludeTheirEnd,
     // Idle and distant clients.
-    /// A client leaves a node that is silent although it owes no answer.
+    /// A client disconnects from a silent node even when no request is pending.
     IdleClientsLeave,
     /// A client pings only after its session has expired.
     PingsComeTooLate,
-    /// A node that leads again forgets which writes it refused while it did not lead.
+    /// A re-elected leader forgets which writes it refused as a follower.
     OrderEndsWithLeadership,
-    /// A node that leads again forgets which writes were open when it lost leadership.
+    /// A re-elected leader forgets which writes were pending when it lost leadership.
     OverwrittenWritesAreNotAwaited,
-    /// A refused write is reported as not executed near its deadline, although an earlier sending may have been.
+    /// A write refused near its deadline is reported as not executed, ignoring earlier attempts.
     LastChanceIgnoresEarlierSendings,
-    /// A refusal that comes after the deadline counts for earlier sendings too.
+    /// A refusal that arrives after the deadline is applied to earlier attempts too.
     LateRefusalsSettleEarlierSendings,
     // Transfer.
-    /// The target is told to campaign while writes still wait on the old leader.
+    /// The target of a transfer is asked to campaign while the old leader has pending writes.
     TransferForgetsWhoWaits,
-    /// The target is told to campaign before it holds the leader's log.
+    /// The target of a transfer is asked to campaign before it has the leader's whole log.
     TransferDoesNotWait,
     // Memberships in the log.
     /// A membership counts only once it is committed.
     MembershipTakesEffectOnCommit,
     /// A membership that a new leader removes from the log stays in effect.
     RemovedMembershipStays,
-    /// After a snapshot the members are those of the log that it replaced.
+    /// A node keeps its old membership after installing a snapshot.
     SnapshotKeepsTheOldMembers,
     /// A change is completed before its joint membership is committed.
     JointIsLeftUncommitted,
-    /// A leader that was removed leads on.
+    /// A removed leader keeps leading.
     RemovedLeaderStays,
-    /// What a leader knows of a member's log outlives the member's removal.
+    /// A leader keeps a member's replication progress after that member is removed.
     ProgressOutlivesItsIncarnation,
-    // Leases.
-    /// A leader answers under its lease while and after it hands leadership over.
+    // Read leases.
+    /// A leader keeps using its read lease during and after a leadership transfer.
     LeaseSurvivesATransfer,
-    /// A lease is as long as nobody is elected by the leader's own clock.
+    /// The read lease has no margin for clock drift.
     LeaseIgnoresItsMargin,
-    /// A lease counts from when its round was answered.
+    /// The read lease starts when a heartbeat is answered instead of when it was sent.
     LeaseCountsFromTheAnswer,
-    /// A voter that starts again has forgotten that it promised to elect nobody.
+    /// A voter forgets its read lease promise when it restarts.
     PromiseEndsWithTheProcess,
-    /// A voter that loses its leader's connection forgets what it promised.
+    /// A voter forgets its read lease promise when it loses the connection to the leader.
     PromiseEndsWithTheConnection,
     // Trimming the log.
-    /// A log that began anew behind a snapshot is read as if it had not.
+    /// Recovery ignores that the log was reset after a snapshot.
     WalResetIsNotReplayed,
-    /// What is read back for a follower is the first entry of its index, though a later one replaced it.
+    /// Reading the log for a follower returns entries that have since been overwritten.
     WalFetchesReplacedEntries,
-    /// A segment goes although a later one removes entries from before its own beginning.
+    /// A segment is deleted although a later segment truncates the log back into it.
     WalTrimIgnoresTruncations,
     // Checkpoints and snapshots.
-    /// The log lets go of what is applied, though no checkpoint holds it yet.
+    /// Applied entries are trimmed from the log before a checkpoint covers them.
     TrimsBeyondTheCheckpoint,
-    /// Memory lets go of what is committed and not applied yet.
+    /// Committed entries are dropped from memory before they are applied.
     ForgetsWhatIsNotApplied,
     /// After a start, entries are read from the disk and applied before they are committed.
     LoadsBeyondTheCommit,
-    /// A start ignores the memberships among the entries that it leaves on disk.
+    /// A restart ignores membership entries in the part of the log that it does not load.
     UnloadedMembershipsAreLost,
-    /// The disk lets go of what a member still lacks: it needs one snapshot after the other.
+    /// A leader trims entries that a member still needs, so the member needs repeated snapshots.
     ForgetsWhatAMemberLacks,
     /// A snapshot from before the commit index is installed.
     InstallsOldSnapshots,
     /// The log is kept although it does not hold the snapshot's last entry.
     InstallKeepsTheLog,
     // Watches.
-    /// Whoever watches hears nothing of what a snapshot has skipped, and goes on.
+    /// A watch silently skips the changes that a snapshot jumped over.
     WatchesGoOnBehindASnapshot,
-    /// A revision that a slow client had no room for is not told it later.
+    /// A revision that did not fit into a slow client's queue is never delivered.
     WatchSkipsWhatWasInTheWay,
-    /// Whoever is far behind misses the first revision of each further part of the history.
+    /// A watch that catches up in several parts misses the first revision of each later part.
     NextPartBeginsLate,
-    /// Whoever comes from another node is told of progress up to where it was long ago.
+    /// A watch that moves to another node gets a progress report for an older revision.
     ProgressGoesBack,
-    /// On its next connection a client asks again for the last revision that it was told.
+    /// After reconnecting, a client asks again for the last revision that it received.
     WatchIsToldTheLastAgain,
-    /// A node that is cut off and keeps old events holds a watch for ever that no other node takes.
+    /// An isolated node with old events keeps serving a watch that all other nodes refuse.
     CutOffNodeHoldsAWatch,
     // Elections.
-    /// A vote is not part of what is made durable.
+    /// Votes are not written to disk.
     VoteIsNotPersisted,
-    /// A voter gives its vote to everyone who asks within a term.
+    /// A voter votes for several candidates in one term.
     VotesTwiceInATerm,
     /// A candidate does not write down that it voted for itself.
     CandidateForgetsItsOwnVote,
@@ -176,17 +177,17 @@ mutants! {
     VoteErasedOnStepDown,
     /// A vote is sent before it is durable.
     VoteLeavesBeforeItsSync,
-    /// A candidate asks, and counts itself, before its term and vote are durable.
+    /// A candidate requests votes and counts its own before its term and vote are durable.
     CandidateDoesNotAwaitItsSync,
-    /// Of two logs the one with the higher last index passes for newer.
+    /// Voters compare logs by last index only.
     ComparesLastIndexOnly,
-    /// Two logs pass for equally new when their last terms are equal.
+    /// Voters compare logs by last term only.
     ComparesLastTermOnly,
     /// A vote that was given in an earlier term counts in this one.
     CountsVotesOfOlderTerms,
     /// A candidate counts a late pre-vote as a vote.
     PreVoteCountsAsVote,
-    /// Half of the voters pass for a majority.
+    /// Half of the voters count as a majority.
     HalfIsAQuorum,
 
     // Replication and commits.
@@ -194,36 +195,36 @@ mutants! {
     CommitsOldTermsByCounting,
     /// A leader counts its own copy before its sync.
     LeaderCountsItselfUnsynced,
-    /// A leader takes what it has sent for what the follower has acknowledged.
+    /// A leader treats sent entries as acknowledged.
     MatchIsWhatWasSent,
-    /// A leader takes a rejection's hint for a match.
+    /// A leader uses the hint in a rejection as the follower's match index.
     RejectionRaisesMatch,
     /// A leader counts acknowledgements of a term that it led before.
     AcksOfOlderTermsCount,
-    /// A leader's heartbeats bear its commit index also where it exceeds what matches.
+    /// The commit index in a heartbeat is not limited to the follower's match index.
     HeartbeatCommitIsUnclamped,
     /// A follower commits up to its own last entry instead of the last one that matches.
     FollowerCommitIsUnclamped,
-    /// A follower acknowledges its whole log instead of what matches.
+    /// A follower acknowledges its whole log instead of only the matching part.
     AcksItsLastIndex,
     /// A follower acknowledges entries before they are durable.
     AcksBeforeItsSync,
-    /// A follower looks at the index of the entry before, not at its term.
+    /// A follower checks the index of the previous entry but not its term.
     MatchesByIndexOnly,
-    /// A follower cuts what lies behind an append, also where nothing conflicts.
+    /// A follower truncates its log after the appended entries even if nothing conflicts.
     TruncatesAlways,
-    /// A follower keeps its own entry where the leader's has another term.
+    /// A follower keeps entries that conflict with the leader's.
     KeepsConflictingEntries,
-    /// The log stays durable up to where it was when its tail is replaced.
+    /// The durable index is not lowered when the log is truncated.
     DurableSurvivesTruncation,
-    /// A late sync makes durable what has since replaced the entries that were synced.
+    /// A late sync of overwritten entries marks their replacements as durable.
     LateSyncSpeaksForReplacedEntries,
-    /// The end of one sync passes for the end of all that were asked for.
+    /// When one sync completes, all pending syncs are treated as complete.
     AnySyncSpeaksForAll,
     /// The committed entries that did not fit into a batch are never applied.
     ApplySkipsWhatDidNotFit,
 
-    // Reads, and who waits.
+    // Reads and pending requests.
     /// A leader answers reads without asking anyone whether it still leads.
     ReadWithoutARound,
     /// A leader answers reads before an entry of its own term is committed.
@@ -232,182 +233,181 @@ mutants! {
     ReadConfirmedByAnEarlierRound,
     /// A read is answered at the applied index although more is committed.
     ReadAtTheAppliedIndex,
-    /// Answers to the heartbeats of an earlier leadership confirm this one's reads.
+    /// Heartbeat replies from an earlier term confirm reads in the current term.
     RoundsOfOlderTermsConfirm,
-    /// A follower confirms a heartbeat of an older term in that term.
+    /// A follower answers a deposed leader's heartbeat as if the old term were current.
     DeposedLeaderIsConfirmed,
     /// A node that does not lead answers reads from its own commit index.
     FollowerServesReads,
-    /// Who waits for an index is answered by whatever entry is applied there.
+    /// A pending write gets the result of whichever entry is applied at its index.
     WaiterIsKnownByIndexOnly,
-    /// A leader that loses its leadership says that the appended writes never happen.
+    /// A leader that steps down reports already appended writes as not executed.
     LostWritesAreRefused,
-    /// A write is taken although one before it was refused and has not come again.
+    /// A write is accepted before an earlier, refused write of its session has been retried.
     WritesPassRefusedOnes,
 
     // The log on disk.
-    /// A sync says that it is done, and does nothing.
+    /// A sync reports success without doing anything.
     WalDoesNotSync,
     /// A new term and vote are staged but not synced until an entry comes.
     WalTermAloneIsNotSynced,
-    /// The disk's error is swallowed and the log goes on.
+    /// The log ignores a disk error.
     WalSwallowsAnError,
     /// A new segment's name is not made durable.
     WalSegmentNameIsNotSynced,
     /// A segment's seal is not made durable before the next segment is.
     WalSealIsNotSynced,
-    /// A new segment's header does not bear the vote, and the header is believed.
+    /// A new segment's header omits the vote, and recovery trusts the header.
     WalHeaderForgetsTheVote,
-    /// A new segment's header tells of what is only staged.
+    /// A new segment's header describes state that is staged but not yet durable.
     WalHeaderTellsWhatIsStaged,
-    /// Recovery passes over truncations.
+    /// Recovery ignores truncations.
     WalTruncationIsNotReplayed,
-    /// A torn tail is left in the file, and its records are not tied to the ones before.
+    /// A torn tail stays in the file, and records are not chained to their predecessors.
     WalOldTailComesBack,
-    /// A torn tail passes for damage, so that the node does not start.
+    /// A torn tail is treated as corruption, so the node does not start.
     WalTornTailIsRefused,
-    /// Damage passes for a torn tail, so that what was synced is cut.
+    /// Corruption is treated as a torn tail, so synced records are discarded.
     WalDamageIsCut,
     /// A record's checksum does not cover its payload.
     WalPayloadIsNotChecked,
-    /// What was read back passes for durable although it may be only in memory.
+    /// Recovered records are treated as durable although they may be only in the page cache.
     WalTrustsWhatItReads,
 
     // The state machine and its sessions.
-    /// A write that comes twice is executed twice.
+    /// A retried write is executed twice.
     DedupIsIgnored,
-    /// A transaction that comes twice is executed twice.
+    /// A retried transaction is executed twice.
     RetriedTransactionsExecute,
-    /// A transaction of which an operation fails keeps what those before it wrote.
+    /// A transaction is not rolled back when one of its operations fails.
     FailedTransactionsKeepTheirWrites,
     /// A retry is answered with the session's newest reply instead of its own.
     RetryGetsAnothersReply,
-    /// A write that was acknowledged long ago is executed again when it comes again.
+    /// A late duplicate of an acknowledged write is executed again.
     ForgottenIdsRunAgain,
     /// A write of an expired session is executed.
     ExpiredSessionsExecute,
-    /// A write lets all replies go, and refuses all writes, with ids below its own.
+    /// A write acknowledges all lower ids: their replies are dropped and their retries refused.
     EachIdAcknowledgesThoseBelow,
-    /// A compare-and-swap writes although something else was expected.
+    /// A compare-and-swap writes even if the comparison fails.
     FailedSwapWrites,
-    /// The delete of a missing key raises the revision.
+    /// Deleting a missing key increases the revision.
     DeleteOfNothingIsAWrite,
-    /// The state's hash and bytes keep what was deleted.
+    /// The state's hash and size still include deleted keys.
     HashKeepsWhatIsDeleted,
-    /// Sessions are numbered by their entries and stores have no number, so that each fits others.
+    /// Session ids are log indexes and stores have no id, so sessions are valid in other stores.
     NumbersFitOtherStores,
 
-    // Leases, the past, and what became of a write.
+    // Leases, old revisions and `resolve`.
     /// A lease that is renewed between two advances of the clock counts from the earlier one.
     RenewalsCountFromTheLastAdvance,
-    /// Who renews a lease is told so before that is in the log, and nothing of it comes there.
+    /// A lease renewal is confirmed at once and never written to the log.
     RenewalsAreAnsweredAtOnce,
-    /// A lease ends when it would have without its renewals.
+    /// A renewed lease still expires at its original deadline.
     RenewedLeasesEndAtTheirOldDeadline,
-    /// A lease that waits for the clock's next advance, in a snapshot, never ends.
+    /// A lease never expires if a snapshot is taken between its renewal and the next clock advance.
     SnapshotsForgetRenewals,
-    /// A place in a line can be written without a lease.
+    /// A place in a lock's queue can be written without a lease.
     PlacesNeedNoLease,
-    /// A transaction within a transaction can write a place in a line without a lease.
+    /// A nested transaction can write a place in a lock's queue without a lease.
     NestedPlacesNeedNoLease,
-    /// A new leader counts the time that the one before has counted, in entries that it has not applied.
+    /// A new leader counts time again that its predecessor counted in entries not yet applied.
     NewLeadersCountTimeAgain,
-    /// A key that is put on another lease goes with the first one.
+    /// A key that was moved to another lease is deleted when its first lease ends.
     KeysStayOnTheirFirstLease,
-    /// The keys of a lease are removed at a revision each.
+    /// The keys of a lease are deleted in separate revisions.
     KeysOfALeaseGoOneByOne,
-    /// What a transaction that failed had hung on a lease goes with that.
+    /// A key that a rolled-back transaction attached to a lease is deleted with that lease.
     LeaseLinksSurviveATakeBack,
-    /// A node on which somebody watches cuts its history into other parts.
+    /// A node with watches splits its history into different chunks than other nodes.
     HistoryDependsOnWatchers,
-    /// A key at an old revision is what it was before that.
+    /// A read at an old revision returns the value from one revision earlier.
     PastIsOneRevisionEarly,
-    /// A checkpoint has the newest part of the history as it was in the one before.
+    /// A checkpoint does not update the newest chunk of the history.
     CheckpointsLackTheNewestHistory,
-    /// After a snapshot a slow client's watch cannot be told what it had no room for.
+    /// After a snapshot, a slow client's watch cannot get the events that it missed.
     SnapshotsShowOnlyWhatIsNew,
-    /// A write of which somebody was told that it never will be executed is executed.
+    /// A write is executed after `resolve` reported that it never will be.
     ResolveDoesNotBar,
-    /// Such a write is answered as if it had been executed.
+    /// A write that `resolve` has barred is answered as if it had been executed.
     BarredWritesSeemDone,
 
     // The client.
     /// A write is tried again under a new id.
     RetryTakesANewId,
-    /// A write that waited when its connection broke passes for one that was never sent.
+    /// A write that was pending when its connection broke is treated as never sent.
     LossIsNoDoubt,
-    /// A refusal makes forget that an earlier sending may have been executed.
+    /// After a refusal, the client forgets that an earlier attempt may have been executed.
     RefusalClearsTheDoubt,
-    /// A refusal for good is believed although an earlier sending may have been executed.
+    /// A final refusal is reported as not executed although an earlier attempt may have succeeded.
     RefusalSettlesEarlierSendings,
-    /// A write without an answer ends at its deadline as not executed.
+    /// An unanswered write is reported as not executed when its deadline passes.
     DeadlineSaysNotExecuted,
-    /// A new session sends what may have been executed in the old one.
+    /// A new session resends writes that may have been executed in the old session.
     NewSessionRepeatsDoubtfulWrites,
     /// A write without a session is sent again after an unknown outcome.
     SessionlessWritesAreRepeated,
     /// Ids that have no answer are acknowledged.
     AckedRunsAhead,
-    /// A client that takes up another's session goes on with the id that it was given, however old.
+    /// A client that resumes another program's session continues from an outdated request id.
     ResumedSessionsRepeatIds,
-    /// Two programs that take up a session one after the other use the same ids.
+    /// Two programs that resume a session one after the other use the same request ids.
     HeirsShareTheirIds,
-    /// A write whose outcome was unknown is sent again under another id when its client asks.
+    /// Resolving a write with an unknown outcome resends it under a new id.
     ResolvesUnderANewId,
-    /// A client does not look whether a node has the store that it knows.
+    /// A client does not check that a node still has the same store.
     OtherStoresGoUnnoticed,
     /// Writes are sent again in the opposite order of their ids.
     ResendsBackwards,
-    /// New writes go before those that are to be sent again.
+    /// New writes are sent before pending retries.
     NewWritesGoFirst,
 
-    // Progress: nothing false is said, but something that should happen does not.
-    /// A leader that hears no quorum goes on to lead.
+    // Liveness: no answer is wrong, but something that should happen does not.
+    /// A leader keeps leading without contact to a quorum.
     NoCheckQuorum,
-    /// A node without a vote never campaigns, also where nobody can be elected without it.
+    /// A non-voter never campaigns, even if no other node can be elected.
     LearnersNeverCampaign,
-    /// A leader whose disk does not sync goes on to lead.
+    /// A leader keeps leading while its disk is stalled.
     LeadsWithAStalledDisk,
-    /// A node says yes to pre-votes although it hears a live leader.
+    /// A node grants pre-votes although it is in contact with a leader.
     PreVoteWhileTheLeaderLives,
-    /// A higher term in an answer changes nothing.
+    /// A higher term in a reply is ignored.
     HigherTermInRepliesIsIgnored,
     /// A new leader appends no entry of its own.
     NoNoop,
     /// An append that was lost while probing is never sent again.
     LostProbeIsNotRepeated,
-    /// An append that was lost while replicating is sent again only when a later one is rejected
-    ///.
+    /// An append lost during replication is resent only when a later one is rejected.
     LostAppendIsNotRepeated,
-    /// A follower whose connection comes back is sent nothing more.
+    /// A leader sends nothing more to a follower that reconnects.
     ReturningPeerIsNotServed,
-    /// The bytes in flight to a follower only grow.
+    /// The count of bytes in flight to a follower never decreases.
     InflightIsNeverFreed,
-    /// The bytes that are not committed only grow.
+    /// The count of uncommitted bytes never decreases.
     UncommittedIsNeverReleased,
-    /// The bytes that are handed out to be applied only grow.
+    /// The count of bytes waiting to be applied never decreases.
     ApplyRoomIsNeverFreed,
-    /// Who waits on a leader that steps down is never answered.
+    /// A leader that steps down never answers its pending requests.
     WaitersAreForgotten,
-    /// Nothing that a session's client does moves its deadline.
+    /// Client activity does not extend a session's deadline.
     SessionsAreNotRenewed,
-    /// Sessions stay for ever, until no further one is let in.
+    /// Sessions never expire, so new ones are eventually refused.
     SessionsNeverExpire,
-    /// The time of an outage counts against sessions that could not be kept alive in it.
+    /// Sessions age during an outage, when their clients cannot renew them.
     OutageAgesSessions,
     /// A client waits for ever for a node that does not answer.
     HungNodeIsNeverLeft,
-    /// A heartbeat of an older term is answered with its round, and confirms reads of this one.
+    /// The reply to an old term's heartbeat echoes its round and confirms reads of the new term.
     AnswersOldRounds,
-    /// A node that owes an answer is not left while it is sent more.
+    /// A client stays with an unresponsive node as long as it keeps sending requests.
     SendingCountsAsHearing,
-    /// Writes that a node took before their token was revoked are executed after it.
+    /// Writes accepted before their token was revoked are still executed after the revocation.
     RevokedTokensFinishTheirWrites,
-    /// Writes that were given up hold their places in the client's window.
+    /// Abandoned writes keep their slots in the client's window.
     GivenUpWritesHoldTheWindow,
     /// A follower sleeps past its election timeout.
     SleepsPastTheElection,
-    /// Reads that come while a round of heartbeats is on its way join it, instead of the next one.
+    /// Reads that arrive during a heartbeat round join that round instead of the next one.
     LatecomersJoinTheRound,
 }
 
@@ -415,24 +415,24 @@ thread_local! {
     static ARMED: Cell<Option<Mutant>> = Cell::new(named());
 }
 
-/// The bug that `QUORATE_MUTANT` names, for tests that know nothing of bugs on purpose.
+/// The bug named in `QUORATE_MUTANT`. This lets ordinary tests run with a planted bug.
 fn named() -> Option<Mutant> {
     let name = std::env::var("QUORATE_MUTANT").ok()?;
     Mutant::ALL.iter().copied().find(|mutant| mutant.name() == name)
 }
 
-/// Puts one bug, or none, into the cores of this thread.
+/// Enables one bug, or none, for all cores on this thread.
 pub fn arm(mutant: Option<Mutant>) {
     ARMED.set(mutant);
 }
 
-/// Whether that bug is in.
+/// Whether the bug is enabled.
 #[must_use]
 pub fn is_armed(mutant: Mutant) -> bool {
     ARMED.get() == Some(mutant)
 }
 
-/// Whether the bug of that name is in.
+/// Whether the bug with this name is enabled.
 macro_rules! mutant {
     ($name:ident) => {
         $crate::mutant::is_armed($crate::mutant::Mutant::$name)

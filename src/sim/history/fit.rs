@@ -1,5 +1,5 @@
-//! Explains the answers of one key in the order of their indexes, where writes without an
-//! answer may have taken effect in between.
+//! Explains the answers for one key in index order, allowing for unanswered writes ("maybes") that
+//! may have taken effect in the gaps between them.
 //!
 //! ```text
 //!   answers   put "a" ───────────── get -> "c" ───────────── get -> "c"
@@ -7,9 +7,9 @@
 //!   maybes              └── put "b"? put "c"?      └── none: the revision has not risen
 //! ```
 //!
-//! A search over the subsets that fit into the gaps, depth first over gaps and breadth first
-//! within one: few writes explain what is seen, or none does. Revisions tell how many writes of
-//! all keys a gap hides, so that most gaps have no choice at all.
+//! The search tries subsets of maybes for each gap. It is depth first across gaps and breadth first
+//! within a gap, because an explanation usually needs few writes if one exists. Revisions show how
+//! many writes, to any key, a gap hides, so most gaps leave no choice.
 
 use std::collections::VecDeque;
 
@@ -20,7 +20,7 @@ use super::order::{Answer, Maybe};
 /// The operations of one key.
 #[derive(Debug, Default)]
 pub(super) struct KeyHistory<'a> {
-    /// By index, a write before the reads at its index.
+    /// Sorted by index. A write comes before the reads at its index.
     pub(super) answers: Vec<Answer<'a>>,
     pub(super) maybes: Vec<Maybe<'a>>,
 }
@@ -28,7 +28,7 @@ pub(super) struct KeyHistory<'a> {
 /// Why the answers of a key cannot be explained.
 #[derive(Debug)]
 pub(super) enum Misfit {
-    /// No choice explains the answer at this place; without any, the key would be so.
+    /// No choice explains the answer at this position. Includes the key's state without any maybe.
     Answer(usize, State),
     /// The budget is used up.
     Undecided,
@@ -39,7 +39,7 @@ pub(super) enum Misfit {
 struct Node {
     state: State,
     used: Vec<u64>,
-    /// How many of them in this gap.
+    /// How many of those maybes are in this gap.
     inserted: u64,
 }
 
@@ -50,11 +50,11 @@ struct Gap {
 }
 
 impl KeyHistory<'_> {
-    /// Finds a choice that explains all answers, and gives how many maybes it needs. Each node
-    /// of the search costs one of `budget`.
+    /// Finds a choice that explains all answers and returns how many maybes it needs. Each search
+    /// node uses one unit of `budget`.
     ///
     /// # Errors
-    /// When there is none, or the budget does not suffice.
+    /// If there is no such choice, or the budget runs out.
     pub(super) fn fit(&self, budget: &mut u64) -> Result<u64, Misfit> {
         let words = self.maybes.len().div_ceil(64);
         let first = Node { state: None, used: vec![0; words], inserted: 0 };
@@ -69,7 +69,7 @@ impl KeyHistory<'_> {
                 continue;
             };
             let Some(answer) = self.answers.get(at) else { return Ok(count(&node.used)) };
-            // Without any maybe there is one way to get here.
+            // Without maybes there is only one path to this node, so the memo is not needed.
             let is_choice = node.used.iter().any(|word| *word != 0);
             if is_choice && !memo.insert(&words_of(at, &node), &node.state) {
                 continue;
@@ -108,7 +108,7 @@ impl KeyHistory<'_> {
         let high = answer.revision - u64::from(answer.has_written());
         for (number, maybe) in self.maybes.iter().enumerate() {
             let is_used = node.used[number / 64] & (1 << (number % 64)) != 0;
-            // Something is hidden between what had ended before its call and this answer.
+            // An unanswered write must have taken effect between the maybe's call and this answer.
             let fits = maybe.unanswered < answer.unanswered;
             let effect = model::effect(&maybe.operation.op, None, &node.state);
             if is_used || !fits || !effect.writes(&node.state) {
@@ -122,7 +122,7 @@ impl KeyHistory<'_> {
     }
 }
 
-/// What the key is after an answer; `None` if the answer is not one to a key that is so.
+/// The key's state after an answer; `None` if the answer is impossible in the state `before`.
 fn advance(answer: &Answer<'_>, before: &State) -> Option<State> {
     let mut before = before.clone();
     model::learn_before(answer.told, &mut before);

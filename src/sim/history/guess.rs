@@ -1,13 +1,13 @@
-//! An order to try when a search does not end: that of the log indexes in the answers.
+//! A fallback for a search that runs out of budget: try the order of the answers' log indexes.
 //!
-//! It is believed in nothing: it must keep real time, and each step must explain its answer in
-//! the search's own model. If it does, it is an order, wherever it came from.
+//! That order is not trusted. It must respect real time, and each step must explain its answer in
+//! the search's own model.
 
 use super::model::{self, Span, State};
 use super::{Fate, Operation};
 
-/// Whether the operations of one key, in the order of their indexes, a write before the reads at
-/// its index, keep real time and explain each other's answers. What has no answer is left out.
+/// Whether one key's operations, sorted by index, respect real time and explain all answers. A
+/// write sorts before the reads at its index. Unanswered operations are left out.
 pub(super) fn explains(operations: &[&Operation]) -> bool {
     let mut order = Vec::new();
     for operation in operations {

@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 
 use super::model::State;
 
-/// A node: some words, and the key's state there.
+/// A search node: its position encoded as 64-bit words, and the key's state.
 type Node = (Box<[u64]>, State);
 
-/// Nodes: some words (a set of operations, a place) and the key's state there. Equality is
-/// full: a hash only finds the bucket, since a collision would hide a part of the search.
+/// The set of visited nodes. A hash selects the bucket, but nodes are compared in full, because a
+/// collision would hide part of the search.
 #[derive(Debug, Default)]
 pub(super) struct Memo {
     buckets: BTreeMap<u64, Vec<Node>>,
 }
 
 impl Memo {
-    /// Adds a node; `false` if it was there.
+    /// Adds a node. Returns `false` if it was already present.
     pub(super) fn insert(&mut self, words: &[u64], state: &State) -> bool {
         let bucket = self.buckets.entry(hash(words, state)).or_default();
         let is_new = !bucket.iter().any(|(known, held)| **known == *words && held == state);

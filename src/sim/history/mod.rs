@@ -1,23 +1,22 @@
-//! What clients asked and were told, and the two checkers that judge it.
+//! Client histories, and two checkers for their linearizability.
 //!
-//! A history is a list of [`Operation`]s, in any order, on one clock. It is linearizable
-//! (Herlihy and Wing 1990) if each operation can be given one instant between its call and its
-//! answer so that the answers are those of a store that executes one operation at a time.
+//! A history is a list of [`Operation`]s, in any order, timed by one clock. It is linearizable
+//! (Herlihy and Wing 1990) if each operation can be assigned an instant between its call and its
+//! answer such that a sequential store would give the same answers.
 //!
 //! ```text
-//!                  ┌── witness::check ─────────── the servers' indexes are the order to verify
-//!  history ────────┼── witness::check_with_log ── the same, with all that was executed: exact
-//!                  └── wgl::check ─────────────── any order will do; the servers are not asked
+//!           ┌── witness::check ─────────── verifies the order of the servers' log indexes
+//! history ──┼── witness::check_with_log ── the same, but exact: it knows all executed writes
+//!           └── wgl::check ─────────────── searches for any valid order, ignoring indexes
 //! ```
 //!
-//! The witness check takes linear time and is for every run. It does not trust the servers: an
-//! order that explains the answers and keeps real time proves linearizability, whoever named it.
-//! The search of Wing and Gong is for short histories, and proves the witness in turn.
+//! The witness check takes linear time and suits every run. It need not trust the servers: any
+//! order that explains the answers and respects real time proves linearizability. The search of
+//! Wing and Gong suits short histories and cross-checks the witness check.
 //!
-//! Pure functions: no clock, no chance, no I/O. They leave out reads that may be stale where
-//! real time is concerned, `hello`, `ping`, `bye`, `status` and `members`, operations on several
-//! keys: those are the bank's ([`crate::bank`]), whose books must balance; and keys on leases and reads at
-//! old revisions, which have invariants of their own.
+//! Both are pure functions. Stale reads are exempt from the real-time rule. The checkers skip
+//! `hello`, `ping`, `bye`, `status` and `members`. They also skip operations on several keys (see
+//! [`crate::bank`]), keys with leases and reads at old revisions, which have their own invariants.
 
 use quorate_core::client::Outcome;
 use quorate_core::wire::client::{Consistency, Op, Success};
@@ -40,31 +39,31 @@ pub mod witness;
 /// One call of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// Who called. A client may have several calls under way.
+    /// The calling client. A client may have several calls in progress.
     pub client: u64,
     /// When it was called, in microseconds on the one true clock.
     pub invoked: u64,
     /// When it was answered or given up, on the same clock; `None` if the run ended before.
     pub ended: Option<u64>,
-    /// What was asked.
+    /// The requested operation.
     pub op: Op,
-    /// What was answered; `None` if the run ended before.
+    /// The outcome; `None` if the run ended first.
     pub outcome: Option<Outcome>,
 }
 
-/// What a history says of whether an operation took effect.
+/// Whether an operation took effect, as far as the history shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate<'a> {
-    /// It did, once, before this answer.
+    /// The operation took effect exactly once, before this answer.
     Done(&'a Success),
-    /// It did not and never will, or it was a read that nobody learned from.
+    /// The operation never takes effect, or it is a read without a result.
     Not,
-    /// A write that did at some time after its call, or does later, or never.
+    /// A write that may take effect at any time after its call, or never.
     Maybe,
 }
 
 impl Operation {
-    /// Every outcome that the client may report, seen as this module sees it.
+    /// Classifies the outcome that the client reported.
     fn fate(&self) -> Fate<'_> {
         match &self.outcome {
             Some(Outcome::Done(success)) => Fate::Done(success),
@@ -74,13 +73,14 @@ impl Operation {
         }
     }
 
-    /// Whether it is of those that are judged here: about one key, which no lease can remove, as it is now.
+    /// Whether the checkers cover this operation: it uses the current value of one key without a
+    /// lease.
     fn is_judged(&self) -> bool {
         let is_past = matches!(&self.op, Op::Get(get) if get.revision != 0);
         !is_past && self.op.key().is_some_and(|key| !is_leased(key))
     }
 
-    /// Whether it may be answered from the past, and so is no part of a linearizable history.
+    /// Whether this is a stale read, which need not be linearizable.
     fn is_stale_read(&self) -> bool {
         matches!(&self.op, Op::Get(get) if get.consistency == Consistency::Stale)
     }

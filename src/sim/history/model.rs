@@ -1,10 +1,10 @@
-//! What each operation does to its key, and which answers it allows: the sequential store that
-//! both checkers compare with. Written anew on purpose, not shared with the servers' own.
+//! The sequential model that both checkers use: how each operation changes its key, and which
+//! answers are valid. It deliberately shares no code with the real state machine.
 
 use bytes::Bytes;
 use quorate_core::wire::client::{CompareAndSwap, Expect, KeyValue, Op, Success};
 
-/// A revision that is known to lie from `low` to `high`, both included.
+/// A revision that is known to be between `low` and `high`, inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Span {
     low: u64,
@@ -12,10 +12,10 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// Nothing is known.
+    /// A completely unknown revision.
     pub(super) const ANY: Self = Self { low: 0, high: u64::MAX };
 
-    /// This one.
+    /// An exactly known revision.
     pub(super) fn exact(revision: u64) -> Self {
         Self { low: revision, high: revision }
     }
@@ -29,7 +29,7 @@ impl Span {
         (self.low..=self.high).contains(&revision)
     }
 
-    /// Takes over what was told, unless that is wrong.
+    /// Narrows the span to a reported revision, if the span contains it.
     fn learn(&mut self, revision: u64) {
         if self.allows(revision) {
             *self = Self::exact(revision);
@@ -37,7 +37,7 @@ impl Span {
     }
 }
 
-/// A key that is there.
+/// An existing key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) value: Bytes,
@@ -46,19 +46,19 @@ pub(super) struct Entry {
     modified: Span,
 }
 
-/// What a key is: an entry or nothing.
+/// The state of a key; `None` if it does not exist.
 pub(super) type State = Option<Entry>;
 
 /// What an operation does to its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
-    /// Nothing, and it is answered.
+    /// The operation succeeds without changing the key.
     Keep,
-    /// Nothing, because the data do not allow it.
+    /// The operation fails because of the key's value, and changes nothing.
     Refuse,
-    /// The key has this value.
+    /// The key is set to this value.
     Write(Bytes),
-    /// The key goes, if it was there.
+    /// The key is deleted if it exists.
     Remove,
 }
 
@@ -72,7 +72,7 @@ impl Effect {
         }
     }
 
-    /// What the key is afterwards, if a write gets the revision `revision`.
+    /// The key's state after this effect, given that a write gets `revision`.
     pub(super) fn apply(self, before: &State, revision: Span) -> State {
         match self {
             Effect::Keep | Effect::Refuse => before.clone(),
@@ -86,8 +86,8 @@ impl Effect {
     }
 }
 
-/// What `op` does to a key. Where that depends on a revision that is not known, the answer is
-/// believed; without an answer, that the operation takes effect.
+/// The effect of `op` on a key. If that depends on an unknown revision, the answer decides. Without
+/// an answer, the operation is assumed to take effect.
 pub(super) fn effect(op: &Op, told: Option<&Success>, before: &State) -> Effect {
     match op {
         Op::Put(put) => Effect::Write(put.value.clone()),
@@ -119,7 +119,7 @@ pub(super) fn effect(op: &Op, told: Option<&Success>, before: &State) -> Effect 
     }
 }
 
-/// What the key is after `op`, if it was `before` and `told` is a true answer; `None` if not.
+/// The key's state after `op`; `None` if the answer is impossible in the state `before`.
 pub(super) fn step(op: &Op, told: &Success, before: &State, revision: Span) -> Option<State> {
     if !is_length(op, told, before) {
         return None;
@@ -162,8 +162,8 @@ pub(super) fn step(op: &Op, told: &Success, before: &State, revision: Span) -> O
     fits.then_some(after)
 }
 
-/// Whether an append's answer is right; anything goes for other operations. Looked at first,
-/// since it needs no copy of the value.
+/// Whether an append returned the right length; true for other operations. Checked first because it
+/// does not copy the value.
 fn is_length(op: &Op, told: &Success, before: &State) -> bool {
     let Op::Append(append) = op else { return true };
     let found = before.as_ref().map_or(0, |entry| entry.value.len());
@@ -171,13 +171,13 @@ fn is_length(op: &Op, told: &Success, before: &State) -> bool {
         if *length == (found + append.value.len()) as u64)
 }
 
-/// Whether, by its answer, an operation raised the revision.
+/// Whether the answer shows that the operation increased the revision.
 pub(super) fn has_written(op: &Op, told: &Success) -> bool {
     match op {
         Op::Put(_) | Op::Append(_) | Op::Increment(_) => true,
         Op::Delete(_) => matches!(told, Success::Delete { deleted, .. } if *deleted > 0),
         Op::CompareAndSwap(swap) => {
-            // To remove what is expected to be absent succeeds and changes nothing.
+            // Deleting a key that is expected to be absent succeeds and changes nothing.
             let found = !matches!(swap.expect, Expect::Absent | Expect::ModRevision(0));
             matches!(told, Success::CompareAndSwap { swapped: true, .. })
                 && (found || swap.value.is_some())
@@ -201,14 +201,14 @@ pub(super) fn has_written(op: &Op, told: &Success) -> bool {
     }
 }
 
-/// Takes over the revisions of the entry that an answer shows as it was before the operation.
+/// Learns the key's revisions from an answer that shows the entry before the operation.
 pub(super) fn learn_before(told: &Success, before: &mut State) {
     if let Some(Some(shown)) = shown_before(told) {
         learn(before, shown);
     }
 }
 
-/// The version that an answer shows as it was before the operation, 0 for an absent key.
+/// The key's version before the operation, if the answer shows it; 0 for an absent key.
 pub(super) fn version_before(told: &Success) -> Option<u64> {
     shown_before(told).map(|shown| shown.map_or(0, |shown| shown.version))
 }
@@ -240,7 +240,7 @@ fn shown_before(told: &Success) -> Option<Option<&KeyValue>> {
     }
 }
 
-/// Whether an operation may remove its key, after which versions begin anew.
+/// Whether an operation may delete its key, which resets the key's version.
 pub(super) fn may_remove(op: &Op) -> bool {
     match op {
         Op::Delete(_) => true,
@@ -267,7 +267,7 @@ pub(super) fn may_remove(op: &Op) -> bool {
     }
 }
 
-/// Takes over the revisions of the entry that an answer shows as the operation left it.
+/// Learns the key's revisions from an answer that shows the entry after the operation.
 pub(super) fn learn_after(told: &Success, after: &mut State) {
     if let Success::CompareAndSwap { swapped: true, entry: Some(shown), .. } = told {
         learn(after, shown);
@@ -281,7 +281,7 @@ fn learn(state: &mut State, shown: &KeyValue) {
     }
 }
 
-/// Whether an answer with or without the entry before is right.
+/// Whether the answer has the correct previous entry, and has it only if it was requested.
 fn is_previous(op: &Op, asked: bool, told: Option<&Option<KeyValue>>, before: &State) -> bool {
     match told {
         Some(shown) => asked && is_entry(op, shown.as_ref(), before),
@@ -289,7 +289,7 @@ fn is_previous(op: &Op, asked: bool, told: Option<&Option<KeyValue>>, before: &S
     }
 }
 
-/// Whether what an answer shows is what is there.
+/// Whether the entry in an answer matches the key's state.
 fn is_entry(op: &Op, shown: Option<&KeyValue>, state: &State) -> bool {
     match (shown, state) {
         (None, None) => true,
@@ -328,7 +328,7 @@ fn sum(before: &State, by: i64) -> Option<i64> {
     found.checked_add(by)
 }
 
-/// The number that a value spells: digits behind an optional `-`, nothing else.
+/// Parses a value as an integer: an optional `-` followed by digits only.
 fn parsed(value: &[u8]) -> Option<i64> {
     let digits = value.strip_prefix(b"-").unwrap_or(value);
     if !digits.iter().all(u8::is_ascii_digit) {

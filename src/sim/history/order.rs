@@ -1,5 +1,5 @@
-//! The operations of a history in the order of the servers' indexes, and the rules that this
-//! order must keep by itself, whatever the answers are.
+//! Sorts a history by the servers' log indexes, and checks the rules that this order must satisfy
+//! regardless of the values in the answers.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(super) struct Answer<'a> {
     pub(super) told: &'a Success,
     pub(super) index: u64,
     pub(super) revision: u64,
-    /// How many writes without an answer took effect before, by the revision.
+    /// How many unanswered writes took effect before this operation, derived from its revision.
     pub(super) unanswered: u64,
 }
 
@@ -24,12 +24,12 @@ impl Answer<'_> {
         !self.operation.op.is_write()
     }
 
-    /// The highest index of another write that it sees.
+    /// The highest index of another write that is visible to this operation.
     pub(super) fn sees(&self) -> u64 {
         if self.is_read() { self.index } else { self.index.saturating_sub(1) }
     }
 
-    /// Whether, by the answer, it raised the revision.
+    /// Whether the answer shows that the operation increased the revision.
     pub(super) fn has_written(&self) -> bool {
         model::has_written(&self.operation.op, self.told)
     }
@@ -39,30 +39,30 @@ impl Answer<'_> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Maybe<'a> {
     pub(super) operation: &'a Operation,
-    /// Its index is above this one, because of what had ended before its call.
+    /// The highest index of an operation that ended before this call. The write's index is higher.
     pub(super) floor: u64,
-    /// How many writes without an answer took effect up to there.
+    /// How many unanswered writes took effect up to `floor`.
     pub(super) unanswered: u64,
 }
 
 /// A history in order.
 #[derive(Debug, Default)]
 pub(super) struct Order<'a> {
-    /// By index, a write before the reads at its index.
+    /// Sorted by index. A write comes before the reads at its index.
     pub(super) answers: Vec<Answer<'a>>,
     pub(super) maybes: Vec<Maybe<'a>>,
-    /// Writes that never took effect, as their clients know.
+    /// Writes that were reported as not executed.
     pub(super) refused: Vec<&'a Operation>,
     /// How many operations of each name were answered.
     pub(super) done: BTreeMap<&'static str, u64>,
 }
 
 impl<'a> Order<'a> {
-    /// Orders a history.
+    /// Sorts a history by index.
     ///
     /// # Errors
-    /// When an answer is not one to its operation, two writes have one index, or the order
-    /// contradicts real time.
+    /// If an answer does not fit its operation, two writes share an index, or the order contradicts
+    /// real time.
     pub(super) fn of(history: &'a [Operation]) -> Result<Self, Violation> {
         let mut order = Self::default();
         for operation in history {
@@ -127,10 +127,10 @@ impl<'a> Order<'a> {
         Ok(())
     }
 
-    /// Counts by the revisions how many writes without an answer took effect, and where.
+    /// Derives from the revisions how many unanswered writes took effect before each answer.
     ///
     /// # Errors
-    /// When a revision is too low for the writes before it, or too high for what was asked.
+    /// If a revision is too low for the writes before it, or too high for the writes requested.
     pub(super) fn count_unanswered(&mut self) -> Result<(), Violation> {
         let mut written = 0;
         let mut before: Option<Answer<'_>> = None;
@@ -152,7 +152,7 @@ impl<'a> Order<'a> {
         Ok(())
     }
 
-    /// Up to each answer there are at least as many writes that may have taken effect as did.
+    /// Checks that enough unanswered writes exist to account for the revision of each answer.
     fn check_supply(&mut self) -> Result<(), Violation> {
         self.maybes.sort_by_key(|maybe| maybe.floor);
         for answer in &self.answers {
@@ -218,8 +218,8 @@ impl<'a> Floors<'a> {
         Self { by_end }
     }
 
-    /// What had ended before `moment`. Of an end and a call in the same microsecond nobody
-    /// knows which came first, so they count as concurrent.
+    /// The highest-indexed operation that ended before `moment`. An end and a call in the same
+    /// microsecond count as concurrent, because their order is unknown.
     fn at(&self, moment: u64) -> Option<&Floor<'a>> {
         let ended = self.by_end.partition_point(|floor| floor.ended < moment);
         ended.checked_sub(1).and_then(|last| self.by_end.get(last))

@@ -1,4 +1,4 @@
-//! Replays all that was executed, and compares every answer with it.
+//! Replays all executed writes and compares every answer with the result.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,8 @@ use super::violation::{Rule, Violation};
 use super::witness::LoggedWrite;
 use super::{Operation, timeline};
 
-/// Compares the answers of a history with the replay of `log`, and gives how many writes
-/// without an answer took effect.
+/// Compares a history's answers with a replay of `log`. Returns how many unanswered writes took
+/// effect.
 ///
 /// # Errors
 /// At the first difference.
@@ -22,7 +22,7 @@ pub(super) fn replay(order: &Order<'_>, log: &[LoggedWrite]) -> Result<u64, Viol
     let mut unclaimed = Vec::new();
     let mut last = 0;
     for write in log {
-        // What ends several leases makes several revisions.
+        // An entry that ends several leases creates several revisions at one index.
         if write.index < last || write.index == last && write.op.key().is_some() {
             let message = format!("the log's index {} follows {last}", write.index);
             return Err(Violation::new(Rule::Execution, [], message));
@@ -46,17 +46,17 @@ pub(super) fn replay(order: &Order<'_>, log: &[LoggedWrite]) -> Result<u64, Viol
     Ok(unclaimed.len() as u64)
 }
 
-/// The store as the log makes it.
+/// The state that results from replaying the log.
 struct Store<'a> {
     keys: BTreeMap<&'a Bytes, State>,
     revision: u64,
 }
 
 impl<'a> Store<'a> {
-    /// Executes a write that was not answered; `false` if the data did not allow it.
+    /// Executes an unanswered write. Returns `false` if the key's value made it fail.
     fn execute(&mut self, op: &'a Op) -> bool {
         let Some(key) = op.key() else {
-            // One on several keys, which are none of those that are judged here.
+            // A write to several keys. Those keys are not checked here.
             self.revision += 1;
             return false;
         };
@@ -68,7 +68,7 @@ impl<'a> Store<'a> {
         is_allowed
     }
 
-    /// An answer at an index at which a write was executed.
+    /// Checks an answer whose index is that of an executed write.
     fn answer_logged(
         &mut self,
         answer: &Answer<'a>,
@@ -81,7 +81,7 @@ impl<'a> Store<'a> {
         self.answer(answer)
     }
 
-    /// An answer at an index at which no write was executed, or a read there.
+    /// Checks a read, or an answer at an index where no write was executed.
     fn answer_outside(&mut self, answer: &Answer<'a>) -> Result<(), Violation> {
         if answer.operation.op.is_write() {
             let message = format!("no write was executed at its index {}", answer.index);
@@ -108,14 +108,15 @@ impl<'a> Store<'a> {
     }
 }
 
-/// An answer that does not follow from what the key was.
+/// The violation for an answer that contradicts the key's state.
 pub(super) fn wrong_answer(operation: &Operation, index: u64, before: &State) -> Violation {
     let message = format!("before its index {index} the key was {}", timeline::state(before));
     Violation::new(Rule::Answer, [operation], message)
 }
 
-/// Gives each executed write that nobody was told of to an operation without an answer: an
-/// equal one, called before all that had ended at a higher index. Each is used once.
+/// Matches each executed write that has no answer to an identical unanswered operation. That
+/// operation must have been called before any operation with a higher index ended, and is used only
+/// once.
 fn assign(order: &Order<'_>, unclaimed: &[&LoggedWrite]) -> Result<(), Violation> {
     let mut free: BTreeMap<Identity<'_>, Vec<_>> = BTreeMap::new();
     if !unclaimed.is_empty() {
@@ -126,7 +127,7 @@ fn assign(order: &Order<'_>, unclaimed: &[&LoggedWrite]) -> Result<(), Violation
     for write in unclaimed {
         let maybes = free.entry(identity(&write.op)).or_default();
         let equal = maybes.iter().enumerate().filter(|(_, maybe)| maybe.operation.op == write.op);
-        // Of equal ones the lowest floor goes first: indexes rise, so it is never needed later.
+        // Among identical operations take the lowest floor. Indexes increase, so this is safe.
         match equal.min_by_key(|(_, maybe)| maybe.floor) {
             Some((at, maybe)) if maybe.floor < write.index => {
                 maybes.swap_remove(at);
@@ -141,7 +142,7 @@ fn assign(order: &Order<'_>, unclaimed: &[&LoggedWrite]) -> Result<(), Violation
     Ok(())
 }
 
-/// A write that was executed, and that no operation can have been.
+/// The violation for an executed write that matches no client operation.
 fn unexplained(order: &Order<'_>, write: &LoggedWrite) -> Violation {
     let LoggedWrite { index, op } = write;
     let is_it = |operation: &&Operation| operation.op == *op;
@@ -157,7 +158,7 @@ fn unexplained(order: &Order<'_>, write: &LoggedWrite) -> Violation {
     Violation::new(Rule::Execution, operations, message)
 }
 
-/// What equal writes have in common; writes that differ rarely have it in common, too.
+/// A lookup key that is equal for identical writes and rarely equal for different ones.
 type Identity<'a> = (&'static str, Option<&'a Bytes>, Option<&'a Bytes>);
 
 fn identity(op: &Op) -> Identity<'_> {

@@ -1,4 +1,4 @@
-//! Histories as a store makes them, and as it must not.
+//! Helpers that build valid and invalid histories for the checkers' tests.
 
 use bytes::Bytes;
 use quorate_core::client::Outcome;
@@ -19,11 +19,11 @@ mod naive;
 mod printed;
 mod random;
 
-/// Steps that every search of these tests gets.
+/// The step budget of every search in these tests.
 const BUDGET: u64 = 200_000;
 
-/// Clients of the servers' own state machine. Operations take effect in the order of the calls
-/// of this; the times are what the clients saw.
+/// Builds a history with the real state machine. Operations take effect in the order of the method
+/// calls. The given times are those that the clients observe.
 #[derive(Clone)]
 struct Run {
     machine: StateMachine,
@@ -80,7 +80,7 @@ impl Run {
         self.record(client, (times.0, Some(times.1)), op, Some(outcome))
     }
 
-    /// An operation of which the client never learns more.
+    /// Records an operation whose outcome stays unknown.
     fn unknown(&mut self, client: u64, times: (u64, u64), op: Op) -> usize {
         let outcome = Outcome::Unknown { session: 0, id: 1, reason: String::new() };
         self.record(client, (times.0, Some(times.1)), op, Some(outcome))
@@ -96,13 +96,13 @@ impl Run {
         self.record(client, (times.0, Some(times.1)), op, Some(Outcome::NotExecuted(failure)))
     }
 
-    /// An operation that was recorded takes effect now (again, perhaps).
+    /// Executes a recorded operation now, possibly for a second time.
     fn takes_effect(&mut self, operation: usize) {
         let op = self.history[operation].op.clone();
         self.execute(&op).unwrap();
     }
 
-    /// What clients do with a store that is then lost; they were answered all the same.
+    /// Runs `act` and then discards its effects on the store, but keeps the clients' answers.
     fn elsewhere(&mut self, act: impl FnOnce(&mut Self)) {
         let machine = self.machine.clone();
         let log = self.log.clone();
@@ -111,7 +111,7 @@ impl Run {
         self.log = log;
     }
 
-    /// What an operation was told, to falsify it.
+    /// An operation's answer, for tests that falsify it.
     fn success_mut(&mut self, operation: usize) -> &mut Success {
         match &mut self.history[operation].outcome {
             Some(Outcome::Done(success)) => success,
@@ -119,7 +119,7 @@ impl Run {
         }
     }
 
-    /// The entry that an operation was shown, to falsify it.
+    /// The entry in an operation's answer, for tests that falsify it.
     fn shown(&mut self, operation: usize) -> &mut KeyValue {
         match self.success_mut(operation) {
             Success::Get { entry: Some(entry), .. }
@@ -134,8 +134,8 @@ impl Run {
         wgl::check(&self.history, BUDGET)
     }
 
-    /// All checks agree that nothing is wrong; gives how many unknown writes took effect by the
-    /// log, and at least by the answers.
+    /// Asserts that all checks pass. Returns how many unknown writes took effect: exactly according
+    /// to the log, and at least according to the answers.
     #[track_caller]
     fn passes(&self) -> (u64, u64) {
         let exact = witness::check_with_log(&self.history, &self.log).unwrap();
@@ -152,13 +152,14 @@ impl Run {
         (found, exact, matches!(self.wgl(), Verdict::Violation(_)))
     }
 
-    /// All checks see it: the witness check by this rule, and the one with the log by that.
+    /// Asserts that all checks fail: the witness check with `found`, the check with the log with
+    /// `exact`.
     #[track_caller]
     fn fails(&self, found: Rule, exact: Rule) {
         assert_eq!(self.broken(), (Some(found), Some(exact), true));
     }
 
-    /// Only the servers' own numbers are wrong, so another order may explain the answers.
+    /// Asserts that only the witness checks fail, because only indexes or revisions are wrong.
     #[track_caller]
     fn fails_by_numbers(&self, found: Rule, exact: Rule) {
         assert_eq!(self.broken(), (Some(found), Some(exact), false));
@@ -177,7 +178,7 @@ fn put_to(key: &str, value: &str) -> Op {
     Op::Put(Put { key: bytes(key), value: bytes(value), ..Put::default() })
 }
 
-/// A put that asks for what was there.
+/// A put that returns the previous entry.
 fn replace(value: &str) -> Op {
     Op::Put(Put { key: bytes("k"), value: bytes(value), return_previous: true, ..Put::default() })
 }

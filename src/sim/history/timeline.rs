@@ -50,7 +50,7 @@ pub(super) fn text(bytes: &Bytes) -> String {
     if cut == 0 { format!("\"{tail}\"") } else { format!("\"…{tail}\" ({} bytes)", bytes.len()) }
 }
 
-/// What a key is.
+/// Describes a key's state.
 pub(super) fn state(state: &State) -> String {
     match state {
         Some(entry) => format!("{} at version {}", text(&entry.value), entry.version),
@@ -93,7 +93,7 @@ impl Columns {
     }
 }
 
-/// When its effect is past, if ever.
+/// The latest time at which the operation can take effect, if there is one.
 fn end(operation: &Operation) -> Option<u64> {
     if operation.fate() == Fate::Maybe { None } else { operation.ended }
 }

@@ -1,34 +1,34 @@
-//! What a history did that no linearizable store does.
+//! Violations of linearizability.
 
 use std::fmt;
 
 use super::{Operation, timeline};
 
-/// Which promise is broken.
+/// The rules that a history must satisfy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
-    /// An answer is what the writes before it make of the store.
+    /// Each answer follows from the writes before it.
     Answer,
-    /// What ended before a call is at a lower index, or at the same one for a read.
+    /// An operation that ended before a call has a lower index, or the same if the call is a read.
     RealTime,
-    /// No two writes have the same index, and an answer is one to the operation.
+    /// No two writes have the same index, and each answer has the type of its operation.
     Index,
     /// Each write raises the revision by one, and nothing else does.
     Revision,
-    /// What was executed is what clients asked for, once each, and what they were told.
+    /// Each executed write was requested, ran once and agrees with the outcome that was reported.
     Execution,
     /// The check could not be finished within its budget. It counts as a failure.
     Decidable,
 }
 
-/// A broken promise, and the operations that show it.
+/// A broken rule, and the operations that show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Which promise.
+    /// The broken rule.
     pub rule: Rule,
     /// What is wrong, in one sentence.
     pub message: String,
-    /// The operations in question, the accused one last.
+    /// The operations involved, with the offending one last.
     pub operations: Vec<Operation>,
 }
 

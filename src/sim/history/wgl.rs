@@ -1,5 +1,6 @@
-//! The search of Wing and Gong (1993), as Lowe (2017) and porcupine do it: is there any order
-//! of the operations that keeps real time and explains the answers? The servers are not asked.
+//! The linearizability search of Wing and Gong (1993), as refined by Lowe (2017) and porcupine. It
+//! looks for any order of the operations that respects real time and explains the answers, without
+//! relying on the servers' indexes.
 //!
 //! ```text
 //!   client 1   |--- put "a" ---|          first return: nothing called later can come first,
@@ -8,19 +9,19 @@
 //! ```
 //!
 //! * **One key at a time**, since linearizability is local (Herlihy and Wing §3.3).
-//! * **Depth first.** Calls and returns are a linked list in real time. An operation that the
-//!   state allows is taken out and the search starts at the head again; at a return, the last
-//!   choice is undone.
-//! * **Memo.** Two orders of the same operations that leave the same state have the same
-//!   future; only the first is followed. Sets and states are compared in full.
-//! * **Without an answer.** A write that may have taken effect has no return and is tried last.
-//!   It may be left out. What certainly did not happen is no part of the search. Few of them
-//!   are needed at a time, so a search that lets few follow each other is made first.
-//! * **A budget**, since the problem is NP-complete. Where it does not suffice, one guess may be
-//!   made ([`check_or_guess`]).
+//! * **Depth first.** Calls and returns form a linked list in time order. If the state allows an
+//!   operation, it is removed and the search restarts at the head. Reaching a return undoes the
+//!   last choice.
+//! * **Memo.** If two orders of the same operations lead to the same state, only the first is
+//!   explored. Sets and states are compared in full.
+//! * **Unanswered writes ("maybes")** have no return. They are tried last and may be left out. Few
+//!   are usually needed in a row, so the first passes limit that number. Writes known not to have
+//!   happened are ignored.
+//! * **A budget**, since the problem is NP-complete. If it runs out, [`check_or_guess`] tries one
+//!   likely order.
 //!
-//! Answers are compared by values, lengths, counts, numbers and versions, not by revisions. So
-//! a compare-and-swap that expects a revision may succeed on whatever is there.
+//! Answers are compared by values, lengths, counts, numbers and versions, but not by revisions. A
+//! compare-and-swap that expects a revision may therefore succeed on any existing entry.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,22 +33,21 @@ use super::memo::Memo;
 use super::model::{self, Span, State};
 use super::{Fate, Operation, guess, timeline};
 
-/// How many operations without an answer may follow each other: a good history is explained by
-/// short chains, and the last search, without a limit, would meet the long ones first.
+/// How many unanswered writes may follow each other, for each pass of the search. Short chains
+/// explain most valid histories, but an unlimited search would try long ones first.
 const CHAINS: [usize; 5] = [0, 1, 2, 4, usize::MAX];
 
-/// How much more than the search may cost to make its counterexample small.
+/// The budget for shrinking a counterexample, as a multiple of the search's budget.
 const SHRINK_FACTOR: u64 = 4;
 
 /// What the search found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// There is an order for each key.
+    /// Every key has a valid order.
     Linearizable,
-    /// There is none for this key.
+    /// This key has no valid order.
     Violation(Counterexample),
-    /// The budget did not suffice for this key, and no other key is in violation. It counts as
-    /// a failure.
+    /// The budget ran out for this key, and no other key has a violation. This counts as a failure.
     Unknown {
         /// The key.
         key: Bytes,
@@ -61,8 +61,8 @@ pub enum Verdict {
 pub struct Counterexample {
     /// The key.
     pub key: Bytes,
-    /// What had been called when the first answer came that no order explains, without reads
-    /// that do not matter. That answer's operation is the last.
+    /// The operations called before the first unexplainable answer, without irrelevant reads. The
+    /// operation with that answer comes last.
     pub operations: Vec<Operation>,
 }
 
@@ -77,15 +77,14 @@ impl fmt::Display for Counterexample {
     }
 }
 
-/// Searches an order of the operations of each key. `budget` is how many times, per key, an
-/// operation may be tried.
+/// Searches for a valid order of each key's operations, with at most `budget` steps per key.
 #[must_use]
 pub fn check(history: &[Operation], budget: u64) -> Verdict {
     check_keys(history, budget, |_| false)
 }
 
-/// As [`check`]; where the budget of a key does not suffice, the order of the indexes in the
-/// answers is tried. It counts if it keeps real time and explains every answer.
+/// Like [`check`], but if a key's budget runs out, also tries the order of the answers' indexes.
+/// That order is accepted if it respects real time and explains every answer.
 #[must_use]
 pub fn check_or_guess(history: &[Operation], budget: u64) -> Verdict {
     check_keys(history, budget, guess::explains)
@@ -123,7 +122,7 @@ fn check_keys(
     verdict
 }
 
-/// Searches an order of operations of one key, with what is known at the time `until`.
+/// Searches for a valid order of one key's operations, using only the history up to `until`.
 fn search(operations: &[&Operation], until: u64, budget: &mut u64) -> SearchResult {
     for chain in CHAINS {
         let mut search = Search::new(operations, until, chain);
@@ -135,7 +134,7 @@ fn search(operations: &[&Operation], until: u64, budget: &mut u64) -> SearchResu
     SearchResult::OutOfBudget
 }
 
-/// The end of a search.
+/// The result of the search for one key.
 #[derive(Debug)]
 enum SearchResult {
     Order,
@@ -157,7 +156,8 @@ struct Call<'a> {
 struct Maybe<'a> {
     op: &'a Op,
     invoked: u64,
-    /// An equal one that was called earlier. They are interchangeable, so it goes first.
+    /// An identical write that was called earlier. The two are interchangeable, so the earlier one
+    /// is always taken first.
     twin: Option<usize>,
 }
 
@@ -176,20 +176,20 @@ struct Search<'a> {
     calls: Vec<Call<'a>>,
     maybes: Vec<Maybe<'a>>,
     list: List,
-    /// What has been taken: the calls, then the maybes.
+    /// A bit set of the operations placed so far: first the calls, then the maybes.
     taken: Vec<u64>,
     state: State,
     memo: Memo,
-    /// What was taken, in order, and the state before.
+    /// The operations placed so far, in order, each with the state before it.
     path: Vec<(Cursor, State)>,
     /// How many maybes may follow each other.
     chain: usize,
-    /// Whether that has mattered.
+    /// Whether the `chain` limit has cut off part of the search.
     is_limited: bool,
 }
 
 impl<'a> Search<'a> {
-    /// A search on what is known at the time `until`: answers that come later are not.
+    /// A search that treats answers after `until` as not yet received.
     fn new(operations: &[&'a Operation], until: u64, chain: usize) -> Self {
         let mut calls = Vec::new();
         let mut maybes: Vec<Maybe<'a>> = Vec::new();
@@ -239,7 +239,7 @@ impl<'a> Search<'a> {
         if self.list.is_empty() { SearchResult::Order } else { SearchResult::NoOrder }
     }
 
-    /// The state after what is at `cursor`; `None` if that does not go, or is of no use.
+    /// The state after the operation at `cursor`; `None` if it is impossible or useless here.
     fn after(&self, cursor: Cursor) -> Option<State> {
         match cursor {
             Cursor::Entry(entry) => {
@@ -264,8 +264,8 @@ impl<'a> Search<'a> {
         effect.writes(&self.state).then(|| effect.apply(&self.state, Span::ANY))
     }
 
-    /// Whether no other call is left that found an older version: versions never fall on a key
-    /// that nobody removes.
+    /// Checks that no remaining call saw an older version. The version of a key that is never
+    /// deleted cannot decrease.
     fn is_in_time(&self, after: &State, taken_now: usize) -> bool {
         let version = after.as_ref().map_or(0, |entry| entry.version);
         let mut calls = self.calls.iter().enumerate();
@@ -289,7 +289,8 @@ impl<'a> Search<'a> {
         self.taken[bit / 64] & (1 << (bit % 64)) != 0
     }
 
-    /// Marks an operation as taken; `false`, and not marked, if that has been visited.
+    /// Marks an operation as taken. Returns `false` and does nothing if the result was visited
+    /// before.
     fn take(&mut self, cursor: Cursor, after: &State) -> bool {
         let chained = match cursor {
             Cursor::Entry(_) => 0,
@@ -310,8 +311,8 @@ impl<'a> Search<'a> {
         self.taken[bit / 64] ^= 1 << (bit % 64);
     }
 
-    /// What is tried after `cursor` in the same state: the calls up to the first return, then
-    /// the maybes that were called before it.
+    /// The next candidate after `cursor` in the same state: the calls up to the first return, then
+    /// the maybes that were called before that return.
     fn following(&mut self, cursor: Cursor) -> Option<Cursor> {
         let (number, before) = match cursor {
             Cursor::Entry(entry) => match self.list.after(entry) {
@@ -326,7 +327,7 @@ impl<'a> Search<'a> {
         may_follow.then_some(Cursor::Maybe(number, before))
     }
 
-    /// Undoes the last choice, and gives what is tried instead; `None` if nothing is left.
+    /// Undoes the last choice and returns the next candidate, if any.
     fn undo(&mut self) -> Option<Cursor> {
         loop {
             let (last, before) = self.path.pop()?;
@@ -350,7 +351,7 @@ enum Next {
     Return(u64),
 }
 
-/// Orders maybes by their calls, and tells each of its twin.
+/// Sorts maybes by call time and links each to its twin.
 fn pair(maybes: &mut [Maybe<'_>]) {
     maybes.sort_by_key(|maybe| maybe.invoked);
     for later in 1..maybes.len() {
@@ -405,7 +406,7 @@ impl List {
         (entry - 1) / 2
     }
 
-    /// What follows a call; there always is something, its own return at the latest.
+    /// The entry after a call. One always exists, because the call's own return follows it.
     fn after(&self, call: usize) -> Next {
         let next = self.next[call];
         if next % 2 == 1 { Next::Call(next) } else { Next::Return(self.returns[next / 2 - 1]) }
@@ -421,7 +422,7 @@ impl List {
         }
     }
 
-    /// Puts back what was lifted last.
+    /// Reinserts the call and return that were removed last.
     fn unlift(&mut self, call: usize) {
         for entry in [call + 1, call] {
             let next = self.next[entry];
@@ -432,8 +433,8 @@ impl List {
     }
 }
 
-/// The shortest prefix in time that has no order, without the reads that it does not need; less
-/// short where the budget for all tries does not suffice.
+/// The shortest prefix of the history that has no valid order, without irrelevant reads. The result
+/// may be longer if the budget runs out.
 fn shrink(mut operations: Vec<&Operation>, mut budget: u64) -> Vec<Operation> {
     operations.sort_by_key(|operation| operation.ended.unwrap_or(u64::MAX));
     if let Some(until) = first_failure(&operations, &mut budget) {
@@ -442,7 +443,7 @@ fn shrink(mut operations: Vec<&Operation>, mut budget: u64) -> Vec<Operation> {
             operation.invoked <= until && (operation.op.is_write() || !is_late(operation.ended))
         });
         drop_needless_reads(&mut operations, until, &mut budget);
-        // The sort is stable: by end, and what ends later or never comes first.
+        // A stable sort that moves the offending operation to the end.
         operations.sort_by_key(|operation| operation.ended == Some(until));
     }
     operations.into_iter().cloned().collect()
@@ -452,17 +453,16 @@ fn fails(operations: &[&Operation], until: u64, budget: &mut u64) -> bool {
     matches!(search(operations, until, budget), SearchResult::NoOrder)
 }
 
-/// When the first answer came that has no order; `None` if the budget does not suffice to tell.
+/// The time of the first unexplainable answer; `None` if the budget runs out.
 fn first_failure(operations: &[&Operation], budget: &mut u64) -> Option<u64> {
     let mut ends: Vec<u64> = operations.iter().filter_map(|operation| operation.ended).collect();
     ends.dedup();
-    // Each prefix of a history that has an order has one, so the first failure is bisected.
+    // Every prefix of a valid history is valid, so bisection finds the first failure.
     let first = ends.partition_point(|end| !fails(operations, *end, budget));
     ends.get(first).copied()
 }
 
-/// Drops reads as long as the rest has no order: fewer answers are easier to explain, so what
-/// is left is still a violation.
+/// Drops each read that is not needed for the history to remain a violation.
 fn drop_needless_reads(operations: &mut Vec<&Operation>, until: u64, budget: &mut u64) {
     let mut at = 0;
     while let Some(operation) = operations.get(at).copied() {

@@ -1,21 +1,20 @@
-//! The witness check: the servers say in which order the operations took effect, and this
-//! verifies that the order explains every answer and keeps real time.
+//! The witness check: the servers report the order in which operations took effect, and this module
+//! verifies that the order explains every answer and respects real time.
 //!
-//! Each answer bears a log index: a write's own, or the one at which a read was served, which
-//! sees the writes up to there. The history is linearizable if
+//! Each answer carries a log index: the write's own, or the index at which a read was served. The
+//! history is linearizable if
 //!
 //! 1. no two writes have the same index,
-//! 2. in real time, an operation's index is not below the largest index of an operation that
-//!    ended before its call, and strictly above it for a write,
-//! 3. a replay in the order of the indexes, a write before the reads at its index, gives every
-//!    answer: values, lengths, counts, numbers, versions and revisions.
+//! 2. an operation's index is at least that of every operation that ended before its call, and
+//!    strictly higher for a write,
+//! 3. a replay in index order, with a write before the reads at its index, reproduces every answer:
+//!    values, lengths, counts, numbers, versions and revisions.
 //!
-//! Operations of which the client does not know whether they took effect have no index. With
-//! the log of what was executed ([`check_with_log`]) that does not matter, and the check is
-//! exact. Without it ([`check`]) a search places them where an answer needs them. What it leaves
-//! out then: that the same hidden revision is not used for two keys.
+//! Writes with an unknown outcome have no index. [`check_with_log`] finds them in the log of
+//! executed writes and is exact. [`check`] has no log, so it searches for positions that explain
+//! the answers. It does not detect the same hidden revision being used for two keys.
 //!
-//! Reads with consistency `stale` are compared with the replay, but may lie in the past.
+//! Reads with consistency `stale` are compared with the replay but may return old data.
 
 use std::collections::BTreeMap;
 
@@ -27,36 +26,35 @@ use super::order::Order;
 use super::replay;
 pub use super::violation::{Rule, Violation};
 
-/// How many nodes the search for unknown writes may visit, over all keys. It needs one per
-/// answer, and a few more for each unknown write that shows.
+/// The most nodes that the search for unknown writes may visit, over all keys. It needs one per
+/// answer, and a few more for each unknown write whose effect is visible.
 const SEARCH_NODES: u64 = 200_000;
 
-/// A write that the replicated state machine executed; retries that got the first execution's
-/// reply are none.
+/// A write that the state machine executed. Retries answered from the session do not count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedWrite {
     /// Its log index.
     pub index: u64,
-    /// What was executed. One on several keys only raises the revision.
+    /// The executed operation. One that writes several keys only increases the revision here.
     pub op: Op,
 }
 
-/// What a history that passed contains.
+/// Statistics of a history that passed the check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Witnessed {
     /// How many operations of each name were answered.
     pub done: BTreeMap<&'static str, u64>,
-    /// How many writes ended without a certain answer, or not at all.
+    /// How many writes have an unknown outcome or never ended.
     pub unknown: u64,
-    /// How many of these took effect: all of them with a log, else those that an answer shows.
+    /// How many unknown writes took effect. Without a log, only those visible in an answer count.
     pub unknown_applied: u64,
 }
 
-/// Checks a history by the indexes of its answers, in the time that sorting takes, unless many
-/// unknown writes of one key took effect.
+/// Checks a history using the indexes in its answers. This takes about as long as sorting, unless
+/// many unknown writes to one key took effect.
 ///
 /// # Errors
-/// The first violation found; also when the search for the unknown writes takes too long.
+/// The first violation found, or that the search for unknown writes ran out of budget.
 pub fn check(history: &[Operation]) -> Result<Witnessed, Violation> {
     let mut order = Order::of(history)?;
     order.count_unanswered()?;
@@ -75,12 +73,11 @@ pub fn check(history: &[Operation]) -> Result<Witnessed, Violation> {
     Ok(witnessed(order, applied))
 }
 
-/// Checks a history by the replay of everything that was executed, in the order of the log.
-/// Exact: each answer must be the replay's, each write that was answered must be in the log at
-/// its index, and each other write in the log must be one whose fate is unknown.
+/// Checks a history exactly, by replaying the log. Each answer must match the replay, each answered
+/// write must be in the log at its index, and every other logged write must have an unknown
+/// outcome.
 ///
-/// Increments that the data did not allow may be in `log` or not; appends that were refused as
-/// too large must not be.
+/// Failed increments may or may not be in `log`. Appends refused as too large must not be.
 ///
 /// # Errors
 /// The first violation found.

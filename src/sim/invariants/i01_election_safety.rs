@@ -1,7 +1,7 @@
-//! I1, election safety (Raft §5.2): at most one leader in a term.
+//! I1, election safety (Raft §5.2): each term has at most one leader.
 //!
-//! Remembered for the whole run: a leader that crashed led its term all the same. Broken by a vote
-//! that is given twice, forgotten in a crash, or counted where it was not given.
+//! Leaders are remembered for the whole run, even after they crash. This catches votes that are
+//! cast twice, forgotten in a crash, or counted without having been cast.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
-//! I2, log matching (Raft §5.3): two entries of one index and term are the same entry, and so is
-//! everything before them.
+//! I2, log matching (Raft §5.3): if two logs have an entry with the same index and term, they are
+//! identical up to that entry.
 //!
-//! Checked where entries come into a log: an (index, term) has one payload and one term before it,
-//! for ever. By induction over the index that is the whole property.
+//! Checked on every append: an (index, term) always has the same payload and the same preceding
+//! term. The full property follows by induction over the index.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use super::Invariant;
 use crate::facts::Fact;
 use crate::known::{Digest, Known};
 
-/// An (index, term) names one entry and what lies before it.
+/// An (index, term) identifies an entry and all entries before it.
 #[derive(Debug, Default)]
 pub(super) struct LogMatching {
     entries: BTreeMap<(u64, Term), (u64, Term)>,

@@ -1,11 +1,11 @@
 //! I3, leader completeness (Raft §5.4): "if a log entry is committed in a given term, then that
 //! entry will be present in the logs of the leaders for all higher-numbered terms".
 //!
-//! Of higher-numbered terms only: a candidate that slept through the counting of its votes may
-//! come to lead an older term when a newer one has committed long since.
+//! Only higher terms are checked. A paused candidate may count its votes late and become leader of
+//! an old term after a newer term has committed entries.
 //!
-//! Broken by votes for logs that are not up to date, by commits of earlier terms by counting
-//! (figure 8), and by a disk that forgets what was acknowledged.
+//! This catches votes for outdated logs, entries of earlier terms committed by counting copies
+//! (figure 8), and disks that lose acknowledged entries.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
-//! I4, state machine safety (Raft §5.4.3): what is committed at an index is the same everywhere and
-//! for ever.
+//! I4, state machine safety (Raft §5.4.3): all nodes commit the same entry at each index, and that
+//! entry never changes.
 //!
-//! Checked where a node's commit index covers an entry, and where it applies one.
+//! Checked whenever a node commits or applies an entry.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use super::Invariant;
 use crate::facts::Fact;
 use crate::known::{Digest, Known};
 
-/// What is committed and applied at an index never differs.
+/// All nodes commit and apply the same entries.
 #[derive(Debug, Default)]
 pub(super) struct StateMachineSafety {
-    /// How far each node's commits were compared, in its present start.
+    /// The index up to which each node's commits have been compared since it last started.
     compared: BTreeMap<NodeId, Index>,
 }
 

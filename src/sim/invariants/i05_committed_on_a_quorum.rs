@@ -1,10 +1,10 @@
-//! I5, committed on a quorum (Raft §5.3, §5.4.2): when the first node says that an entry is committed,
-//! a majority holds it on disk.
+//! I5 (Raft §5.3, §5.4.2): an entry is on the disks of a majority before any node commits it.
 //!
-//! And a leader counts only for entries of its own term: the newest entry that a leader commits is
-//! one (§5.4.2). A crashed node's disk counts, and so does one that was lost since: what was on it when it was
-//! acknowledged was promised. Broken by a leader that counts itself before
-//! its sync, by acknowledgements that speak for more than they should, and by wrong quorums.
+//! The newest entry that a leader commits must also be from its own term (§5.4.2). The disks of
+//! crashed nodes count, and so do disks that were lost after acknowledging the entry.
+//!
+//! This catches a leader that counts itself before its sync, acknowledgements that cover too many
+//! entries, and wrong quorums.
 
 use quorate_core::raft::RoleKind;
 use quorate_core::types::Index;
@@ -13,7 +13,7 @@ use super::Invariant;
 use crate::facts::Fact;
 use crate::known::{Known, NodeImage};
 
-/// What is committed first was durable on a majority before.
+/// An entry is durable on a majority before it is committed.
 #[derive(Debug, Default)]
 pub(super) struct CommittedOnAQuorum;
 
@@ -42,8 +42,8 @@ impl Invariant for CommittedOnAQuorum {
                 let image: Option<&NodeImage> = known.nodes.get(&id);
                 image.is_some_and(|image| image.has_promised(index, entry))
             };
-            // The leader's members decide. Whoever says it first may not be the leader: then its own
-            // members, or those that any leader whose word it can be went by.
+            // The leader's membership defines the quorum. A follower may report the commit first,
+            // so accept its own membership or any that the term's leader has used.
             let own = known.nodes.get(node).is_some_and(|image| image.is_quorum(holds));
             let leads = |image: &&NodeImage| image.led_in == Some(status.term);
             let leaders = || known.nodes.values().filter(leads);

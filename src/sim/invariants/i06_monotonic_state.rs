@@ -1,8 +1,7 @@
-//! I6: what a node has said it does not take back (Raft figure 2).
+//! I6: a node's state only moves forward (Raft figure 2).
 //!
-//! Within a start the term, the commit index and the applied index never fall, and a vote changes
-//! only from none to someone within a term. Over a restart the term does not fall below what was on
-//! disk, nor does a vote on disk change in its term.
+//! While a process runs, its term, commit index and applied index never decrease, and a vote is
+//! never changed within its term. Across a restart the same holds for the term and vote on disk.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +11,7 @@ use super::Invariant;
 use crate::facts::Fact;
 use crate::known::Known;
 
-/// What a node last showed.
+/// The values that a node last reported.
 #[derive(Clone, Copy, Debug, Default)]
 struct Shown {
     commit: Index,

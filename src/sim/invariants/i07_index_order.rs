@@ -1,7 +1,8 @@
-//! I7: the indexes of a node are in order, and what it says of its log is so.
+//! I7: a node's indexes are in order and agree with its log.
 //!
-//! applied <= commit <= last, durable <= last, a checkpoint holds what the log lacks, and neither its last nor its durable index is beyond
-//! what it handed out and what its disk holds.
+//! applied <= commit <= last, and durable <= last. A checkpoint covers all trimmed entries. The
+//! last index does not exceed the staged log, and the durable index does not exceed the log on
+//! disk.
 
 use quorate_core::raft::Status;
 use quorate_core::types::Index;
@@ -40,7 +41,7 @@ impl Invariant for Order {
         let last = image.log.last().index;
         let held = (1..=durable_index.0).next_back().map(Index);
         let durable = held.is_none_or(|at| {
-            // What a checkpoint holds is durable, whatever becomes of the log.
+            // Entries covered by a checkpoint are durable regardless of the log.
             image.durable_log.get(at) == image.log.get(at) || at <= image.checkpoint.index
         });
         let broken = [

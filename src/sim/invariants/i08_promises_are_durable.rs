@@ -1,8 +1,9 @@
-//! I8: no message that promises something leaves before what it promises is on disk (Raft figure 2:
-//! "updated on stable storage before responding").
+//! I8: a message is sent only after the state that it promises is on disk (Raft figure 2: "updated
+//! on stable storage before responding").
 //!
-//! A request of a vote promises the own vote, a granted vote the vote, an acknowledgement the entry;
-//! every message but a question for a pre-vote and a yes to it promises the term.
+//! A vote request promises the candidate's own vote, a granted vote promises that vote, and an
+//! acknowledgement promises the entry. Every message promises its term, except for pre-vote
+//! requests and granted pre-votes.
 
 use quorate_core::raft::{AppendOutcome, Message, RoleKind};
 use quorate_core::types::{Index, NodeId, Term};
@@ -12,7 +13,7 @@ use crate::facts::Fact;
 use crate::known::{Known, NodeImage};
 use crate::story::message_words;
 
-/// What leaves a node is on its disk.
+/// Messages promise only durable state.
 #[derive(Debug, Default)]
 pub(super) struct PromisesAreDurable;
 

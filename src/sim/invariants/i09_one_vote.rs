@@ -1,6 +1,6 @@
-//! I9: a node gives at most one vote in a term, over all its starts (Raft §5.2, figure 2).
+//! I9: a node casts at most one vote in a term, even across restarts (Raft §5.2, figure 2).
 //!
-//! Its own candidacy is a vote for itself. A node that comes with another disk is another node.
+//! A candidacy counts as a vote for oneself. A node with a new disk counts as a different node.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! I10: replicas that have applied the same log are the same (Raft §2: deterministic state machines).
+//! I10: replicas that have applied the same log have the same state (Raft §2).
 //!
-//! The hash of the state, sessions and replies included, is equal at equal applied index, and so it is
-//! where the state came as a snapshot.
+//! State hashes, which include sessions and replies, must be equal at the same applied index. This
+//! also applies to a state installed from a snapshot.
 
 use quorate_core::types::NodeId;
 

@@ -11,7 +11,7 @@ use crate::facts::Fact;
 use crate::known::Known;
 use crate::oracle::same;
 
-/// Results are the oracle's, and none is of a second execution.
+/// Results match the oracle's, and no write is executed twice.
 #[derive(Debug, Default)]
 pub(super) struct AtMostOnce {
     executed: BTreeMap<(u64, u64), u64>,

@@ -1,8 +1,8 @@
-//! I12: a client is told the truth (dissertation §6.3): it happened, with its index; it did not and
-//! never will; or it is unknown.
+//! I12: the outcome reported to a client is true (dissertation §6.3).
 //!
-//! A write that was answered was executed at the index it names and gave what it says; one that was
-//! said not to have been executed never is, in whatever session it was sent; and each call ends once.
+//! A write reported as done was executed at the reported index with the reported result. A write
+//! reported as not executed is never executed, in any session. Any other outcome is unknown. Each
+//! call ends exactly once.
 
 use std::collections::BTreeMap;
 
@@ -18,13 +18,13 @@ use crate::oracle::{Execution, same};
 struct Call {
     write: bool,
     ended: bool,
-    /// It was said that it is not and will never be executed.
+    /// The call was reported as not executed.
     denied: bool,
-    /// Where it was executed with success.
+    /// The index at which the call was executed successfully.
     executed: Option<u64>,
 }
 
-/// What clients are told is so.
+/// Reported outcomes are true.
 #[derive(Debug, Default)]
 pub(super) struct ClientOutcomes {
     calls: BTreeMap<u64, Call>,
@@ -42,7 +42,7 @@ impl ClientOutcomes {
         }
         match outcome {
             Outcome::Done(success) if state.write => {
-                // Not every answer names the place of its entry.
+                // Not every answer includes the index of its entry.
                 let named = success.place().map(|(_, index)| index);
                 let index = named.or(state.executed).unwrap_or(0);
                 let told = Ok(success.clone());
@@ -96,7 +96,8 @@ impl ClientOutcomes {
     }
 }
 
-/// What a client sends by itself before it goes on with another program's session.
+/// Whether this is the empty transaction that a client sends when it resumes another program's
+/// session.
 fn does_nothing(execution: &Execution) -> bool {
     let Some(WriteOp::Transaction(transaction)) = &execution.op else { return false };
     transaction.success.is_empty() && transaction.failure.is_empty()

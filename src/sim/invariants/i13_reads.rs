@@ -1,8 +1,8 @@
-//! I13: a linearizable read sees everything that was committed when it was asked for (dissertation §6.4),
-//! and only a leader allows it: its own reads, and by a ReadIndexReply those of a follower.
+//! I13: a linearizable read sees everything committed before it began (dissertation §6.4). Only a
+//! leader approves reads: its own directly, and a follower's with a `ReadIndexReply`.
 //!
-//! Broken by a read without a round of heartbeats, with a round that started before the read, or
-//! before the term's first commit.
+//! This catches reads answered without a heartbeat round, with a round that started before the
+//! read, or before the term's first commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,9 +16,9 @@ use crate::known::Known;
 /// Reads are not stale.
 #[derive(Debug, Default)]
 pub(super) struct Reads {
-    /// What was committed when each read was asked for.
+    /// The highest committed index at the time each read arrived.
     floors: BTreeMap<(NodeId, Ticket), Index>,
-    /// What leaders told followers.
+    /// The read indexes that leaders sent to followers.
     told: BTreeSet<(NodeId, Index)>,
 }
 
@@ -37,7 +37,7 @@ impl Invariant for Reads {
                 self.floors.insert((*node, *ticket), known.committed.last().index);
             }
             Fact::Sent { from, to, message: Message::ReadIndexReply { term, index, .. } } => {
-                // It may leave after its sender has lost that term.
+                // The reply may be sent after its sender has lost leadership.
                 let led = known.nodes.get(from).and_then(|image| image.led_in);
                 if led != Some(*term) {
                     return Err(format!(

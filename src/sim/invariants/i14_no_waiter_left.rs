@@ -1,9 +1,9 @@
-//! I14: everyone who asks a node is answered once, and the answer is his (also of who waits for an
-//! entry that was removed).
+//! I14: a node answers each request exactly once and with that request's own result, even if its
+//! entry is overwritten.
 //!
-//! A ticket ends by its entry being applied, which must be the entry it asked for, by its read, by a
-//! refusal, or with the process. A refusal that says "never appended" is never of an entry in a log.
-//! In the end nobody waits.
+//! A request ends when its own entry is applied, its read is approved, it is refused, or the
+//! process stops. A request refused as "never appended" must not be in any log. No request may be
+//! pending at the end of the run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,22 +15,22 @@ use super::Invariant;
 use crate::facts::Fact;
 use crate::known::Known;
 
-/// What a ticket is of.
+/// The kind of a pending request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Waiting {
     /// A command's bytes, hashed.
     Command(u64),
-    /// A read, or the handing over of leadership.
+    /// A read or a leadership transfer.
     NoEntry,
-    /// A change of the members.
+    /// A membership change.
     Change,
 }
 
-/// Who waits is answered, once, with his own answer.
+/// Each request is answered once, with its own result.
 #[derive(Default)]
 pub(super) struct NoWaiterLeft {
     open: BTreeMap<(NodeId, Ticket), Waiting>,
-    /// How often each command was asked for and not refused for certain, by its hash.
+    /// For each command's hash, how many requests for it were not definitely refused.
     wanted: BTreeMap<u64, i64>,
     calls: BTreeSet<u64>,
 }
@@ -83,7 +83,7 @@ impl NoWaiterLeft {
         }
     }
 
-    /// Entries that a leader appends are of someone who was not refused.
+    /// Checks that an appended entry belongs to a request that was not refused.
     fn staged(&self, node: NodeId, entry: &Entry) -> Result<(), String> {
         let Payload::Command(bytes) = &entry.payload else { return Ok(()) };
         if self.wanted.get(&xxh3_64(bytes)).is_some_and(|wanted| *wanted > 0) {

@@ -1,9 +1,9 @@
-//! I15: a read is answered under a lease only while nobody else can lead (dissertation §6.4.1).
+//! I15: a leader uses its read lease only while no other node can lead (dissertation §6.4.1).
 //!
-//! When such a read comes, a quorum must have answered a round of heartbeats that began, by the leader's
-//! clock, less than a lease ago; leadership must not have been handed over; and, in true time, no node
-//! leads or has led in a later term. So no two nodes hold a lease at once. A read that a round has
-//! confirmed since it came needs no lease.
+//! When the read arrives, a quorum must have answered a heartbeat round that began less than one
+//! lease period ago on the leader's clock. No leadership transfer may have begun, and no node may
+//! have led a later term. Two nodes therefore never hold a read lease at once. A read confirmed by
+//! a later round needs no read lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,20 +15,20 @@ use super::rounds::Rounds;
 use crate::facts::{Fact, Lease};
 use crate::known::Known;
 
-/// A read that may be answered under a lease, and what the lease was when it came.
+/// A read that may use the read lease, and the state of that lease when the read arrived.
 #[derive(Debug)]
 struct Asked {
     fact: u64,
-    /// Why there was no lease.
+    /// Why no read lease was held.
     none: Option<String>,
 }
 
-/// Who answers under a lease is the only one who can lead.
+/// The holder of a read lease is the only node that can lead.
 #[derive(Debug, Default)]
 pub(super) struct LeasesExclude {
     rounds: Rounds,
     asked: BTreeMap<(NodeId, Ticket), Asked>,
-    /// Leaderships that were handed over, or tried to be.
+    /// The leaders and terms in which a transfer was attempted.
     handed_over: BTreeSet<(NodeId, Term)>,
 }
 

@@ -1,12 +1,14 @@
-//! I16: the members in effect are those of the newest membership entry of the log, else of its compacted
-//! beginning (dissertation §4.1), and one change follows the other (§4.3, §4.4).
+//! I16: a node uses the newest membership in its log, including the compacted part (dissertation
+//! §4.1), and changes never overlap (§4.3, §4.4).
 //!
-//! A leader appends a membership only where the newest before it is committed, and begins a change not
-//! before an entry of its own term is (Raft §6, the rule of 2015); and what follows a joint one is what
-//! completes it, by whichever leader: all quorums by then hold a majority of the new voters.
-//! Voters change through a joint membership only, in which those before have their say.
-//! Who gets another address keeps all else, and so do the others: the simulated operator names one
-//! address of one member at a time.
+//! * A leader appends a membership only after the previous one is committed.
+//! * A leader begins a change only after committing an entry of its own term (Raft §6, with the
+//!   correction of 2015).
+//! * Voters change only through a joint membership, which includes the old voters.
+//! * The membership after a joint one completes it, whichever leader appends it. By then every
+//!   quorum contains a majority of the new voters.
+//! * Changing an address changes nothing else. The simulated operator changes one address of one
+//!   member at a time.
 
 use std::collections::BTreeMap;
 
@@ -21,13 +23,13 @@ use crate::known::{Known, NodeImage};
 #[derive(Debug)]
 struct Appended {
     term: Term,
-    /// Where the one before is.
+    /// The index of the previous membership.
     before: Index,
-    /// It completes that one, and begins no change.
+    /// Whether this membership completes the previous one instead of beginning a change.
     completes: bool,
 }
 
-/// The log rules who belongs to the cluster.
+/// The log determines the cluster's members.
 #[derive(Debug, Default)]
 pub(super) struct MembershipOfTheLog {
     /// Memberships that a drain of this node has appended.
@@ -38,7 +40,7 @@ fn voters(membership: &Membership) -> Vec<NodeId> {
     membership.voters().collect()
 }
 
-/// Whether a member is reached elsewhere from then on. One that was added anew is another one.
+/// Whether a member's address changed. A re-added member counts as a different one.
 fn has_moved(old: &Member, new: &Membership) -> bool {
     let new = new.member(old.id).filter(|new| new.added == old.added);
     new.is_some_and(|new| new.peer != old.peer || new.client != old.client)
@@ -88,8 +90,8 @@ impl MembershipOfTheLog {
         Ok(())
     }
 
-    /// A leader's own ones come only behind what is committed, and begin a change only in a term that
-    /// has committed.
+    /// Checks that a leader appended a membership only after the previous one was committed, and
+    /// began a change only after a commit in its term.
     fn appended(&mut self, image: &NodeImage, status: &Status) -> Result<(), String> {
         let appended = self.appended.remove(&status.id).unwrap_or_default();
         let own = appended.into_iter().filter(|appended| appended.term == status.term);
@@ -134,7 +136,8 @@ impl Invariant for MembershipOfTheLog {
             Fact::Drained { node, status, .. } => {
                 let Some(image) = known.nodes.get(node) else { return Ok(()) };
                 self.appended(image, status)?;
-                // Of members under the log, a node without the state there does not know.
+                // A node that lost its checkpoint cannot know memberships from before its log
+                // begins.
                 let at = image.log.membership_index();
                 let hidden = status.lacks_state && at < status.first_index;
                 let newest = image.log.membership();

@@ -1,8 +1,5 @@
-//! I17: a disk gives back what was synced (DESIGN of the write-ahead log: recovery is exactly what was
-//! synced, and perhaps a beginning of what was staged after it, in order).
-//!
-//! At a start, what is found equals what was durable plus the first so many records, in the order in
-//! which they were staged, of what was not.
+//! I17: recovery finds all synced records, plus at most a prefix of the unsynced ones in the order
+//! in which they were staged. This is the write-ahead log's guarantee.
 
 use quorate_core::raft::Persist;
 use quorate_core::types::{HardState, Index, Position};
@@ -97,7 +94,7 @@ impl Invariant for DiskRecovery {
             if hard == *hard_state && log == *found {
                 return Ok(());
             }
-            // An earlier start may have ended in the middle of making good what it found.
+            // An earlier start may have crashed in the middle of its repairs.
             let Position { term, index } = before.checkpoint;
             if index.0 > 0 && log.get(index).map(|entry| entry.term) != Some(term) {
                 log = known.committed.prefix(before.checkpoint);

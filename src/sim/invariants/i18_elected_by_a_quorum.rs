@@ -1,7 +1,7 @@
-//! I18: a leader was elected by a majority, each of whom voted for it in its term (Raft §5.2).
+//! I18: a leader received the votes of a majority in its own term (Raft §5.2).
 //!
-//! The own vote is the request of votes, or in a cluster of one the term on disk. Broken by votes of
-//! another term that are counted, pre-votes taken for votes, and wrong quorums.
+//! A vote request counts as the candidate's own vote. In a one-node cluster, the term on disk does.
+//! This catches counting votes of other terms, counting pre-votes as votes, and wrong quorums.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,10 @@
-//! I19: a read is allowed only after a majority has answered a round of heartbeats of the leader's term
-//! that started after the read was asked for, and at an entry of the leader's term (dissertation §6.4,
-//! steps 1 to 3).
+//! I19: a read is approved only after a majority has answered a heartbeat round of the current term
+//! that started after the read arrived. The read index must be an entry of that term (dissertation
+//! §6.4, steps 1 to 3).
 //!
-//! A follower's read is confirmed by its leader, for the follower's question. Stronger than I13, which
-//! only sees reads that were in fact stale. Of reads that may be answered under a lease I15 judges.
+//! For a follower's read, the round must start after the follower's request to the leader. This is
+//! stronger than I13, which detects only reads that were actually stale. I15 checks reads that may
+//! use the read lease.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ use crate::known::{Known, NodeImage};
 #[derive(Debug, Default)]
 pub(super) struct ReadsAreConfirmed {
     asked: BTreeMap<(NodeId, Ticket), u64>,
-    /// When each follower's question left.
+    /// When each follower sent its `ReadIndex` request.
     questions: BTreeMap<(NodeId, u64), u64>,
     rounds: Rounds,
 }

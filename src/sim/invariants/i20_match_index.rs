@@ -1,14 +1,14 @@
-//! I20: what a leader believes to match on a follower's disk does (Raft §5.3, matchIndex).
+//! I20: a follower's disk holds the leader's entries up to its match index (Raft §5.3).
 //!
-//! Unless the follower has gone on to a later term, where another leader may have replaced it, or is
-//! not the one that the leader means, but has come with another disk since.
-//! Stronger than I5, which only sees what a wrong belief has committed.
+//! There are two exceptions: a follower in a later term, whose entries another leader may have
+//! replaced, and a follower that has since got a new disk. This is stronger than I5, which notices
+//! a wrong match index only if it leads to a commit.
 
 use super::Invariant;
 use crate::facts::Fact;
 use crate::known::Known;
 
-/// A leader's belief of its followers is so.
+/// A leader's match indexes are correct.
 #[derive(Debug, Default)]
 pub(super) struct MatchIndex;
 

@@ -1,7 +1,7 @@
-//! I21: a client's session keeps to the protocol.
+//! I21: clients follow the session protocol.
 //!
-//! In one message the ids of writes rise, also of those sent again; a request acknowledges only ids whose calls have ended;
-//! and an id names one write for ever.
+//! Write ids increase within a message, including those of retries. A request acknowledges only ids
+//! whose calls have ended. An id always refers to the same write.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::Invariant;
 use crate::facts::Fact;
 use crate::known::Known;
 
-/// What a client has in a session.
+/// The requests that a client has sent in a session.
 #[derive(Debug, Default)]
 struct Sent {
     /// Calls that were sent under an id and have not ended.
@@ -53,7 +53,7 @@ impl Invariant for ClientProtocol {
                     ));
                 }
             }
-            // What it asks about again may have been acknowledged meanwhile.
+            // A call that is being resolved may already have been acknowledged.
             Fact::AskedAgain { client, call } | Fact::Completed { client, call, .. } => {
                 let of = (*client, 0)..=(*client, u64::MAX);
                 for sent in self.sessions.range_mut(of).map(|(_, sent)| sent) {

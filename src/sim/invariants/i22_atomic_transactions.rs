@@ -1,9 +1,9 @@
-//! I22: a transaction is executed whole or not at all, and a range is read as of one moment.
+//! I22: a transaction is executed completely or not at all, and a range read sees a single moment.
 //!
-//! Judged by the [bank](crate::bank): the histories of single keys cannot show it. Money only moves
-//! between accounts, so whatever is seen of all of them together adds up to the same. Broken by a
-//! transaction of which a part is executed, or is executed again, or is visible before the rest;
-//! by a read of a range while it changes; by a read from before what had been answered.
+//! Histories of single keys cannot show this, so the [bank](crate::bank) is used: every read of all
+//! accounts must add up to the same total. This catches transactions that are partly executed,
+//! repeated or visible, ranges that change while being read, and reads older than an earlier
+//! answer.
 
 use std::collections::BTreeMap;
 
@@ -15,16 +15,16 @@ use crate::bank::{ACCOUNTS, NAME, TOTAL, balance, looks_elsewhere, ranges};
 use crate::facts::Fact;
 use crate::known::Known;
 
-/// The bank's books are right, whenever they are looked at.
+/// Every read of the bank adds up.
 #[derive(Debug, Default)]
 pub(super) struct AtomicTransactions {
     /// The newest revision at which the bank was seen or changed, as clients know.
     known: u64,
-    /// Of each open call: what was known when it was made.
+    /// For each pending call, the value of `known` when it began.
     calls: BTreeMap<u64, u64>,
 }
 
-/// What is wrong with the books, if anything is.
+/// Describes what is wrong with the balances, if anything.
 fn wrong(entries: &[KeyValue]) -> Option<String> {
     let accounts = entries.iter().filter(|entry| entry.key != NAME);
     let balances: Option<Vec<i64>> = accounts.map(balance).collect();
@@ -48,7 +48,7 @@ impl AtomicTransactions {
                      revision {known} had been answered"
                 ));
             }
-            // Before it was opened there is nothing.
+            // The bank has no keys before it is opened.
             if entries.is_empty() && known == 0 {
                 continue;
             }

@@ -1,10 +1,9 @@
-//! I23: a watch is told every event of its keys, in order, once, and all of a revision at a time; over
-//! any number of connections and nodes, and through starts of all of them. It ends only because what it wants
-//! is not kept any more, for want of room.
+//! I23: a watch delivers every event of its keys in order, exactly once and in whole revisions,
+//! across reconnections and restarts. It may end only if the revisions that it needs have been
+//! compacted.
 //!
-//! Broken by a node that tells what it has applied again after a start, by one that goes on behind a
-//! snapshot as if nothing were missing, by a client that asks for the wrong revision on its next
-//! connection, by what waited for a slow client and was let go.
+//! This catches a node that resends events after a restart or skips those covered by a snapshot, a
+//! client that reconnects with the wrong revision, and events dropped for a slow client.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +13,10 @@ use super::Invariant;
 use crate::facts::Fact;
 use crate::known::Known;
 
-/// A client, and its name for a watch.
+/// A client and its id for a watch.
 type Name = (u64, u64);
 
-/// All watches, each with the revision up to which it has been told everything.
+/// All watches, each with the revision up to which it has received all events.
 #[derive(Debug, Default)]
 pub(super) struct WatchDelivery(BTreeMap<Name, (Watch, Option<u64>)>);
 

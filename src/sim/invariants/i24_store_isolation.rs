@@ -1,8 +1,8 @@
-//! I24: nothing of one store fits another. When the nodes begin anew at the same addresses, no request
-//! goes to the new store in a session of the old one, and each watch that had begun ends.
+//! I24: sessions and revisions of one store are never valid in another. After the store is
+//! recreated at the same addresses, no request uses an old session, and every running watch ends.
 //!
-//! Broken by sessions whose numbers are given out again, so that a client is told the replies of somebody
-//! else to what was never executed, and by watches that wait for revisions that have another meaning.
+//! This catches reused session ids, which would give a client another client's replies, and watches
+//! that continue at a revision of the old store.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use super::Invariant;
 use crate::facts::Fact;
 use crate::known::Known;
 
-/// What clients have, of the store that is there and of those before.
+/// The clients' sessions and watches, of the current store and of earlier ones.
 #[derive(Debug, Default)]
 pub(super) struct StoreIsolation {
     /// Sessions, each with its client.
@@ -50,7 +50,7 @@ impl Invariant for StoreIsolation {
                 }
                 self.sessions.insert((*client, *session));
             }
-            // It has been told nothing yet, and fits any store.
+            // A new watch has received nothing yet, so it is valid in any store.
             Fact::Watched { client, token, .. } => {
                 self.old_watches.remove(&(*client, *token));
             }

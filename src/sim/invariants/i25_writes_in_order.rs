@@ -1,12 +1,12 @@
-//! I25: a client's writes take effect in the order in which it called them, however often they are
-//! refused, lost and sent again: who writes a key twice finds the second value.
+//! I25: a client's writes take effect in the order of its calls, however often they are refused,
+//! lost or retried. After two writes to a key, the second value wins.
 //!
-//! Only what a client has given up may come later than what it called afterwards, or never. Broken by
-//! a node that takes a write while one before it is to come again, and by a client that sends new
-//! writes before those that were refused.
+//! Only a write that the client has abandoned may take effect out of order, or never. This catches
+//! a node that accepts a write while an earlier one awaits its retry, and a client that sends new
+//! writes before refused ones.
 //!
-//! As docs/protocol.md says, a write leaves the order when it is refused as `unsupported` or
-//! `permission_denied`: if that answer is lost, the next sending is judged anew.
+//! As docs/protocol.md says, a write refused as `unsupported` or `permission_denied` loses its
+//! position in the order. If that refusal is lost, the retry is treated as a new write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,17 +16,17 @@ use super::Invariant;
 use crate::facts::Fact;
 use crate::known::Known;
 
-/// A client, and a call of its: later ones have higher numbers.
+/// A client and one of its calls. Later calls have higher numbers.
 type Call = (u64, u64);
 
-/// Nothing passes a write that its client awaits.
+/// No write overtakes an earlier write that its client is still waiting for.
 #[derive(Debug, Default)]
 pub(super) struct WritesInOrder {
     /// Writes that have neither ended nor taken effect.
     open: BTreeSet<Call>,
-    /// Which write a request is.
+    /// The call that each request belongs to.
     posted: BTreeMap<(u64, u64), Call>,
-    /// Writes that were open when a later one took effect, and which one that was.
+    /// Writes that were overtaken, each with the call that overtook it.
     passed: BTreeMap<Call, u64>,
 }
 

@@ -1,9 +1,9 @@
-//! I26: a lease lasts at least for its time to live from when its holder last asked to renew it, and was told
-//! that it is renewed.
+//! I26: a lease lasts at least its time to live, counted from the request of its last confirmed
+//! renewal.
 //!
-//! Measured by true time, less what the fastest clock gains on it. Broken by a leader that counts time which
-//! another has counted, by a renewal that counts from the last advance of the cluster's clock instead of the
-//! next one, by an answer before the renewal is in the log.
+//! This is measured in true time, with an allowance for the fastest clock. It catches a leader that
+//! recounts its predecessor's time, a renewal counted from the previous advance of the cluster's
+//! clock instead of the next, and a renewal confirmed before it is in the log.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +14,13 @@ use super::Invariant;
 use crate::facts::Fact;
 use crate::known::Known;
 
-/// Lower numbers are their clients' own, who give them to one lease after another.
+/// The lowest generated lease id. Clients choose lower ids themselves and reuse them.
 const DRAWN: u64 = 1 << 52;
 
-/// What times lose by being rounded.
+/// The allowance for rounding errors.
 const ROUNDED_US: u64 = 2_000;
 
-/// Leases last as long as their holders were told.
+/// Leases last as long as promised.
 #[derive(Debug, Default)]
 pub(super) struct NoLeaseEndsEarly {
     /// The fastest clock's rate, in parts per million.
@@ -29,7 +29,7 @@ pub(super) struct NoLeaseEndsEarly {
     jumps: Vec<(u64, u64)>,
     /// When each open call that renews a lease was made.
     asked: BTreeMap<u64, u64>,
-    /// Of each lease: when its newest renewal was asked for, and its time to live.
+    /// For each lease, when its latest renewal was requested, and its time to live.
     renewed: BTreeMap<u64, (u64, u64)>,
     /// When each lease ended.
     ended: BTreeMap<u64, u64>,

@@ -1,8 +1,8 @@
-//! I27: what is read of a key or a range is what the log had made of it at that revision, also long ago; and
-//! what is said to be kept no more may be gone.
+//! I27: a read of a key or range returns the data as of its revision, however old. A revision is
+//! reported as compacted only if the store was allowed to drop it.
 //!
-//! Broken by a history that lacks a change, has it twice or in another order, or is another on some node; by
-//! one that is lost with a process, or that lets go of what it has room for.
+//! This catches a history that misses, repeats or reorders a change, differs between nodes, is lost
+//! in a restart, or is trimmed while there is still room.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use super::Invariant;
 use crate::facts::Fact;
 use crate::known::Known;
 
-/// Reads give what was there.
+/// Reads return the data as of their revision.
 #[derive(Debug, Default)]
 pub(super) struct ReadsAtARevision {
-    /// The reads that are open.
+    /// The pending reads.
     asked: BTreeMap<u64, Op>,
 }
 

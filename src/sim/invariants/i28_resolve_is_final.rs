@@ -1,7 +1,8 @@
-//! I28: who asks what became of a write is told the truth, for ever.
+//! I28: the answer of `resolve` is true and never changes.
 //!
-//! A write that was executed gave what is told; one that was not, or of which nobody knows any more, is
-//! executed by no entry behind the answer's. Broken by an answer that leaves no mark in the session.
+//! A write reported as executed had the reported result. A write reported as not executed or as
+//! forgotten is not executed by any later entry. This catches an answer that is not recorded in the
+//! session.
 
 use std::collections::BTreeMap;
 
@@ -15,14 +16,14 @@ use crate::known::Known;
 /// A session's write.
 type Name = (u64, u64);
 
-/// Answers about writes hold.
+/// The answers of `resolve` stay true.
 #[derive(Debug, Default)]
 pub(super) struct ResolveIsFinal {
-    /// The open calls that ask.
+    /// The pending `resolve` calls.
     asked: BTreeMap<u64, Name>,
-    /// Where each write was executed.
+    /// The index at which each write was executed.
     executed: BTreeMap<Name, u64>,
-    /// What was told of those that were not executed.
+    /// The answers given for writes that were not executed.
     told: BTreeMap<Name, &'static str>,
 }
 
@@ -41,7 +42,8 @@ impl ResolveIsFinal {
                 let result = known.oracle.at(*index).and_then(|at| at.result.as_ref());
                 let place = |result: &Success| result.place();
                 let is_it = result.is_some_and(|result| match (result, told) {
-                    // An answer does not tell which operation it is of.
+                    // The answer does not identify its operation, so compare only revision and
+                    // index.
                     (Ok(result), Ok(told)) => place(result) == place(told),
                     (Err(result), Err(told)) => result.code == told.code,
                     (Ok(_), Err(_)) | (Err(_), Ok(_)) => false,

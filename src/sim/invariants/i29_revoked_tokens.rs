@@ -1,8 +1,8 @@
-//! I29: whoever has lost their token is served no more: a call that is made after the revocation was answered, and
-//! that ends before the token is given again, gives nothing.
+//! I29: a revoked token gives no access. A call must fail if it begins after the revocation was
+//! confirmed and ends before the token is created again.
 //!
-//! Broken by a node that looks at tokens only where a connection begins, by a leader that is new and behind, and by a
-//! write that was taken before and executed after.
+//! This catches a node that checks tokens only on connecting, a new leader that has not yet applied
+//! the revocation, and a write accepted before the revocation but executed after it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,18 +13,18 @@ use crate::facts::Fact;
 use crate::known::Known;
 use crate::warden::{WARDEN, whose};
 
-/// Revoked tokens are worth nothing.
+/// Revoked tokens give no access.
 #[derive(Debug, Default)]
 pub(super) struct RevokedTokens {
-    /// The warden's open calls: whose token each is about, and whether it takes it.
+    /// The warden's pending calls: the client whose token is affected, and whether it is revoked.
     open: BTreeMap<u64, (u64, bool)>,
     /// The warden's newest call about each client's token.
     newest: BTreeMap<u64, u64>,
-    /// Who may get a token at any time, by a call that nobody knows the end of.
+    /// Clients that may get a token at any time, through a call with an unknown outcome.
     unclear: BTreeSet<u64>,
-    /// Who has certainly none.
+    /// Clients that certainly have no token.
     without: BTreeSet<u64>,
-    /// Calls that were made without.
+    /// Calls that were made without a valid token.
     vain: BTreeMap<u64, u64>,
 }
 

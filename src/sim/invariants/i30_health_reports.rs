@@ -1,7 +1,8 @@
-//! I30: what is reported as health is so.
+//! I30: health reports are true.
 //!
-//! This half watches the whole run: a member that its leader reports as well has on its disk what
-//! was committed a while ago. The other half ends nodes and then writes: `world/health.rs`.
+//! This file checks throughout the run that a member reported as healthy has stored the entries
+//! committed a while ago. `world/health.rs` checks the reported fault tolerance by stopping nodes
+//! and then writing.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use super::Invariant;
 use crate::facts::Fact;
 use crate::known::Known;
 
-/// For the leader of each term: its clock and its commit index at the last look.
+/// For the leader of each term, its clock and commit index at the last check.
 #[derive(Debug, Default)]
 pub(super) struct HealthReports(BTreeMap<(NodeId, Term), (Moment, Index)>);
 

@@ -1,8 +1,8 @@
-//! I31: no place in a line outlives its owner by more than its time to live.
+//! I31: a place in a lock's queue disappears when its owner's lease expires.
 //!
-//! Every place has a lease, and no client sees a place after that lease's time has passed without a
-//! renewal. Time is the cluster's clock, which stands still during an outage. Broken by a door that lets
-//! a place without a lease into the log, and by a lease that ends late or leaves its keys.
+//! Every place has a lease, and no client sees the place after that lease has expired. Time is
+//! measured by the cluster's clock, which stops during an outage. This catches any way of writing a
+//! place without a lease, and a lease that expires late or leaves its keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,12 +14,12 @@ use crate::facts::Fact;
 use crate::known::Known;
 use crate::line::PREFIX;
 
-/// Places end with their owners.
+/// Places expire with their owners' leases.
 #[derive(Debug, Default)]
 pub(super) struct LockPlacesExpire {
     /// The lease of each place that exists, by the revision that wrote the place.
     places: BTreeMap<u64, u64>,
-    /// The index at which the time of a place was over, by the revision that wrote the place.
+    /// The index at which each place expired, by the revision that wrote the place.
     expired: BTreeMap<u64, u64>,
     /// Open reads at an old revision, which rightly show places that are gone.
     past_reads: BTreeSet<u64>,

@@ -1,7 +1,7 @@
 //! I32: while a member runs version 0.1.0, no log gets an entry that this version cannot read.
 //!
-//! Broken by an operation whose level is too low, also deep in a transaction; by what a leader proposes
-//! itself; and by a leader that takes a silent member for an upgraded one.
+//! This catches an operation with too low a level (even inside a transaction), entries that a
+//! leader proposes on its own, and a leader that assumes a silent member has been upgraded.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::facts::Fact;
 use crate::known::Known;
 use crate::old_reader;
 
-/// No member has to stop at an entry.
+/// Every member can read every entry.
 #[derive(Debug, Default)]
 pub(super) struct OldMembersReadTheLog {
     old: BTreeSet<NodeId>,

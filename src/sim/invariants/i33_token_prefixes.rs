@@ -1,7 +1,8 @@
-//! I33: a token for some keys reads and changes no others, whichever way it tries.
+//! I33: a token limited to some keys cannot read or change others in any way.
 //!
-//! This looks at what clients get. What the state refuses, such as revoking a lease with another owner's
-//! keys, the oracle refuses too, so I11 finds a difference there first.
+//! This file checks the answers that clients get. Refusals by the state machine, such as for
+//! revoking a lease with another owner's keys, are also modelled by the oracle, so I11 finds those
+//! errors first.
 
 use std::collections::BTreeMap;
 
@@ -18,14 +19,14 @@ use crate::warden::{WARDEN, whose};
 #[derive(Debug)]
 struct Call {
     op: Op,
-    /// Of a renewal: the entries of other owners that the lease had when the call was made.
+    /// For a renewal: other owners' entries that the lease had when the call began.
     foreign: Vec<KeyValue>,
 }
 
 /// Limited tokens stay limited.
 #[derive(Debug, Default)]
 pub(super) struct TokenPrefixes {
-    /// By client; each always gets the same one.
+    /// Each client's grant, which is the same for all of its tokens.
     grants: BTreeMap<u64, Grant>,
     calls: BTreeMap<u64, Call>,
 }

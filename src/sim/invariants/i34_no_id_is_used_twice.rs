@@ -12,7 +12,7 @@ use crate::known::Known;
 /// Ids only rise.
 #[derive(Debug, Default)]
 pub(super) struct NoIdIsUsedTwice {
-    /// By session.
+    /// The highest id used in each session.
     highest: BTreeMap<u64, u64>,
     /// Sessions and the calls that were sent in them.
     sent: BTreeSet<(u64, u64)>,

@@ -1,7 +1,8 @@
-//! I35: an advance of the cluster's clock counts only time since the one before it was proposed.
+//! I35: each advance of the cluster's clock counts only the time since the previous advance was
+//! proposed.
 //!
-//! Broken by a new leader that counts what its predecessor has counted: leases then end early. I26 sees
-//! that only when a lease happens to be close to its end.
+//! This catches a new leader that recounts its predecessor's time, which makes leases expire early.
+//! I26 notices that only if a lease happens to be close to expiry.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use super::Invariant;
 use crate::facts::Fact;
 use crate::known::Known;
 
-/// What times lose by being rounded.
+/// The allowance for rounding errors.
 const ROUNDED_US: u64 = 1_000;
 
 /// An entry was proposed between these true times.

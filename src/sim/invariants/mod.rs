@@ -1,4 +1,5 @@
-//! What must hold after every fact. One claim a file.
+//! The claims that must hold after every fact, one per file. The [crate] docs explain how to add
+//! one.
 
 use quorate_core::types::NodeId;
 
@@ -46,28 +47,28 @@ mod tests;
 
 /// A claim that is checked with every fact.
 pub trait Invariant {
-    /// Its short name, such as `I1`.
+    /// The claim's id, such as `I1`.
     fn id(&self) -> &'static str;
 
-    /// What it claims, in a sentence.
+    /// The claim as a sentence, for reports and docs.
     fn claim(&self) -> &'static str;
 
-    /// Looks at a fact; `known` has taken it in already.
+    /// Checks a fact. `known` already includes it.
     ///
     /// # Errors
-    /// What contradicts the claim, for a person to read.
+    /// A description of the violation.
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String>;
 
-    /// Whether it is about more than one store.
+    /// Whether the invariant keeps its state when the store is recreated.
     fn outlives_stores(&self) -> bool {
         false
     }
 
-    /// Looks once more when the run is over and `whole` are well again: what still waits will
-    /// wait for ever.
+    /// A final check after the nodes in `whole` have healed. Anything still pending by then will
+    /// never complete.
     ///
     /// # Errors
-    /// What contradicts the claim.
+    /// A description of the violation.
     fn at_end(&mut self, known: &Known, whole: &[NodeId]) -> Result<(), String> {
         let _ = (known, whole);
         Ok(())
@@ -79,7 +80,7 @@ pub trait Invariant {
 pub struct Violation {
     /// The invariant's short name.
     pub invariant: String,
-    /// What contradicts it.
+    /// A description of the violation.
     pub what: String,
 }
 
@@ -96,13 +97,13 @@ impl Default for Invariants {
 }
 
 impl Invariants {
-    /// Before the first fact.
+    /// All invariants in their initial state.
     #[must_use]
     pub fn new() -> Self {
         Self { known: Known::default(), list: all() }
     }
 
-    /// Takes in a fact, of that true time, and checks every claim.
+    /// Records a fact that happened at the true time `now`, and checks every claim.
     ///
     /// # Errors
     /// The first claim that does not hold.
@@ -116,7 +117,7 @@ impl Invariants {
         Ok(())
     }
 
-    /// The run is over, and these nodes are well again.
+    /// Runs the final checks. `whole` lists the nodes that have healed.
     ///
     /// # Errors
     /// The first claim that does not hold.
@@ -128,7 +129,7 @@ impl Invariants {
         Ok(())
     }
 
-    /// Another store is there, of which nothing is known yet. What outlives stores goes on.
+    /// Resets all state for a recreated store, except for the invariants that outlive stores.
     pub fn reset(&mut self) {
         let outlives = std::mem::take(&mut self.list).into_iter().filter(|it| it.outlives_stores());
         let outlives: Vec<_> = outlives.collect();
@@ -147,7 +148,7 @@ fn violation(invariant: &dyn Invariant, what: String) -> Violation {
     Violation { invariant: invariant.id().to_owned(), what }
 }
 
-/// Every claim, before the first fact.
+/// Creates every invariant in its initial state.
 #[must_use]
 pub fn all() -> Vec<Box<dyn Invariant>> {
     vec![

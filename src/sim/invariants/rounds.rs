@@ -1,5 +1,5 @@
-//! The rounds of heartbeats of each leadership: when they began, and who has answered them. What
-//! confirms reads (I19) and gives leases (I15).
+//! Tracks each leader's heartbeat rounds: when they began and which members answered. Rounds
+//! confirm reads (I19) and grant read leases (I15).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,15 +10,15 @@ use quorate_core::types::{Moment, NodeId, Term};
 use crate::facts::Fact;
 use crate::known::NodeImage;
 
-/// Older rounds confirm nothing that a newer one does not.
+/// How many rounds are kept. An older round confirms nothing that a newer one does not.
 const KEPT: usize = 64;
 
 /// A round's beginning.
 #[derive(Clone, Copy, Debug)]
 struct Began {
-    /// Counted in facts.
+    /// The number of facts seen when the round began.
     fact: u64,
-    /// By the leader's clock; known when the drain that began it is over.
+    /// The time on the leader's clock. Set at the end of the drain that began the round.
     at: Option<Moment>,
 }
 
@@ -30,7 +30,7 @@ struct Leadership {
     answered: BTreeMap<NodeId, u64>,
 }
 
-/// The rounds of all.
+/// The rounds of all leaders.
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
     facts: u64,
@@ -43,7 +43,7 @@ impl Rounds {
         self.facts
     }
 
-    /// Takes in a fact.
+    /// Updates the state with a fact.
     pub(super) fn observe(&mut self, fact: &Fact<'_>) {
         self.facts += 1;
         match fact {
@@ -82,14 +82,14 @@ impl Rounds {
         }
     }
 
-    /// The newest round that each has answered.
+    /// The newest round that each member has answered.
     pub(super) fn answered(&self, node: NodeId, term: Term) -> Vec<(NodeId, u64)> {
         let leadership = self.of.get(&(node, term));
         let answered = leadership.into_iter().flat_map(|leadership| &leadership.answered);
         answered.map(|(id, round)| (*id, *round)).collect()
     }
 
-    /// Whether a quorum, the leader included, has answered a round of which that holds.
+    /// Whether a quorum, including the leader, has answered a round that satisfies the predicate.
     fn quorum(
         &self,
         image: &NodeImage,
@@ -114,7 +114,7 @@ impl Rounds {
         self.quorum(image, leader, |began| began.fact >= fact)
     }
 
-    /// Whether a quorum has answered a round that began less than so long before `now`.
+    /// Whether a quorum has answered a round that began less than one lease period before `now`.
     pub(super) fn leased(
         &self,
         image: &NodeImage,

@@ -1,6 +1,6 @@
-//! What is documented of the history: every revision from an oldest one on can be read, on every node the
-//! same ones. How much fits into the bytes that are kept is the store's business; here only what it must not
-//! have any more.
+//! The oracle's model of the history: every node can read all revisions from the same oldest one
+//! onwards. The model does not predict exactly how many revisions fit into the size limit. It only
+//! sets bounds.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,12 @@ use quorate_core::wire::client::{ErrorCode, KeyValue, Op, OpResult, Success};
 use super::multi_key::scan;
 use super::{Change, Oracle, refused};
 
-/// What is kept.
+/// The limits of the history.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Kept {
-    /// The most bytes; 0 keeps nothing.
+    /// The size limit in bytes; 0 keeps nothing.
     bytes: u64,
-    /// Nothing is to be had of the changes before this revision.
+    /// Changes before this revision are no longer available.
     oldest: u64,
 }
 
@@ -40,7 +40,8 @@ impl Oracle {
         Ok(Success::Compact { revision: now, index, oldest: self.kept.oldest.max(1) })
     }
 
-    /// What a node answers to a read of these keys at a revision, which is the answer's where none is asked for.
+    /// The correct answer to a read. If the read names no revision, that of the actual answer is
+    /// used.
     #[must_use]
     pub fn read_at(&self, op: &Op, told: &Success) -> Option<Success> {
         let (revision, index) = told.place()?;
@@ -72,9 +73,10 @@ impl Oracle {
         data
     }
 
-    /// Whether a node may have let go of everything before that revision: because it was told to, or because
-    /// with the part before it there would be more than the bound. A part has a small share of it, or one
-    /// change. Before revision 2 there is nothing, and who finds another store is told to begin there.
+    /// Whether a node may have dropped all revisions before `oldest`, either by compaction or
+    /// because one more chunk would exceed the size limit. A chunk is a small fraction of the
+    /// limit, or a single change. Revision 2 is always allowed: no changes precede it, and clients
+    /// of a replaced store are sent there.
     #[must_use]
     pub fn may_begin_at(&self, oldest: u64) -> bool {
         let bytes_from = |from: u64| -> u64 {

@@ -1,5 +1,5 @@
-//! What leases are documented to do. One lasts for its time to live from the first advance of the cluster's
-//! clock behind its last renewal; its keys go with it, all at one revision.
+//! The oracle's model of leases. A lease's time to live starts at the first advance of the
+//! cluster's clock after its last renewal. When it ends, its keys are deleted in one revision.
 
 use bytes::Bytes;
 use quorate_core::wire::client::{ErrorCode, KeyValue, Lease as Told, OpResult, Success};
@@ -28,7 +28,7 @@ impl Oracle {
         Ok(Success::Delete { revision, index, deleted, previous: None })
     }
 
-    /// These last anew.
+    /// Renews these leases.
     pub(super) fn renew(&mut self, renewed: &[u64]) {
         for number in renewed {
             if let Some(lease) = self.leases.get_mut(number) {
@@ -37,7 +37,7 @@ impl Oracle {
         }
     }
 
-    /// The clock has advanced: those end whose time is over, the one that was due first before the others.
+    /// Ends the expired leases after a clock advance, earliest deadline first.
     pub(super) fn end_leases(&mut self) {
         let now = self.clock_ms;
         for lease in self.leases.values_mut() {
@@ -55,7 +55,7 @@ impl Oracle {
         }
     }
 
-    /// The leases whose time was over with the entry at that index.
+    /// The leases that the entry at `index` expired.
     pub fn expired_at(&self, index: u64) -> impl Iterator<Item = u64> + '_ {
         let newest = self.expired.iter().rev().skip_while(move |(at, _)| *at > index);
         newest.take_while(move |(at, _)| *at == index).map(|(_, lease)| *lease)
@@ -67,7 +67,7 @@ impl Oracle {
         entries.take_while(|entry| entry.key.starts_with(prefix.as_bytes()))
     }
 
-    /// How many keys went with a lease; `None` where there is no such lease.
+    /// Ends a lease and returns how many keys were deleted; `None` if the lease does not exist.
     fn end_lease(&mut self, number: u64) -> Option<u64> {
         self.leases.remove(&number)?;
         let hangs = self.data.values().filter(|entry| entry.lease == number);

@@ -1,5 +1,5 @@
-//! What operations on several keys are documented to do. A transaction works on the data and keeps
-//! a copy of how they were: the simplest way to do all or nothing.
+//! The oracle's model of operations on several keys. A transaction copies the data first and
+//! restores the copy on failure, which is the simplest way to be atomic.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ fn in_range(data: &BTreeMap<Bytes, KeyValue>, keys: &KeyRange) -> Vec<KeyValue> 
     data.values().filter(|entry| is_in(keys, &entry.key)).cloned().collect()
 }
 
-/// What is read of a range of these data.
+/// The result of a range read on `data`.
 pub(super) fn scan(data: &BTreeMap<Bytes, KeyValue>, scan: &Scan, index: u64) -> Success {
     let mut entries = in_range(data, &scan.keys);
     let count = entries.len() as u64;
@@ -41,8 +41,8 @@ pub(super) fn scan(data: &BTreeMap<Bytes, KeyValue>, scan: &Scan, index: u64) ->
     Success::Range { revision: 0, index, entries, count, more }
 }
 
-/// All results of a transaction are of the revision at which it took effect. The servers have a
-/// function that does the same; what judges them shares none of it.
+/// Sets every result of a transaction to the transaction's revision. The servers have such a
+/// function too, but the oracle must not share their code.
 fn at_revision(mut result: Success, at: u64) -> Success {
     match &mut result {
         Success::Put { revision, .. }
@@ -57,7 +57,7 @@ fn at_revision(mut result: Success, at: u64) -> Success {
             *revision = at;
             *results = results.drain(..).map(|result| at_revision(result, at)).collect();
         }
-        // No transaction has these in it.
+        // These results never occur in a transaction.
         Success::Lease(_)
         | Success::Leases(_)
         | Success::Resolved(_)
@@ -122,7 +122,7 @@ impl Oracle {
         let steps = if succeeded { &transaction.success } else { &transaction.failure };
         let mut results = Vec::new();
         for step in steps {
-            // Each writes at the revision behind that of the beginning.
+            // Every step writes at the same revision: the one after the transaction's start.
             let writes = self.writes;
             results.push(match step {
                 Step::Write(WriteOp::Transaction(inner)) => {

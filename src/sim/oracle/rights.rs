@@ -1,4 +1,4 @@
-//! What a token is documented to allow. It uses none of the product's functions on grants.
+//! The oracle's model of permissions. It uses none of the product's functions on grants.
 
 use bytes::Bytes;
 use quorate_core::kv::{Step, WriteOp};
@@ -6,7 +6,7 @@ use quorate_core::wire::client::{Grant, KeyRange, KeyValue, LeaseOp, Op, Role};
 
 use super::Oracle;
 
-/// Whether a key is one of the grant's.
+/// Whether the grant covers a key.
 #[must_use]
 pub fn owns(grant: &Grant, key: &[u8]) -> bool {
     grant.prefixes.is_empty() || grant.prefixes.iter().any(|prefix| key.starts_with(prefix))
@@ -23,7 +23,7 @@ fn owns_range(grant: &Grant, keys: &KeyRange) -> bool {
     grant.prefixes.is_empty() || grant.prefixes.iter().any(is_within)
 }
 
-/// Whether the holder may ask for this, whatever the state is.
+/// Whether the grant allows the operation, as far as that is independent of the stored data.
 #[must_use]
 pub fn allows(grant: &Grant, op: &Op) -> bool {
     let writes = grant.role >= Role::Writer;
@@ -58,7 +58,7 @@ pub(super) fn administers(by: &Grant, grant: &Grant) -> bool {
 }
 
 impl Oracle {
-    /// The entries of a lease that are not the grant's.
+    /// The entries of a lease that the grant does not cover.
     #[must_use]
     pub fn foreign_entries(&self, grant: &Grant, lease: u64) -> Vec<KeyValue> {
         let of_lease = self.data.values().filter(|entry| entry.lease == lease);

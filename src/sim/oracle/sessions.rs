@@ -1,5 +1,5 @@
-//! What sessions are documented to do: each write once, a repeated one gets the first answer, and who asks
-//! what became of one is told the truth for ever.
+//! The oracle's model of sessions. Each write is executed once, a retry gets the first answer, and
+//! the answer of `resolve` never changes.
 
 use std::collections::BTreeMap;
 
@@ -13,17 +13,16 @@ pub(super) struct Session {
     ttl_ms: u64,
     window: usize,
     pub(super) deadline_ms: u64,
-    /// The token that it was made with; 0 for none.
+    /// The token that opened the session; 0 for none.
     pub(super) token: u64,
     /// Every reply up to here is forgotten.
     forgotten: u64,
-    /// The replies that are kept; `None` for a write that will not be executed, as somebody was told.
+    /// The stored replies. `None` marks a write that `resolve` reported as not executed.
     replies: BTreeMap<u64, Option<OpResult>>,
 }
 
 impl Session {
-    /// Of the replies above what was forgotten, the newest `window` are kept; what was let go
-    /// is forgotten for good.
+    /// Drops forgotten replies and all but the newest `window`. Dropped replies count as forgotten.
     fn forget(&mut self) {
         self.replies = self.replies.split_off(&(self.forgotten + 1));
         while self.replies.len() > self.window {
@@ -52,7 +51,7 @@ impl Oracle {
         Ok(Success::Empty)
     }
 
-    /// Whether there is such a session, which lives on from now.
+    /// Renews a session. Returns whether it exists.
     pub(super) fn touch(&mut self, session: u64) -> bool {
         let now = self.clock_ms;
         let found = self.sessions.get_mut(&session);
@@ -99,7 +98,7 @@ impl Oracle {
         result
     }
 
-    /// What became of a write. Of one that was not executed this is so for ever.
+    /// Resolves a write. A write that has not been executed is barred from running later.
     pub(super) fn resolve(&mut self, session: u64, id: u64) -> Resolved {
         self.touch(session);
         let Some(session) = self.sessions.get_mut(&session) else { return Resolved::Forgotten };

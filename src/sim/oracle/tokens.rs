@@ -1,4 +1,5 @@
-//! What tokens are documented to do: one that is revoked writes nothing more, and a session is its token's.
+//! The oracle's model of tokens. A revoked token cannot write, and a session belongs to the token
+//! that opened it.
 
 use quorate_core::kv::Command;
 use quorate_core::wire::client::{AccessOp, ErrorCode, Grant, OpResult, Success};

@@ -1,5 +1,5 @@
-//! What watches are documented to tell: for each revision how each key that it changed was before, and
-//! how it is. Found by comparing the data before and after a write.
+//! The oracle's model of watch events: each changed key's old and new entry, for every revision.
+//! Changes are found by comparing the data before and after a write.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use quorate_core::wire::client::{Event, EventKind, KeyValue, OpResult, Watch, Wa
 
 use super::Oracle;
 
-/// What a write made of a key.
+/// One write's change to one key.
 #[derive(Clone, Debug)]
 pub struct Change {
     /// The write's revision.
@@ -17,7 +17,7 @@ pub struct Change {
     key: Bytes,
     before: Option<KeyValue>,
     now: Option<KeyValue>,
-    /// The lease with which the key went; 0 for none.
+    /// The lease whose end deleted the key; 0 for none.
     ended: u64,
 }
 
@@ -26,7 +26,7 @@ impl Change {
         if self.now.is_some() { EventKind::Put } else { EventKind::Delete }
     }
 
-    /// The event, as a watch is told it.
+    /// The event that a watch receives for this change.
     #[must_use]
     pub fn event(&self, return_previous: bool) -> Event {
         let gone = KeyValue {
@@ -44,13 +44,13 @@ impl Change {
         }
     }
 
-    /// What it is counted with in a history, about.
+    /// The approximate size of this change in the history.
     pub(super) fn bytes(&self) -> u64 {
         let before = self.before.as_ref().map_or(0, |before| before.value.len());
         (self.key.len() + before + 160) as u64
     }
 
-    /// Makes the change once more.
+    /// Applies the change to `data`.
     pub(super) fn make(&self, data: &mut BTreeMap<Bytes, KeyValue>) {
         match &self.now {
             Some(now) => data.insert(self.key.clone(), now.clone()),
@@ -71,7 +71,7 @@ impl Change {
 }
 
 impl Oracle {
-    /// What a watch is to be told behind a revision, in order, and within a revision by key.
+    /// The events that a watch must receive after a revision, ordered by revision and then by key.
     pub fn to_tell<'a>(
         &'a self,
         watch: &'a Watch,
@@ -105,7 +105,7 @@ impl Oracle {
         result
     }
 
-    /// Notes what the newest revision made of a key; `ended` is the lease with which it went.
+    /// Records the newest revision's change to a key. `ended` is the lease whose end deleted it.
     pub(super) fn note(
         &mut self,
         key: Bytes,
@@ -117,7 +117,7 @@ impl Oracle {
         self.changes.push(Change { revision, key, before, now, ended });
     }
 
-    /// What is under a key, or all there is.
+    /// A copy of one key's entry, or of all data if no key is given.
     fn part(&self, only: Option<&Bytes>) -> BTreeMap<Bytes, KeyValue> {
         match only {
             Some(key) => self.data.get_key_value(key).map(|(k, v)| (k.clone(), v.clone())),

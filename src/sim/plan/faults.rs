@@ -1,4 +1,4 @@
-//! What can go wrong, as data.
+//! The faults that a plan can contain.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,194 +12,193 @@ use super::Order;
 pub struct Timed {
     /// When, in milliseconds of virtual time.
     pub at_ms: u64,
-    /// Names its own stream of chance, so that it does the same in a smaller plan.
+    /// Selects the fault's own random stream, so that it behaves the same in a shrunk plan.
     pub id: u64,
-    /// What.
+    /// The fault.
     #[serde(flatten)]
     pub fault: Fault,
 }
 
-/// What goes wrong.
+/// A fault to inject.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fault {
-    /// A node's process ends, and starts again after a while.
+    /// A node crashes and restarts after a while.
     Crash {
-        /// Which.
+        /// The affected node.
         node: Target,
-        /// What its disk keeps.
+        /// Which unsynced data survives.
         power: Power,
         /// How long it is down.
         down_ms: u64,
     },
-    /// It ends when it next reaches a point.
+    /// A node crashes when it next reaches a crash point.
     CrashAt {
-        /// Which.
+        /// The affected node.
         node: Target,
-        /// Where.
+        /// The crash point.
         point: Point,
-        /// What its disk keeps.
+        /// Which unsynced data survives.
         power: Power,
         /// How long it is down.
         down_ms: u64,
     },
-    /// It ends again and again, each time shortly after its start.
+    /// A node crashes repeatedly, each time shortly after starting.
     CrashLoop {
-        /// Which.
+        /// The affected node.
         node: Target,
-        /// How often.
+        /// The number of crashes.
         times: u64,
-        /// Between two ends.
+        /// The time between two crashes.
         every_ms: u64,
-        /// What its disk keeps.
+        /// Which unsynced data survives.
         power: Power,
     },
-    /// Every node ends at once.
+    /// All nodes crash at once.
     CrashAll {
-        /// What the disks keep.
+        /// Which unsynced data survives.
         power: Power,
-        /// How long they are down, each a little different.
+        /// Roughly how long each node is down.
         down_ms: u64,
     },
-    /// A node stands still, then goes on with everything that waits.
+    /// A node is paused, then processes everything that has queued up.
     Pause {
-        /// Which.
+        /// The affected node.
         node: Target,
-        /// How long.
+        /// How long the fault lasts.
         ms: u64,
     },
     /// A node's processor is slow.
     Slow {
-        /// Which.
+        /// The affected node.
         node: Target,
-        /// How many times.
+        /// The slowdown factor.
         factor: u64,
-        /// How long.
+        /// How long the fault lasts.
         ms: u64,
     },
     /// One direction of one link is cut.
     Cut {
-        /// Who is not heard.
+        /// The sender.
         from: Target,
-        /// Who does not hear.
+        /// The receiver.
         to: Target,
-        /// How long.
+        /// How long the fault lasts.
         ms: u64,
     },
     /// Many links are cut.
     Partition {
-        /// Which.
+        /// Which links are cut.
         shape: Shape,
-        /// How long.
+        /// How long the fault lasts.
         ms: u64,
     },
-    /// The leader's connections to the other nodes break, and none can be made for a while: the
-    /// others hear at once that it is gone, and it still believes to lead.
+    /// The leader's peer connections break and stay down for a while. The other nodes notice at
+    /// once, while the leader still believes that it leads.
     Usurp {
-        /// How long.
+        /// How long the fault lasts.
         ms: u64,
     },
-    /// The connections between two nodes break, and what is under way is lost.
+    /// The connections between two nodes break, and messages in flight are lost.
     Reset {
-        /// One.
+        /// The first node.
         a: Target,
-        /// The other.
+        /// The second node.
         b: Target,
     },
     /// Messages of one direction wait, then all arrive at once.
     Clog {
-        /// Who is not heard.
+        /// The sender.
         from: Target,
-        /// Who does not hear.
+        /// The receiver.
         to: Target,
-        /// How long.
+        /// How long the fault lasts.
         ms: u64,
     },
-    /// Every link loses and doubles many messages.
+    /// Every link loses and duplicates many messages.
     Storm {
-        /// How many of a hundred messages are lost.
+        /// The percentage of messages that are lost.
         loss_percent: u64,
-        /// How many of a hundred arrive twice.
+        /// The percentage of messages that arrive twice.
         duplicate_percent: u64,
-        /// How long.
+        /// How long the fault lasts.
         ms: u64,
     },
-    /// Messages that have arrived long ago arrive again.
+    /// Old messages are delivered again.
     Replay {
-        /// How many.
+        /// The number of messages.
         messages: u64,
     },
     /// A disk's syncs hang.
     Stall {
-        /// Whose.
+        /// The affected node.
         node: Target,
-        /// How long.
+        /// How long the fault lasts.
         ms: u64,
     },
     /// A disk's next sync fails.
     SyncError {
-        /// Whose.
+        /// The affected node.
         node: Target,
         /// How long the node is down then.
         down_ms: u64,
-        /// Whether the power goes, too, before the node is up again: what the kernel kept is
-        /// lost.
+        /// Whether the power also fails before the restart, which discards the page cache.
         power: bool,
     },
     /// A disk's next write fails.
     WriteError {
-        /// Whose.
+        /// The affected node.
         node: Target,
         /// How long the node is down then.
         down_ms: u64,
     },
-    /// A disk is full for a while; the node ends and starts until it is not.
+    /// A disk is full for a while. The node keeps crashing and restarting until there is space.
     Full {
-        /// Whose.
+        /// The affected node.
         node: Target,
-        /// How many more bytes there are.
+        /// The free space that is left.
         bytes: u64,
-        /// How long.
+        /// How long the fault lasts.
         ms: u64,
     },
-    /// A node ends, and what it had synced rots: it must notice, and stays down.
+    /// A node crashes and its synced data is corrupted. The node must detect this and stay down.
     Rot {
-        /// Whose.
+        /// The affected node.
         node: Target,
     },
-    /// A node ends, and its disk is empty: it stays down.
+    /// A node crashes and its disk is wiped. The node stays down.
     Wipe {
-        /// Whose.
+        /// The affected node.
         node: Target,
     },
-    /// A node ends, and its checkpoint is lost: what its log does not hold any more it must get from
-    /// its leader, and it votes meanwhile.
+    /// A node crashes and loses its checkpoint. It must get the trimmed part of its log from the
+    /// leader as a snapshot, and keeps voting meanwhile.
     LoseCheckpoint {
-        /// Whose.
+        /// The affected node.
         node: Target,
         /// How long it is down.
         down_ms: u64,
     },
     /// An operator wants a checkpoint now.
     Checkpoint {
-        /// Of which node.
+        /// The affected node.
         node: Target,
     },
     /// A node's clock jumps ahead.
     ClockJump {
-        /// Whose.
+        /// The affected node.
         node: Target,
-        /// By how much.
+        /// The size of the jump.
         ms: u64,
     },
-    /// A node is told to stop leading.
+    /// A node is asked to step down.
     StepDown {
-        /// Which.
+        /// The affected node.
         node: Target,
     },
-    /// A leader is told to hand leadership over.
+    /// The leader is asked to transfer leadership.
     Transfer {
-        /// To whom; where it leads already, to whoever is best placed.
+        /// The target. If it already leads, it picks the best successor.
         to: Target,
     },
     /// An operator changes the members.
@@ -209,17 +208,17 @@ pub enum Fault {
         /// Which client.
         client: u64,
     },
-    /// A client's connection goes silent, and nobody is told.
+    /// A client's connection goes silent without being closed.
     ClientSilence {
         /// Which client.
         client: u64,
-        /// Its requests still arrive.
+        /// Whether the client's requests still arrive.
         requests_arrive: bool,
     },
 }
 
 impl Fault {
-    /// Its kind, as the ledger counts it.
+    /// The name under which the ledger counts this fault.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -296,7 +295,7 @@ impl Fault {
     ];
 }
 
-/// A node, by number or by what it is at the time. Written `n2`, `leader`, `follower1`.
+/// Selects a node by id or by its current role. Written as `n2`, `leader` or `follower1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Target {
@@ -304,7 +303,7 @@ pub enum Target {
     Node(u64),
     /// The leader of the highest term; node 1 while there is none.
     Leader,
-    /// The n-th of the others, from 1.
+    /// The n-th node other than the leader, counted from 1.
     Follower(u64),
 }
 
@@ -346,57 +345,57 @@ impl From<Target> for String {
     }
 }
 
-/// What a disk keeps of what was written and not synced when a node ends.
+/// Which unsynced data a disk keeps in a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Power {
-    /// Everything: only the process ended, the machine runs on.
+    /// Everything: the process crashed, but the machine keeps running.
     Process,
     /// Nothing.
     Synced,
-    /// A random beginning.
+    /// A random prefix.
     Prefix,
     /// Random pieces.
     Subset,
-    /// A random beginning, and a part of the piece behind it.
+    /// A random prefix, and part of the next piece.
     Torn,
 }
 
-/// Where a node may end, between two things it does.
+/// A crash point: a moment between two actions of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Point {
-    /// After a drain, before anything of it is done.
+    /// After a drain, before acting on its output.
     Drained,
     /// After some of the messages have left.
     BetweenMessages,
-    /// A `Persist` is handed to the log, and nothing of it is written.
+    /// After a `Persist` is handed to the log, before any of it is written.
     Handed,
     /// In the middle of the write and sync of the log.
     InSync,
-    /// Synced, and nobody knows.
+    /// After a sync, before it is reported.
     Synced,
     /// Some of the messages that waited for the sync have left.
     BetweenPromises,
-    /// Everything has left, and the core has not heard that it is durable.
+    /// After sending the messages that waited for a sync, before notifying the core.
     Promised,
     /// In the middle of applying.
     BetweenApplies,
-    /// Applied, and nobody is answered.
+    /// After applying entries, before answering clients.
     Applied,
     /// Right after the disk was read at a start.
     Started,
     /// A checkpoint is about to be durable.
     Capturing,
-    /// It is, and the core has not heard of it.
+    /// After a checkpoint is durable, before notifying the core.
     Captured,
-    /// A snapshot is accepted, and nothing of it is durable.
+    /// After accepting a snapshot, before storing it.
     Accepted,
-    /// It is the durable checkpoint, and nothing else has changed.
+    /// Right after storing a snapshot as the durable checkpoint.
     Installed,
-    /// It is the state, and the core has not heard of it.
+    /// After loading a snapshot as the state, before notifying the core.
     Replaced,
-    /// The log has let go of entries.
+    /// Right after trimming the log.
     Trimmed,
 }
 
@@ -426,13 +425,13 @@ impl Point {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Shape {
-    /// One node hears nobody and is heard by nobody.
+    /// One node is cut off in both directions.
     Isolated(Target),
-    /// Two groups; the number's bits say who is in the first.
+    /// Two groups. The bits of the number select the nodes of the first group.
     Halves(u64),
-    /// Two groups that only this node reaches.
+    /// Two groups that are connected only through this node.
     Bridge(Target),
-    /// Each node reaches only the one before and the one behind it.
+    /// Each node reaches only the previous and the next node.
     Chain,
     /// As a chain, and the last reaches the first.
     Ring,

@@ -1,5 +1,5 @@
-//! From a seed to a plan. Each seed draws its own intensities ("swarm"), so that some runs are
-//! calm and long of one kind, and others have everything at once.
+//! Generates a plan from a seed. Each seed draws its own fault intensities ("swarm testing"), so
+//! some runs have a single kind of fault and others have all kinds at once.
 
 use super::{
     DiskPlan, Ending, Fault, Knobs, NetworkPlan, Plan, Point, Power, Shape, Target, Timed, Upkeep,
@@ -7,12 +7,12 @@ use super::{
 };
 use crate::chance::Chance;
 
-/// What a campaign asks of its plans.
+/// Overrides for generated plans.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Wish {
-    /// As many nodes; drawn where `None`.
+    /// The number of nodes; random if `None`.
     pub nodes: Option<u64>,
-    /// As long; drawn where `None`.
+    /// The length of the run; random if `None`.
     pub run_ms: Option<u64>,
 }
 
@@ -78,26 +78,27 @@ impl Plan {
         plan
     }
 
-    /// How much of the log is kept for who lags, in memory and on disk.
+    /// Limits how much of the log is kept for lagging followers, in memory and on disk.
     fn keep_little(&mut self, chance: &mut Chance) {
         self.upkeep.loads_in_pieces = true;
         self.upkeep.memory_bytes = chance.pick(&[1, 200, 2_000, 1 << 30]);
         self.upkeep.catch_up_bytes = chance.pick(&[0, 2_000, 50_000, 1 << 30]);
     }
 
-    /// Short and long writes beside each other, and room for few: the long ones are refused, and
-    /// the short ones behind them would fit.
+    /// Mixes short and long writes under a small limit, so that a long write is refused while the
+    /// short ones after it would fit.
     fn refuse_long_writes(&mut self, chance: &mut Chance) {
         self.knobs.uncommitted_bytes = chance.pick(&[300, 600, 2_000]);
         self.workload.padding_bytes = chance.pick(&[300, 1_000]);
-        // A log of one entry at a time has little more room than signs of life each second take.
+        // Keep-alives every second would nearly saturate a log that takes one entry at a time.
         self.knobs.session_ttl_ms = self.knobs.session_ttl_ms.max(10_000);
         self.workload.outstanding = self.workload.outstanding.max(4);
         self.workload.keys = self.workload.keys.max(self.workload.clients);
         self.workload.read_percent = self.workload.read_percent.min(30);
     }
 
-    /// Reads under leases, which need clocks that run within their margin (a fifth) and never jump.
+    /// Enables read leases. They need clocks that never jump and drift by at most the margin, a
+    /// fifth.
     fn lease_reads(&mut self) {
         self.knobs.lease_reads = true;
         for rate in &mut self.clock_rates {
@@ -133,7 +134,7 @@ fn knobs(chance: &mut Chance) -> Knobs {
         window: chance.pick(&[1_024, 64, 16, 4, 1]),
         session_ttl_ms,
         clock_interval_ms: chance.pick(&[1_000, 1_000, 200]),
-        // Where there is room for few, they must expire in time for others.
+        // If few sessions are allowed, they must expire quickly to make room for new ones.
         max_sessions: if session_ttl_ms <= 3_000 { chance.pick(&[10_000, 10]) } else { 10_000 },
         value_bytes: chance.pick(&[1 << 20, 1 << 20, 400, 100]),
         lying_disks: false,
@@ -156,8 +157,8 @@ fn upkeep(chance: &mut Chance) -> Upkeep {
     }
 }
 
-/// "The broadcast time should be an order of magnitude less than the election timeout" (Raft
-/// §5.6): below this no cluster can keep a leader, and nothing can be asked of one.
+/// The shortest election timeout with which a cluster can keep a leader: "The broadcast time should
+/// be an order of magnitude less than the election timeout" (Raft §5.6).
 fn least_election_timeout_ms(knobs: &Knobs, network: &NetworkPlan) -> u64 {
     let trip_us = network.delay_us + 4 * network.jitter_us + knobs.drain_us;
     knobs.heartbeat_ms + 2 * knobs.tick_ms + 4 * trip_us / 1_000
@@ -171,7 +172,7 @@ fn workload(chance: &mut Chance) -> Workload {
     let keys = chance.pick(&[1, 2, 3, 5, 10, 20]);
     Workload {
         clients,
-        // With too many at one key at once the search for an order never ends.
+        // Too many concurrent calls on one key would make the linearizability search too slow.
         keys: keys.max(clients * outstanding / 4),
         calls_per_key: chance.pick(&[40, 80, 120]),
         outstanding,
@@ -222,7 +223,7 @@ fn disks(chance: &mut Chance) -> DiskPlan {
     }
 }
 
-/// 0.9 to 1.1, and now and then 0.5 to 2.
+/// Draws clock rates: usually 0.9 to 1.1 times true time, occasionally 0.5 to 2.
 fn clock_rates(chance: &mut Chance, nodes: u64) -> Vec<u64> {
     let (from, to) = chance.pick(&[
         (1_000_000, 1_000_000),
@@ -233,7 +234,7 @@ fn clock_rates(chance: &mut Chance, nodes: u64) -> Vec<u64> {
     (0..nodes).map(|_| chance.between(from, to)).collect()
 }
 
-/// The kinds of faults, as weights; a seed silences some of them.
+/// The weight of each kind of fault. A seed disables some of them.
 type Weights = [(Kind, u64); 26];
 
 #[derive(Clone, Copy, PartialEq, Eq)]

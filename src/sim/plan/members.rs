@@ -1,4 +1,4 @@
-//! What operators do to the members, as data, and how a seed draws it.
+//! The membership changes in a plan, and how a seed generates them.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,78 +6,81 @@ use super::generate::target;
 use super::{Fault, Target, Timed};
 use crate::chance::Chance;
 
-/// Nodes that come and go.
+/// The settings for membership changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Members {
-    /// How many nodes with empty disks there are, beside the first members, to be added.
+    /// The number of spare nodes with empty disks that can be added.
     pub spares: u64,
-    /// Whether a learner becomes a voter by itself ...
+    /// Whether learners are promoted automatically.
     pub promote: bool,
-    /// ... once it has been caught up for so long.
+    /// How long a learner must have been caught up before it is promoted.
     pub promote_after_ms: u64,
-    /// Whoever was removed is cut off by those who know of it; else it goes on to speak.
+    /// Whether nodes disconnect a peer that they know was removed. Otherwise its messages still
+    /// arrive.
     pub cuts_off: bool,
 }
 
-/// As the product's defaults.
+/// Matches the product's defaults.
 impl Default for Members {
     fn default() -> Self {
         Self { spares: 0, promote: true, promote_after_ms: 5_000, cuts_off: true }
     }
 }
 
-/// What an operator wants. He asks whoever leads, again and again for a while, until it is so.
+/// An operator's request. The operator retries it at the current leader until it succeeds or times
+/// out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Order {
-    /// A node that is no member becomes one.
+    /// A node is added to the cluster.
     Add {
-        /// Which of them.
+        /// Selects one of the nodes that are not members.
         node: u64,
-        /// It is not to be promoted by itself.
+        /// Whether the node is a standby, which is never promoted automatically.
         standby: bool,
-        /// Where it was a member before, it comes with an empty disk; whether the old one is still
-        /// there, and speaks up as well.
+        /// A former member returns with an empty disk. If this is set, its old disk also keeps
+        /// sending.
         old_disk_speaks: bool,
     },
     /// Learners become voters.
     Promote {
-        /// Also where they lag.
+        /// Promote them even if they lag.
         force: bool,
     },
     /// A voter becomes a standby.
     Demote {
-        /// Which.
+        /// The affected node.
         node: Target,
     },
-    /// A member is removed. Its process runs on.
+    /// A member is removed. Its process keeps running.
     Remove {
-        /// Which.
+        /// The affected node.
         node: Target,
-        /// Also where a quorum of those who are left is not reachable, unless that would be the end.
+        /// Remove it even if no quorum of the remaining members is reachable, provided one can
+        /// recover.
         force: bool,
     },
-    /// A member is removed, and comes again with an empty disk: one whose disk is lost, where there
-    /// is one.
+    /// A member is removed and added again with an empty disk. A member with a lost disk is
+    /// preferred.
     Replace {
-        /// Which.
+        /// The affected node.
         node: Target,
     },
-    /// A member is reached at another peer address from then on.
+    /// A member's peer address changes.
     Move {
-        /// Which.
+        /// The affected node.
         node: Target,
     },
     /// In one change the learners become voters and a member is removed.
     Swap {
-        /// Who goes.
+        /// The member to remove.
         node: Target,
     },
 }
 
 impl Order {
-    /// Its kind, as the ledger counts it.
+    /// The name under which the ledger counts this fault.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -91,7 +94,7 @@ impl Order {
         }
     }
 
-    /// The node that it strikes, where it is one of the members.
+    /// The affected node, if it is an existing member.
     #[must_use]
     pub fn target(&self) -> Option<Target> {
         match self {
@@ -108,10 +111,10 @@ impl Order {
 /// The most nodes, so that runs stay short.
 const MOST_NODES: u64 = 8;
 
-/// The names of the orders' streams of chance begin here.
+/// The first id used for the random streams of operator requests.
 const FIRST_ID: u64 = 1_000_000;
 
-/// In some runs the members change, again and again; in the others never.
+/// Draws the membership changes. Some runs have many, and the others have none.
 pub(super) fn draw(chance: &mut Chance, nodes: u64, run_ms: u64) -> (Members, Vec<Timed>) {
     if !chance.percent(45) {
         return (Members::default(), vec![]);

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::Plan;
 
-/// Why a text is no plan.
+/// Why a text is not a valid plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlanError(String);
 

@@ -3,7 +3,7 @@
 use super::{Fault, Plan, Shape, Target, Timed};
 use crate::chance::Chance;
 
-/// About a third of all seeds have one.
+/// A group of related settings. About a third of all seeds have a theme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Theme {
     /// Members of version 0.1.0 are upgraded one by one.
@@ -12,7 +12,7 @@ pub enum Theme {
     Tokens,
     /// Leadership moves away and back all the time.
     Leaders,
-    /// Clients have nothing to do in the end.
+    /// Clients stay idle at the end of the run.
     Idle,
 }
 
@@ -31,7 +31,7 @@ impl Theme {
 }
 
 impl Plan {
-    /// Applies the theme of its seed.
+    /// Applies the seed's theme to the plan.
     pub(super) fn draw_theme(&mut self, chance: &mut Chance) {
         self.workload.explorer_percent = chance.pick(&[0, 0, 0, 30]);
         match Theme::of_seed(self.seed) {
@@ -43,7 +43,8 @@ impl Plan {
         }
     }
 
-    /// The founders begin with version 0.1.0, and clients ask for everything from the start.
+    /// The initial members start with version 0.1.0, and clients use every operation from the
+    /// start.
     fn rolling_upgrade(&mut self, chance: &mut Chance) {
         let late = chance.below(self.nodes);
         let third = self.run_ms / 3;
@@ -64,7 +65,7 @@ impl Plan {
         workload.wardens = 1;
         workload.limited_tokens = true;
         workload.explorer_percent = 90;
-        // With tenants, clients also ask what became of each other's writes.
+        // With tenants, clients also resolve each other's writes.
         workload.lease_percent = 20;
     }
 
@@ -107,8 +108,8 @@ impl Plan {
         workload.wardens = 0;
     }
 
-    /// Node 1 takes writes that another leader overwrites, and leads again while their clients hear
-    /// nothing and write on. Returns when that is over.
+    /// Node 1 accepts writes that another leader overwrites. It then leads again while the clients,
+    /// still without answers, keep writing. Returns the time at which this ends.
     fn overwrite_and_return(&mut self, at_ms: u64, chance: &mut Chance) -> u64 {
         let node = Target::Node(1);
         let ms = chance.between(200, 350);
@@ -127,8 +128,8 @@ impl Plan {
         self.faults.push(Timed { at_ms, id, fault });
     }
 
-    /// In the end clients have nothing to do for longer than a session lives, in a cluster that is fast
-    /// enough to give them no reason to leave.
+    /// At the end, clients stay idle for longer than a session lives. The cluster is made fast
+    /// enough that they have no reason to disconnect.
     fn idle_clients(&mut self, chance: &mut Chance) {
         let knobs = &mut self.knobs;
         knobs.session_ttl_ms = chance.pick(&[3_000, 7_000]);

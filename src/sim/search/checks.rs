@@ -1,7 +1,7 @@
-//! What must hold in every state, whatever happened on the way (Raft figure 3, and what
-//! `quorate_core::raft` promises beside it).
+//! The rules that every state of the search must satisfy: Raft figure 3, and the additional
+//! guarantees of `quorate_core::raft`.
 //!
-//! The rules that speak about the past need a memory of it: [`History`] is part of the state.
+//! Some rules refer to the past, so [`History`] is part of the state.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -16,32 +16,32 @@ use super::print::{Print, print};
 #[derive(Clone, Debug, Hash)]
 struct Committed {
     entry: Entry,
-    /// The term of whoever said so first.
+    /// The term of the first node that committed the entry.
     by: Term,
 }
 
-/// What the past binds the future to.
+/// The past leaders, votes and commits that later states must agree with.
 #[derive(Clone, Debug)]
 pub(super) struct History {
     leaders: BTreeMap<Term, NodeId>,
-    /// The newest vote that each gave, and its term. Votes leave in the order of the terms.
+    /// Each node's newest vote and its term. Votes are sent in term order.
     votes: BTreeMap<NodeId, (Term, NodeId)>,
     committed: BTreeMap<Index, Committed>,
     pub(super) print: Print,
 }
 
-/// What happened: one machine, before and after.
+/// One step: the affected machine before and after it.
 pub(super) struct Happened<'a> {
     pub(super) before: &'a Machine,
     pub(super) after: &'a Machine,
     pub(super) outcome: &'a Outcome,
-    /// All machines, with the one in its new state.
+    /// All machines, with the affected one in its new state.
     pub(super) machines: &'a [Rc<Machine>],
 }
 
 impl Happened<'_> {
-    /// Whether it can bind or break anything; most of what happens cannot. Other machines than
-    /// the one have no part in the answer.
+    /// Whether the step can extend the history or break a rule. Most cannot. The answer depends
+    /// only on the affected machine.
     pub(super) fn matters(&self) -> bool {
         self.after.commit > self.before.commit
             || self.leads_anew()
@@ -51,8 +51,8 @@ impl Happened<'_> {
             || self.has_new_log()
     }
 
-    /// The votes that leave, each with its term and candidate. A candidate's request tells of its
-    /// vote for itself.
+    /// The votes sent in this step, as term and candidate. A vote request counts as the candidate's
+    /// own vote.
     fn votes(&self) -> impl Iterator<Item = (Term, NodeId)> + '_ {
         self.outcome.left.iter().filter_map(|(to, message)| match message {
             Message::RequestVoteReply { term, granted: true } => Some((*term, *to)),
@@ -81,10 +81,10 @@ impl Happened<'_> {
     }
 }
 
-/// Checks what happened against the past, and adds it. Only for what [`Happened::matters`].
+/// Checks a step against the history and records it. Call this only if [`Happened::matters`].
 ///
 /// # Errors
-/// The rule that is broken, in words.
+/// A description of the broken rule.
 pub(super) fn check(history: &mut Rc<History>, happened: &Happened<'_>) -> Result<(), String> {
     nothing_leaves_early(happened)?;
     if happened.has_new_log() {
@@ -137,7 +137,7 @@ fn log_matching(happened: &Happened<'_>) -> Result<(), String> {
 }
 
 impl History {
-    /// Of a cluster to which nothing has happened.
+    /// An empty history.
     pub(super) fn new() -> Self {
         let (leaders, votes, committed) = <(_, _, _)>::default();
         let mut history = Self { leaders, votes, committed, print: 0 };
@@ -184,7 +184,7 @@ impl History {
         }
     }
 
-    /// What is committed is on the disks of a majority, and stays what it is.
+    /// A committed entry is on the disks of a majority and never changes.
     fn commit_stands(&mut self, happened: &Happened<'_>) -> Result<(), String> {
         let Machine { id, term, role, log, .. } = happened.after;
         let news = (happened.before.commit, happened.after.commit);
@@ -219,7 +219,7 @@ impl History {
         Ok(())
     }
 
-    /// State machine safety (Raft §5.4.3): what is applied was committed at that place.
+    /// State machine safety (Raft §5.4.3): an applied entry was committed at that index.
     fn applies_in_order(&self, happened: &Happened<'_>) -> Result<(), String> {
         let Machine { id, disk, .. } = happened.after;
         let mut last = happened.before.applied;

@@ -1,4 +1,4 @@
-//! The search itself: level by level, each state once.
+//! The breadth-first search itself, which visits each state once.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -11,13 +11,14 @@ use super::reactions::Reactions;
 use super::state::{Choice, State, Used};
 use super::{Bounds, Explored, Start, Violation};
 
-/// Looks at every state that can be reached from `start` within `bounds`, or up to the first
-/// that breaks a rule; no shorter way breaks one.
+/// Visits every state reachable from `start` within `bounds`. Stops at the first state that breaks
+/// a rule, which is reached by a shortest path.
 ///
-/// A panic of the core is such a breach. It is caught, but the panic hook, which may print it,
-/// is the caller's.
+/// A panic in the core counts as a broken rule. It is caught, but the caller's panic hook may still
+/// print it.
+///
 /// # Panics
-/// When there are not 1 to 7 nodes, or more states than fit into 32 bits.
+/// If there are not 1 to 7 nodes, or the number of states exceeds 32 bits.
 #[must_use]
 pub fn explore(start: &Start, bounds: &Bounds) -> Explored {
     let mut search = Search::new(start, *bounds);
@@ -42,7 +43,7 @@ struct Search {
     last_term: Term,
     firsts: Vec<State>,
     seen: BTreeSet<Print>,
-    /// By the number of a state, in the order in which they were found.
+    /// Indexed by state number. States are numbered in order of discovery.
     steps: Vec<Step>,
     reactions: Reactions,
     transitions: usize,
@@ -111,7 +112,7 @@ impl Search {
         }
     }
 
-    /// Walks the way to the broken rule once more, for its words.
+    /// Replays the path to a broken rule in order to describe each step.
     fn found(&mut self, from: u32, choice: Choice, what: String) {
         let mut choices = vec![choice];
         let mut number = from;

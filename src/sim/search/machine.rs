@@ -1,19 +1,16 @@
-//! One node of the search: the real core, its disk, its clock, and the writes that are not yet
-//! on the disk.
+//! One node of the search: the real core, its disk, its clock and its pending writes.
 //!
 //! # Time
 //!
-//! Each machine has a clock of its own, which stands still but for two things.
+//! Each machine has its own clock, which advances in only two cases.
 //!
-//! * *Its timeout fires*: the clock goes on, in steps that are too short to count as an absence
-//!   of the node, until the core asks for pre-votes or steps down.
-//! * A follower that has heard a leader is at once a whole election timeout older. A core that
-//!   still hears its leader ignores a request for its vote, and a request that is ignored is the
-//!   same as one that has not come yet, so nothing is lost by asking only those who no longer
-//!   do.
+//! * When its timeout fires, the clock advances until the core asks for pre-votes or steps down.
+//!   The steps are small, so that the core does not think it was paused.
+//! * When a follower hears from a leader, its clock jumps by a whole election timeout. Otherwise
+//!   the core would ignore vote requests. No behaviour is lost, because an ignored request is
+//!   equivalent to one that has not arrived.
 //!
-//! Pre-votes are granted at once, whatever the others know: they promise nothing, so this only
-//! allows more than can happen.
+//! Pre-votes are always granted at once. They promise nothing, so this only adds behaviours.
 
 use std::collections::VecDeque;
 use std::hash::Hash;
@@ -27,10 +24,11 @@ use quorate_core::types::{Entry, HardState, Index, Moment, NodeId, Term, Ticket}
 use super::print::{Print, print, print_all, print_of};
 use super::state::Packet;
 
-/// So long that no sum of other waits ever reaches it.
+/// Long enough that all other waits together never reach it.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1_000);
 const HEARTBEAT: Duration = Duration::from_millis(1);
-/// More such steps than any drawn timeout, with the grace after an absence, needs.
+/// An upper bound on the clock steps needed to reach any timeout, including the grace after a
+/// pause.
 const MOST_STEPS: u32 = 8;
 
 /// What a disk holds.
@@ -64,7 +62,7 @@ fn replace_tail(entries: &mut Vec<Entry>, persist: &Persist) {
 /// Something that happens to one machine.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event<'a> {
-    /// Its election timeout fires; a leader's check-quorum does.
+    /// Its election timeout fires, or check-quorum if it is the leader.
     Elapse,
     /// The oldest write reaches the disk.
     Sync,
@@ -72,7 +70,7 @@ pub(super) enum Event<'a> {
     Crash,
     /// A client proposes its command of that number.
     Propose(u8),
-    /// A leader whose commit index rose says so in a heartbeat.
+    /// A leader announces its new commit index in a heartbeat.
     Beat,
     /// Its connection to a peer broke and is back.
     Reconnect(NodeId),
@@ -81,7 +79,7 @@ pub(super) enum Event<'a> {
 }
 
 impl Event<'_> {
-    /// Tells it from every other.
+    /// A fingerprint that identifies the event.
     pub(super) fn print(&self) -> Print {
         match self {
             Event::Elapse => 1,
@@ -95,18 +93,18 @@ impl Event<'_> {
     }
 }
 
-/// What came of an event.
+/// The result of an event.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
-    /// Messages that left before what they promise could be on the disk.
+    /// Messages that were sent before the state that they promise was durable.
     pub(super) early: Vec<(NodeId, Message)>,
-    /// Messages that left.
+    /// The messages that were sent.
     pub(super) left: Vec<(NodeId, Message)>,
-    /// What was applied.
+    /// The entries that were applied.
     pub(super) applied: Vec<Entry>,
     /// How many writes were lost in a crash.
     pub(super) lost: usize,
-    /// What the core says for people.
+    /// The core's notes for the log.
     pub(super) notes: Vec<Note>,
 }
 
@@ -118,9 +116,9 @@ pub(super) struct Machine {
     now: Moment,
     pub(super) disk: Disk,
     pub(super) writes: VecDeque<Persist>,
-    /// The log as the node has it: the disk's, and the writes on their way there.
+    /// The node's log, including pending writes.
     pub(super) log: Vec<Entry>,
-    /// The commit index that followers were last told in a heartbeat.
+    /// The commit index that was last sent in a heartbeat.
     pub(super) told: Index,
     pub(super) role: RoleKind,
     pub(super) term: Term,
@@ -154,7 +152,7 @@ impl Machine {
         machine
     }
 
-    /// The machine after the event, and what came of it.
+    /// The machine after the event, and the event's result.
     pub(super) fn after(&self, event: &Event<'_>, syncs_at_once: bool) -> (Self, Outcome) {
         let mut next = self.clone();
         let mut outcome = Outcome::default();
@@ -184,7 +182,7 @@ impl Machine {
         (next, outcome)
     }
 
-    /// Whether its timeout can fire: a core whose disk lags neither campaigns nor asks to.
+    /// Whether its timeout can fire. A core with pending writes starts no election or pre-vote.
     pub(super) fn may_elapse(&self) -> bool {
         self.role == RoleKind::Leader || self.writes.is_empty()
     }
@@ -214,16 +212,15 @@ impl Machine {
             outcome.applied.extend(apply.entries);
             self.node.step(self.now, Input::Applied { index: last });
         }
-        // Where there is nothing to write, nothing is gained by waiting: what may leave then can
-        // still come late, or never.
+        // Complete empty writes at once. The messages that they release can still be late or lost.
         while self.writes.front().is_some_and(is_empty) {
             self.sync(outcome);
         }
         self.node.status().role
     }
 
-    /// Promises may leave only after a sync, and nothing may leave in a term that is not on the
-    /// disk.
+    /// Whether a message is sent too early: a promise before its sync, or any message in a term
+    /// that is not durable.
     fn is_early(&self, message: &Message) -> bool {
         match message {
             Message::PreVote { .. }
@@ -270,11 +267,11 @@ impl Machine {
                 break;
             }
         }
-        // Heartbeats of a leader that nobody answers: as well lost.
+        // These heartbeats go unanswered, so treat them as lost.
         outcome.left.retain(|(_, message)| !matches!(message, Message::Heartbeat { .. }));
     }
 
-    /// One other member would vote for it, and so would a quorum of three.
+    /// Grants a pre-vote from one other member, which makes a quorum in a cluster of three.
     fn grant_pre_vote(&mut self, outcome: &mut Outcome) {
         let term = self.term.next();
         let peers = self.node.status().membership;
@@ -292,7 +289,8 @@ impl Machine {
         self.drain(outcome);
     }
 
-    /// Reads what others want to know, lets a heard leader grow old, takes the fingerprint.
+    /// Caches the node's status, lets its contact with the leader expire and updates the
+    /// fingerprint.
     fn settle(&mut self) {
         let Status { role, term, commit, applied, leader, .. } = self.node.status();
         if role != RoleKind::Leader {

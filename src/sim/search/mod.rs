@@ -1,11 +1,9 @@
-//! A bounded exhaustive search: every order in which a few things can happen to three real
-//! nodes, not a sample of them.
+//! A bounded exhaustive search over all orders of events in a cluster of three real cores.
 //!
-//! A test or a person calls [`explore()`] with a [`Start`] and [`Bounds`]. It walks, breadth
-//! first, through every state that can be reached: messages come in in any order, late, never or
-//! twice; a disk syncs late; a node crashes and loses what has not reached its disk; elections
-//! time out at any moment. In each state the rules of `checks` hold, and the core's own
-//! assertions do, or the shortest way to the state in which they do not is the answer.
+//! Call [`explore()`] with a [`Start`] and [`Bounds`]. It visits every reachable state, breadth
+//! first. Messages arrive in any order, late, twice or never. Disks sync late, nodes crash and lose
+//! unsynced writes, and elections time out at any moment. Each state must satisfy the rules in
+//! `checks` and the core's own assertions.
 //!
 //! ```text
 //!   Start ──► State ──choices──► Choice ──► Machine::after ──► State' ──checks──► seen before?
@@ -14,37 +12,34 @@
 //!              └───────────────────────── the next level ◄─────────────────┘
 //! ```
 //!
-//! # What it promises
+//! # Guarantees
 //!
-//! A search that ends with `complete` has seen every state within its bounds, up to what is left
-//! out below, and no rule was broken in any. A violation comes with a way to it than which none
-//! is shorter.
+//! If the result is `complete`, no state within the bounds breaks a rule, subject to the omissions
+//! below. A violation comes with a shortest path to it.
 //!
-//! # What it leaves out, and why nothing is lost
+//! # Omissions that lose no behaviour
 //!
 //! Always:
 //!
-//! * Lost messages: one that never comes in.
-//! * The time that a crashed node is down: nothing happens to it.
-//! * Votes that are refused for a live leader's sake: a request that has not come yet.
-//! * Pre-votes are granted at once: more elections than can happen, not fewer (`machine.rs`).
-//! * A write without content, which only holds back messages, is on the disk at once: what it
-//!   held back can still come late.
+//! * A lost message is modelled as one that never arrives.
+//! * A crashed node restarts at once. Downtime equals a period in which nothing happens to it.
+//! * A vote request ignored because of a live leader equals one that has not arrived yet.
+//! * Pre-votes are granted at once, which only allows more elections (`machine.rs`).
+//! * An empty write completes at once. The messages that waited for it can still arrive late.
 //!
-//! With [`Bounds::reduced`], which makes room for the second term:
+//! With [`Bounds::reduced`], which makes a second term feasible:
 //!
-//! * Late syncs of nodes that will not crash. Which nodes may is chosen at the start, in every
-//!   way; of the others nobody can tell whether a write is late or the message that waits for it.
-//!   A leader may so commit earlier, which binds it more, not less.
-//! * Messages that cannot matter any more (`reduce.rs`).
-//! * Of nodes that nothing tells apart yet, the one with the lowest number is the first to which
-//!   something happens: the other orders are the same with the names exchanged.
+//! * Nodes that will not crash sync at once, because their late write looks the same as a late
+//!   message. Every choice of crashing nodes is tried at the start. A leader may then commit
+//!   earlier, which only makes the checks stricter.
+//! * Messages that can no longer matter are dropped (`reduce.rs`).
+//! * Among nodes that are still identical, the lowest id acts first. Other orders are symmetric.
 //!
-//! # What it leaves out, and what that costs
+//! # Not covered
 //!
-//! Reads, sessions, snapshots, several inputs before one drain, more than one entry in a message,
-//! answers to heartbeats (and so the repair of lost appends without a new connection), a timeout
-//! of a node whose writes are still on their way to the disk. The simulation by seed covers these.
+//! The seeded simulation covers these instead: reads, sessions, snapshots, several inputs before
+//! one drain, several entries in a message, heartbeat replies (and thus resending lost appends on
+//! the same connection), and timeouts of a node with pending writes.
 
 mod checks;
 mod explore;
@@ -65,7 +60,7 @@ pub use start::Start;
 /// How much may happen on one path.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// Terms beyond the start's.
+    /// How many terms may follow the starting term.
     pub terms: u64,
     /// Commands that clients propose.
     pub proposals: u8,
@@ -73,26 +68,26 @@ pub struct Bounds {
     pub duplicates: u8,
     /// Crashes, each with a restart.
     pub crashes: u8,
-    /// Whether leaders tell a new commit index in heartbeats, and not only with entries.
+    /// Whether leaders also announce a new commit index in heartbeats.
     pub heartbeats: bool,
-    /// Whether to leave out what arguments say cannot matter (see the module).
+    /// Whether to apply the reductions described in the module's docs.
     pub reduced: bool,
-    /// The most states to look at; below 2^32. Ten million take some 2 GB.
+    /// The most states to visit; below 2^32. Ten million need about 2 GB.
     pub max_states: usize,
 }
 
 /// What a search has seen.
 #[derive(Clone, Debug)]
 pub struct Explored {
-    /// Different states.
+    /// The number of distinct states.
     pub states: usize,
     /// Steps from one state to another, or to itself.
     pub transitions: usize,
-    /// Different states of single nodes.
+    /// The number of distinct states of single nodes.
     pub machines: usize,
-    /// The length of the longest of the shortest paths to each state.
+    /// The greatest depth that the search reached.
     pub deepest: usize,
-    /// Whether nothing is left to look at within the bounds.
+    /// Whether every state within the bounds was visited.
     pub complete: bool,
     /// A shortest way to break a rule, if there is one.
     pub violation: Option<Violation>,

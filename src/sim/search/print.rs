@@ -1,5 +1,5 @@
-//! Fingerprints of 128 bits. Two different states share one with a chance of about 10^-23 in a
-//! search of 10^8 states, which is less than the chance that the machine errs.
+//! 128-bit fingerprints. In a search of 10^8 states the probability of a collision is about 10^-23,
+//! which is less than that of a hardware error.
 
 use std::hash::{Hash, Hasher};
 
@@ -20,7 +20,7 @@ pub(super) fn print(value: &impl Hash) -> Print {
     print_of(|into| value.hash(into))
 }
 
-/// The fingerprint of several, in their order.
+/// The fingerprint of a sequence of fingerprints.
 pub(super) fn print_all(prints: impl IntoIterator<Item = Print>) -> Print {
     let mut bytes = Vec::with_capacity(512);
     for print in prints {
@@ -29,7 +29,7 @@ pub(super) fn print_all(prints: impl IntoIterator<Item = Print>) -> Print {
     xxh3_128(&bytes)
 }
 
-/// Collects what is hashed, so that it is hashed as a whole.
+/// A hasher that collects its input, so that it can be hashed in one call.
 pub(super) struct Written(Vec<u8>);
 
 impl Hasher for Written {

@@ -1,4 +1,4 @@
-//! One step of the search: what a choice makes of a state, and how it reads.
+//! One step of the search: applies a choice to a state, and describes it.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,38 +13,38 @@ use super::print::{Print, print_all};
 use super::reduce::reduce;
 use super::state::{Choice, Packet, State, Words, is_followed};
 
-/// What a machine does when something happens to it: always the same, so it is asked once.
+/// A cache of each machine's reaction to each event. Reactions are deterministic.
 #[derive(Default)]
 pub(super) struct Reactions {
     machines: BTreeMap<Print, Rc<Machine>>,
     known: BTreeMap<Print, Result<Rc<Reaction>, String>>,
 }
 
-/// What came of an event.
+/// The result of an event.
 pub(super) struct Reaction {
     pub(super) after: Rc<Machine>,
     pub(super) outcome: Outcome,
     /// Whether there is anything to check.
     matters: bool,
-    /// What left and is followed.
+    /// The sent messages that the search follows.
     pub(super) packets: Vec<Rc<Packet>>,
 }
 
 impl Reactions {
-    /// How many different machines were met.
+    /// The number of distinct machine states seen.
     pub(super) fn machines(&self) -> usize {
         self.machines.len()
     }
 
-    /// The one copy of a machine that is kept.
+    /// Returns the shared copy of a machine state.
     pub(super) fn intern(&mut self, machine: Machine) -> Rc<Machine> {
         Rc::clone(self.machines.entry(machine.print).or_insert_with(|| Rc::new(machine)))
     }
 
-    /// What a machine makes of an event.
+    /// A machine's reaction to an event.
     ///
     /// # Errors
-    /// The words with which the core panicked.
+    /// The core's panic message.
     pub(super) fn react(
         &mut self,
         machine: &Machine,
@@ -74,7 +74,7 @@ impl Reactions {
         Reaction { after, outcome, matters, packets }
     }
 
-    /// The state behind a choice, or the rule that it breaks.
+    /// The state after a choice, or the rule that it breaks.
     pub(super) fn take(
         &mut self,
         state: &State,
@@ -107,7 +107,7 @@ impl Reactions {
         Ok(next)
     }
 
-    /// A step, for people.
+    /// Describes a step.
     pub(super) fn words(&mut self, state: &State, choice: Choice, bounds: &Bounds) -> String {
         let place = state.place_of(choice);
         let machine = &state.machines[place];

@@ -1,22 +1,19 @@
-//! Takes off the network what makes states differ and the future not. Called after every step,
-//! where the bounds ask for it.
+//! Drops messages that make states differ without affecting their future. Runs after every step if
+//! the bounds enable it. These messages are dropped:
 //!
-//! * **Answers that nobody awaits**: of a term that its receiver has left, or no longer campaigns
-//!   or leads in.
-//! * **Requests that are refused for good**, since the receiver's disk has a newer term, or a vote
-//!   for someone else: the answer could only tell of a newer term.
-//! * **Requests of candidates who campaign no more**: all they could do is bind a voter, or move a
-//!   node to a newer term.
-//! * **Refusals that only tell of a newer term.**
+//! * **Replies that are no longer awaited**, because the receiver has left that term or role.
+//! * **Requests that will always be refused**, because the receiver's disk has a newer term or a
+//!   vote for another node. The reply could only announce a newer term.
+//! * **Vote requests of former candidates**, which could only use up a vote or raise a term.
+//! * **Refusals that only announce a newer term.**
 //!
-//! The term on a disk never falls, so all of it stays so. That the receiver ignores the first and
-//! refuses the second is not taken for granted but tried: a core that does otherwise keeps them.
+//! The term on a disk never decreases, so these conditions are permanent. For the first two kinds,
+//! the search verifies that the core really ignores or refuses the message, and keeps it otherwise.
 //!
-//! A node that would have moved to a newer term, and does not, can still get there: the request
-//! or the append of whoever made that term brings it there, and its own timeout brings it to the
-//! next, as a candidate whose messages are lost. What it cannot do before is what it could not do
-//! after. The tests hold these arguments against searches that take nothing away, and against
-//! bugs.
+//! A node that misses a newer term this way can still reach it: through a request or append from
+//! the node that began the term, or by timing out as a candidate whose messages are lost. Staying
+//! in the older term takes no options away from it. The tests check this reasoning against
+//! unreduced searches and planted bugs.
 
 use quorate_core::raft::{AppendOutcome, Message, RoleKind};
 use quorate_core::types::{HardState, Term};
@@ -25,7 +22,7 @@ use super::machine::{Event, Machine};
 use super::reactions::Reactions;
 use super::state::{Packet, State};
 
-/// Takes away what can no longer matter.
+/// Drops the messages that can no longer matter.
 pub(super) fn reduce(state: &mut State, reactions: &mut Reactions) {
     let State { machines, packets, .. } = state;
     let find = |id| machines.iter().find(|machine| machine.id == id);
@@ -39,7 +36,7 @@ pub(super) fn reduce(state: &mut State, reactions: &mut Reactions) {
     });
 }
 
-/// What need not come in, whatever the receiver made of it.
+/// Whether a message can be dropped regardless of how the receiver would react.
 fn is_moot(packet: &Packet, sender: &Machine, receiver: &Machine) -> bool {
     match &packet.message {
         Message::RequestVote { term, .. } => has_left(sender, *term, RoleKind::Candidate),
@@ -57,7 +54,7 @@ fn is_moot(packet: &Packet, sender: &Machine, receiver: &Machine) -> bool {
     }
 }
 
-/// What a correct receiver ignores or refuses, now and for good.
+/// Whether a correct receiver will always ignore or refuse the message.
 fn is_idle(packet: &Packet, receiver: &Machine) -> bool {
     let HardState { term: disk_term, vote } = receiver.disk.hard_state;
     match &packet.message {

@@ -13,14 +13,14 @@ pub struct Start {
 }
 
 impl Start {
-    /// The disks of 1 to 7 nodes as at the first boot, which hold the members and nothing else.
+    /// The disks of 1 to 7 nodes at their first boot, holding only the membership.
     #[must_use]
     pub fn fresh(nodes: usize) -> Self {
         Self { term: Term(1), logs: vec![vec![]; nodes] }
     }
 
-    /// Disks in that term without a vote. Each log gives the terms of the entries behind the
-    /// first, which holds the members.
+    /// Disks in `term` without a vote. Each log lists the terms of the entries after the initial
+    /// membership entry.
     #[must_use]
     pub fn seeded(term: u64, logs: &[&[u64]]) -> Self {
         Self { term: Term(term), logs: logs.iter().map(|log| log.to_vec()).collect() }
@@ -30,7 +30,7 @@ impl Start {
         self.term
     }
 
-    /// Whether nothing but its number tells one node from another.
+    /// Whether the nodes differ only in their ids.
     pub(super) fn is_symmetric(&self) -> bool {
         self.logs.windows(2).all(|pair| pair[0] == pair[1])
     }

@@ -27,7 +27,7 @@ impl Packet {
     }
 }
 
-/// What a cluster has used up of its bounds.
+/// How much of the bounds a path has used.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Used {
     pub(super) proposals: u8,
@@ -37,14 +37,14 @@ pub(super) struct Used {
     pub(super) victims: u8,
     /// The machines to which something has happened, one bit each.
     pub(super) touched: u8,
-    /// The place of the machine that crashed last.
+    /// The position of the machine that crashed last.
     pub(super) crashed: u8,
-    /// The machines that have yet to see that their connection to it broke, one bit each.
+    /// The machines that have not yet noticed their broken connection to it, one bit each.
     pub(super) broken: u8,
 }
 
 impl Used {
-    /// One number for all of it.
+    /// Packs all fields into one number.
     fn print(self) -> Print {
         let Self { proposals, duplicates, crashes, victims, touched, crashed, broken } = self;
         let parts = [proposals, duplicates, crashes, victims, touched, crashed, broken];
@@ -52,7 +52,7 @@ impl Used {
     }
 }
 
-/// One thing that can happen next. The number is the machine's place, or the packet's.
+/// A possible next step. The number is the position of a machine or a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Choice {
     Deliver(u8),
@@ -71,8 +71,8 @@ pub(super) enum Choice {
 #[derive(Clone)]
 pub(super) struct State {
     pub(super) machines: Vec<Rc<Machine>>,
-    /// What was sent and has not come in, in the order of the fingerprints. A message that is
-    /// lost is one that never comes in.
+    /// The messages in flight, sorted by fingerprint. A lost message is one that is never
+    /// delivered.
     pub(super) packets: Vec<Rc<Packet>>,
     pub(super) history: Rc<History>,
     pub(super) used: Used,
@@ -100,7 +100,7 @@ impl State {
         let mut choices = Vec::with_capacity(16);
         let mut seen = None;
         for (place, packet) in (0u8..).zip(&self.packets) {
-            // Equal messages lie side by side, and one stands for all.
+            // Equal messages are adjacent, and trying one of them is enough.
             if seen.replace(packet.print) == Some(packet.print) || !self.may_touch(packet.to) {
                 continue;
             }
@@ -117,8 +117,7 @@ impl State {
         choices
     }
 
-    /// Machines that nothing distinguishes are touched in the order of their numbers: every
-    /// other order is the same with the names exchanged.
+    /// Identical machines get their first event in id order. All other orders are symmetric.
     fn may_touch(&self, id: NodeId) -> bool {
         let bit = bit(id);
         self.used.touched & bit != 0 || (self.used.touched + 1) & bit != 0
@@ -135,7 +134,7 @@ impl State {
         if !machine.writes.is_empty() {
             choices.push(Choice::Sync(place));
         }
-        // In the last term nobody can follow a leader that steps down: it may as well be silent.
+        // In the last term a leader can have no successor, so stepping down equals staying silent.
         if machine.term < last_term && machine.may_elapse() {
             choices.push(Choice::Elapse(place));
         }
@@ -155,8 +154,8 @@ impl State {
         }
     }
 
-    /// Whether a machine's writes are on the disk at once: that they were not is seen only by
-    /// those who crash.
+    /// Whether a machine's writes are durable at once. A late sync matters only if the machine
+    /// crashes.
     pub(super) fn syncs_at_once(&self, id: NodeId, bounds: &Bounds) -> bool {
         bounds.reduced && self.used.victims & bit(id) == 0
     }
@@ -180,7 +179,7 @@ impl State {
         &self.packets[usize::from(at)]
     }
 
-    /// The event that a choice is for its machine.
+    /// The event that a choice causes on its machine.
     pub(super) fn event(&self, choice: Choice) -> Event<'_> {
         match choice {
             Choice::Deliver(at) | Choice::DeliverCopy(at) => {
@@ -198,7 +197,7 @@ impl State {
         }
     }
 
-    /// Takes out of the bounds, and out of the network, what a choice uses up.
+    /// Counts a choice against the bounds and removes any message that it consumes.
     pub(super) fn pay(&mut self, choice: Choice, bounds: &Bounds) {
         let place = self.place_of(choice);
         let id = self.machines[place].id;
@@ -221,8 +220,8 @@ impl State {
         }
     }
 
-    /// Forgets the broken connections of those who lead and campaign no longer: only these two
-    /// keep anything by connection.
+    /// Forgets broken connections except for leaders and candidates, the only roles that track
+    /// them.
     pub(super) fn forget_connections(&mut self) {
         for machine in &self.machines {
             if !matches!(machine.role, RoleKind::Leader | RoleKind::Candidate) {
@@ -245,7 +244,7 @@ fn bit(id: NodeId) -> u8 {
     1 << (id.0 - 1)
 }
 
-/// A message in words, without what is the same in all of them.
+/// Formats a message briefly.
 pub(super) struct Words<'a>(pub(super) &'a Message);
 
 impl fmt::Display for Words<'_> {
@@ -282,8 +281,8 @@ impl fmt::Display for Words<'_> {
     }
 }
 
-/// Whether the search follows a message: pre-votes are granted at once, the first heartbeats
-/// say nothing, and without reads an answer to a heartbeat is not waited for.
+/// Whether the search delivers this kind of message. Pre-votes are granted at once, the first
+/// heartbeats carry no information, and heartbeat replies are not needed without reads.
 pub(super) fn is_followed(message: &Message) -> bool {
     match message {
         Message::RequestVote { .. }

@@ -1,10 +1,10 @@
-//! The core through the search: clean within the bounds, and with bugs put back in, not.
+//! The search must find no violation in the real core, and must find the planted bugs.
 
 use std::time::Instant;
 
 use super::*;
 
-/// One further term and nothing else; the tests say what more.
+/// Allows one more term and nothing else. Tests raise individual bounds.
 const BOUNDS: Bounds = Bounds {
     terms: 1,
     proposals: 0,
@@ -15,7 +15,7 @@ const BOUNDS: Bounds = Bounds {
     max_states: 4_000_000_000,
 };
 
-/// Figure 8 of the paper at moment (c), but for the entry that S3 lacks.
+/// Figure 8 of the paper at moment (c), except that S3 lacks one entry.
 fn figure_8() -> Start {
     Start::seeded(3, &[&[1, 2], &[1], &[1, 3]])
 }
@@ -31,7 +31,7 @@ fn left_behind() -> Vec<Start> {
     logs.iter().map(|(term, logs)| Start::seeded(*term, logs)).collect()
 }
 
-/// Searches, says how it went, and expects nothing to be found and nothing to be left.
+/// Runs a search, prints its statistics and asserts that it completes without a violation.
 fn clean(start: &Start, bounds: &Bounds) {
     let began = Instant::now();
     let explored = explore(start, bounds);
@@ -79,7 +79,7 @@ fn the_same_search_sees_the_same() {
     assert_eq!((one.states, one.transitions), (two.states, two.transitions));
 }
 
-/// Minutes in a release build; `QUORATE_SEARCH=full` asks for it.
+/// Takes minutes in a release build, so it runs only with `QUORATE_SEARCH=full`.
 #[test]
 fn larger_bounds_keep_the_rules() {
     if std::env::var("QUORATE_SEARCH").as_deref() != Ok("full") {
@@ -108,7 +108,7 @@ mod mutants {
     const CRASH: Bounds = Bounds { crashes: 1, ..BOUNDS };
     const CRASH_OF_TWO: Bounds = Bounds { crashes: 1, ..TWO };
 
-    /// The shortest way to what the bug breaks.
+    /// The violation that the search finds with this bug enabled.
     fn found(mutant: Mutant, start: &Start, bounds: &Bounds) -> Violation {
         arm(Some(mutant));
         let explored = explore(start, bounds);
@@ -167,7 +167,8 @@ mod mutants {
         );
         found(Mutant::MatchesByIndexOnly, &figure_8(), &TWO);
         found(Mutant::AcksOfOlderTermsCount, &figure_8(), &CRASH_OF_TWO);
-        // Bugs in how far a follower goes need appends that end before the leader's log does: seeds have them.
+        // Bugs in a follower's limits need appends that end before the leader's log does. The
+        // seeded simulation covers those.
         found(Mutant::DurableSurvivesTruncation, &figure_8(), &CRASH_OF_TWO);
     }
 }

@@ -1,4 +1,4 @@
-//! Runs that failed once. Each plan is named after the claim that it broke; all hold now.
+//! Regression tests: plans that once failed, each named after the claim that it broke.
 
 use std::path::Path;
 

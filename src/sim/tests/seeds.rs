@@ -3,7 +3,7 @@
 use quorate_sim::plan::{Plan, Wish};
 use quorate_sim::world;
 
-/// Seeds, each with a short run.
+/// The plan of a seed, with a short run.
 fn short(seed: u64) -> Plan {
     Plan::of_seed(seed, Wish { nodes: None, run_ms: Some(2_000) })
 }
@@ -27,8 +27,8 @@ fn a_seed_gives_the_same_run_twice() {
     }
 }
 
-/// Written down, so that a machine or a compiler that gives another run is noticed. A change of
-/// the code that changes what happens changes it, too: then write down the new one.
+/// The expected trace is fixed, to detect a machine or compiler that gives a different run. Update
+/// it when a code change alters the run on purpose.
 #[test]
 fn a_seed_gives_the_same_run_on_every_machine() {
     let run = world::run(&Plan::of_seed(42, Wish { nodes: Some(3), run_ms: Some(500) }), true);

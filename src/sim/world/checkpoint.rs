@@ -1,5 +1,5 @@
-//! A node's durable checkpoint, as records: the whole state at first, then only what changed since the
-//! one before, as the product writes it. What is not noted as changed is missing at the next start.
+//! A node's durable checkpoint, as records. As in the product, the first one holds the whole state
+//! and later ones write only changes. A change that was not tracked is missing after a restart.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +14,14 @@ pub(super) struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// Of a whole state.
+    /// A full checkpoint of a state.
     pub(super) fn of(state: &StateMachine) -> Self {
         let all = Bytes::new();
         let records = state.records(&all).map(|Record { name, value }| (name, value));
         Self { position: state.position(), records: records.collect() }
     }
 
-    /// Brings it to a later state, by what changed since it was made.
+    /// Updates the checkpoint with the changes since it was last written.
     pub(super) fn advance(&mut self, state: &StateMachine, changes: Changes) {
         self.position = state.position();
         for change in changes.records(state) {
@@ -32,15 +32,15 @@ impl Checkpoint {
         }
     }
 
-    /// What it holds everything up to.
+    /// The last entry that the checkpoint covers.
     pub(super) fn position(&self) -> Position {
         self.position
     }
 
-    /// The state in it.
+    /// Rebuilds the state from the records.
     ///
     /// # Panics
-    /// When the records are no state, or not the one that they were made of: a finding.
+    /// If the records do not reproduce the saved state. The run reports this as a violation.
     pub(super) fn load(&self) -> StateMachine {
         let mut builder = Builder::new();
         for (name, value) in &self.records {

@@ -29,20 +29,20 @@ const SINCE_1970: u64 = 1 << 50;
 pub(super) struct Client {
     pub(super) session: Session,
     config: Config,
-    /// What it has told of its session, perhaps long ago, for a program that takes that up.
+    /// Session details, possibly outdated, saved for a program that will resume the session.
     will: Option<Resume>,
-    /// Its open calls, by the session's token: the call's number and what it asks.
+    /// The pending calls by the session's token, each with its number and operation.
     pub(super) open: BTreeMap<u64, (u64, Op)>,
     /// Calls whose request was sent in a session: by session and id.
     pub(super) posted: BTreeMap<(u64, u64), u64>,
     pub(super) habits: Habits,
     /// How many messages it has sent.
     messages: u64,
-    /// Calls that ended as unknown, and are asked about again.
+    /// Calls with an unknown outcome that the client will resolve.
     pub(super) puzzles: Vec<Puzzle>,
-    /// Makes no further calls.
+    /// Whether the client has stopped making calls.
     pub(super) done: bool,
-    /// What its newest calls ended with; for those who wait for one.
+    /// The outcome of the latest call, for code that waits for it.
     pub(super) newest: Option<Outcome>,
 }
 
@@ -60,7 +60,7 @@ impl World {
         self.queue.push(self.now + 1, Event::Call { client: id });
     }
 
-    /// One that gives tokens to the others, in some runs.
+    /// Adds the client that manages tokens, if the plan has one.
     pub(super) fn add_warden(&mut self) {
         if self.plan.workload.wardens == 0 {
             return;
@@ -107,7 +107,7 @@ impl World {
         self.add_end(id, chance);
     }
 
-    /// Whether a client's program ends here, and another takes up what it has told of its session.
+    /// Draws whether the client's program ends now and another program resumes its session.
     pub(super) fn has_heir(&mut self, id: u64, calls: u64) -> bool {
         let often = self.plan.workload.heirs_per_mille;
         let Some(client) = self.clients.get_mut(&id).filter(|client| !client.done) else {
@@ -123,7 +123,7 @@ impl World {
         client.will.is_some() && chance.below(1_000) < often
     }
 
-    /// Nobody hears any more what becomes of its calls.
+    /// Replaces the client's program. The old program's pending calls never get an outcome.
     pub(super) fn take_over(&mut self, id: u64) {
         let Some(client) = self.clients.get_mut(&id) else { return };
         let resume = client.will.take();
@@ -157,7 +157,7 @@ impl World {
         self.pump(id);
     }
 
-    /// Does what the session wants done, and sees that it is woken in time.
+    /// Performs the session's pending actions and schedules its next wake-up.
     pub(super) fn pump(&mut self, id: u64) {
         while let Some(action) = self.clients.get_mut(&id).and_then(|c| c.session.poll()) {
             match action {
@@ -178,8 +178,8 @@ impl World {
         self.send_up(id, frame);
     }
 
-    /// Which call each write belongs to: told by what it asks, which no two open calls of a
-    /// client share.
+    /// Reports which call each write in a frame belongs to. Writes are matched by their operation,
+    /// which is unique among a client's pending calls.
     fn tell_posted(&mut self, id: u64, frame: &Bytes) {
         let now = self.now;
         let Some(client) = self.clients.get_mut(&id) else { return };
@@ -208,7 +208,7 @@ impl World {
         }
     }
 
-    /// A client calls.
+    /// Starts a client's call.
     pub(super) fn submit(&mut self, id: u64, op: Op, deadline_ms: u64) {
         let now = self.now;
         let call = self.history.len() as u64;
@@ -238,7 +238,7 @@ impl World {
         self.learn(id, call, &op, outcome);
     }
 
-    /// A client learns what a call ends with.
+    /// Records the outcome of a client's call.
     pub(super) fn learn(&mut self, id: u64, call: u64, op: &Op, outcome: Outcome) {
         let now = self.now;
         let Some(client) = self.clients.get_mut(&id) else { return };
@@ -273,7 +273,7 @@ impl World {
     }
 }
 
-/// What an answer adds to what a campaign must have seen.
+/// The coverage situation that an answer shows, if any.
 fn seen(op: &Op, success: &Success) -> Option<Sometimes> {
     match (op, success) {
         (_, Success::CompareAndSwap { swapped: false, .. }) => Some(Sometimes::SwapRefused),

@@ -1,5 +1,5 @@
-//! A node's effects, carried out in the order that the core asks for. It stands in for
-//! RaftActor, LogStoreActor and StateMachineActor, and may end the node between any two steps.
+//! Carries out a core's effects in the required order. This simulates `RaftActor`, `LogStoreActor`
+//! and `StateMachineActor`, and can crash the node between any two steps.
 
 use quorate_core::raft::{Apply, Effects, Input, Persist, RoleKind};
 use quorate_core::store::LogStore;
@@ -14,7 +14,7 @@ use crate::facts::Fact;
 use crate::plan::Point;
 
 impl World {
-    /// A fact for a node that is up; it drains soon, with all that arrives until then.
+    /// Gives an input to a running node and schedules a drain, which later inputs may share.
     pub(super) fn feed(&mut self, id: NodeId, input: Input) {
         let now = self.now;
         let drain_us = self.plan.knobs.drain_us;
@@ -32,7 +32,7 @@ impl World {
         }
     }
 
-    /// Whether that start of the node runs now; an event for a paused node comes again later.
+    /// Whether the node's process from `epoch` is running. If it is paused, the event is requeued.
     pub(super) fn runs(&mut self, id: NodeId, epoch: u64, again: impl FnOnce() -> Event) -> bool {
         let machine = self.machine(id);
         machine.epoch == epoch && machine.is_up() && !self.requeue_if_paused(id, again)
@@ -74,8 +74,8 @@ impl World {
         }
     }
 
-    /// Drains, and does what comes of it. A look at the deadlines that gives nothing is not
-    /// worth a word.
+    /// Drains the core and carries out its effects. A deadline check without effects is not
+    /// reported.
     fn act(&mut self, id: NodeId, only_deadlines: bool) {
         let now = self.now;
         let window = self.plan.knobs.window;
@@ -105,7 +105,7 @@ impl World {
         self.observer.tell(now, &Fact::Drained { node: id, now: local, status: &status });
     }
 
-    /// Whoever is allowed a read at once, by a leader that is not alone, is so under a lease.
+    /// Counts coverage: a leader with peers can approve a read at once only under a read lease.
     fn cover_leases(&mut self, id: NodeId, leased: &[Ticket], reads: &[(Ticket, Index)]) {
         let Some(status) = self.machine(id).status() else { return };
         if status.role != RoleKind::Leader || status.followers.is_empty() {
@@ -118,7 +118,7 @@ impl World {
         }
     }
 
-    /// Says whether the node is still there.
+    /// Carries out the effects. Returns whether the node is still running.
     fn carry_out(&mut self, id: NodeId, effects: Effects) -> bool {
         let Effects { messages, persist, apply, reads, refused, notes, .. } = effects;
         let Effects { done, capture, trim, snapshots, install, membership, fetches, .. } = effects;
@@ -219,7 +219,7 @@ impl World {
         self.promise(id, batch);
     }
 
-    /// It is durable: what waited for that leaves, then the core hears of it.
+    /// After a sync, sends the messages that waited for it and then notifies the core.
     fn promise(&mut self, id: NodeId, batch: Vec<Persist>) {
         for persist in &batch {
             self.observer.tell(self.now, &Fact::Durable { node: id, persist });
@@ -244,7 +244,7 @@ impl World {
         self.vouch(id);
     }
 
-    /// Where nothing else is written soon, the log notes that what was synced last is durable.
+    /// If no other write is pending, writes the mark that says the last synced batch is durable.
     fn vouch(&mut self, id: NodeId) {
         let Some(process) = &mut self.machine_mut(id).process else { return };
         if process.syncing.is_empty()
@@ -269,7 +269,7 @@ impl World {
         }
     }
 
-    /// The state machine gets to the next thing that it is to do.
+    /// Runs the state machine's next piece of work.
     pub(super) fn work(&mut self, id: NodeId, epoch: u64) {
         if !self.runs(id, epoch, || Event::Apply { node: id, epoch }) {
             return;
@@ -342,7 +342,7 @@ impl World {
         self.feed(id, Input::Applied { index });
     }
 
-    /// Answers the reads that waited for what is applied now.
+    /// Answers the reads whose index has now been applied.
     pub(super) fn answer_reads(&mut self, id: NodeId) {
         let Some(process) = &mut self.machine_mut(id).process else { return };
         let later = process.reads.split_off(&process.state.applied().next());
@@ -361,7 +361,7 @@ impl Process {
         ticket
     }
 
-    /// Writes and syncs the batch that is at the log.
+    /// Writes and syncs the current batch.
     pub(super) fn write(&mut self) -> Result<(), quorate_core::store::StoreError> {
         for persist in &self.syncing {
             persist.stage(&mut self.wal)?;

@@ -1,5 +1,8 @@
-//! The end of a run: what can heal heals, and then the cluster must be well: one leader, equal
-//! members, everyone answered, fresh writes and reads, and nothing lost of what was acknowledged.
+//! The end of a run: heals the faults and checks that the cluster recovers. It must have one leader
+//! and identical replicas, answer every client, serve new writes and reads, and still hold every
+//! acknowledged write.
+//!
+//! In this file, `core` is the set of nodes that are healed.
 
 use std::collections::BTreeMap;
 
@@ -19,17 +22,17 @@ use crate::known::is_quorum;
 use crate::oracle::Execution;
 use crate::plan::{Ending, Power};
 
-/// The client that looks at the cluster in the end.
+/// The id of the client that probes the cluster at the end.
 pub(super) const PROBE: u64 = 1_000_000;
 
 /// A time that no run reaches.
 pub(super) const FOR_GOOD: u64 = u64::MAX / 4;
 
-/// The steps of the search on one key's history before it gives up, which counts as failure.
+/// The step budget of the linearizability search for one key. Running out counts as a failure.
 const SEARCH_STEPS: u64 = 2_000_000;
 
 impl World {
-    /// Heals, waits, probes, checks.
+    /// Heals the cluster, waits for it to settle, probes it and runs the final checks.
     pub(super) fn end(&mut self) {
         if self.observer.violation.is_some() {
             return;
@@ -46,7 +49,7 @@ impl World {
         self.tell_the_number();
         self.silent = true;
         self.settle(&core);
-        // Requests that came in late are answered late. Whoever never is, I14 names.
+        // Give late requests time to be answered. I14 reports any that never are.
         let end = self.now + self.patience();
         self.until(end, |world| world.nobody_waits(&core) && world.is_still(&core));
         self.finish(&core);
@@ -55,7 +58,7 @@ impl World {
         }
     }
 
-    /// The longest that a healthy cluster may take to be well again.
+    /// The longest time that a healed cluster may take to recover.
     pub(super) fn patience(&self) -> u64 {
         let knobs = &self.plan.knobs;
         let slowest = self.plan.clock_rates.iter().min().copied().unwrap_or(1_000_000).max(1);
@@ -74,19 +77,19 @@ impl World {
         5_000_000 + elections + (entries + applies) * step + 2 * deadline
     }
 
-    /// The nodes that are to be well: all that are not lost, or a random quorum of them, by whichever
-    /// members are in effect or come to be.
+    /// Chooses the nodes to heal: all that are not lost, or a random set that is a quorum of every
+    /// current or upcoming membership.
     fn choose_core(&self, chance: &mut Chance) -> Vec<NodeId> {
         let there = self.machines.values().filter(|machine| !machine.gone && !machine.absent);
         let mut core: Vec<NodeId> = there.map(|machine| machine.id).collect();
-        // Who lacks the state cannot lead, so all that could are needed.
+        // A node without its checkpoint cannot lead, so heal every node that can.
         let lacks = self.machines.values().any(super::machine::Machine::lacks_state);
         if lacks || self.plan.ending == Ending::All {
             return core;
         }
         let memberships = self.memberships();
         loop {
-            // Learners that are heard may be promoted, together or one by one.
+            // Reachable learners may be promoted, together or one by one.
             let learns = |id: NodeId| memberships.iter().any(|members| learns(members, id));
             let without = |id: NodeId| {
                 if learns(id) {
@@ -107,7 +110,7 @@ impl World {
     }
 
     fn heal(&mut self) -> Vec<NodeId> {
-        // What is damaged shows at the next start; that start comes now.
+        // Corruption is detected only at a start, so restart those nodes now.
         let rotten: Vec<NodeId> = self
             .machines
             .values()
@@ -139,7 +142,7 @@ impl World {
         self.mend(&core, &mut chance);
         for id in &core {
             self.start(*id);
-            // Faults of the disk that have not struck would strike later.
+            // Clear disk faults that are armed but have not fired yet.
             let knobs = self.plan.knobs.clone();
             self.machine_mut(*id)
                 .set_disk_faults(&knobs, quorate_core::fs::memory::Faults::default());
@@ -147,8 +150,8 @@ impl World {
         core
     }
 
-    /// Links within the core work. The others end, or are cut, or are cut one way, or their disks
-    /// hang for ever.
+    /// Repairs the links between healed nodes. The other nodes are stopped, cut off in one or both
+    /// directions, or left with a hung disk.
     fn mend(&mut self, core: &[NodeId], chance: &mut Chance) {
         let mut open = Vec::new();
         let ids = self.ids();
@@ -164,7 +167,7 @@ impl World {
         for (from, out) in &manner {
             for (to, into) in manner.iter().filter(|(to, _)| to != from) {
                 let inside = core.contains(from) && core.contains(to);
-                // 1: heard but hears nobody, 2: hears but is not heard, 3: both, others: neither.
+                // 1: can only send, 2: can only receive, 3: both, otherwise neither.
                 let speaks = core.contains(to) && [1, 3].contains(out) && !core.contains(from);
                 let listens = core.contains(from) && [2, 3].contains(into) && !core.contains(to);
                 let cuts = u64::from(!(inside || speaks || listens));
@@ -180,8 +183,8 @@ impl World {
         }
     }
 
-    /// The settled leader whom every member in the core follows, once no change of the members is
-    /// under way. It may be a node whose disk hangs, as long as there is nothing to write.
+    /// The leader that all healed members follow, once no membership change is in progress. Its
+    /// disk may be hung, as long as there is nothing to write.
     fn common_leader(&self, core: &[NodeId]) -> Option<(&Status, Vec<NodeId>)> {
         let leader = self.machines.values().filter_map(super::machine::Machine::status);
         let leader = leader.filter(|status| status.settled).max_by_key(|status| status.term)?;
@@ -197,8 +200,8 @@ impl World {
         (!changes && well.iter().all(follows)).then_some((leader, well))
     }
 
-    /// Whether every member in the core follows one leader and has applied the log up to there, and
-    /// no call is open.
+    /// Whether all healed members follow one leader and have applied `up_to`, and no call is
+    /// pending.
     fn is_settled(&self, core: &[NodeId], up_to: Index) -> bool {
         let Some((_, well)) = self.common_leader(core) else { return false };
         let applied = |id: &NodeId| self.machine(*id).status().map(|status| status.applied);
@@ -206,7 +209,7 @@ impl World {
         level && self.clients.values().all(|client| client.open.is_empty())
     }
 
-    /// Whether, in addition, nothing is under way and all logs end at one place.
+    /// Whether the cluster is settled, no work is in progress and all logs end at the same index.
     pub(super) fn is_still(&self, core: &[NodeId]) -> bool {
         let Some((leader, well)) = self.common_leader(core) else { return false };
         let ends = |id: &NodeId| self.machine(*id).status().map(|status| status.last_index);
@@ -221,8 +224,8 @@ impl World {
         })
     }
 
-    /// Waits until all is well: first for one leader, then for everyone to reach what his log
-    /// held then. Once clients are silent: for the log to stand still.
+    /// Waits for a single leader, then for all healed members to reach the end of its log at that
+    /// time. Once clients are silent, waits for the log to stop growing.
     fn settle(&mut self, core: &[NodeId]) {
         let end = self.now + self.patience();
         let settled = if self.silent {
@@ -231,7 +234,7 @@ impl World {
             let mut goal = None;
             self.until(end, |world| {
                 let Some((leader, _)) = world.common_leader(core) else { return false };
-                // Another leader may have another log, and a shorter one.
+                // A new leader may have a different, shorter log.
                 let known = goal.filter(|(term, _)| *term == leader.term);
                 let (_, up_to) = *goal.insert(known.unwrap_or((leader.term, leader.last_index)));
                 world.is_settled(core, up_to)
@@ -269,8 +272,7 @@ impl World {
         self.observer.violated("L1", text);
     }
 
-    /// Fresh writes and reads by a client of its own, one after the other, and a read of every
-    /// key that was used.
+    /// A separate client makes new writes and reads in sequence, and reads every key that was used.
     fn probe(&mut self, core: &[NodeId]) {
         let mut keys: Vec<Bytes> =
             self.history.iter().filter_map(|operation| operation.op.key().cloned()).collect();
@@ -302,8 +304,9 @@ impl World {
         }
     }
 
-    /// Whoever watches hears of everything, at the nodes that are well. Each node that is not may take some
-    /// seconds until it is left, and it may take two rounds until it is clear that nobody keeps what is next.
+    /// Waits for all watches to catch up at the healed nodes. Leaving an unhealed node can take a
+    /// few seconds, and a watch may try all nodes twice before it knows that its revision is
+    /// compacted.
     fn await_watches(&mut self, core: &[NodeId]) {
         let each_us = 5_000_000 + 2_000 * self.plan.workload.silence_ms;
         let end = self.now + self.patience() + 2 * self.plan.machines() * each_us;
@@ -314,8 +317,8 @@ impl World {
         }
     }
 
-    /// One call, which must succeed. Where sessions live shorter than a slow disk takes, one may
-    /// expire under it: then it is repeated.
+    /// Makes one call that must succeed. Retries if the session expires, which a slow disk can
+    /// cause.
     pub(super) fn ask(&mut self, op: &Op) {
         let patience = self.patience();
         let mut outcome = None;
@@ -345,7 +348,7 @@ impl World {
         }
     }
 
-    /// The last checks: hashes made anew, and both checkers of histories.
+    /// The final checks: recomputes the state hashes and runs both history checkers.
     fn finish(&mut self, core: &[NodeId]) {
         if self.observer.violation.is_some() {
             return;
@@ -364,7 +367,7 @@ impl World {
         self.check_history();
     }
 
-    /// Nodes that have applied the same have the same history, event for event.
+    /// Checks that nodes at the same applied index have identical histories.
     fn check_pasts(&mut self, core: &[NodeId]) {
         let mut pasts = BTreeMap::new();
         let mut differ = None;
@@ -390,10 +393,10 @@ impl World {
         }
     }
 
-    /// Logs do not grow: each holds about what was appended since two checkpoints ago, and the tail
-    /// that is kept. After a checkpoint that took long the next one may wait for five times as much,
-    /// and all nodes keep what a member lacks, such as one whose disk is lost. Whoever was removed goes
-    /// on with what was kept then, as nobody tells it that it need not any more.
+    /// Checks that logs stay bounded. Each holds roughly the entries since the second-to-last
+    /// checkpoint, plus the trailing entries. After a slow checkpoint, the next may wait for five
+    /// times as many. All nodes also keep entries that a member lacks, for example after it lost
+    /// its disk. A removed node keeps what it had, because it gets no further updates.
     fn check_logs(&mut self, core: &[NodeId]) {
         let upkeep = self.plan.upkeep.clone();
         let statuses = core.iter().filter_map(|id| self.machine(*id).status());
@@ -434,9 +437,9 @@ impl World {
         }
     }
 
-    /// The history for the search. A write whose fate its client does not know is left out where
-    /// no log has it, and else ends when it was first applied, with what it gave: each that were
-    /// left open would double the search.
+    /// The history for the linearizability search, with unknown outcomes filled in from the log.
+    /// Each unknown write would double the search. It is dropped if it was never executed, and
+    /// otherwise ends with its real result at the time it was first applied.
     fn with_what_the_log_knows(&self) -> Vec<Operation> {
         let known = self.observer.known();
         let fresh = known.oracle.executions().iter().filter(|done| done.fresh);

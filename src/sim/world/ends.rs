@@ -1,4 +1,4 @@
-//! The clients' ends of their connections: the same for those who call and for those who watch.
+//! The client side of connections, shared by calling and watching clients.
 
 use bytes::Bytes;
 use quorate_core::types::{Moment, NodeId};
@@ -8,12 +8,12 @@ use super::gateway::{Conn, Standing};
 use super::queue::Event;
 use crate::chance::Chance;
 
-/// A client that wants to be woken at once, so many times on end, does nothing but that.
+/// How many immediate wake-ups in a row mean that a client is in a busy loop.
 const MOST_SPINS: u64 = 10_000;
 
-/// What a client has of its connections.
+/// A client's connection state.
 pub(super) struct End {
-    /// The newest one.
+    /// The client's newest connection.
     pub(super) conn: Option<u64>,
     chance: Chance,
     wake_at: u64,
@@ -21,23 +21,23 @@ pub(super) struct End {
     spins: u64,
 }
 
-/// What a client notices of its connection.
+/// An event that a client observes.
 pub(super) enum Noticed<'a> {
     Connected,
     Frame(&'a Bytes),
     Lost,
-    /// It wanted to be woken now.
+    /// The client's timer fired.
     Time,
 }
 
-/// The node behind an address such as `n2`.
+/// The node that has an address such as `n2`.
 fn node_of(address: &str) -> NodeId {
     let number = address.strip_prefix('n').and_then(|number| number.parse().ok());
     NodeId(number.expect("addresses of the simulation"))
 }
 
 impl World {
-    /// A client is there, and is woken.
+    /// Registers a client and wakes it.
     pub(super) fn add_end(&mut self, id: u64, chance: Chance) {
         self.ends.insert(id, End { conn: None, chance, wake_at: u64::MAX, spins: 0 });
         self.queue.push(self.now, Event::Wake { client: id });
@@ -68,7 +68,7 @@ impl World {
         }
     }
 
-    /// Sees that a client is woken in time.
+    /// Makes sure that a client is woken no later than `at`.
     pub(super) fn wake_by(&mut self, id: u64, at: Option<Moment>) {
         let now = self.now;
         let Some(end) = self.ends.get_mut(&id) else { return };
@@ -86,7 +86,7 @@ impl World {
         }
     }
 
-    /// Tells whoever is behind that end.
+    /// Passes an event to the calling or watching client with this id.
     fn noticed(&mut self, id: u64, what: &Noticed<'_>) {
         if self.clients.contains_key(&id) {
             self.client_noticed(id, what);
@@ -119,7 +119,7 @@ impl World {
         self.queue.push(self.now + latency, Event::Open { conn });
     }
 
-    /// The attempt has reached the node, or the place where it was.
+    /// A connection attempt reaches the node's address. The node may be down.
     pub(super) fn open(&mut self, conn: u64) {
         let latency = self.latency(conn);
         let Some(known) = self.conns.get_mut(&conn) else { return };
@@ -163,7 +163,7 @@ impl World {
         self.noticed(client, &Noticed::Lost);
     }
 
-    /// Every client notices that its connection is gone, also one over which nothing came any more.
+    /// Every client notices that its connection is gone, even if it had already gone silent.
     pub(super) fn lose_all(&mut self) {
         self.conns.clear();
         let clients: Vec<u64> = self.ends.keys().copied().collect();
@@ -177,7 +177,7 @@ impl World {
         }
     }
 
-    /// The client leaves; the node notices later, after what was sent before.
+    /// The client disconnects. The node notices after receiving the data sent before.
     pub(super) fn hang_up(&mut self, id: u64) {
         let Some(conn) = self.ends.get_mut(&id).and_then(|end| end.conn.take()) else { return };
         let latency = self.latency(conn);
@@ -188,7 +188,7 @@ impl World {
         }
     }
 
-    /// A client's connection breaks; or nobody is told, and its requests may still arrive.
+    /// Breaks a client's connection, or silences it without notice. Requests may then still arrive.
     pub(super) fn cut_client(&mut self, client: u64, unheard: Option<bool>) {
         let ids: Vec<u64> = self.ends.keys().copied().collect();
         let place = usize::try_from((client - 1) % ids.len().max(1) as u64).unwrap_or(0);
@@ -205,7 +205,7 @@ impl World {
         }
     }
 
-    /// A client sends, if it has a connection.
+    /// Sends a frame from a client, if it is connected.
     pub(super) fn send_up(&mut self, id: u64, frame: Bytes) {
         let Some(conn) = self.ends.get(&id).and_then(|end| end.conn) else { return };
         let latency = self.latency(conn);
@@ -217,8 +217,8 @@ impl World {
     }
 
     pub(super) fn at_client(&mut self, conn: u64, frame: &Bytes) {
-        // In a cluster whose entries take longer to commit than sessions may go without a sign of
-        // life, each answer is followed by the next sign, for ever.
+        // If commits take longer than the keep-alive interval, each answer triggers another
+        // keep-alive, and the log would never stop growing.
         if self.silent {
             return;
         }

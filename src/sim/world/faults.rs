@@ -1,4 +1,4 @@
-//! What goes wrong, when its time comes, and when it is over.
+//! Injects the plan's faults and lifts them again.
 
 use quorate_core::fs::Fs;
 use quorate_core::fs::memory::Faults;
@@ -12,20 +12,20 @@ use crate::chance::Chance;
 use crate::facts::Fact;
 use crate::plan::{Fault, Power, Shape, Target};
 
-/// The end of a fault that lasts.
+/// The end of a temporary fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Lift {
-    /// Directions that are not cut any more.
+    /// These cut links are restored.
     Cuts(Vec<(NodeId, NodeId)>),
-    /// A direction that is not held any more.
+    /// A clogged link is released.
     Clog(NodeId, NodeId),
-    /// Loss and duplication, by so many of a hundred each.
+    /// These percentages of loss and duplication are removed.
     Storm(u64, u64),
-    /// A processor is as fast as ever.
+    /// A slow node returns to normal speed.
     Slow(NodeId),
     /// There is room on a disk again.
     Full(NodeId),
-    /// One of the ends of a restart loop.
+    /// The next crash of a restart loop.
     Crash(NodeId, Power),
 }
 
@@ -51,7 +51,7 @@ impl World {
         }
     }
 
-    /// The fault at that place of the plan.
+    /// Injects the fault at this position in the plan.
     pub(super) fn strike(&mut self, place: usize) {
         let Some(timed) = self.plan.faults.get(place).cloned() else { return };
         if self.calm {
@@ -101,7 +101,7 @@ impl World {
         }
     }
 
-    /// What the node that is struck is at the time.
+    /// The current role of the node that a fault affects.
     fn role_of(&self, fault: &Fault) -> &'static str {
         let target = match fault {
             Fault::Crash { node, .. }
@@ -194,7 +194,7 @@ impl World {
         }
     }
 
-    /// The leader is told to hand leadership over.
+    /// Asks the leader to transfer leadership.
     fn transfer(&mut self, to: Target) {
         let now = self.now;
         let to = self.resolve(to);
@@ -251,7 +251,7 @@ impl World {
         }
     }
 
-    /// Cuts directions, for so long or until all heals.
+    /// Cuts one-way links for `ms`, or until healing if that is `None`.
     pub(super) fn cut(&mut self, mut pairs: Vec<(NodeId, NodeId)>, ms: Option<u64>) {
         pairs.retain(|(from, to)| match self.network.link(*from, *to) {
             Some(link) => {
@@ -331,7 +331,7 @@ impl World {
         }
     }
 
-    /// A byte of what was synced changes while the node is down. It must notice at its start.
+    /// Flips a bit of synced data while the node is down. The node must detect this when it starts.
     fn rot(&mut self, id: NodeId, chance: &mut Chance) {
         if !self.machine(id).is_up() {
             return self.lose_for_good(id);
@@ -343,13 +343,13 @@ impl World {
             .into_iter()
             .map(|name| format!("log/{name}"))
             .map(|path| (path.clone(), machine.fs.contents(&path).unwrap_or_default()))
-            // Behind the last record there is nothing to damage.
+            // There is nothing to corrupt after the last record.
             .map(|(path, bytes)| (path, bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0)))
             .filter(|(_, used)| *used > 0)
             .collect();
         let place = usize::try_from(chance.below(files.len() as u64)).unwrap_or(0);
         let Some((path, used)) = files.get(place) else { return };
-        // The very last batch may be unvouched for; damage to it is taken for a torn tail.
+        // Avoid the last batch: it may lack its durability mark, so damage looks like a torn tail.
         let offset = usize::try_from(chance.below(*used as u64 / 2)).unwrap_or(0);
         let mask = 1 << chance.below(8);
         machine.rotten = machine.fs.flip(path, offset, mask);

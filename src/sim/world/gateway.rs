@@ -1,5 +1,5 @@
-//! Clients' connections as the node has them. It stands in for ClientSessionActor: what becomes
-//! of each request, and how an answer gets back.
+//! The node's side of client connections: handles requests and sends answers. This simulates
+//! `ClientSessionActor`.
 
 use std::time::Duration;
 
@@ -23,12 +23,12 @@ use crate::facts::{Fact, Lease};
 /// How much of a range is read at a time.
 const PAGE: Page = Page { entries: 1_000, bytes: 1 << 20 };
 
-/// Where a connection stands, at the node.
+/// The state of a connection at the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
     /// No `hello` yet.
     New,
-    /// `hello` is being answered; 0 for a session that gets its entry's index.
+    /// `hello` is being answered. Holds the session id, or 0 if the entry's index will be the id.
     Greeting(u64),
     /// In a session.
     Open(u64),
@@ -38,30 +38,30 @@ pub(super) enum Standing {
 pub(super) struct Conn {
     pub(super) client: u64,
     pub(super) node: NodeId,
-    /// The node's start that accepted it.
+    /// The epoch of the node's process that accepted the connection.
     pub(super) epoch: u64,
     pub(super) standing: Standing,
-    /// The token that its client has shown; 0 for none.
+    /// The token that the client presented; 0 for none.
     pub(super) token: u64,
     /// The ids of renewals for which the keys of the lease are read first.
     pub(super) renewing: Vec<u64>,
     /// When the session was last kept alive through the log.
     pub(super) kept_alive: u64,
-    /// Nothing of it reaches the node any more.
+    /// Whether frames to the node are dropped.
     pub(super) mute: bool,
-    /// Nothing of it reaches the client any more.
+    /// Whether frames to the client are dropped.
     pub(super) deaf: bool,
-    /// Bytes arrive in order, each way.
+    /// The latest arrival time in each direction, which keeps frames in order.
     pub(super) last_to_node: u64,
     pub(super) last_to_client: u64,
 }
 
-/// What is no write, and is a log entry all the same.
+/// A request that needs a log entry but is not a client's write.
 fn of_connection(conn: u64, id: u64) -> Waiting {
     Waiting::Write { conn, id, place: None }
 }
 
-/// A lease that is to be made has a number, before the log bears it.
+/// Gives a new lease its id before the grant is appended to the log.
 fn numbered(op: WriteOp, mut chance: Chance) -> WriteOp {
     match op {
         WriteOp::GrantLease { lease: 0, ttl_ms } => {
@@ -231,7 +231,7 @@ impl World {
         self.propose(conn, &command, of_connection(conn, 0));
     }
 
-    /// Whoever has no session is served at once, by any node.
+    /// Answers a sessionless `hello`. Any node can do this at once.
     fn greet_without_session(&mut self, conn: u64, node: NodeId) {
         if let Some(known) = self.conns.get_mut(&conn) {
             known.standing = Standing::Open(0);
@@ -249,12 +249,12 @@ impl World {
         Welcome { session, node, leader, cluster, version, limits, store, next_id: 0 }
     }
 
-    /// The number of the store, as that node has it.
+    /// The store's id according to this node.
     pub(super) fn store_of(&self, node: NodeId) -> u64 {
         self.machine(node).process.as_ref().map_or(0, |process| process.state.store())
     }
 
-    /// Reads and pings keep a session alive, but only now and then through the log.
+    /// Reads and pings keep a session alive. Returns a keep-alive command if one is due.
     fn keep_alive(&mut self, conn: u64, session: u64) -> Option<Command> {
         let quarter = self.limits().keep_alive_interval();
         let now = self.now;
@@ -267,7 +267,7 @@ impl World {
         Some(Command::KeepAlive { session })
     }
 
-    /// A client's connection asks its node for something that the log bears.
+    /// Proposes a command on behalf of a client's connection.
     fn propose(&mut self, conn: u64, command: &Command, waiting: Waiting) {
         let Some(&Conn { node, token, .. }) = self.conns.get(&conn) else { return };
         self.found_store(node);
@@ -299,7 +299,7 @@ impl World {
     pub(super) fn read(&mut self, node: NodeId, question: Question) {
         let now = self.now;
         let knobs = &self.plan.knobs;
-        // A fifth less than the shortest time for which nobody is elected.
+        // The read lease is a fifth shorter than the minimum election timeout.
         let length = Duration::from_millis(knobs.election_timeout_ms) * 4 / 5;
         let leased = knobs.lease_reads;
         let machine = self.machine_mut(node);
@@ -377,7 +377,7 @@ impl World {
         let state = self.machine(node).process.as_ref().map(|process| &process.state);
         // Version 0.1.0 does not say which ids were used.
         let state = state.filter(|_| !self.is_old(node));
-        // It may have expired right after it was kept alive.
+        // The session may have expired right after its keep-alive.
         let recalls = |_| state.map_or(Ok(0), |state| state.next_id(session));
         let next_id = result.and_then(recalls);
         let now = self.now;
@@ -422,7 +422,7 @@ impl World {
         }
     }
 
-    /// Whether a node takes itself for one that hears of what is new.
+    /// Whether a node believes that it is still receiving new entries.
     pub(super) fn is_kept_up(&self, node: NodeId) -> bool {
         let machine = self.machine(node);
         let now = machine.clock.at(self.now);
@@ -461,7 +461,7 @@ impl World {
         self.send_down(conn, frame.freeze());
     }
 
-    /// A node sends.
+    /// Sends a frame from a node to a client.
     pub(super) fn send_down(&mut self, conn: u64, frame: Bytes) {
         let latency = self.latency(conn);
         let now = self.now;
@@ -471,8 +471,7 @@ impl World {
         self.queue.push(at, Event::ToClient { conn, frame });
     }
 
-    /// A node has ended: its connections have, too. Whether the clients notice is another
-    /// matter.
+    /// Closes the connections of a stopped node. `noticed` says whether the clients find out.
     pub(super) fn close_connections(&mut self, node: NodeId, noticed: bool) {
         let conns = self.conns.iter().filter(|(_, known)| known.node == node);
         let conns: Vec<u64> = conns.map(|(conn, _)| *conn).collect();

@@ -1,5 +1,5 @@
-//! Who may speak to whom: the judgement of both ends when a connection is made. It stands in for the
-//! peers' handshake, which tells disks apart by a random number that each bears from its first start.
+//! Simulates the peer handshake, in which both ends decide whether to accept a connection. The real
+//! handshake identifies a disk by a random number that it gets at its first start.
 
 use std::time::Duration;
 
@@ -15,37 +15,37 @@ use crate::plan::Power;
 /// Why a node is turned away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TurnedAway {
-    /// It was removed.
+    /// The node was removed.
     Removed,
-    /// It is not the disk that was met first under its name.
+    /// Its disk differs from the one first seen with this node id.
     OtherDisk,
-    /// It is the disk that it had before it was removed and added again.
+    /// It has the disk from before it was removed and added again.
     FormerDisk,
 }
 
-/// As PeerActor has them: a leader that was heard within this time is one, and one that knows a node
-/// that joins calls on it within that time.
+/// The same timeouts as in `PeerActor`: how long a leader counts as alive after its last message,
+/// and how soon a leader contacts a joining node.
 const HEARD: Duration = Duration::from_secs(2);
 const WELCOME: Duration = Duration::from_secs(10);
 
-/// How long it takes until someone looks after a node that ended because it is no member.
+/// How long until an operator checks on a node that stopped because it is not a member.
 const LOOKED_AFTER_US: u64 = 500_000;
 
 impl Machine {
-    /// Whether it was ever met with that disk, under whichever membership.
+    /// Whether this node has ever seen `node` with that disk, in any membership.
     fn has_met(&self, node: NodeId, incarnation: u64) -> bool {
         let of_node = (node, Index(0))..=(node, Index(u64::MAX));
         self.met.range(of_node).any(|(_, known)| *known == incarnation)
     }
 
-    /// What it knows of the entry that added it; nothing where it knows no members.
+    /// The index of the entry that added this node; `None` if it knows no membership.
     pub(super) fn added(&self) -> Option<Index> {
         self.status()?.added
     }
 
-    /// This node's judgement of another, which says that it was added by an entry. Who is no member
-    /// is let in, and so is who was added later than this node knows: its membership may be an old
-    /// one. Of who was removed it says nothing when it was removed itself.
+    /// Decides whether to accept a peer that claims to have been added at some index. Unknown nodes
+    /// and nodes added later are accepted, because this node's membership may be outdated. A node
+    /// that was removed itself does not reject others as removed.
     fn judge(
         &mut self,
         node: NodeId,
@@ -56,7 +56,7 @@ impl Machine {
         let members = &status.membership;
         if let Some(member) = members.member(node) {
             if added.is_some_and(|added| added < member.added) {
-                // What is not committed may never be, but counts for who leads.
+                // An uncommitted membership may be overwritten, so only the leader relies on it.
                 let counts = status.membership_committed || status.role == RoleKind::Leader;
                 return if counts { Err(TurnedAway::FormerDisk) } else { Ok(()) };
             }
@@ -75,8 +75,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Whether no leader takes it for a member. Who hears one is a member, and refused by a node that
-    /// has not heard of that, as it was removed itself.
+    /// Whether no leader treats this node as a member. A node in contact with a leader is a member,
+    /// even if a removed, out-of-date peer refuses it.
     fn stands_alone(&self, now: u64) -> bool {
         let Some(process) = &self.process else { return false };
         let local = self.clock.at(now);
@@ -85,15 +85,15 @@ impl Machine {
         !hears && !waits
     }
 
-    /// Whoever was added later than this is not known here.
+    /// The index up to which this node knows of added members.
     fn knows_up_to(&self) -> Index {
         self.status().map_or(Index(0), |status| status.commit)
     }
 }
 
 impl World {
-    /// Whether two nodes agree to a connection. Who dials and hears that it was removed ends, unless a
-    /// leader knows better.
+    /// Whether two nodes accept a connection. If the dialling node is refused as removed, it stops,
+    /// unless a leader still treats it as a member.
     pub(super) fn shake_hands(&mut self, from: NodeId, to: NodeId) -> bool {
         self.old_disk_speaks(from, to);
         let (dials, accepts) = self.disks(from, to);
@@ -121,8 +121,8 @@ impl World {
         there.is_ok() && back.is_ok()
     }
 
-    /// Before a node comes, its old disk does, where that one still speaks. Whoever took it for the
-    /// new one would turn the new one away for ever.
+    /// Lets a node's old disk connect first, if it is still active. A peer that mistook it for the
+    /// new disk would reject the new one permanently.
     fn old_disk_speaks(&mut self, from: NodeId, to: NodeId) {
         let Some((incarnation, added)) = self.machine(from).old_disk else { return };
         let judged = self.machine_mut(to).judge(from, incarnation, Some(added));
@@ -131,8 +131,8 @@ impl World {
         }
     }
 
-    /// Whether a receiver ends the connection on which a message came: its sender was removed, or came
-    /// with a former disk before the receiver could know.
+    /// Whether the receiver closes the connection on which a message arrived, because it has since
+    /// learned that the sender was removed or has an old disk.
     pub(super) fn is_cut_off(&mut self, from: NodeId, to: NodeId) -> bool {
         let incarnation = self.machine(from).incarnation;
         let added = self.machine(from).added();
@@ -146,7 +146,8 @@ impl World {
         }
     }
 
-    /// Who ended because it was removed is started again once it is a member again.
+    /// Whether a node that stopped after its removal stays down. It restarts once it is a member
+    /// again.
     pub(super) fn stays_retired(&mut self, id: NodeId) -> bool {
         let members = self.observer.known().committed.membership();
         let member = members.is_some_and(|members| members.member(id).is_some());

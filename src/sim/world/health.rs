@@ -1,6 +1,5 @@
-//! I30, by experiment. After a run, while the nodes that were not healed are still down, cut off or
-//! without a disk, as many voters are ended as the cluster reports that it may lose. A write must
-//! then succeed.
+//! Tests I30 by experiment. After a run, with the unhealed nodes still faulty, it stops as many
+//! voters as the cluster reports that it can lose. A write must then succeed.
 
 use bytes::Bytes;
 use quorate_core::health::{Condition, Health, assess, longest_lag, report};
@@ -17,7 +16,7 @@ use crate::plan::Power;
 const PERCENT: u64 = 25;
 
 impl World {
-    /// `core`: the nodes that were healed.
+    /// Runs the experiment in some runs. `core` lists the healed nodes.
     pub(super) fn test_health(&mut self, core: &[NodeId]) {
         let mut chance = Chance::stream(self.plan.seed, "health", 0, 0);
         if self.observer.violation.is_some() || !chance.percent(PERCENT) {
@@ -52,7 +51,7 @@ impl World {
         });
     }
 
-    /// The health, once it shows each healed member as well: a false alarm must not last.
+    /// Waits until the report shows every healed member as healthy. A false alarm must not persist.
     fn await_health(&mut self, core: &[NodeId]) -> Option<Health> {
         let shows_core = |world: &Self| {
             let health = world.health(core);

@@ -1,4 +1,4 @@
-//! L5: once all is well, a client with nothing to do keeps its connection and its session.
+//! L5: after healing, an idle client keeps its connection and its session.
 
 use quorate_core::types::{NodeId, Term};
 
@@ -19,12 +19,12 @@ struct Settled {
 }
 
 impl World {
-    /// Lets the plan's idle time pass. `well`: the members that have healed.
+    /// Lets the plan's idle time pass. `well` lists the healed members.
     pub(super) fn idle(&mut self, leader: NodeId, well: &[NodeId]) {
         let term = self.term_led_by(leader);
         let chance = Chance::stream(self.plan.seed, "newcomer", 0, 0);
         self.add_client_of(NEWCOMER, vec![format!("n{leader}")], chance);
-        // Clients first get over what the faults left behind, such as an answer that never comes.
+        // First let clients recover from the faults, for example from an answer that never arrives.
         self.until(self.now + (self.plan.workload.silence_ms + 500) * 1_000, |_| false);
         let settled: Vec<Settled> =
             self.ends.keys().filter_map(|client| self.settled(*client, leader, well)).collect();

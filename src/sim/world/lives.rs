@@ -1,4 +1,4 @@
-//! Starts and ends of processes, and what the disk keeps of them.
+//! Starts and crashes of processes, and their effect on the disk.
 
 use quorate_core::fs::memory::Faults;
 use quorate_core::raft::Input;
@@ -13,7 +13,7 @@ use crate::facts::Fact;
 use crate::plan::{Point, Power};
 
 impl World {
-    /// What is to be known of all clocks before anything happens.
+    /// Reports the rate of every clock at the beginning of a run.
     pub(super) fn tell_clocks(&mut self) {
         self.ids().into_iter().for_each(|id| self.tell_clock(id, 0));
     }
@@ -40,8 +40,8 @@ impl World {
             Ok(started) => started,
             Err(error) => return self.start_failed(id, &error),
         };
-        // Damage that nothing depends on, such as to the header of a segment that is still empty,
-        // is made good. What was found must be what was synced, as at every start (I17).
+        // Recovery repairs harmless damage, such as to the header of an empty segment. I17 still
+        // checks that all synced data was recovered.
         machine.rotten = false;
         let bytes = quorate_core::store::LogStore::bytes(&process.wal);
         let epoch = machine.epoch;
@@ -109,7 +109,7 @@ impl World {
         }
     }
 
-    /// Whether an armed crash strikes here.
+    /// Crashes the node if a crash is armed for this point. Returns whether it did.
     pub(super) fn ends_at(&mut self, id: NodeId, point: Point) -> bool {
         let Some(armed) = self.machine(id).armed.filter(|armed| armed.point == point) else {
             return false;
@@ -137,7 +137,7 @@ impl World {
         true
     }
 
-    /// The node's process ends, and starts again after so long.
+    /// Crashes the node and restarts it after `down_us`.
     pub(super) fn crash(&mut self, id: NodeId, power: Power, down_us: u64) {
         let now = self.now;
         if !self.machine(id).is_up() {
@@ -162,7 +162,7 @@ impl World {
         }
     }
 
-    /// Of the write and sync that were going on, some had been done.
+    /// May leave the write and sync that were in progress partly done.
     fn leave_half_written(&mut self, id: NodeId) {
         let machine = self.machines.get_mut(&id).expect("only nodes that are there are named");
         let half = machine.chance.percent(60);
@@ -196,14 +196,14 @@ impl World {
         self.crash(id, Power::Process, down);
     }
 
-    /// The end of a peer's connection is noticed.
+    /// A node notices that a peer's connection has closed.
     pub(super) fn silence(&mut self, id: NodeId, epoch: u64, peer: NodeId) {
         if self.machine(id).epoch == epoch {
             self.feed(id, Input::Silenced { peer });
         }
     }
 
-    /// Someone's disk is lost for good.
+    /// A node loses its disk permanently.
     pub(super) fn lose_for_good(&mut self, id: NodeId) {
         self.crash(id, Power::Synced, 1);
         let now = self.now;

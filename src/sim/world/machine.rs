@@ -26,7 +26,7 @@ use crate::plan::{Knobs, Plan, Point, Power};
 pub(super) struct Clock {
     /// Parts per million of true time.
     pub(super) rate: u64,
-    /// How far it jumped, in microseconds, and where it began.
+    /// The clock's initial value plus all jumps, in microseconds.
     offset: u64,
 }
 
@@ -41,7 +41,7 @@ impl Clock {
     }
 }
 
-/// A crash that waits for its point.
+/// A crash that happens when the node reaches a crash point.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Armed {
     pub(super) point: Point,
@@ -56,38 +56,38 @@ pub(super) struct Machine {
     pub(super) clock: Clock,
     /// Its newest durable checkpoint.
     pub(super) checkpoint: Option<Checkpoint>,
-    /// Whether its log has begun behind the first entry.
+    /// Whether the beginning of its log has ever been removed.
     pub(super) trimmed: bool,
-    /// Counts the starts; what was scheduled in an earlier one is void.
+    /// Counts the starts. Events scheduled in an earlier epoch are ignored.
     pub(super) epoch: u64,
     pub(super) process: Option<Process>,
-    /// Counts its disks. Other nodes tell by it whether it is still who they know.
+    /// Counts the node's disks. Peers use it to detect a replaced disk.
     pub(super) incarnation: u64,
-    /// It is there, and nobody has started it yet.
+    /// Whether this is a spare that has not been started yet.
     pub(super) absent: bool,
-    /// Its disk has not been started from.
+    /// Whether the node has never started from its current disk.
     pub(super) fresh: bool,
-    /// Its disk begins with nothing, and its log comes from a leader.
+    /// Whether the node starts with an empty disk and gets its log from a leader.
     pub(super) joins: bool,
-    /// It was told that it is removed, and waits to be started again.
+    /// Whether the node stopped on learning of its removal and is waiting to be restarted.
     pub(super) retired: bool,
-    /// The incarnation of its disk before this one, and the entry that had added it, where that
-    /// one still speaks.
+    /// The previous disk's incarnation and the entry that added it, if that disk is still active.
     pub(super) old_disk: Option<(u64, Index)>,
-    /// The incarnations that it has met, by node and by the entry that added it. On its disk.
+    /// The peers' incarnations seen so far, by node and by the entry that added it. Survives
+    /// restarts.
     pub(super) met: BTreeMap<(NodeId, Index), u64>,
     /// Its disk is lost: it does not come back.
     pub(super) gone: bool,
-    /// Its log is damaged, and its next start must say so.
+    /// Whether its log is corrupt, which the next start must detect.
     pub(super) rotten: bool,
     pub(super) paused_until: u64,
     pub(super) slow: u64,
     pub(super) stalled_until: u64,
     pub(super) full: bool,
     pub(super) armed: Option<Armed>,
-    /// The power goes, too, before the next start.
+    /// A power failure that happens before the next start.
     pub(super) power_goes: Option<Power>,
-    /// How long it is down when a disk error ends it.
+    /// How long the node stays down after a disk error.
     pub(super) down_us: u64,
     pub(super) chance: Chance,
 }
@@ -98,26 +98,26 @@ pub(super) struct Process {
     pub(super) wal: Wal,
     pub(super) state: StateMachine,
     pub(super) publisher: Publisher,
-    /// Watches are told from the history, a part at a time.
+    /// Whether watches are catching up from the history, one part at a time.
     pub(super) catches_up: bool,
     pub(super) pacemaker: Pacemaker,
-    /// What the node last said of itself.
+    /// The status that the core last reported.
     pub(super) status: Status,
     /// When it was started, by its own clock.
     pub(super) since: Moment,
     /// A drain is scheduled.
     pub(super) dirty: bool,
-    /// Handed to the log, not being written.
+    /// Changes that are queued for the log.
     pub(super) handed: VecDeque<Persist>,
-    /// Being written and synced.
+    /// Changes that are being written and synced.
     pub(super) syncing: Vec<Persist>,
-    /// Handed to the state machine.
+    /// Work that is queued for the state machine.
     pub(super) work: VecDeque<Work>,
-    /// To become the durable checkpoint, in order.
+    /// Checkpoints that are waiting to be written, in order.
     pub(super) storing: VecDeque<Storing>,
-    /// The first of them is being written.
+    /// Whether the first entry of `storing` is being written.
     pub(super) stores: bool,
-    /// Who needs a snapshot.
+    /// The followers that need a snapshot.
     pub(super) targets: Vec<NodeId>,
     /// How many pieces of snapshots it has sent.
     pub(super) pieces: u64,
@@ -125,62 +125,62 @@ pub(super) struct Process {
     pub(super) sending: BTreeMap<NodeId, Sending>,
     /// The snapshot that is coming in.
     pub(super) incoming: Option<Incoming>,
-    /// It has come in whole, and is not judged.
+    /// A complete snapshot that the core has not yet accepted or rejected.
     pub(super) received: Option<StateMachine>,
-    /// It was accepted, and is not installed.
+    /// Whether an accepted snapshot is waiting to be installed.
     pub(super) installs: bool,
     pub(super) tickets: BTreeMap<Ticket, Waiting>,
     pub(super) next_ticket: u64,
     pub(super) awaited: Awaited,
-    /// Reads that came since the last drain, and may be answered under a lease.
+    /// Reads that arrived since the last drain and may use the read lease.
     pub(super) leased: Vec<Ticket>,
-    /// Until when the core said at the last drain that it has nothing to do.
+    /// The time until which the core is idle, according to its last drain.
     pub(super) rests_until: Option<Moment>,
     /// Reads whose index is not applied yet.
     pub(super) reads: BTreeMap<Index, Vec<Question>>,
-    /// Leases that were renewed since the clock last advanced, and who waits to hear of it.
+    /// Leases renewed since the last clock advance, each with the request that awaits the answer.
     pub(super) renewals: Vec<(u64, Question)>,
 }
 
-/// What a start found.
+/// The state recovered at a start.
 pub(super) struct Started {
     pub(super) recovered: Recovered,
-    /// What the checkpoint holds.
+    /// The last entry that the checkpoint covers.
     pub(super) state: Position,
     /// The term and vote, raised to the term of the log or the checkpoint.
     pub(super) raised: HardState,
-    /// Where the log began anew.
+    /// The position that the log was reset to, if it was.
     pub(super) reset: Option<Position>,
 }
 
-/// What the state machine is to do.
+/// A piece of work for the state machine.
 pub(super) enum Work {
     Apply(Apply),
     /// Make a checkpoint of the state as it is then.
     Capture,
-    /// Take another state.
+    /// Replace the state with a snapshot.
     Install(Box<StateMachine>),
 }
 
-/// What is to become the durable checkpoint.
+/// A checkpoint that is waiting to be written.
 pub(super) struct Storing {
     pub(super) state: StateMachine,
-    /// What changed since the one before; nothing of a snapshot that is being installed.
+    /// The changes since the previous checkpoint; `None` when installing a snapshot.
     pub(super) changes: Option<Changes>,
 }
 
-/// Who waits for a ticket.
+/// The request that a ticket belongs to.
 #[derive(Clone, Debug)]
 pub(super) enum Waiting {
-    /// A request of a connection that is a log entry. `place`: of a client's write.
+    /// A connection's request that needs a log entry. `place` is set for a client's write.
     Write { conn: u64, id: u64, place: Option<Place> },
     /// A read.
     Read(Question),
-    /// Those whose leases are renewed with that entry.
+    /// The renewal requests that this entry answers.
     Renewed(Vec<Question>),
-    /// An operator, for a change of the members.
+    /// An operator's membership change.
     Change,
-    /// Nobody.
+    /// No answer is needed.
     Nobody,
 }
 
@@ -226,7 +226,7 @@ impl Machine {
         }
     }
 
-    /// Its disk is another one from now on, with nothing on it. It must not run.
+    /// Replaces the disk with an empty one. The node must be stopped.
     pub(super) fn replace_disk(&mut self) {
         assert!(!self.is_up(), "the disk of a running node is not replaced");
         self.incarnation += 1;
@@ -249,12 +249,12 @@ impl Machine {
         self.process.is_some()
     }
 
-    /// Nothing is under way inside the process.
+    /// Whether the process has no work in progress.
     pub(super) fn is_quiet(&self) -> bool {
         self.under_way().is_empty()
     }
 
-    /// What the node is in the middle of.
+    /// Describes the node's work in progress.
     pub(super) fn under_way(&self) -> Vec<&'static str> {
         let Some(process) = &self.process else { return vec![] };
         let stores = !process.storing.is_empty();
@@ -281,7 +281,7 @@ impl Machine {
         self.status().map(|status| status.term)
     }
 
-    /// There is a log, and no state under it.
+    /// Whether the node lacks the checkpoint that its log builds on.
     pub(super) fn lacks_state(&self) -> bool {
         match self.status() {
             Some(status) => status.lacks_state,
@@ -289,7 +289,7 @@ impl Machine {
         }
     }
 
-    /// The disk's faults that last.
+    /// The disk's persistent faults.
     fn disk_faults(&self, knobs: &Knobs) -> Faults {
         let space_left = self.full.then_some(0);
         Faults { lies: knobs.lying_disks, space_left, ..Faults::default() }
@@ -301,7 +301,7 @@ impl Machine {
         self.fs.set_faults(Faults { lies: lasting.lies, space_left, ..more });
     }
 
-    /// Loss of power: only what the disk kept is there.
+    /// Simulates a power failure, which discards unsynced data according to `power`.
     pub(super) fn lose_power(&mut self, power: Power, knobs: &Knobs) {
         let pieces = self.fs.unsynced() as u64;
         let chance = &mut self.chance;
@@ -326,7 +326,7 @@ impl Machine {
         let segment_bytes = knobs.segment_bytes;
         let preallocate_bytes = knobs.preallocate_bytes;
         let options = Options { segment_bytes, preallocate_bytes, identity };
-        // The node gets what it needs; all of it is looked at.
+        // The node loads only the entries that it needs, but the invariants check the whole log.
         let mut all = inspect(&self.fs, &options)?;
         let settled =
             self.checkpoint.as_ref().map_or(Index(0), |checkpoint| checkpoint.position().index);
@@ -393,7 +393,7 @@ impl Machine {
             received: None,
             installs: false,
             tickets: BTreeMap::new(),
-            // Tickets of one start are told from those of another.
+            // Keeps tickets unique across restarts.
             next_ticket: self.epoch << 40,
             awaited: Awaited::default(),
             leased: Vec::new(),
@@ -429,7 +429,7 @@ impl Machine {
     }
 }
 
-/// A state and its history, which are equal on all nodes that have applied the same.
+/// A hash of a state and its history. It is equal on all nodes at the same applied index.
 pub(super) fn fingerprint(state: &StateMachine) -> u64 {
     state.hash() ^ state.history().fingerprint()
 }

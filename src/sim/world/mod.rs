@@ -1,33 +1,24 @@
 //! The simulated world: nodes, links, disks, clocks and clients in one thread, in virtual time.
 //!
-//! ```text
-//!   plan ──► World::run ──► events in order of true time ──► facts ──► observer
-//!                             │
-//!                             ├── driver.rs    a node's effects, carried out, with crash points
-//!                             ├── proposals.rs what a leader proposes by itself
-//!                             ├── machine.rs   its disk, clock and process
-//!                             ├── lives.rs     starts and ends of processes
-//!                             ├── network.rs   links
-//!                             ├── upkeep.rs    checkpoints, trimming, installs
-//!                             ├── snapshots.rs snapshots between nodes
-//!                             ├── gateway.rs   clients' connections, at the node
-//!                             ├── watches.rs   what a node tells those who watch
-//!                             ├── ends.rs      connections, at the clients
-//!                             ├── clients.rs   clients: the real session, and what they call
-//!                             ├── watchers.rs  clients that watch: the real watcher
-//!                             ├── faults.rs    what goes wrong
-//!                             ├── operator.rs  changes of the members
-//!                             ├── handshake.rs which nodes speak to each other
-//!                             ├── versions.rs  members of two versions
-//!                             ├── idle.rs      clients with nothing to do
-//!                             ├── recreate.rs  another store in the place of the one before
-//!                             ├── health.rs    as many nodes fail as is reported that may
-//!                             └── ending.rs    healing, and the checks at the end
-//! ```
+//! [`run`] processes a plan's events in time order and reports facts to the observer. The Raft
+//! core, state machine, write-ahead log, client session and both codecs are real. The world
+//! simulates the actors, sockets, disks and clocks.
 //!
-//! Real are the Raft core, the state machine with its sessions, the write-ahead log, the
-//! client's session and both codecs; the world stands in for the actors, the sockets, the disk
-//! and the clocks.
+//! | File | Job |
+//! |---|---|
+//! | `queue.rs` | the event queue |
+//! | `machine.rs`, `lives.rs` | a node's disk, clock and process; starts and crashes |
+//! | `driver.rs` | carries out the core's effects, with crash points |
+//! | `proposals.rs` | entries that a leader proposes on its own |
+//! | `upkeep.rs`, `checkpoint.rs` | checkpoints, log trimming, installing snapshots |
+//! | `network.rs`, `handshake.rs`, `snapshots.rs` | links and transfers between nodes |
+//! | `gateway.rs`, `order.rs`, `tokens.rs`, `watches.rs` | the node's side of clients |
+//! | `ends.rs` | the client's side of connections |
+//! | `clients.rs`, `workload.rs`, `puzzles.rs` | clients that make and resolve calls |
+//! | `watchers.rs` | clients that watch |
+//! | `faults.rs`, `operator.rs`, `versions.rs` | faults, membership changes, upgrades |
+//! | `ending.rs`, `idle.rs`, `health.rs` | healing and the final checks |
+//! | `recreate.rs` | replaces the store while clients keep running |
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -75,7 +66,7 @@ mod watchers;
 mod watches;
 mod workload;
 
-/// What a run gave.
+/// The result of a run.
 pub struct Run {
     /// The plan that was run.
     pub plan: Plan,
@@ -106,7 +97,7 @@ pub fn run(plan: &Plan, story: bool) -> Run {
     Run { plan, watch, virtual_us: now }
 }
 
-/// Everything.
+/// The complete state of a simulation.
 pub(crate) struct World {
     plan: Plan,
     /// True time, in microseconds.
@@ -117,22 +108,22 @@ pub(crate) struct World {
     versions: Versions,
     clients: BTreeMap<u64, Client>,
     watchers: BTreeMap<u64, Watching>,
-    /// What clients of both kinds have of their connections.
+    /// The connection state of every calling or watching client.
     ends: BTreeMap<u64, End>,
     conns: BTreeMap<u64, Conn>,
     next_conn: u64,
     history: Vec<Operation>,
-    /// Sessions and ids of writes that ended as unknown, and that anybody may ask about.
+    /// The session and id of each write with an unknown outcome. Any client may resolve them.
     doubts: Vec<(u64, u64)>,
-    /// What operators are at.
+    /// The operators' tasks in progress.
     errands: BTreeMap<u64, Errand>,
     next_errand: u64,
     /// When each entry was first applied, from index 1.
     executed_at: Vec<u64>,
     observer: Observer,
-    /// No new calls and no new faults.
+    /// Whether new calls and faults have stopped.
     calm: bool,
-    /// No client says anything any more, and the cluster's clock stands.
+    /// Whether clients have stopped sending and the cluster's clock has stopped advancing.
     silent: bool,
 }
 
@@ -198,8 +189,8 @@ impl World {
         self.machines.get_mut(&id).expect("only nodes that are there are named")
     }
 
-    /// Lets things happen until that time, or until it is done, which is looked at every few
-    /// milliseconds. Says whether it was done.
+    /// Runs events until the time `end` or until `done` holds, which is checked every few
+    /// milliseconds. Returns whether `done` held.
     fn until(&mut self, end: u64, mut done: impl FnMut(&Self) -> bool) -> bool {
         let mut look = self.now;
         while self.observer.violation.is_none() {

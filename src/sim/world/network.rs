@@ -1,5 +1,4 @@
-//! The links between nodes, one for each ordered pair: who can be heard, how long it takes, and
-//! what is lost.
+//! The links between nodes, one for each ordered pair, with their cuts, delays and losses.
 
 use std::collections::BTreeMap;
 
@@ -13,20 +12,20 @@ use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 
-/// Messages of a stream that wait behind a cut; one more breaks the connection.
+/// The most messages that a cut stream buffers. One more breaks the connection.
 const BACKLOG: usize = 64;
 
-/// Messages that have arrived and may be replayed.
+/// How many delivered messages are kept for replay.
 const REMEMBERED: usize = 256;
 
 /// One direction between two nodes.
 pub(super) struct Link {
     chance: Chance,
-    /// How many faults cut it.
+    /// How many active faults cut the link.
     pub(super) cuts: u64,
-    /// How many faults hold it back.
+    /// How many active faults clog the link.
     pub(super) clogs: u64,
-    /// Whether the sender's connection stands.
+    /// Whether the sender is connected.
     pub(super) connected: bool,
     /// An attempt to connect is scheduled.
     dials: bool,
@@ -40,16 +39,16 @@ pub(super) struct Link {
 /// All links.
 pub(super) struct Network {
     links: BTreeMap<(NodeId, NodeId), Link>,
-    /// How many of a hundred messages are lost and doubled, on top of the plan's.
+    /// The percentages of lost and duplicated messages, in addition to the plan's.
     pub(super) storm: (u64, u64),
     pub(super) chance: Chance,
     pub(super) history: Vec<Packet>,
-    /// Everything works; nothing is lost any more.
+    /// Whether the network has healed and no longer loses messages.
     pub(super) calm: bool,
 }
 
 impl Network {
-    /// Links between all, of which those between the first members stand.
+    /// Creates links between all nodes. Those between the initial members start connected.
     pub(super) fn new(seed: u64, members: u64, machines: u64) -> Self {
         let mut links = BTreeMap::new();
         for from in 1..=machines {
@@ -88,13 +87,13 @@ impl Network {
     }
 }
 
-/// What becomes of a message at its sender.
+/// What happens to a sent message.
 enum Fate {
     Lost,
     /// The connection breaks instead.
     Breaks,
     Waits,
-    /// Arrives after so long, and perhaps once more.
+    /// The message arrives after the first delay, and a duplicate after the second, if any.
     Arrives(u64, Option<u64>),
 }
 
@@ -129,8 +128,8 @@ impl World {
         }
     }
 
-    /// When something arrives that is no message of Raft, if it does: a lane of its own, which is
-    /// held up by nothing else.
+    /// The arrival times of a message outside Raft, such as a snapshot piece. It uses a separate
+    /// channel that other traffic does not delay.
     pub(super) fn arrivals(&mut self, from: NodeId, to: NodeId) -> (Vec<u64>, u64) {
         let (fate, connection) = self.fate(from, to);
         let arrivals = match fate {
@@ -152,7 +151,7 @@ impl World {
         let Some(link) = self.network.link(from, to) else { return (Fate::Lost, 0) };
         let connection = if plan.streams { link.connection } else { 0 };
         let chance = &mut link.chance;
-        // Each of these is drawn each time, so that one does not shift the others.
+        // Always draw every value, so that one outcome does not shift the later draws.
         let lost = chance.millionths(plan.loss_millionths) | chance.percent(loss);
         let twice = chance.millionths(plan.duplicate_millionths) | chance.percent(double);
         let late = chance.millionths(plan.late_millionths);
@@ -179,7 +178,7 @@ impl World {
         (Fate::Arrives(after, (twice && !calm).then_some(again)), connection)
     }
 
-    /// A message arrives, unless its way was cut meanwhile.
+    /// Delivers a message, unless its link has been cut meanwhile.
     pub(super) fn deliver(&mut self, packet: Packet) {
         let Packet { from, to, connection, disks, message } = &packet;
         if !self.is_way(*from, *to, *connection, *disks) {
@@ -188,7 +187,7 @@ impl World {
         let streams = self.plan.network.streams;
         let Some(link) = self.network.link(*from, *to) else { return };
         if link.cuts > 0 {
-            // A stream repeats what was not acknowledged; a datagram is gone.
+            // A stream retransmits the message later. A datagram is lost.
             if streams {
                 link.waiting.push(packet);
             }
@@ -208,7 +207,7 @@ impl World {
         self.feed(to, Input::Received { from, message });
     }
 
-    /// What waited arrives, in order, if nothing holds it any more.
+    /// Delivers a link's buffered messages in order, if no fault blocks it any more.
     pub(super) fn release_link(&mut self, from: NodeId, to: NodeId) {
         let now = self.now;
         let Some(link) = self.network.link(from, to) else { return };
@@ -221,8 +220,8 @@ impl World {
         }
     }
 
-    /// The connection from one node to another ends; what is under way is lost. The sender
-    /// notices at once and dials again, the receiver hears of it.
+    /// Breaks a connection and drops its messages in flight. The sender notices at once and
+    /// redials. The receiver is notified too.
     pub(super) fn break_link(&mut self, from: NodeId, to: NodeId) {
         let now = self.now;
         let Some(link) = self.network.link(from, to) else { return };
@@ -244,7 +243,7 @@ impl World {
         }
     }
 
-    /// Sees to it that a node tries to reach another.
+    /// Schedules a connection attempt.
     pub(super) fn begin_to_dial(&mut self, from: NodeId, to: NodeId) {
         let now = self.now;
         let Some(link) = self.network.link(from, to) else { return };
@@ -254,13 +253,13 @@ impl World {
         }
     }
 
-    /// The disks at both ends of a way.
+    /// The disk incarnations at both ends of a link.
     pub(super) fn disks(&self, from: NodeId, to: NodeId) -> (u64, u64) {
         (self.machine(from).incarnation, self.machine(to).incarnation)
     }
 
-    /// Whether what was sent over that connection, between those disks, can still arrive. What was
-    /// meant for another disk, or comes from one, is of a connection that ended with its process.
+    /// Whether a message sent on this connection can still arrive. If either disk has been
+    /// replaced, the connection ended with the old process.
     pub(super) fn is_way(
         &mut self,
         from: NodeId,
@@ -296,7 +295,7 @@ impl World {
         self.feed(from, Input::Connected { peer: to });
     }
 
-    /// Messages of long ago arrive once more.
+    /// Delivers old messages again.
     pub(super) fn replay(&mut self, messages: u64) {
         for _ in 0..messages {
             let place = self.network.chance.below(self.network.history.len() as u64);

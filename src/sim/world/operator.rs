@@ -1,5 +1,5 @@
-//! Operators: what they want of the members, and how they go about it. They ask whoever leads, look
-//! whether it is so, and ask again.
+//! Simulated operators, which change the membership. They send a request to the current leader,
+//! check the result and retry.
 
 use std::collections::VecDeque;
 
@@ -14,21 +14,21 @@ use crate::facts::Fact;
 use crate::known::is_quorum;
 use crate::plan::{Order, Power, Target};
 
-/// What is not so after this long is given up.
+/// How long an operator tries before giving up.
 const PATIENCE_US: u64 = 4_000_000;
 
-/// What an operator does, one after the other.
+/// One step of an operator's task.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Has the members changed.
+    /// Requests a membership change.
     Change { wish: Wish, force: bool },
-    /// Gives a node that is no member another disk; the old one may go on to speak.
+    /// Gives a non-member a new disk. The old disk may stay active.
     NewDisk { old_speaks: bool },
-    /// Sees to it that a node runs.
+    /// Makes sure that the node is running.
     Start,
 }
 
-/// What is to be so of a node.
+/// The state that an operator wants a node to reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wish {
     Member {
@@ -38,13 +38,13 @@ enum Wish {
     Promoted,
     NoVoter,
     NoMember,
-    /// Every learner is a voter, and it is no member.
+    /// Every learner is a voter, and the node is no longer a member.
     Swapped,
-    /// It is reached at the address of that number.
+    /// The node has the peer address with this number.
     Moved(u64),
 }
 
-/// What an operator is at.
+/// An operator's task in progress.
 pub(super) struct Errand {
     node: NodeId,
     steps: VecDeque<Step>,
@@ -52,7 +52,7 @@ pub(super) struct Errand {
     chance: Chance,
 }
 
-/// Nobody dials it: the simulated nodes find each other by their ids.
+/// A dummy address. Simulated nodes find each other by id.
 fn peer_address(number: u64) -> String {
     format!("moved{number}")
 }
@@ -94,7 +94,7 @@ impl Wish {
 }
 
 impl World {
-    /// An operator sets about something.
+    /// Starts an operator's task.
     pub(super) fn order(&mut self, order: Order, mut chance: Chance) {
         let Some(node) = self.node_for(order) else { return };
         if self.errands.values().any(|errand| errand.node == node) {
@@ -135,7 +135,7 @@ impl World {
         self.queue.push(self.now, Event::Errand { number });
     }
 
-    /// Whom an order is about.
+    /// The node that a request applies to.
     fn node_for(&self, order: Order) -> Option<NodeId> {
         let members = &self.machine(self.leader()?).status()?.membership;
         match order {
@@ -164,7 +164,7 @@ impl World {
         members.member(id).map(|member| member.id)
     }
 
-    /// The time to look after an errand has come.
+    /// Continues an operator's task.
     pub(super) fn errand(&mut self, number: u64) {
         let Some(mut errand) = self.errands.remove(&number) else { return };
         if self.calm || self.now > errand.until {
@@ -183,7 +183,7 @@ impl World {
         }
     }
 
-    /// Whether it is done.
+    /// Attempts a step. Returns whether it is complete.
     fn step(&mut self, errand: &mut Errand, step: &Step) -> bool {
         let node = errand.node;
         match step {
@@ -203,7 +203,7 @@ impl World {
         }
     }
 
-    /// Whether it is so; else whoever leads is asked.
+    /// Returns whether the wanted state is reached. If not, sends the request to the leader.
     fn wish(&mut self, node: NodeId, wish: Wish, force: bool) -> bool {
         let Some(leader) = self.leader() else { return false };
         let Some(Status { membership, membership_committed, .. }) =
@@ -216,7 +216,7 @@ impl World {
         }
         let changes = wish.changes(node, &membership);
         let after = membership.changed(&changes, Index(u64::MAX / 2));
-        // A group without a quorum is lost for good: nobody may want that, also not by force.
+        // Never request a change that would lose the quorum permanently, even with `force`.
         let fatal = after.is_ok_and(|after| !self.can_go_on(&after, None));
         if changes.is_empty() || fatal {
             return false;
@@ -229,7 +229,7 @@ impl World {
         false
     }
 
-    /// Every membership that may be in effect somewhere, or come to be.
+    /// Every membership that may be in effect on some node, now or later.
     pub(super) fn memberships(&self) -> Vec<Membership> {
         let known = self.observer.known();
         let live = known.nodes.iter().filter(|(id, _)| !self.machine(**id).gone);
@@ -242,7 +242,7 @@ impl World {
             let done = membership.completed();
             let learners = done.members.iter().filter(|it| it.role == MemberRole::Learner);
             let promotions: Vec<Change> = learners.map(|it| Change::Promote(it.id)).collect();
-            // Each by itself, or all of them.
+            // Learners may be promoted one at a time or all together.
             let promotions = promotions.chunks(1).chain([promotions.as_slice()]);
             let joint = promotions.filter_map(|them| done.changed(them, Index(0)).ok());
             let mut now: Vec<Membership> = joint.collect();
@@ -259,8 +259,8 @@ impl World {
         all
     }
 
-    /// Whether enough voters of a membership have their disks and their state, also without one, and
-    /// also when whoever has not is promoted right after it was heard for the last time.
+    /// Whether a quorum of voters, not counting `without`, still have their disks and checkpoints.
+    /// This must hold even if a learner that has just lost them is promoted.
     pub(super) fn can_go_on(&self, membership: &Membership, without: Option<NodeId>) -> bool {
         let there = |id| {
             let machine = self.machine(id);
@@ -275,7 +275,7 @@ impl World {
         is_quorum(membership, there) && promoted.is_ok_and(|them| is_quorum(&them, there))
     }
 
-    /// Whether a node is no member, and nobody believes that it is one again.
+    /// Whether a node is not a member, and no node believes that it was added again.
     fn is_free(&self, id: NodeId) -> bool {
         let known = self.observer.known();
         let at = known.committed.membership_index();
@@ -285,7 +285,7 @@ impl World {
         !known.committed.membership().is_some_and(is_in) && !newer.any(is_in)
     }
 
-    /// A node gets an empty disk. Its old one may go on to speak under its id.
+    /// Gives a node an empty disk. The old disk may stay active under the same id.
     fn new_disk(&mut self, id: NodeId, old_speaks: bool) {
         let machine = self.machine_mut(id);
         let old = (machine.incarnation, machine.added().unwrap_or_default());
@@ -299,7 +299,7 @@ impl World {
         self.observer.tell(self.now, &Fact::Replaced { node: id });
     }
 
-    /// A node that does not run is started.
+    /// Starts a stopped node.
     fn bring_up(&mut self, id: NodeId) {
         self.machine_mut(id).absent = false;
         self.start(id);

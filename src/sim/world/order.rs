@@ -1,4 +1,4 @@
-//! Writes that are refused, and those behind them: what RaftActor does about them
+//! Keeps a connection's writes in order after one is refused, as `RaftActor` does
 //! ([`quorate_core::order`]).
 
 use std::collections::BTreeMap;
@@ -12,14 +12,14 @@ use super::World;
 use super::machine::{Process, Waiting};
 use crate::coverage::Sometimes;
 
-/// The writes that a process awaits again.
+/// The refused writes whose retries a process is waiting for.
 #[derive(Default)]
 pub(super) struct Awaited {
     /// By the connection's number.
     orders: BTreeMap<u64, Order>,
-    /// How many of the core's refusals since its last drain are in them.
+    /// How many of the core's refusals since its last drain are recorded in `orders`.
     noted: usize,
-    /// Connections and ids of what is refused behind them, with the next drain.
+    /// The connection and id of each later write that will be refused at the next drain.
     refused: Vec<(u64, u64)>,
 }
 
@@ -41,12 +41,12 @@ impl Awaited {
 }
 
 impl Process {
-    /// Takes in what the core has refused, before anything else is proposed.
+    /// Records the core's refusals. Call this before proposing anything else.
     pub(super) fn note_refused(&mut self, window: u64) {
         self.awaited.note(self.node.refused(), &self.tickets, window);
     }
 
-    /// The same for what it refused in a drain, which hands all of it out.
+    /// Records the refusals in a drain's output, which empties the core's list.
     pub(super) fn note_drained(&mut self, refused: &[(Ticket, Refusal)], window: u64) {
         self.awaited.note(refused, &self.tickets, window);
         self.awaited.noted = 0;
@@ -54,7 +54,7 @@ impl Process {
 }
 
 impl World {
-    /// Whether a write is refused because one before it is to come again.
+    /// Whether a write is refused because an earlier one must be retried first.
     pub(super) fn holds_up(&mut self, node: NodeId, conn: u64, place: Place) -> bool {
         let now = self.now;
         let machine = self.machine_mut(node);
@@ -78,7 +78,7 @@ impl World {
         true
     }
 
-    /// Refuses a request for now. Later writes of its connection wait until it has come again.
+    /// Refuses a request for now. Later writes of its connection must wait for its retry.
     pub(super) fn postpone(&mut self, node: NodeId, waiting: &Waiting) {
         let window = self.plan.knobs.window;
         let Waiting::Write { conn, id, place } = *waiting else { return };
@@ -91,7 +91,7 @@ impl World {
         self.feed(node, Input::Propose(vec![]));
     }
 
-    /// Answers what was held up, behind what the core has refused.
+    /// Refuses the blocked writes, after the core's own refusals have been sent.
     pub(super) fn answer_held_up(&mut self, node: NodeId) {
         let Some(process) = &mut self.machine_mut(node).process else { return };
         for (conn, id) in std::mem::take(&mut process.awaited.refused) {

@@ -1,4 +1,4 @@
-//! Clients that are not content with an unknown outcome: the call goes on until they know.
+//! Clients that resolve writes with an unknown outcome. Such a call continues until it is resolved.
 
 use quorate_core::client::Outcome;
 use quorate_core::types::Moment;
@@ -8,18 +8,18 @@ use super::World;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 
-/// A write of which the client does not know what became of it.
+/// A write with an unknown outcome.
 pub(super) struct Puzzle {
     /// The call's number.
     pub(super) call: u64,
-    /// What it asked.
+    /// The requested operation.
     pub(super) op: Op,
-    /// How it ended.
+    /// The outcome that was first reported.
     pub(super) outcome: Outcome,
 }
 
 impl World {
-    /// A client asks what became of its writes, some time after it was told that it is unknown.
+    /// A client resolves its writes, some time after their outcome was reported as unknown.
     pub(super) fn ask_again(&mut self, id: u64) {
         let deadline = Moment(self.now + self.plan.workload.deadline_ms * 1_000);
         let Some(client) = self.clients.get_mut(&id) else { return };
@@ -37,7 +37,7 @@ impl World {
         self.pump(id);
     }
 
-    /// A client asks what became of another's write: one that ended as unknown, or one that may be on its way.
+    /// A client resolves another client's write, which has an unknown outcome or may be in flight.
     pub(super) fn ask_for_others(&mut self, id: u64, calls: u64) {
         let mut chance = Chance::stream(self.plan.seed, "doubts", id, calls);
         if self.calm || self.plan.workload.lease_percent == 0 || !chance.percent(10) {
@@ -59,7 +59,7 @@ impl World {
         }
     }
 
-    /// It will not be asked about any more.
+    /// Gives up resolving a client's writes and records their outcome as unknown.
     pub(super) fn let_be(&mut self, id: u64) {
         let Some(client) = self.clients.get_mut(&id) else { return };
         for Puzzle { call, op, outcome } in std::mem::take(&mut client.puzzles) {

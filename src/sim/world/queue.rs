@@ -1,6 +1,6 @@
-//! What will happen, in order of true time; at equal times in the order of its making.
+//! The event queue, ordered by true time and then by creation.
 //!
-//! What is put off keeps its place in that order: bytes of one connection never change places.
+//! A postponed event keeps its creation order, so the frames of a connection are never reordered.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -15,17 +15,17 @@ use super::snapshots::Parcel;
 /// Something that will happen.
 #[derive(Clone, Debug)]
 pub(super) enum Event {
-    /// A node looks at its deadlines. Void after the node's next start, as all that bear an epoch.
+    /// A node checks its deadlines. Like every event with an epoch, it is ignored after a restart.
     Tick { node: NodeId, epoch: u64 },
-    /// A node drains what it has absorbed.
+    /// A node drains its core's output.
     Drain { node: NodeId, epoch: u64 },
     /// A node's log has been written and synced.
     Sync { node: NodeId, epoch: u64 },
     /// A node has read from its log what a follower lacks.
     Fetched { node: NodeId, epoch: u64, fetch: Fetch },
-    /// A node's state machine gets to the next batch.
+    /// A node's state machine processes the next batch.
     Apply { node: NodeId, epoch: u64 },
-    /// A node tells a further part of its history to watches that are behind.
+    /// A node sends the next part of its history to watches that are catching up.
     CatchUp { node: NodeId, epoch: u64 },
     /// A node's checkpoint is written.
     Stored { node: NodeId, epoch: u64 },
@@ -41,9 +41,9 @@ pub(super) enum Event {
     Deliver(Packet),
     /// A node opens its connection to another.
     Dial { from: NodeId, to: NodeId },
-    /// The end of the connection from a peer is noticed by the one who listened on it.
+    /// A node notices that an incoming peer connection has closed.
     Silence { node: NodeId, epoch: u64, peer: NodeId },
-    /// An operator looks after what he wants.
+    /// An operator continues a task.
     Errand { number: u64 },
     /// A fault of the plan.
     Fault(usize),
@@ -55,7 +55,7 @@ pub(super) enum Event {
     Call { client: u64 },
     /// A client's attempt to connect reaches a node.
     Open { conn: u64 },
-    /// The answer to it: the connection stands, or does not.
+    /// The client learns whether its connection attempt succeeded.
     Opened { conn: u64, stands: bool },
     /// Bytes reach the node.
     ToNode { conn: u64, frame: Bytes },
@@ -76,7 +76,7 @@ pub(super) struct Packet {
     pub(super) to: NodeId,
     /// The connection's number; 0 where there is none.
     pub(super) connection: u64,
-    /// The incarnations of both, as they met.
+    /// The disk incarnations of the sender and the receiver.
     pub(super) disks: (u64, u64),
     pub(super) message: Message,
 }
@@ -84,7 +84,7 @@ pub(super) struct Packet {
 struct Scheduled {
     at: u64,
     order: u64,
-    /// It was due earlier, and waits for the end of a pause.
+    /// Whether the event is overdue and waiting for a pause to end.
     held: bool,
     event: Event,
 }
@@ -109,12 +109,12 @@ impl Ord for Scheduled {
     }
 }
 
-/// All of it.
+/// All scheduled events.
 #[derive(Default)]
 pub(super) struct Queue {
     heap: BinaryHeap<Scheduled>,
     order: u64,
-    /// The place of the event that came out last.
+    /// The creation order of the event that was popped last.
     newest: u64,
 }
 
@@ -124,7 +124,7 @@ impl Queue {
         self.heap.push(Scheduled { at, order: self.order, held: false, event });
     }
 
-    /// The next one, with its time, if it is due by then.
+    /// Pops the next event and its time, if it is due by `end`.
     pub(super) fn pop_by(&mut self, end: u64) -> Option<(u64, Event)> {
         self.heap.peek().filter(|next| next.at <= end)?;
         let next = self.heap.pop()?;
@@ -136,7 +136,7 @@ impl Queue {
         self.heap.is_empty()
     }
 
-    /// Puts off the event that came out last: its node stands still until then.
+    /// Postpones the event that was popped last, because its node is paused until `until`.
     pub(super) fn hold(&mut self, until: u64, event: Event) {
         self.heap.push(Scheduled { at: until, order: self.newest, held: true, event });
     }

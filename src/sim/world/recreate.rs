@@ -1,6 +1,6 @@
-//! A store that is made anew: the nodes' disks are emptied and they begin again at the same addresses,
-//! while the clients live on, with their sessions and their watches. What is claimed of a run is
-//! claimed of the new store by itself, and [I24](crate::invariants) of what is left of the old one.
+//! Recreates the store: all nodes restart with empty disks at the same addresses, while clients
+//! keep their sessions and watches. The usual claims are checked for the new store alone.
+//! [I24](crate::invariants) checks the sessions and watches left from the old one.
 
 use super::World;
 use super::machine::Machine;
@@ -8,25 +8,26 @@ use super::network::Network;
 use super::queue::{Event, Queue};
 use crate::coverage::Sometimes;
 
-/// Within this time a watch that began before its store had a number hears it, with its progress.
+/// The time within which a progress report gives the store's id to a watch that began without it.
 const HEARD_US: u64 = 3_000_000;
-/// For so long clients call the new store.
+/// How long clients call the new store.
 const CALLS_US: u64 = 2_000_000;
 
 impl World {
-    /// No store is made anew in its first moments.
+    /// Waits until all watches know the store's id. Real stores are not recreated right after
+    /// starting.
     pub(super) fn tell_the_number(&mut self) {
         if self.plan.made_anew {
             self.until(self.now + HEARD_US, |_| false);
         }
     }
 
-    /// To be called when nothing is under way any more.
+    /// Recreates the store. Call this only when no work is in progress.
     pub(super) fn make_anew(&mut self) {
         let now = self.now;
         let seed = self.plan.seed;
         for id in self.ids() {
-            // What was scheduled before is void.
+            // A new epoch invalidates all earlier events.
             let epoch = self.machine(id).epoch + 1;
             let machine = Machine { epoch, ..Machine::new(&self.plan, id) };
             self.machines.insert(id, machine);
@@ -35,7 +36,8 @@ impl World {
         self.network.calm = true;
         self.calm = false;
         self.silent = false;
-        // What was on its way ends with the processes; each client notices that its connection does.
+        // Everything in flight is lost with the processes, and each client sees its connection
+        // close.
         self.queue = Queue::default();
         self.errands.clear();
         self.history.clear();

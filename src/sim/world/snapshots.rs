@@ -1,6 +1,6 @@
-//! Snapshots on their way from a leader to a follower, piece by piece. It stands in for the lane of
-//! their own that they have between nodes: pieces are lost, doubled and late like any message, and
-//! each is answered with how far the receiver has come.
+//! Sends snapshots from a leader to a follower in pieces, over a separate channel as in the
+//! product. Pieces can be lost, duplicated or delayed like any message. The receiver answers each
+//! piece with its progress.
 
 use bytes::Bytes;
 use quorate_core::kv::{Builder, StateMachine};
@@ -16,10 +16,10 @@ pub(super) struct Sending {
     state: StateMachine,
     /// The name of the last record that is known to have arrived.
     after: Bytes,
-    /// The number of the last piece that was sent. They count on from one sending to the next.
+    /// The number of the last piece sent. Numbering continues across transfers.
     number: u64,
-    /// The newest piece whose answer came. An answer that comes late or twice does nothing, or the
-    /// answers would keep each other alive, and the pieces would multiply.
+    /// The newest piece that was answered. Late and duplicate answers are ignored. Otherwise each
+    /// would trigger another piece, and the pieces would multiply.
     answered: u64,
 }
 
@@ -30,16 +30,16 @@ pub(super) struct Incoming {
     from: NodeId,
 }
 
-/// What goes over the lane.
+/// A message of a snapshot transfer.
 #[derive(Clone, Debug)]
 pub(super) enum Piece {
-    /// Records behind that name.
+    /// The records that follow the name `after`.
     Records { position: Position, number: u64, after: Bytes, bytes: Bytes, done: bool },
-    /// The receiver has the records up to that name; the answer to the piece of that number.
+    /// Answers the piece `number`: the receiver has all records up to `last`.
     Has { number: u64, last: Bytes },
-    /// The receiver holds all of it, or more.
+    /// The receiver has the whole snapshot, or a newer state.
     Holds { number: u64 },
-    /// The receiver needs a newer one.
+    /// The receiver needs a newer snapshot.
     TooOld { number: u64 },
 }
 
@@ -54,7 +54,7 @@ pub(super) struct Parcel {
 }
 
 impl World {
-    /// Begins to send to everyone who needs a snapshot, and ends where nobody needs one any more.
+    /// Starts transfers to followers that need a snapshot, and cancels those no longer needed.
     pub(super) fn send_snapshots(&mut self, id: NodeId) {
         let Some(process) = &mut self.machine_mut(id).process else { return };
         let targets = process.targets.clone();
@@ -157,7 +157,7 @@ impl World {
         }
     }
 
-    /// The sending that an answer to that piece is news to.
+    /// The transfer that an answer belongs to, unless the answer is outdated.
     fn answered(&mut self, id: NodeId, peer: NodeId, number: u64) -> Option<&mut Sending> {
         let sending = self.machine_mut(id).process.as_mut()?.sending.get_mut(&peer)?;
         let is_news = number > sending.answered;
@@ -165,7 +165,7 @@ impl World {
         is_news.then_some(sending)
     }
 
-    /// Ends the sending that the piece was of, if it is still under way; up to where that state goes.
+    /// Ends the piece's transfer if it is still running. Returns the snapshot's last index.
     fn ends_sending(&mut self, id: NodeId, peer: NodeId, number: u64) -> Option<Index> {
         let index = self.answered(id, peer, number)?.state.applied();
         self.machine_mut(id).process.as_mut()?.sending.remove(&peer);

@@ -1,4 +1,4 @@
-//! What a node makes of the tokens that clients show. It stands in for the `Caller` of the actors.
+//! Checks the tokens that clients present. This simulates the actors' `Caller`.
 
 use quorate_core::kv::ReadOp;
 use quorate_core::types::NodeId;
@@ -11,7 +11,7 @@ use crate::coverage::Sometimes;
 use crate::warden::hash;
 
 impl World {
-    /// The number of a client's token, as that node has it. Whoever is no client of the workload shows none.
+    /// The id of a client's token at this node. Only the workload's clients present tokens.
     pub(super) fn token_of(&mut self, node: NodeId, client: u64) -> Result<u64, Failure> {
         let workload = &self.plan.workload;
         if workload.wardens == 0 || !(1..=workload.clients).contains(&client) {
@@ -39,7 +39,7 @@ impl World {
         token.grant.permits(&token.name, op).err()
     }
 
-    /// Renews a lease. For a token of some keys the lease's keys are read first.
+    /// Renews a lease. If the token is limited to some keys, the lease's keys are checked first.
     pub(super) fn renew_if_own(&mut self, node: NodeId, conn: u64, id: u64, lease: u64) {
         let is_limited = self.limited_token(conn).is_some_and(|it| !it.grant.is_for_all_keys());
         let question = Question { conn, id, op: ReadOp::Lease(lease, is_limited) };
@@ -50,7 +50,8 @@ impl World {
         self.read(node, question);
     }
 
-    /// Answers a read with what the token may see of it, or goes on with the renewal that it was for.
+    /// Answers a read with the part that the token may see, or continues the renewal that needed
+    /// it.
     pub(super) fn answer_restricted(&mut self, conn: u64, id: u64, mut result: OpResult) {
         if let Ok(Success::Lease(lease)) = &mut result
             && lease.keys.is_some()
@@ -69,7 +70,7 @@ impl World {
         self.answer(conn, id, &result);
     }
 
-    /// Ends a connection whose token is gone; what it has asked for stays unanswered.
+    /// Closes a connection whose token was revoked. Its pending requests stay unanswered.
     pub(super) fn is_turned_out(&mut self, conn: u64, node: NodeId) -> bool {
         let token = self.conns.get(&conn).map_or(0, |known| known.token);
         let process = self.machine(node).process.as_ref();

@@ -1,5 +1,5 @@
-//! Checkpoints, and what a node does with its log and its state because of them. It stands in for the
-//! store under StateMachineActor: one write at a time, in order, durable at once or not at all.
+//! Checkpoints, log trimming and installing snapshots. This simulates the storage of
+//! `StateMachineActor`, whose writes are sequential and atomic.
 
 use std::time::Duration;
 
@@ -20,13 +20,13 @@ use crate::plan::{Point, Power};
 const RECLAIMED: u64 = 4_000;
 
 impl World {
-    /// The log lets go of what a checkpoint holds. Says whether the node is still there.
+    /// Trims entries that a checkpoint covers. Returns whether the node is still running.
     pub(super) fn trim(&mut self, id: NodeId, to: Index) -> bool {
         let now = self.now;
         self.observer.tell(now, &Fact::Trimmed { node: id, to });
         let Some(process) = &mut self.machine_mut(id).process else { return false };
         let before = process.wal.bytes();
-        // One step for each trim, so that there is more to be found at most starts.
+        // Reclaim only one step per trim, so that most restarts find leftover segments.
         if let Err(error) =
             process.wal.trim(to).and_then(|()| process.wal.reclaim(RECLAIMED, false))
         {
@@ -41,7 +41,8 @@ impl World {
         !self.ends_at(id, Point::Trimmed)
     }
 
-    /// What a follower lacks is read from the log: by whoever writes it, so that it takes its time.
+    /// Reads entries for a follower from the log. The log's writer does this, so it takes some
+    /// time.
     pub(super) fn fetch(&mut self, id: NodeId, fetch: Fetch) {
         let now = self.now;
         let mean = self.plan.disks.jitter_us;
@@ -67,7 +68,7 @@ impl World {
         self.feed(id, Input::Fetched { peer, after, found });
     }
 
-    /// The state of now becomes a checkpoint.
+    /// Starts a checkpoint of the current state.
     pub(super) fn capture(&mut self, id: NodeId) {
         let Some(process) = &mut self.machine_mut(id).process else { return };
         let changes = Some(process.state.take_changes());
@@ -104,7 +105,7 @@ impl World {
         let Some(Storing { state, changes }) = process.storing.pop_front() else { return };
         let position = state.position();
         let state_bytes = state.summary().state_bytes;
-        // One that was begun before a snapshot was installed is older than that.
+        // A checkpoint begun before a snapshot was installed must not replace that snapshot.
         let newest = machine.checkpoint.as_ref().map(Checkpoint::position);
         let installs = changes.is_none();
         if newest.is_none_or(|newest| newest.index < position.index) {
@@ -128,7 +129,7 @@ impl World {
         }
     }
 
-    /// The verdict on a snapshot that came in.
+    /// Handles the core's decision on a received snapshot.
     pub(super) fn judged(&mut self, id: NodeId, install: Install) -> bool {
         let Some(process) = &mut self.machine_mut(id).process else { return false };
         let Some(state) = process.received.take() else {
@@ -150,7 +151,7 @@ impl World {
         true
     }
 
-    /// The state is replaced by that of a snapshot. Who waits for it to be reached is answered.
+    /// Replaces the state with a snapshot and answers the requests that waited for its index.
     pub(super) fn install(&mut self, id: NodeId, mut state: StateMachine) {
         let now = self.now;
         let position = state.position();
@@ -177,19 +178,19 @@ impl World {
         self.feed(id, Input::Installed { position, rest });
     }
 
-    /// As after a checkpoint that took about as long as they do; half as long as a node rests, as more
-    /// checkpoints meet more of what they could break.
+    /// The pause after a checkpoint of typical duration. It is half as long as on a real node,
+    /// because more checkpoints expose more bugs.
     fn rest(&self) -> Duration {
         Duration::from_micros(self.plan.upkeep.store_us) * 9
     }
 
-    /// Whether, without what this node knows, there are enough left who could lead, whichever members
-    /// are in effect: more than half have their disks and their state.
+    /// Whether this node may lose its data: in every possible membership, a majority must still
+    /// have their disks and checkpoints.
     pub(super) fn may_lose(&self, id: NodeId) -> bool {
         self.memberships().iter().all(|members| self.can_go_on(members, Some(id)))
     }
 
-    /// The node ends, and its checkpoint is lost, unless that would leave too few who could lead.
+    /// Crashes the node and deletes its checkpoint, unless too few possible leaders would remain.
     pub(super) fn lose_checkpoint(&mut self, id: NodeId, down_us: u64) {
         if !self.may_lose(id) || self.machine(id).gone {
             return;

@@ -1,4 +1,4 @@
-//! Clients that watch: the real [`Watcher`] over simulated connections, and what it is told.
+//! Clients that watch: the real [`Watcher`] over simulated connections.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 
-/// Their numbers are above all other clients'.
+/// The base of the watchers' ids, above those of the workload's clients.
 const WATCHERS: u64 = 2_000_000;
 
-/// Their stream of chance. Another name would make another run of every seed.
+/// The name of the watchers' random stream. Changing it would change the run of every seed.
 const STREAM: &str = "observer";
 
 /// The revision of a store that nothing was written to.
@@ -32,12 +32,12 @@ pub(super) struct Watching {
     next_token: u64,
 }
 
-/// One of its watches.
+/// One watch of a client.
 struct Followed {
     watch: Watch,
-    /// Up to which revision it has been told everything; none before it has begun.
+    /// The revision up to which all events were received; `None` before the watch begins.
     told: Option<u64>,
-    /// Its client has had no room, and has again at this time.
+    /// If the client's queue is full, the time at which it has room again.
     room_at: Option<u64>,
     /// The connection that it began on.
     begun_on: u64,
@@ -65,7 +65,7 @@ impl World {
         }
     }
 
-    /// Another watch, from that revision on.
+    /// Starts another watch at `from_revision`.
     fn follow(&mut self, id: u64, from_revision: u64) {
         let now = self.now;
         let Some(watching) = self.watchers.get_mut(&id) else { return };
@@ -78,7 +78,8 @@ impl World {
         self.observer.tell(now, &Fact::Watched { client: id, token, watch: &watch });
     }
 
-    /// Watches that have not begun, or only in an empty store, are told all of the one that is there now.
+    /// Registers with the new store's invariants the watches that have not begun, or began in an
+    /// empty store. They must receive all events of the new store.
     pub(super) fn tell_what_fits_any_store(&mut self) {
         for (client, watching) in &self.watchers {
             for (token, Followed { watch, told, .. }) in &watching.watches {
@@ -159,8 +160,8 @@ impl World {
         self.observer.tell(now, &Fact::WatchDelivered { client: id, token, events });
     }
 
-    /// What it wanted is not kept any more: it reads the keys, in a real program, and goes on from
-    /// there.
+    /// Restarts a watch that ended because of compaction. A real program would reread the keys
+    /// first.
     fn ended(&mut self, id: u64, token: u64, failure: &Failure) {
         let Some(watching) = self.watchers.get_mut(&id) else { return };
         watching.watches.remove(&token);
@@ -173,8 +174,8 @@ impl World {
         self.follow(id, failure.revision.unwrap_or(0));
     }
 
-    /// Who has not been told everything. One that is at a node which is cut off in a way that it cannot
-    /// know, such as one that hears its leader and is not heard, may wait for ever.
+    /// Describes a watch that has not received all events, if any. A watch is excused if its node
+    /// cannot detect being cut off, for example because it can still receive from the leader.
     pub(super) fn untold(&self, core: &[NodeId]) -> Option<String> {
         let oracle = &self.observer.known().oracle;
         for (id, watching) in &self.watchers {

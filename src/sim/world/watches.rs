@@ -1,5 +1,5 @@
-//! The watches of a node: the real [`Publisher`](quorate_core::watch::Publisher), and in place of the
-//! actors and the socket the way of what it has to say.
+//! The node's side of watches: the real [`Publisher`](quorate_core::watch::Publisher), with
+//! simulated delivery in place of the actors and the socket.
 
 use bytes::BytesMut;
 use quorate_core::types::NodeId;
@@ -22,14 +22,14 @@ impl World {
         self.begin_to_catch_up(node);
     }
 
-    /// What was applied is told.
+    /// Publishes newly applied changes to the watches.
     pub(super) fn publish(&mut self, node: NodeId) {
         let Some(process) = &mut self.machine_mut(node).process else { return };
         let notices = process.publisher.publish(&mut process.state);
         self.give(notices);
     }
 
-    /// What is done now and then.
+    /// Runs the publisher's periodic work.
     pub(super) fn tend_watches(&mut self, node: NodeId) {
         let now = self.now;
         let machine = self.machine_mut(node);
@@ -51,7 +51,7 @@ impl World {
         }
     }
 
-    /// One part at a time: others get their turn in between, such as what is applied.
+    /// Sends one part of the history, so that other work such as applying can run between parts.
     pub(super) fn catch_up(&mut self, node: NodeId, epoch: u64) {
         if !self.runs(node, epoch, || Event::CatchUp { node, epoch }) {
             return;
@@ -96,7 +96,7 @@ impl World {
         }
     }
 
-    /// A client has taken events, unless it hears nothing.
+    /// Records that a client has consumed events, unless its connection has gone silent.
     pub(super) fn taken(&mut self, conn: u64, events: usize, bytes: usize) {
         let Some(known) = self.conns.get(&conn).filter(|known| !known.deaf && !known.mute) else {
             return;

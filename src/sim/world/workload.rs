@@ -1,10 +1,10 @@
-//! When clients call.
+//! Schedules the clients' calls.
 
 use super::World;
 use super::queue::Event;
 
 impl World {
-    /// The time of a client's next call has come.
+    /// Makes a client's next call.
     pub(super) fn call(&mut self, id: u64) {
         let workload = self.plan.workload.clone();
         let calls = self.history.len() as u64;

@@ -1,4 +1,4 @@
-//! Many seeds, on all cores: first the canary, then the seeds, then what must have been seen.
+//! Runs a campaign: the canary, then many seeds on all cores, then the coverage check.
 
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -14,10 +14,10 @@ use quorate_sim::world::{self, Run};
 
 use crate::{Args, ledger, replay};
 
-/// A campaign ends after so many seeds that failed.
+/// The number of failed seeds after which a campaign stops.
 const ENOUGH_FAILURES: usize = 3;
 
-/// A campaign of fewer seeds need not have seen everything.
+/// The smallest campaign that must reach every coverage situation.
 const SEES_EVERYTHING: u64 = 4_000;
 
 /// What a campaign found.
@@ -107,7 +107,7 @@ fn run_all(args: &Args) -> Findings {
     findings.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
-/// Runs one seed; whether to go on.
+/// Runs one seed. Returns whether the campaign should continue.
 fn run_seed(args: &Args, seed: u64, findings: &Mutex<Findings>, bar: &ProgressBar) -> bool {
     let plan = Plan::of_seed(seed, args.wish());
     if args.theme.is_some() && args.theme != Theme::of_seed(plan.seed) {

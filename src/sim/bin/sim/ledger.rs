@@ -1,5 +1,4 @@
-//! The ledger, `docs/reliability.json`: what has been run, appended by this tool and never
-//! by hand.
+//! Reads and writes the ledger, `docs/reliability.json`, which records the results of campaigns.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,12 +10,12 @@ pub(crate) use quorate_sim::ledger::{Campaign, Ledger, Seen};
 use crate::Args;
 use crate::campaign::Findings;
 
-/// A file of the project.
+/// Resolves a path relative to the repository root.
 pub(crate) fn project(path: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
 }
 
-/// The ledger as it is.
+/// Reads the ledger. A missing file counts as an empty ledger.
 pub(crate) fn read() -> Ledger {
     let text = std::fs::read_to_string(project("docs/reliability.json")).unwrap_or_default();
     if text.is_empty() {
@@ -36,7 +35,7 @@ pub(crate) fn write(ledger: &Ledger) {
     });
 }
 
-/// The commit that is run.
+/// The current commit, followed by `+` if the core has uncommitted changes.
 pub(crate) fn commit() -> String {
     let git = |args: &[&str]| {
         let output = Command::new("git").args(args).current_dir(project(".")).output().ok()?;

@@ -1,17 +1,18 @@
-//! `sim`: the simulated cluster, for people.
+//! `sim`: the simulator's command line.
 //!
 //! ```text
-//! sim --seed 42                 replays one seed and tells its story
-//! sim --plan FILE               runs a plan, as written or edited
-//! sim --seeds 1000              a campaign, on all cores
-//! sim --minutes 10 --ledger     a campaign of so long, added to docs/reliability.json
-//! sim --page                    writes docs/reliability.md and the README's line from the ledger
-//! sim --plant DIR               copies the sources there, with the bugs on purpose in them
-//! sim --mutants                 there, with --features mutants: measures what is found
+//! sim --seed 42                 replay one seed and print what happened
+//! sim --plan FILE               run a plan from a file
+//! sim --seeds 1000              run a campaign on all cores
+//! sim --minutes 10 --ledger     run for ten minutes and add the result to docs/reliability.json
+//! sim --page                    regenerate the figures in the docs and the README
+//! sim --plant DIR               copy the sources to DIR and add the planted bugs
+//! sim --mutants                 in DIR, with --features mutants: check which bugs are found
 //! ```
 //!
-//! Ends with 0 where everything holds, 1 where a claim is violated, 2 where the proof itself
-//! falls short: a canary that lives, two runs of a seed that differ, something never seen.
+//! Exits with 0 if all claims hold and with 1 if a claim is violated. Exits with 2 if the
+//! simulation itself is at fault: the canary went undetected, two runs of a seed differed, or a
+//! required situation never occurred.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -31,31 +32,31 @@ mod replay;
 #[derive(Parser, Debug)]
 #[command(name = "sim", about)]
 struct Args {
-    /// Replay one seed and tell its story
+    /// Replay one seed and print what happened
     #[arg(long, conflicts_with_all = ["plan", "seeds", "minutes"])]
     seed: Option<u64>,
     /// Run a plan from a file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "minutes"])]
     plan: Option<PathBuf>,
-    /// A campaign of so many seeds
+    /// Run a campaign of N seeds
     #[arg(long, value_name = "N")]
     seeds: Option<u64>,
-    /// A campaign of so many minutes
+    /// Run a campaign for N minutes
     #[arg(long, value_name = "N")]
     minutes: Option<u64>,
     /// The campaign's first seed
     #[arg(long, value_name = "SEED", default_value_t = 1)]
     from: u64,
-    /// Of the campaign's seeds, run only those with this theme
+    /// Run only the seeds that have this theme
     #[arg(long, conflicts_with_all = ["seed", "plan", "ledger"])]
     theme: Option<Theme>,
-    /// The number of nodes, instead of what the seed draws
+    /// The number of nodes (default: chosen by the seed)
     #[arg(long, value_name = "N")]
     nodes: Option<u64>,
-    /// The length of a run's busy part in virtual milliseconds, instead of what the seed draws
+    /// How long faults and load last, in virtual milliseconds (default: chosen by the seed)
     #[arg(long, value_name = "MS")]
     run_ms: Option<u64>,
-    /// Threads; all cores where absent
+    /// The number of threads (default: one per core)
     #[arg(long, value_name = "N")]
     threads: Option<usize>,
     /// Run every n-th seed of a campaign twice and compare
@@ -64,23 +65,23 @@ struct Args {
     /// Add the campaign to docs/reliability.json
     #[arg(long)]
     ledger: bool,
-    /// Write the generated parts of docs/reliability.md and README.md
+    /// Write the generated parts of docs/reliability.md, docs/proof-figures.md and README.md
     #[arg(long)]
     page: bool,
-    /// Copy the project's sources into this folder, with the bugs on purpose in them
+    /// Copy the project's sources into this folder and add the planted bugs
     #[arg(long, value_name = "DIR")]
     plant: Option<PathBuf>,
-    /// How many events to tell in full at the end of a story
+    /// How many of a run's last events to print in full
     #[arg(long, value_name = "N", default_value_t = 60)]
     last: usize,
-    /// How many runs making a failing plan smaller may take
+    /// The maximum number of runs spent on shrinking a failing plan
     #[arg(long, value_name = "N", default_value_t = 600)]
     shrink_runs: usize,
-    /// Look for each bug on purpose with so many seeds, then by the named tests
+    /// Try to find each planted bug with up to SEEDS seeds, then with the core's tests
     #[cfg(feature = "mutants")]
     #[arg(long, value_name = "SEEDS", num_args = 0..=1, default_missing_value = "2000")]
     mutants: Option<u64>,
-    /// Only the bugs whose name contains this
+    /// Test only the bugs whose name contains TEXT
     #[cfg(feature = "mutants")]
     #[arg(long, value_name = "TEXT", default_value = "")]
     only: String,
@@ -93,7 +94,7 @@ impl Args {
 }
 
 fn main() -> ExitCode {
-    // A panic inside a run is a finding, told in the run's own words.
+    // A panic inside a run is reported as a violation, so do not print it here too.
     std::panic::set_hook(Box::new(|_| {}));
     let args = Args::parse();
     #[cfg(feature = "mutants")]

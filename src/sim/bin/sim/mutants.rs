@@ -1,5 +1,5 @@
-//! Measures what is found: each bug on purpose is put in, and seeds are run until a claim fails.
-//! What no seed finds is looked for by the named tests of the core.
+//! Checks which planted bugs are found. Each bug is enabled in turn, and seeds run until a claim
+//! fails. If no seed finds the bug, the core's tests are tried.
 
 use std::process::{Command, ExitCode};
 use std::sync::Mutex;
@@ -44,7 +44,7 @@ pub(crate) fn measure(seeds: u64, only: &str, keep: bool) -> ExitCode {
     println!("{} of {} found", found.len() - left, found.len());
     if keep {
         let mut ledger = ledger::read();
-        // Of several measurements of one bug the newest counts.
+        // A new result for a bug replaces the old one.
         ledger.mutants.retain(|old| !found.iter().any(|new| new.mutant == old.mutant));
         ledger.mutants.extend(found);
         let place = |name: &str| Mutant::ALL.iter().position(|mutant| mutant.name() == name);
@@ -77,7 +77,7 @@ fn by_seeds(mutant: Mutant, seeds: u64) -> MutantResult {
     MutantResult { mutant, sentence, seeds, by }
 }
 
-/// The first test that fails with the bug in it: of the core, or of the exhaustive search.
+/// The first test of the core or of the exhaustive search that fails with the bug enabled.
 fn by_tests(mutant: &str) -> Option<String> {
     failing_test(mutant, &["-p", "quorate-core"])
         .or_else(|| failing_test(mutant, &["-p", "quorate-sim", "--features", "mutants", "--lib"]))
@@ -88,13 +88,13 @@ fn failing_test(mutant: &str, of: &[&str]) -> Option<String> {
         .args(["test", "--no-fail-fast"])
         .args(of)
         .env("QUORATE_MUTANT", mutant)
-        // What fails now is no case to keep.
+        // Do not save failures caused by a planted bug as regression cases.
         .env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1")
         .current_dir(ledger::project("."))
         .output()
         .ok()?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    // A script that fails is named by its file, which is its claim.
+    // Report a failing script by its file name, which states what it checks.
     let script = text.lines().find_map(|line| line.trim().strip_suffix(".txt"));
     let script = script.and_then(|path| path.rsplit('/').next());
     let failed = text.lines().find_map(|line| {

@@ -9,10 +9,10 @@ use quorate_sim::plan::Fault;
 
 use crate::ledger::{Campaign, Ledger, project, read};
 
-/// A part of a page: its name, and what it says.
+/// A generated part of a page: its name and its text.
 type Part = (&'static str, String);
 
-/// Writes them.
+/// Rewrites the generated parts from the ledger.
 pub(crate) fn write() -> ExitCode {
     for (path, parts) in pages(&read()) {
         let file = project(path);
@@ -48,7 +48,8 @@ fn pages(ledger: &Ledger) -> Vec<(&'static str, Vec<Part>)> {
     ]
 }
 
-/// How many bugs on purpose there are, measured or not. The type that has them is compiled with them only.
+/// The number of planted bugs, tested or not. They are counted in the source text because the
+/// `Mutant` type exists only in the planted copy.
 fn all_mutants() -> usize {
     let text = include_str!("../../bugs/mutant.rs");
     let (_, names) = text.split_once("\nmutants! {").expect("the list of bugs");
@@ -77,7 +78,7 @@ fn fault_count(campaign: &Campaign) -> u64 {
     campaign.faults.values().sum()
 }
 
-/// A number with its thousands apart.
+/// Formats a number with thousands separators.
 fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::new();
@@ -106,7 +107,7 @@ fn proof(ledger: &Ledger) -> String {
     )
 }
 
-/// Those of the newest campaign: what earlier ones found is in the museum.
+/// The violations of the newest campaign. Earlier ones are listed in docs/reliability.md.
 fn open_violations(ledger: &Ledger) -> u64 {
     ledger.campaigns.last().map_or(0, |campaign| campaign.violations)
 }
@@ -144,7 +145,7 @@ fn totals(ledger: &Ledger) -> String {
     out
 }
 
-/// Runs of real processes.
+/// The table of torture runs with real processes.
 fn tortures(ledger: &Ledger) -> String {
     if ledger.tortures.is_empty() {
         return String::from("No run is in the ledger yet.\n");

@@ -1,23 +1,24 @@
-//! Plants the bugs on purpose into a copy of the sources.
+//! Adds the planted bugs to a copy of the sources.
 //!
-//! `bugs/` holds, for each file of the core, the lines that put its bugs behind a switch: `bugs/core/raft/leader.diff`
-//! changes `src/core/raft/leader.rs`. The core itself stays free of them. A `.diff` is a diff without line numbers:
+//! Each `.diff` in `bugs/` adds switchable bugs to one source file. For example,
+//! `bugs/core/raft/leader.diff` changes `src/core/raft/leader.rs`. The format is a diff without
+//! line numbers:
 //!
 //! ```text
-//! @@ advance_commit                          where it is, for people
-//! -        if reached <= self.commit {        the lines as they are
+//! @@ advance_commit                           a label for readers
+//! -        if reached <= self.commit {        the original lines
 //! +        if mutant!(Name) || .. {           the lines with the bug
 //! ```
 //!
-//! The lines that begin with a space or `-` must stand in the file exactly once. Where they do not any more,
-//! planting fails and names them, and so does a test: change the `.diff` with the line.
+//! The lines that begin with a space or `-` must occur in the source file exactly once. Otherwise
+//! planting and a test both fail and print those lines. Update the `.diff` when you change them.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// What the copy needs to be built and tested.
+/// The files and folders needed to build and test the copy.
 const COPIED: [&str; 13] = [
     "Cargo.toml",
     "Cargo.lock",
@@ -36,11 +37,11 @@ const COPIED: [&str; 13] = [
 
 const BUGS: &str = "src/sim/bugs";
 
-/// Copies the project at `root` to `to`, with the bugs in it. Files that are as they should be are not
-/// touched, so cargo builds only what changed. `docs` is the project's own: the ledger is kept there.
+/// Copies the project from `root` to `to` and adds the bugs. Unchanged files are not rewritten, so
+/// cargo rebuilds only what changed. `docs` is a link to the original, which holds the ledger.
 ///
 /// # Errors
-/// A file that cannot be read or written, or a place that is not found.
+/// If a file cannot be read or written, or a diff does not apply.
 pub(crate) fn plant(root: &Path, to: &Path) -> Result<(), String> {
     let mut copied = BTreeSet::new();
     for name in COPIED {
@@ -68,8 +69,8 @@ pub(crate) fn plant(root: &Path, to: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// The copy has another version: cargo tells packages of two folders apart by that alone, and both may be built
-/// into one.
+/// Gives the copy a different package version. Both trees may share a target directory, and cargo
+/// then distinguishes their packages by version alone.
 fn marked(place: &Path, bytes: Vec<u8>) -> Vec<u8> {
     if place != Path::new("Cargo.toml") {
         return bytes;
@@ -79,7 +80,7 @@ fn marked(place: &Path, bytes: Vec<u8>) -> Vec<u8> {
     text.replacen(&format!("\n{version}\""), &format!("\n{version}+bugs\""), 1).into_bytes()
 }
 
-/// A file of the project as the copy has it.
+/// The contents of a file with its diff applied, if it has one.
 fn with_bugs(root: &Path, place: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     let Ok(in_src) = place.strip_prefix("src") else { return Ok(bytes) };
     let diff = root.join(BUGS).join(in_src).with_extension("diff");
@@ -92,7 +93,7 @@ fn with_bugs(root: &Path, place: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, Strin
     Ok(planted.into_bytes())
 }
 
-/// `source` with the changes of `diff`; an error names lines that do not stand in it exactly once.
+/// Applies `diff` to `source`. Fails if the lines of a change do not occur exactly once.
 fn changed(source: &str, diff: &str) -> Result<String, String> {
     let mut changes: Vec<(Range<usize>, String)> = Vec::new();
     for change in diff.split("@@ ").skip(1) {

@@ -1,4 +1,4 @@
-//! One run, told to a person; where it fails, a small plan that fails the same way.
+//! Replays and prints one run. If it fails, shrinks its plan.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -28,7 +28,7 @@ pub(crate) fn replay_file(path: &Path, args: &Args) -> ExitCode {
     }
 }
 
-/// Runs a plan and tells its story.
+/// Runs a plan and prints its story.
 pub(crate) fn replay(plan: &Plan, args: &Args) -> ExitCode {
     let run = world::run(plan, true);
     report(&run, args.last);
@@ -63,7 +63,7 @@ fn report(run: &Run, last: usize) {
     }
 }
 
-/// What a claim says, by its short name.
+/// The sentence of the claim with this id.
 pub(crate) fn claim(id: &str) -> String {
     let known = invariants::all().into_iter().find(|invariant| invariant.id() == id);
     if let Some(invariant) = known {
@@ -82,7 +82,7 @@ pub(crate) fn claim(id: &str) -> String {
     sentence.to_owned()
 }
 
-/// Makes a failing plan small, tells it, and says how to keep it.
+/// Shrinks a failing plan, prints it and explains how to keep it as a test.
 pub(crate) fn shrunk(plan: &Plan, args: &Args) {
     eprintln!("\nshrinking the plan, with at most {} runs ...", args.shrink_runs);
     let small = shrink(plan, args.shrink_runs, |step| eprintln!("  {step}"));

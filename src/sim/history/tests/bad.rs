@@ -1,5 +1,5 @@
-//! Histories that no linearizable store makes. Each check must see it, unless only the servers'
-//! numbers are wrong, of which the search of Wing and Gong knows nothing.
+//! Histories that are not linearizable. Every check must reject them, except that the search of
+//! Wing and Gong ignores wrong indexes and revisions.
 
 use super::*;
 
@@ -240,7 +240,7 @@ fn a_delete_that_does_not_last_is_seen() {
     run.fails(Rule::Answer, Rule::Execution);
 }
 
-/// One answer of a right history, falsified.
+/// A valid history with one answer falsified.
 fn falsified(op: Op, falsify: impl FnOnce(&mut Run, usize)) -> Run {
     let mut run = Run::new();
     run.done(1, (0, 10), put("7"));

@@ -1,4 +1,4 @@
-//! Histories of a store that does all right. Every check must let them pass.
+//! Valid histories, which every check must accept.
 
 use super::*;
 use quorate_core::wire::client::Consistency;

@@ -1,4 +1,4 @@
-//! The search against the definition itself: all orders of short histories, one by one.
+//! Compares the search with a brute-force check of all orders of short histories.
 
 use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! What a person gets to read, and what the search costs.
+//! Tests of the checkers' reports and of the cost of the search.
 
 use super::*;
 
@@ -141,8 +141,8 @@ impl Run {
     }
 }
 
-/// Two hundred operations of ten clients, all concurrent to about ten others, each tenth write
-/// without an answer and half of those executed.
+/// 200 operations from ten clients, each concurrent with about ten others. Every tenth write is
+/// unanswered, and half of those are executed.
 fn crowded() -> Run {
     let mut run = Run::new();
     for round in 0..200_u64 {

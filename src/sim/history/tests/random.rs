@@ -5,18 +5,18 @@ use proptest::strategy::ValueTree;
 
 use super::*;
 
-/// What becomes of an operation.
+/// How an operation ends.
 #[derive(Clone, Copy, Debug)]
 enum Ending {
     Done,
-    /// Unknown; took effect after so many further operations.
+    /// The outcome is unknown, and the operation takes effect after this many others.
     Late(usize),
     Never,
     Pending,
     Refused,
 }
 
-/// One operation: it takes effect at ten times its place.
+/// One operation. It takes effect at the time of ten times its position in the list.
 #[derive(Clone, Debug)]
 struct Step {
     op: Op,
@@ -95,7 +95,7 @@ fn run(steps: &[Step]) -> Run {
             run.noop();
         }
         for (_, operation) in late.extract_if(.., |(due, _)| *due == place) {
-            // What the data refuse has no effect, and nobody learns of it.
+            // A write that fails here has no effect, and no client sees the failure.
             let op = run.history[operation].op.clone();
             let _ = run.execute(&op);
         }
@@ -103,7 +103,7 @@ fn run(steps: &[Step]) -> Run {
     run
 }
 
-/// Falsifies one answer in the way `lie`; `None` where that way does not apply.
+/// Falsifies one answer with the method numbered `lie`; `None` if that method does not apply.
 fn falsify(run: &mut Run, operation: usize, lie: u8) -> Option<()> {
     let outcome = run.history[operation].outcome.as_mut()?;
     let Outcome::Done(told) = outcome else { return None };
@@ -132,7 +132,7 @@ fn falsify(run: &mut Run, operation: usize, lie: u8) -> Option<()> {
     Some(())
 }
 
-/// What one check sees, the exacter ones must see, too.
+/// Which checks reject the history. If one does, the more exact checks must too.
 fn sees(run: &Run) -> (bool, bool, bool) {
     let exact = witness::check_with_log(&run.history, &run.log).is_err();
     let found = witness::check(&run.history).is_err();

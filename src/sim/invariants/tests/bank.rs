@@ -7,7 +7,7 @@ use quorate_core::wire::client::{KeyValue, Op, Success};
 use super::*;
 use crate::bank::{NAME, account, look};
 
-/// The books with these balances, seen at a revision.
+/// A read result with these balances at the given revision.
 fn books(revision: u64, balances: [i64; 4]) -> Success {
     let entry = |(key, value): (Bytes, String)| KeyValue {
         key,
@@ -40,7 +40,7 @@ fn end(feed: &mut Feed, call: u64, success: Success) -> Result<(), String> {
     feed.tell(&Fact::Completed { client: 1, call, outcome: &Outcome::Done(success) })
 }
 
-/// One look after the other, each made when the one before had ended.
+/// Checks a series of reads, each begun after the previous one ended.
 fn check_reads(seen: impl IntoIterator<Item = Success>) -> Result<(), String> {
     let mut feed = Feed::of("I22");
     for (number, success) in (1..).zip(seen) {

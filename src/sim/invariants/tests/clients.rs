@@ -172,8 +172,8 @@ fn i21_an_acknowledgement_of_what_is_open_and_falling_ids_are_noticed() {
     posted("I21").tell(&falls).unwrap_err();
 }
 
-/// Two writes were called and sent; the second one takes effect, then the first one ends as `outcome`
-/// where that is given, and then it takes effect.
+/// Sends two writes and executes the second one first. The first call then ends with `outcome`, if
+/// given, and its write is executed.
 fn second_goes_first(outcome: Option<&Outcome>) -> Result<(), String> {
     let mut feed = posted("I25");
     feed.tell(&Fact::Invoked { client: 1, call: 6, op: &asks() })?;

@@ -1,4 +1,4 @@
-//! What versions, tokens, ids and time allow: I32 to I35.
+//! Versions, tokens, request ids and the cluster's clock: I32 to I35.
 
 use quorate_core::client::Outcome;
 use quorate_core::wire::client::{AccessOp, Get, Op, Put, Success, Token, Transaction};

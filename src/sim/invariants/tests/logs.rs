@@ -157,7 +157,7 @@ fn i16_members_that_were_cut_from_the_log_do_not() {
     feed.drain(&with(fewer)).unwrap_err();
 }
 
-/// Node 1 has synced an entry, and was writing a vote and two more when it ended.
+/// Node 1 has synced one entry, and crashed while writing a vote and two more entries.
 fn half_written() -> Feed {
     let mut feed = Feed::of("I17");
     feed.write(1, &entries(vec![noop(2, 2)])).unwrap();
@@ -191,7 +191,7 @@ fn i17_an_entry_without_the_vote_before_it_or_out_of_nowhere_is_noticed() {
     half_written().start(1, 2, Some(1), &log(5)).unwrap_err();
 }
 
-/// A leader that takes node 2 to match up to there.
+/// The status of a leader with this match index for node 2.
 fn believes(matches: u64) -> Status {
     let follower = Follower {
         id: NodeId(2),

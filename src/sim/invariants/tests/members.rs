@@ -1,4 +1,4 @@
-//! Members that come and go, and leases: I5, I9, I14, I15, I16, I20.
+//! Membership changes and read leases: I5, I9, I14, I15, I16, I20.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ fn entry(index: u64, term: u64, membership: &Membership) -> Entry {
     Entry { term: Term(term), index: Index(index), payload }
 }
 
-/// Another disk under the name of a node.
+/// Gives a node a new, empty disk.
 fn replace(feed: &mut Feed, node: u64) {
     feed.stop(node).unwrap();
     feed.tell(&Fact::Replaced { node: NodeId(node) }).unwrap();
@@ -41,7 +41,7 @@ fn i5_while_members_change_both_majorities_must_hold_it() {
         for node in holders {
             feed.write(node, &entries(vec![noop(2, 2), entry(3, 2, &joint)])).unwrap();
         }
-        // It goes by them since the drain before.
+        // Report the membership twice, so that it also applies to the previous drain.
         for _ in 0..2 {
             feed.tell(&Fact::Members { node: NodeId(1), membership: &joint }).unwrap();
         }
@@ -74,7 +74,7 @@ fn i14_a_change_ends_with_its_entry_or_in_doubt_and_with_no_other_entry() {
     feed.tell(&Fact::Refused { node, ticket, why }).unwrap();
     feed.tell(&ordered).unwrap();
     feed.apply(1, &noop(3, 2), Some(7), None, 0).unwrap_err();
-    // Nor does a write end with members.
+    // A membership entry must not answer a write either.
     let command = put(2, 1, "x");
     feed.ask(1, 8, Some(&command)).unwrap();
     feed.apply(1, &entry, Some(8), None, 0).unwrap_err();
@@ -84,7 +84,7 @@ fn beat(round: u64) -> Message {
     Message::Heartbeat { term: Term(2), commit: Index(0), round, kept_behind: Index(0) }
 }
 
-/// Node 1 leads in term 2, has committed, and had round 5, of moment 1,000,000, answered by node 2.
+/// Node 1 leads term 2 and has committed. Node 2 has answered round 5, sent at moment 1,000,000.
 fn leased() -> Feed {
     let mut feed = Feed::of("I15");
     for node in [1, 2] {
@@ -146,8 +146,8 @@ fn i15_no_read_before_the_terms_first_commit() {
     feed.release(1, 7, 1).unwrap_err();
 }
 
-/// Node 1 leads in term 2 and appends these memberships behind the term's first entry, which is
-/// committed or not.
+/// Node 1 leads term 2 and appends these memberships after the term's first entry, with the given
+/// commit index.
 fn appends(memberships: &[Membership], commit: u64) -> Result<(), String> {
     let mut feed = Feed::of("I16");
     feed.write(1, &entries(vec![noop(2, 2)])).unwrap();
@@ -166,7 +166,7 @@ fn i16_one_change_follows_another_through_a_joint_membership() {
     appends(std::slice::from_ref(&joint), 1).unwrap_err();
     appends(&[joint.clone(), joint.completed()], 3).unwrap();
     appends(&[joint.clone(), joint.completed()], 2).unwrap_err();
-    // Other voters at once, or what does not complete the change.
+    // Both are wrong: changing voters without a joint step, and not completing a joint step.
     appends(&[joint.completed()], 2).unwrap_err();
     appends(&[joint, members()], 3).unwrap_err();
 }
@@ -188,7 +188,7 @@ fn i20_a_belief_in_the_disk_before_is_noticed_unless_its_member_is_meant() {
     }
     feed.drain(&leader(1, 2, 2, 2)).unwrap();
     replace(&mut feed, 2);
-    // A leader that knows only the one before.
+    // A leader that knows only the member's previous disk.
     let mut status = Status { followers: vec![follower(2)], ..leader(1, 2, 2, 2) };
     feed.drain(&status).unwrap();
     for member in status.membership.members.iter_mut().filter(|member| member.id == NodeId(2)) {

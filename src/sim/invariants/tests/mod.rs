@@ -1,4 +1,4 @@
-//! Each claim on good and on bad stories, told fact by fact.
+//! Tests each invariant with valid and invalid sequences of facts.
 
 use bytes::Bytes;
 use quorate_core::kv::{Command, WriteOp};
@@ -21,7 +21,7 @@ mod stores;
 mod votes;
 mod watches;
 
-/// One claim, and what is known.
+/// Feeds facts to one invariant.
 struct Feed {
     known: Known,
     claim: Box<dyn Invariant>,
@@ -73,7 +73,7 @@ impl Feed {
         self.tell(&Fact::Durable { node: NodeId(node), persist })
     }
 
-    /// Staged and durable.
+    /// Stages a `Persist` and makes it durable.
     fn write(&mut self, node: u64, persist: &Persist) -> Result<(), String> {
         self.stage(node, persist)?;
         self.durable(node, persist)

@@ -1,9 +1,9 @@
-//! What clients have of a store that is no more: I24.
+//! Sessions and watches of a store that was replaced: I24.
 
 use super::*;
 use quorate_core::wire::client::{ErrorCode, Events, Failure};
 
-/// A client has a session and a watch, and the store is made anew.
+/// A client has a session and a watch, and then the store is recreated.
 fn store_recreated() -> Feed {
     let mut feed = Feed::of("I24");
     posted(&mut feed, 7).unwrap();

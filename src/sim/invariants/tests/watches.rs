@@ -1,4 +1,4 @@
-//! What watches tell: I23.
+//! Delivery of watch events: I23.
 
 use super::*;
 use quorate_core::wire::client::{
@@ -87,7 +87,7 @@ fn i23_progress_that_nobody_asked_for_is_noticed() {
 fn i23_only_what_is_not_kept_any_more_ends_a_watch() {
     let ends = [
         (ErrorCode::Compacted, Some(4), true),
-        // It has been told everything before that.
+        // The watch has already received everything before that revision.
         (ErrorCode::Compacted, Some(2), false),
         (ErrorCode::Internal, Some(4), false),
     ];
