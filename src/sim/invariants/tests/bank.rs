@@ -5,7 +5,7 @@ use quorate_core::client::Outcome;
 use quorate_core::wire::client::{KeyValue, Op, Success};
 
 use super::*;
-use crate::bank::{NAME, account, look};
+use crate::bank::{NAME, account, read_all};
 
 /// A read result with these balances at the given revision.
 fn books(revision: u64, balances: [i64; 4]) -> Success {
