@@ -22,7 +22,7 @@ pub fn check() -> Result<(), String> {
     let run = world::run(&plan, false);
     match run.watch.violation {
         Some(violation) if ["I6", "I17"].contains(&violation.invariant.as_str()) => Ok(()),
-        other => Err(format!("lying disks were to violate I6 or I17, and gave {other:?}")),
+        other => Err(format!("lying disks should violate I6 or I17, but gave {other:?}")),
     }
 }
 

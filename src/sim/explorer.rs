@@ -24,7 +24,7 @@ const AREAS: [&str; 3] = ["lease/a", "lease/b", "lease/c"];
 /// The ids of the leases that explorers share. Tenants use other ids.
 const LEASES: [u64; 2] = [11, 12];
 
-/// The rights of a client in runs with limited tokens. Another owner's keys can come before, between and
+/// A client's grant in runs with limited tokens. Another owner's keys can sort before, between and
 /// after its own.
 #[must_use]
 pub fn grant_of(client: u64) -> Grant {

@@ -88,7 +88,7 @@ impl<'a> Order<'a> {
             Fate::Not => {}
             Fate::Done(told) => {
                 let Some((revision, index)) = told.place() else {
-                    let message = "the answer is one to another kind of operation";
+                    let message = "the answer belongs to another kind of operation";
                     return Err(Violation::new(Rule::Index, [operation], message));
                 };
                 *self.done.entry(operation.op.name()).or_default() += 1;

@@ -153,7 +153,7 @@ fn unexplained(order: &Order<'_>, write: &LoggedWrite) -> Violation {
         let once = if done.is_empty() { "nobody asked for it" } else { "once more than asked for" };
         (format!("at index {index} was executed, {once}: {op:?}"), done)
     } else {
-        (format!("it was executed at index {index}, and its client told that not"), refused)
+        (format!("it was executed at index {index}, but reported as not executed"), refused)
     };
     Violation::new(Rule::Execution, operations, message)
 }

@@ -24,8 +24,8 @@ impl LogMatching {
         let known = *self.entries.entry((entry.index.0, entry.term)).or_insert(seen);
         if known != seen {
             let position = entry.position();
-            let what = if known.0 == seen.0 { "what lies before it" } else { "the entry" };
-            return Err(format!("{what} at {position} on node {node} is not that of another log"));
+            let what = if known.0 == seen.0 { "the preceding term" } else { "the entry" };
+            return Err(format!("{what} at {position} on node {node} differs from another log"));
         }
         Ok(())
     }

@@ -24,7 +24,7 @@ impl StateMachineSafety {
         let compared = self.compared.entry(node).or_default();
         for index in (compared.0 + 1..=commit.0).map(Index) {
             if image.log.get(index) != known.committed.get(index) {
-                return Err(format!("node {node} commits another entry at {index}"));
+                return Err(format!("node {node} commits a different entry at {index}"));
             }
         }
         *compared = commit.max(*compared);
@@ -53,7 +53,7 @@ impl Invariant for StateMachineSafety {
                 if committed != Some(Digest::of(entry)) {
                     let position = entry.position();
                     return Err(format!(
-                        "node {node} applies {position}, committed is {committed:?}"
+                        "node {node} applies {position}, but the committed entry is {committed:?}"
                     ));
                 }
                 Ok(())

@@ -67,7 +67,7 @@ impl Invariant for Monotone {
                 if status.term != shown.hard_state.term {
                     let term = shown.hard_state.term;
                     return Err(format!(
-                        "node {node} is in term {}, and handed out {term}",
+                        "node {node} is in term {}, but staged term {term}",
                         status.term
                     ));
                 }

@@ -28,9 +28,8 @@ impl Invariant for Order {
     fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
         if let Fact::Trimmed { node, to } = fact {
             let held = known.nodes.get(node).map_or(Index(0), |image| image.checkpoint.index);
-            let what = || {
-                format!("node {node} lets go of entries up to {to}; its checkpoint holds {held}")
-            };
+            let what =
+                || format!("node {node} trims entries up to {to}; its checkpoint holds {held}");
             return if *to > held { Err(what()) } else { Ok(()) };
         }
         let Fact::Drained { node, status, .. } = fact else { return Ok(()) };
@@ -48,12 +47,15 @@ impl Invariant for Order {
             (applied > commit, "applied is beyond commit"),
             (commit > last_index, "commit is beyond the log"),
             (durable_index > last_index, "durable is beyond the log"),
-            (begins_late(applied.0), "the log begins behind applied"),
-            (begins_late(image.checkpoint.index.0), "the log lacks what no checkpoint holds"),
+            (begins_late(applied.0), "the log begins after applied"),
+            (
+                begins_late(image.checkpoint.index.0),
+                "the log lacks entries that no checkpoint covers",
+            ),
             (*checkpoint_index > image.checkpoint.index, "no such checkpoint is on the disk"),
-            (*last_index != last, "the log does not end where it was handed out"),
+            (*last_index != last, "the last index differs from the staged log"),
             (*applied > image.applied, "applied is beyond the state machine"),
-            (!durable, "called durable is what the disk does not hold"),
+            (!durable, "entries reported as durable are not on disk"),
         ];
         match broken.iter().find(|(broken, _)| *broken) {
             Some((_, what)) => Err(format!(

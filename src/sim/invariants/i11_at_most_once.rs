@@ -1,8 +1,8 @@
-//! I11: each request takes effect at most once, and a repeated one gets the first answer (dissertation
+//! I11: each request takes effect at most once, and a retry gets the first answer (dissertation
 //! §6.3).
 //!
-//! Every result of every node equals that of the oracle, a second state machine written from the
-//! documentation; and the oracle itself sees no write of a session executed twice.
+//! Every node's results must equal those of the oracle, a second state machine written from the
+//! documentation. The oracle itself must never execute a session's write twice.
 
 use std::collections::BTreeMap;
 

@@ -53,14 +53,16 @@ impl ClientOutcomes {
                 });
                 if !so {
                     let at = known.oracle.at(index);
-                    return Err(format!("call {call} was told {success:?}; executed was {at:?}"));
+                    return Err(format!(
+                        "call {call} returned {success:?}, but the execution was {at:?}"
+                    ));
                 }
             }
             Outcome::NotExecuted(_) | Outcome::Unreachable { .. } => {
                 state.denied = true;
                 if let Some(index) = state.executed {
                     return Err(format!(
-                        "call {call} was told that it was not executed; it was, at {index}"
+                        "call {call} was reported as not executed, but was executed at {index}"
                     ));
                 }
             }
@@ -86,7 +88,7 @@ impl ClientOutcomes {
         let Some(state) = self.calls.get_mut(call) else { return Ok(()) };
         if state.denied {
             return Err(format!(
-                "call {call} was told that it would never be executed; it is, at {index}"
+                "call {call} was reported as not executed, but is now executed at {index}"
             ));
         }
         if let Some(first) = state.executed.replace(index) {

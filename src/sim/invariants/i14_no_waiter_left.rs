@@ -52,7 +52,7 @@ impl NoWaiterLeft {
         };
         if !own {
             return Err(format!(
-                "node {node} answers a waiter with another's entry {}",
+                "node {node} answers a request with the unrelated entry {}",
                 entry.index
             ));
         }
@@ -63,7 +63,7 @@ impl NoWaiterLeft {
         let waiting = self.end(node, ticket)?;
         match (waiting, why) {
             (Waiting::NoEntry, Refusal::Unknown) => {
-                Err(format!("node {node} calls a read unknown"))
+                Err(format!("node {node} reports an unknown outcome for a read"))
             }
             (
                 Waiting::Command(command),
@@ -90,7 +90,7 @@ impl NoWaiterLeft {
             return Ok(());
         }
         Err(format!(
-            "node {node} has in its log at {} what was refused as never appended",
+            "node {node} has a command at {} that was refused as never appended",
             entry.index
         ))
     }

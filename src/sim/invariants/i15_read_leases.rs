@@ -76,7 +76,7 @@ impl LeasesExclude {
         }
         match none {
             Some(none) if !self.rounds.confirmed_since(image, (node, image.term), fact) => {
-                Err(format!("node {node} answers a read under a lease, and {none}"))
+                Err(format!("node {node} answers under its read lease, but {none}"))
             }
             Some(_) | None => Ok(()),
         }

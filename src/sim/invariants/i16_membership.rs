@@ -63,7 +63,7 @@ impl MembershipOfTheLog {
             let Some((before, old)) = memberships.range(..at).next_back() else { continue };
             if old.is_joint() && *membership != old.completed() {
                 return Err(format!(
-                    "node {node} has at {at} members that do not complete the change at {before}"
+                    "node {node} has members at {at} that do not complete the change at {before}"
                 ));
             }
             let before_it = voters(old);
@@ -71,16 +71,14 @@ impl MembershipOfTheLog {
             let joins = membership.is_joint() && membership.outgoing == before_it;
             if !old.is_joint() && before_it != after_it && !joins {
                 return Err(format!(
-                    "node {node} has at {at} other voters than at {before}, and both need not agree"
+                    "node {node} changes the voters from {before} to {at} without a joint step"
                 ));
             }
             if let Some(moved) = old.members.iter().find(|it| has_moved(it, membership))
                 && !changes_only_the_peer_address(moved, old, membership)
             {
                 let id = moved.id;
-                return Err(format!(
-                    "node {node} has at {at} more changed than an address of {id}"
-                ));
+                return Err(format!("node {node} changes more than an address of {id} at {at}"));
             }
             let term = image.log.get(at).map(|entry| entry.term).unwrap_or_default();
             let completes = old.is_joint();
@@ -142,7 +140,9 @@ impl Invariant for MembershipOfTheLog {
                 let hidden = status.lacks_state && at < status.first_index;
                 let newest = image.log.membership();
                 if newest.is_some_and(|newest| *newest != status.membership) && !hidden {
-                    return Err(format!("node {node} goes by members that are not its log's"));
+                    return Err(format!(
+                        "node {node} uses a membership other than its log's newest"
+                    ));
                 }
             }
             _ => {}

@@ -73,7 +73,9 @@ impl Invariant for DiskRecovery {
         let resets = before.waiting.iter().filter_map(|persist| persist.reset);
         let let_go = resets.map(|base| base.index).fold(before.let_go, Index::max);
         if base.index > let_go.max(before.checkpoint.index) {
-            return Err(format!("node {node} finds a log from {base}; it had let go of {let_go}"));
+            return Err(format!(
+                "node {node} finds a log from {base}; it had trimmed up to {let_go}"
+            ));
         }
         if state.index > before.checkpoint.index {
             let held = before.checkpoint;

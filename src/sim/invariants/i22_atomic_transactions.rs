@@ -29,7 +29,7 @@ fn wrong(entries: &[KeyValue]) -> Option<String> {
     let accounts = entries.iter().filter(|entry| entry.key != NAME);
     let balances: Option<Vec<i64>> = accounts.map(balance).collect();
     let Some(balances) = balances else {
-        return Some("an account's balance is no number".to_owned());
+        return Some("an account's balance is not a number".to_owned());
     };
     let fine = balances.len() as u64 == ACCOUNTS
         && entries.len() as u64 == ACCOUNTS + 1

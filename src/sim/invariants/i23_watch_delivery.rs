@@ -24,20 +24,20 @@ impl WatchDelivery {
     fn check_events(&mut self, known: &Known, name: Name, events: &Events) -> Result<(), String> {
         let (client, token) = name;
         let Some((watch, told)) = self.0.get_mut(&name) else {
-            return Err(format!("client {client} is told of watch {token}, which has ended"));
+            return Err(format!("client {client} gets events of watch {token}, which has ended"));
         };
         let Some(before) = *told else {
-            return Err(format!("watch {token} of client {client} tells before it has begun"));
+            return Err(format!("watch {token} of client {client} delivers before it has begun"));
         };
         let at = events.revision;
         if at < before || (at == before && !events.events.is_empty()) {
             return Err(format!(
-                "watch {token} of client {client} tells revision {at} after {before}"
+                "watch {token} of client {client} delivers revision {at} after {before}"
             ));
         }
         if events.events.is_empty() && watch.progress_ms == 0 {
             return Err(format!(
-                "watch {token} of client {client} tells of progress, and was not asked for that"
+                "watch {token} of client {client} reports progress that was not requested"
             ));
         }
         let missing = known.oracle.to_tell(watch, before).take_while(|it| it.revision <= at);
@@ -45,7 +45,7 @@ impl WatchDelivery {
         if let Some(earlier) = missing.iter().find(|change| change.revision < at) {
             let skipped = earlier.revision;
             return Err(format!(
-                "watch {token} of client {client} tells revision {at} and has not told {skipped}"
+                "watch {token} of client {client} delivers revision {at} but skipped {skipped}"
             ));
         }
         let mut seen: Vec<&Event> = events.events.iter().collect();
@@ -53,7 +53,7 @@ impl WatchDelivery {
         let wanted: Vec<Event> = missing.iter().map(|it| it.event(watch.return_previous)).collect();
         if !wanted.iter().eq(seen) {
             return Err(format!(
-                "watch {token} of client {client} tells of revision {at} {:?} instead of {wanted:?}",
+                "watch {token} of client {client} delivers, for revision {at}, {:?} instead of {wanted:?}",
                 events.events
             ));
         }

@@ -62,7 +62,7 @@ impl Invariant for StoreIsolation {
             {
                 let revision = events.revision;
                 return Err(format!(
-                    "watch {token} of client {client} is told revision {revision} of another store"
+                    "watch {token} of client {client} gets revision {revision} of another store"
                 ));
             }
             Fact::WatchEnded { client, token, .. } => {
@@ -77,7 +77,7 @@ impl Invariant for StoreIsolation {
     fn at_end(&mut self, _: &Known, _: &[NodeId]) -> Result<(), String> {
         match self.old_watches.first() {
             Some((client, token)) => Err(format!(
-                "watch {token} of client {client} outlives its store, and is told nothing"
+                "watch {token} of client {client} did not end when its store was replaced"
             )),
             None => Ok(()),
         }

@@ -41,7 +41,7 @@ impl WritesInOrder {
         let (client, call) = write;
         if let Some(later) = self.passed.get(&write) {
             return Err(format!(
-                "call {call} of client {client} takes effect behind call {later}, which came after it"
+                "call {call} of client {client} takes effect after the later call {later}"
             ));
         }
         self.open.remove(&write);

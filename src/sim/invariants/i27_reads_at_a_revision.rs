@@ -41,14 +41,14 @@ impl Invariant for ReadsAtARevision {
                     Outcome::Done(told) => {
                         let there = known.oracle.read_at(&op, told);
                         if there.as_ref() != Some(told) {
-                            return Err(format!("{op:?} gives {told:?}; there was {there:?}"));
+                            return Err(format!("{op:?} gives {told:?}; expected {there:?}"));
                         }
                     }
                     Outcome::NotExecuted(failure) if failure.code == ErrorCode::Compacted => {
                         let oldest = failure.revision.unwrap_or(u64::MAX);
                         if !known.oracle.may_begin_at(oldest) {
                             return Err(format!(
-                                "{op:?} is refused: {failure}; more is to be kept"
+                                "{op:?} is refused: {failure}; that revision must still be kept"
                             ));
                         }
                     }

@@ -49,7 +49,9 @@ impl ResolveIsFinal {
                     (Ok(_), Err(_)) | (Err(_), Ok(_)) => false,
                 });
                 if !is_it {
-                    return Err(format!("write {session}:{id} gave {result:?}; told is {told:?}"));
+                    return Err(format!(
+                        "write {session}:{id} gave {result:?}, but resolves to {told:?}"
+                    ));
                 }
             }
             (Resolved::Executed(_), None) | (Resolved::NotExecuted, Some(_)) => {

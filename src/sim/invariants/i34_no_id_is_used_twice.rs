@@ -1,7 +1,7 @@
-//! I34: each new write of a session has a higher id than all before it, also when another program has
-//! resumed the session, and also at nodes of version 0.1.0, which do not say what ids were used.
+//! I34: each new write of a session has a higher id than all earlier ones. This holds even after
+//! another program resumes the session at a node of version 0.1.0, which does not report used ids.
 //!
-//! A write with a used id gets the reply of the earlier one, and is never executed.
+//! A write with a reused id would get the earlier write's reply and never be executed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -328,7 +328,7 @@ impl FromStr for Target {
                 None => text.strip_prefix('n').and_then(number).map(Target::Node),
             },
         };
-        found.ok_or_else(|| format!("`{text}` is no node: write n1, leader or follower1"))
+        found.ok_or_else(|| format!("`{text}` is not a valid node: write n1, leader or follower1"))
     }
 }
 

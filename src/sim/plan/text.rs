@@ -13,7 +13,7 @@ pub struct PlanError(String);
 
 impl fmt::Display for PlanError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "this is no plan: {}", self.0)
+        write!(f, "this is not a valid plan: {}", self.0)
     }
 }
 

@@ -210,7 +210,7 @@ impl History {
             let committed = self.committed.entry(entry.index).or_insert_with(fresh);
             if committed.entry != *entry {
                 return Err(format!(
-                    "committed entries stand: n{id} commits {position} where {} was committed",
+                    "committed entries are final: n{id} commits {position} where {} was committed",
                     committed.entry.position()
                 ));
             }

@@ -88,7 +88,7 @@ impl World {
         let effects = process.node.drain(local);
         assert!(
             !rested || effects.is_empty(),
-            "node {id} said that it rests, and has: {effects:?}"
+            "node {id} claimed to be idle, but has effects: {effects:?}"
         );
         process.rests_until = process.node.rests_until(local);
         process.note_drained(&effects.refused, window);
@@ -314,7 +314,7 @@ impl World {
                 self.executed_at.push(self.now);
             }
             if let Some((index, ticket)) = waiter {
-                assert!(index == entry.index, "a waiter of index {index} was left behind");
+                assert!(index == entry.index, "a waiter of index {index} was skipped");
                 let none = || Err(Failure::new(ErrorCode::Internal, "no command"));
                 answers.push((ticket, index, result.unwrap_or_else(none)));
             }

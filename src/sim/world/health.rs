@@ -62,7 +62,7 @@ impl World {
         let is_shown = self.until(self.now + self.patience(), shows_core);
         let health = self.health(core);
         if !is_shown && self.observer.violation.is_none() {
-            let text = format!("{core:?} are well, and the report is {:?}", health.faults());
+            let text = format!("{core:?} are healthy, but the report is {:?}", health.faults());
             self.observer.violated("I30", text);
         }
         self.observer.violation.is_none().then_some(health)

@@ -259,7 +259,7 @@ impl Machine {
         let Some(process) = &self.process else { return vec![] };
         let stores = !process.storing.is_empty();
         let all = [
-            (process.dirty, "it is to drain"),
+            (process.dirty, "a drain is pending"),
             (!process.handed.is_empty(), "it writes its log"),
             (!process.syncing.is_empty(), "it syncs"),
             (stores, "it makes a checkpoint"),

@@ -219,7 +219,7 @@ impl World {
         }
         let state = process.incoming.take()?.builder.finish();
         let state = state.expect("a snapshot that came in whole is whole");
-        assert!(state.position() == position, "the snapshot is another than was said");
+        assert!(state.position() == position, "the snapshot is not the announced one");
         let membership = state.membership().cloned().unwrap_or_default();
         process.received = Some(state);
         self.feed(id, Input::SnapshotReceived { position, membership });

@@ -191,9 +191,7 @@ impl World {
                 };
                 if let Some(change) = oracle.to_tell(watch, *told).next() {
                     let at = change.revision;
-                    return Some(format!(
-                        "watch {token} of client {id} was not told revision {at}"
-                    ));
+                    return Some(format!("watch {token} of client {id} did not get revision {at}"));
                 }
             }
         }

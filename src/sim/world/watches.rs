@@ -82,8 +82,8 @@ impl World {
                     Notice::End(failure) => encode_answer(&mut frame, id, &Err(failure)),
                     Notice::Event(event) => {
                         encode_reply(&mut frame, id, &event);
-                        events = events + 1;
-                        bytes = bytes + event.len();
+                        events += 1;
+                        bytes += event.len();
                     }
                 }
             }
