@@ -1,5 +1,5 @@
-//! What a leader proposes by itself: what the store begins with, and the advances of the cluster's
-//! clock, which bear the leases that were renewed. It stands in for that part of RaftActor.
+//! Entries that a leader proposes on its own: the store's initialization, and advances of the
+//! cluster's clock, which carry lease renewals. This simulates that part of `RaftActor`.
 
 use bytes::Bytes;
 use quorate_core::kv::{Command, Timed, drawn};
@@ -13,7 +13,7 @@ use crate::chance::Chance;
 use crate::facts::Fact;
 
 impl World {
-    /// A leader sees to it that the store has a number and a history.
+    /// Has the leader give the store an id and a history, if it lacks them.
     pub(super) fn found_store(&mut self, id: NodeId) {
         let now = self.now;
         let history_bytes = self.plan.upkeep.history_bytes as u64;
@@ -38,7 +38,7 @@ impl World {
         }
     }
 
-    /// What the node itself has to say in the log.
+    /// Proposes commands that come from the node itself.
     fn propose_itself(&mut self, id: NodeId, commands: Vec<(Bytes, Waiting)>) -> Vec<Ticket> {
         let Some(process) = &mut self.machine_mut(id).process else { return vec![] };
         let ticketed = commands.into_iter();
@@ -73,7 +73,7 @@ impl World {
         self.propose_itself(id, vec![(command, Waiting::Renewed(questions))]);
     }
 
-    /// A lease is to be renewed with the clock's next advance, and the question answered then.
+    /// Queues a lease renewal for the next clock advance. The request is answered then.
     pub(super) fn renew(&mut self, id: NodeId, lease: u64, question: Question) {
         if !self.machine(id).leads() {
             return self.refuse_question(id, &question);
@@ -86,7 +86,7 @@ impl World {
         }
     }
 
-    /// Who does not lead renews nothing.
+    /// Refuses the queued renewals if the node is no longer the leader.
     fn refuse_renewals(&mut self, id: NodeId) {
         if self.machine(id).leads() {
             return;
@@ -104,7 +104,7 @@ impl World {
 }
 
 impl Process {
-    /// What depends on the cluster's clock.
+    /// The sessions and leases that depend on the cluster's clock.
     fn timed(&self) -> Timed {
         let summary = self.state.summary();
         let count = usize::try_from(summary.sessions + summary.leases).unwrap_or(usize::MAX);

@@ -1,5 +1,5 @@
-//! Members of two versions. A new node asks the product's [`Levels`] what it may propose. An old node
-//! runs the same core, and takes only what [`crate::old_reader`] reads.
+//! Clusters of mixed versions. A new node asks the product's [`Levels`] what it may propose. An old
+//! node runs the same core but accepts only commands that [`crate::old_reader`] can decode.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,17 +19,18 @@ use crate::plan::Power;
 /// How long a node is down for its upgrade.
 const RESTART_US: u64 = 50_000;
 
-/// Empty in runs without an upgrade.
+/// The versions of the nodes. Empty in runs without an upgrade.
 #[derive(Default)]
 pub(super) struct Versions {
     /// The nodes that run version 0.1.0.
     old: BTreeSet<NodeId>,
-    /// What the process of each node knows.
+    /// What each node knows about the members' levels.
     levels: BTreeMap<NodeId, Levels>,
 }
 
 impl World {
-    /// Before the first start: these nodes are old until their time comes.
+    /// Marks the initial members as old and schedules their upgrades. Called before the first
+    /// start.
     pub(super) fn plan_upgrades(&mut self) {
         for (node, at_ms) in (1..=self.plan.nodes).map(NodeId).zip(&self.plan.upgrade_ms) {
             self.versions.old.insert(node);
@@ -42,7 +43,7 @@ impl World {
         self.versions.old.contains(&node)
     }
 
-    /// Restarts a node with the new version. What is old when the faults end stays old.
+    /// Restarts a node with the new version. Nodes that are still old when the faults end stay old.
     pub(super) fn upgrade(&mut self, node: NodeId) {
         if !self.calm && self.is_old(node) {
             self.crash(node, Power::Process, RESTART_US);
@@ -83,7 +84,7 @@ impl World {
         }
     }
 
-    /// What a node knows now; `None` in runs without an upgrade.
+    /// A node's current view of levels and members; `None` in runs without an upgrade.
     fn levels(&mut self, node: NodeId) -> Option<(&Levels, &Membership)> {
         let levels = self.versions.levels.get_mut(&node)?;
         let process = self.machines.get(&node)?.process.as_ref()?;
@@ -118,7 +119,8 @@ impl World {
         self.postpones(node).then_some(failure)
     }
 
-    /// Only a leader postpones, and only until it has caught up: otherwise clients would retry for ever.
+    /// Only a leader postpones, and only until it has caught up. Otherwise clients would retry for
+    /// ever.
     fn postpones(&self, node: NodeId) -> bool {
         let Some(process) = &self.machine(node).process else { return false };
         let is_current = process.node.has_applied_earlier_terms();
@@ -132,7 +134,7 @@ impl World {
             && self.levels(node).is_none_or(|(levels, members)| levels.numbers_sessions(members))
     }
 
-    /// Whether a node may propose this part of what a store begins with.
+    /// Whether a node may propose this command of the store's initialization.
     pub(super) fn may_found_with(&mut self, node: NodeId, command: &Command) -> bool {
         let level = of_command(command);
         !self.is_old(node)
