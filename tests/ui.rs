@@ -174,7 +174,7 @@ async fn a_failover_replay_shows_what_the_nodes_did_and_reopens_from_its_file() 
     let term = steps.split("leads in term ").nth(1).unwrap().split('.').next().unwrap();
     let log = std::fs::read_to_string(cluster.log_of(new)).unwrap();
     assert!(log.contains(&format!("term {term}: leader from")), "{term}: {log}");
-    browser.click("button[aria-label='One step on']").await;
+    browser.click("button[aria-label='One step forward']").await;
     browser.picture("film").await;
     // Save the replay, and open it on the page of a restarted node.
     let film = "fetch('film').then((answer) => answer.text())";
