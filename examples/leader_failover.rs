@@ -30,7 +30,7 @@ async fn show() {
     let say = |what: String| println!("{:7.3} s  {what}", started.elapsed().as_secs_f64());
     let mut cluster = Cluster::of_this_program(3, "");
     let first = cluster.leader().await;
-    support::tell_page(&cluster);
+    support::print_ui_address(&cluster);
     say(format!("three nodes run, n{first} leads"));
     let load = Load::start(8, &cluster.endpoints()).await;
     load.next_ack().await;

@@ -22,7 +22,7 @@ fn main() -> ExitCode {
 
 async fn show() {
     let cluster = Cluster::of_this_program(3, "");
-    support::tell_page(&cluster);
+    support::print_ui_address(&cluster);
     let ann = cluster.client().await;
     let bob = cluster.client().await;
     lock(&ann, &bob).await.expect("the cluster runs");
@@ -41,7 +41,7 @@ async fn lock(ann: &Client, bob: &Client) -> Result<(), LockError> {
 
     bob.lease_revoke(held.lease().number()).await?;
     let work = async |held: &quorate_client::Held| {
-        println!("bob sends ann away, and holds it with the number {}", held.fence());
+        println!("bob takes the lock from ann, with the fencing number {}", held.fence());
         held.transaction(Txn::new().put("report", "by bob")).await
     };
     bob.lock("nightly").holder("bob").run(work).await??;
@@ -67,7 +67,7 @@ async fn services(ann: &Client, bob: &Client) -> Result<(), LockError> {
     while services.get("services/mail").is_some() {
         services.changed().await;
     }
-    println!("and that it is gone");
+    println!("bob sees that the service is gone");
     Ok(())
 }
 

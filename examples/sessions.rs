@@ -40,7 +40,7 @@ const QUICK: &str =
 
 async fn show() {
     let mut cluster = Cluster::of_this_program(3, QUICK);
-    support::tell_page(&cluster);
+    support::print_ui_address(&cluster);
     let leader = cluster.leader().await;
 
     let mut alice = Connection::hello(&cluster, None).await;

@@ -233,7 +233,7 @@ async fn backup_and_join_skip_a_paused_node() {
         .arg("--config")
         .arg(&config)
         .args(["node", "--id", "2", "--join", &endpoints]));
-    assert_eq!((code, err.contains("is of cluster \"test\"")), (Some(78), true), "{err}");
+    assert_eq!((code, err.contains("belongs to cluster \"test\"")), (Some(78), true), "{err}");
 }
 
 /// A single-node cluster with `count` keys, and an empty directory for its backups.
@@ -279,7 +279,7 @@ async fn concurrent_backups_are_complete_and_harm_no_other_file() {
         for day in days {
             let file = room.join(day);
             let mode = file.metadata().unwrap().permissions().mode();
-            assert_eq!(mode & 0o777, 0o600, "{day}: who may not read the data may not read it");
+            assert_eq!(mode & 0o777, 0o600, "{day}: a backup must be as private as the data");
             let verify = ["backup", "verify", file.to_str().unwrap()];
             let Finished { code, out, err, .. } = cluster.quorate(&verify);
             assert_eq!((code, out.contains("2000 keys")), (Some(0), true), "{out}{err}");

@@ -180,7 +180,7 @@ async fn connections_beyond_the_bound_are_answered_503_and_one_that_ends_makes_r
         let (status, body) = Socket::connect(address).await.unwrap_err();
         assert_eq!(status, 503, "{body}");
         assert!(body.contains("overloaded") && body.contains(said), "{body}");
-        assert!(open[0].hello(None).await.is_ok(), "who is in is served");
+        assert!(open[0].hello(None).await.is_ok(), "an admitted client is served");
         // Plain HTTP requests have a separate limit.
         assert_eq!(http(address, "GET /healthz", b"").unwrap().0, 200);
         open.pop();

@@ -261,7 +261,7 @@ async fn a_follower_whose_disk_is_full_ends_with_74_and_comes_back() {
     while cluster.is_running(1) {
         client.put(format!("big/{}", written % 4), vec![b'v'; 100_000]).await.unwrap();
         written += 1;
-        assert!(written < 1_000, "it stores what there is no space for");
+        assert!(written < 1_000, "the node keeps storing on a full disk");
     }
     assert_eq!(cluster.exit_code(1, SOON).await, 74);
     println!("the follower ended after {written} writes of 100 KB");

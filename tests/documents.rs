@@ -67,7 +67,8 @@ fn every_command_and_flag_on_the_pages_exists() {
     assert!(count > 60, "only {count} commands were found");
 }
 
-/// A test, benchmark or example is a file or a folder; a package or binary has its name in a manifest.
+/// Whether a Cargo target exists: a test, benchmark or example as a file or folder, or a package or
+/// binary in a manifest.
 fn is_there(option: &str, name: &str) -> bool {
     let folders = match option {
         "--test" => ["tests"].as_slice(),

@@ -112,7 +112,9 @@ async fn a_follower_whose_disk_hangs_says_so_and_watches_leave_it() {
     let last = client.put("last", "one").await.unwrap().revision;
     for watching in &mut watchers {
         let told = async { while watching.next().await.unwrap().revision < last {} };
-        tokio::time::timeout(Duration::from_secs(60), told).await.expect("it is told everything");
+        tokio::time::timeout(Duration::from_secs(60), told)
+            .await
+            .expect("the watch gets every event");
     }
     cluster.disk(follower).heal();
     cluster.settled().await;

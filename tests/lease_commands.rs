@@ -32,7 +32,7 @@ fn a_key_expires_after_its_ttl_and_not_before() {
     let written = Instant::now();
     assert_eq!(run(command(&cluster, &["put", "brief", "x", "--ttl", "2s"])).code, Some(0));
     assert_eq!(run(command(&cluster, &["put", "lasting", "x"])).code, Some(0));
-    wait_until("its end", || run(command(&cluster, &["get", "brief"])).code == Some(1));
+    wait_until("the expiry", || run(command(&cluster, &["get", "brief"])).code == Some(1));
     assert!(written.elapsed() >= Duration::from_secs(2), "{:?}", written.elapsed());
     assert_eq!(
         run(command(&cluster, &["get", "lasting"])).trimmed().code_and_text(),
@@ -57,11 +57,11 @@ fn keys_of_a_lease_expire_together_unless_it_is_kept_alive() {
     );
     keeper.kill().unwrap();
     keeper.wait().unwrap();
-    wait_until("its end", || run(command(&cluster, &["lease", "show", &lease])).code == Some(1));
-    let told =
+    wait_until("the expiry", || run(command(&cluster, &["lease", "show", &lease])).code == Some(1));
+    let printed =
         run(command(&cluster, &["watch", "--prefix", "", "--from", "1", "--until-revision", "4"]))
             .text();
-    let ended: Vec<&str> = told.lines().filter(|line| line.contains("delete")).collect();
+    let ended: Vec<&str> = printed.lines().filter(|line| line.contains("delete")).collect();
     assert_eq!(ended, ["4\tdelete\ta", "4\tdelete\tb"]);
     let (code, said) =
         run(command(&cluster, &["put", "--lease", &lease, "a", "x"])).code_and_text();
@@ -77,9 +77,9 @@ fn a_job_runs_while_its_lock_is_held_and_stops_when_the_lease_is_revoked() {
     let (code, said) =
         run(command(&cluster, &["lock", "job", "--wait", "0", "--", "true"])).code_and_text();
     assert!(code == Some(75) && said.contains("somebody else has the lock"), "{code:?} {said}");
-    let told: serde_json::Value = serde_json::from_str(&holder()).unwrap();
-    let lease = told["lease"].to_string();
-    let fence = told["fence"].as_u64().unwrap();
+    let printed: serde_json::Value = serde_json::from_str(&holder()).unwrap();
+    let lease = printed["lease"].to_string();
+    let fence = printed["fence"].as_u64().unwrap();
     assert_eq!(run(command(&cluster, &["lease", "revoke", &lease])).code, Some(0));
     assert_eq!(first.wait().unwrap().code(), Some(75));
     let (code, next) =
@@ -126,9 +126,9 @@ fn nothing_that_a_job_started_outlives_a_lost_lock() {
     let cluster = started();
     // Two cases: the job exits at once but leaves a child running, or it has already received
     // SIGTERM and is slow to exit.
-    for (script, is_told) in [(format!("({DEAF}) & wait"), false), (DEAF.to_owned(), true)] {
+    for (script, gets_sigterm) in [(format!("({DEAF}) & wait"), false), (DEAF.to_owned(), true)] {
         let mut job = job(&cluster, &script);
-        if is_told {
+        if gets_sigterm {
             signal(&job, Signal::TERM);
             std::thread::sleep(Duration::from_millis(200));
         }
@@ -161,7 +161,7 @@ fn an_interrupted_waiter_blocks_nobody() {
     let line =
         || run(command(&cluster, &["lock", "job", "--list", "-o", "jsonl"])).text().lines().count();
     let mut second = begin(&cluster, &["lock", "job", "--ttl", "10m", "--", "true"]);
-    wait_until("who waits", || line() == 2);
+    wait_until("a waiter", || line() == 2);
     signal(&second, Signal::INT);
     assert_eq!(second.wait().unwrap().code(), Some(128 + Signal::INT.as_raw()));
     assert_eq!(line(), 1);
@@ -178,16 +178,19 @@ fn lists_are_one_json_value_or_one_a_line() {
         ("contenders", &["lock", "job", "--list"]),
     ];
     let read = |words: &[&str], format| {
-        let (code, told) =
+        let (code, printed) =
             run(command(&cluster, &[words, &["-o", format]].concat())).code_and_text();
-        assert_eq!(code, Some(0), "{told}");
-        told
+        assert_eq!(code, Some(0), "{printed}");
+        printed
     };
     let lengths = |lists: &[(&str, &[&str])]| -> Vec<usize> {
         let length = |(name, words): &(&str, &[&str])| {
-            let told: serde_json::Value = serde_json::from_str(&read(words, "json")).unwrap();
-            assert_eq!(read(words, "jsonl").lines().count(), told[name].as_array().unwrap().len());
-            told[name].as_array().unwrap().len()
+            let printed: serde_json::Value = serde_json::from_str(&read(words, "json")).unwrap();
+            assert_eq!(
+                read(words, "jsonl").lines().count(),
+                printed[name].as_array().unwrap().len()
+            );
+            printed[name].as_array().unwrap().len()
         };
         lists.iter().map(length).collect()
     };

@@ -1,4 +1,5 @@
-//! Locks, elections, queues and views with real processes, while nodes and holders are killed and paused.
+//! Locks, elections, queues and views on real processes, while nodes and holders are killed and
+//! paused.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -182,7 +183,7 @@ async fn a_lock_can_be_requested_in_three_ways_and_lists_its_waiters() {
     assert!(lock("bob").acquire_within(SHORT / 4).await.unwrap().is_none());
     let waiting = lock("carl");
     let waiting = tokio::spawn(async move { waiting.acquire().await.unwrap() });
-    let line = wait_for("somebody who waits", 10 * SHORT, async || {
+    let line = wait_for("a waiter", 10 * SHORT, async || {
         let line = lock("").contenders().await.unwrap();
         let names: Vec<String> =
             line.iter().map(|one| String::from_utf8_lossy(&one.value).into_owned()).collect();
@@ -314,7 +315,7 @@ async fn resolve_gives_a_final_answer() {
             let is_there = others.get(key).await.unwrap().entry.is_some();
             match &resolved {
                 Resolved::Executed(result) => assert!(result.is_ok() && is_there),
-                Resolved::NotExecuted => assert!(!is_there, "it came behind its end"),
+                Resolved::NotExecuted => assert!(!is_there, "it was executed after resolve"),
                 Resolved::Forgotten => panic!("nobody acknowledged it"),
             }
             *(if is_there { &mut executed } else { &mut never }) += 1;

@@ -27,7 +27,7 @@ async fn a_second_process_on_a_directory_ends_with_73_and_names_the_first() {
     assert!(text.contains(&cluster.pid(1).as_raw_nonzero().to_string()), "{text}");
     let mut deaf = Command::new(quorate());
     deaf.arg("--config").arg(&cluster.config).args(["node", "--id", "1"]).stderr(unread());
-    assert_eq!(deaf.status().unwrap().code(), Some(73), "told or not");
+    assert_eq!(deaf.status().unwrap().code(), Some(73), "even if stderr is closed");
 }
 
 #[tokio::test]

@@ -104,7 +104,7 @@ async fn a_follower_that_was_away_too_long_catches_up_from_a_snapshot() {
     cluster.start_node(away);
     cluster.settled().await;
     let status = cluster.status(away).await.unwrap();
-    assert!(status.first_index > 1_000, "its log begins behind the snapshot: {status:?}");
+    assert!(status.first_index > 1_000, "its log begins after the snapshot: {status:?}");
     // The installed snapshot survives a restart.
     cluster.kill(away);
     write(&client, 50).await;

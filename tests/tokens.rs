@@ -186,7 +186,7 @@ async fn a_token_is_revoked_during_a_watch_and_writes() {
     for write in writes {
         match write.await.unwrap() {
             Ok(written) => {
-                assert!(written.revision < revoked, "it was written behind the revocation");
+                assert!(written.revision < revoked, "it was written after the revocation");
                 done += 1;
             }
             Err(Error::Unknown { .. }) => {}
@@ -229,7 +229,7 @@ async fn a_cluster_is_moved_to_tokens_while_it_serves() {
     assert_eq!(new.tokens().await.unwrap().mode, Mode::Accept);
     new.put("a", "2").await.unwrap();
     new.set_access(Mode::Require).await.unwrap();
-    new.put("a", "3").await.expect("no write fails of who has one");
+    new.put("a", "3").await.expect("a client with a token can write");
     assert_eq!(code(old.put("a", "4").await), ErrorCode::Unauthenticated);
     assert_eq!(code(new.revoke_token("root").await), ErrorCode::BadRequest);
     new.set_access(Mode::Off).await.unwrap();

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use quorate_harness::disk::Shim;
 use quorate_harness::judge::{EVERY_CALL, Judgement, judge};
 use quorate_harness::nemesis::{Happened, Nemesis};
-use quorate_harness::observer::{Observer, Told};
+use quorate_harness::observer::{Observer, Received};
 use quorate_harness::plan::Plan;
 use quorate_harness::workload::Load;
 use quorate_harness::{Cluster, Setup, history, ledger};
@@ -58,7 +58,7 @@ struct Run {
     judgement: Judgement,
     happened: Happened,
     state: (u64, String),
-    told: Told,
+    received: Received,
 }
 
 /// Runs a plan against real processes and checks the history.
@@ -77,7 +77,7 @@ async fn run(plan: &Plan) -> Run {
     let calm = calm_client(&cluster).await;
     recorder.read_all(&calm).await;
     let last = calm.put("the end", "of all writes").await.unwrap();
-    let (told, missed) = observer.finish(last.revision).await;
+    let (received, missed) = observer.finish(last.revision).await;
     let state = cluster.settled().await;
     let operations = recorder.history();
     history::keep_if_asked(&operations);
@@ -85,7 +85,7 @@ async fn run(plan: &Plan) -> Run {
     judgement.failures.extend(missed);
     judgement.failures.extend(happened.failures.iter().cloned());
     keep_history(&judgement, &operations, plan);
-    Run { time, judgement, happened, state, told }
+    Run { time, judgement, happened, state, received }
 }
 
 async fn calm_client(cluster: &Cluster) -> quorate_client::Client {
@@ -117,7 +117,7 @@ impl Run {
             "torture: {} faults of {} kinds in {:.0} s ({}); {operations} operations ({:.0} \
              acknowledged a second), {} acknowledged, {unknown} unknown, {} refused; {lost} lost, \
              {doubled} doubled, {stale} stale; longest outage {longest_outage_ms} ms; {} events \
-             told, in {} parts; state {} at {} on all nodes",
+             received, in {} parts; state {} at {} on all nodes",
             self.happened.faults(),
             self.happened.kinds.len(),
             self.time.as_secs_f64(),
@@ -125,8 +125,8 @@ impl Run {
             self.rate(),
             self.judgement.all_acked(),
             self.judgement.refused,
-            self.told.events,
-            self.told.restarts + 1,
+            self.received.events,
+            self.received.restarts + 1,
             self.state.1,
             self.state.0,
         )

@@ -30,7 +30,7 @@ pub(crate) async fn run(rounds: u64) {
         cluster.disk(follower).heal();
         cluster.settled().await;
         let brake = Brake::on(cluster.pid(follower));
-        say(&cluster, "a follower stands still for 45 of every 50 ms").await;
+        say(&cluster, "a follower is paused for 45 of every 50 ms").await;
         drop(brake);
         cluster.settled().await;
     }

@@ -6,7 +6,7 @@ use clap::Parser;
 
 /// Prints the address of the web UI, where the example can be watched.
 #[allow(dead_code, reason = "not every example has something to see")]
-pub(crate) fn tell_page(cluster: &quorate_harness::Cluster) {
+pub(crate) fn print_ui_address(cluster: &quorate_harness::Cluster) {
     println!("see it live: http://{}/ui/", cluster.endpoint(1));
 }
 

@@ -238,7 +238,7 @@ impl Rust {
                 let prefix = what[1].as_str()?.to_owned();
                 let follows = deed == "follow";
                 let from = what[2].as_u64().unwrap_or(0);
-                let telling = tokio::spawn(tell(client, prefix, from, follows, sender));
+                let telling = tokio::spawn(report_changes(client, prefix, from, follows, sender));
                 self.state.lock().await.watching = Some(telling);
             }
         }
@@ -329,7 +329,7 @@ async fn increments(client: &Client, key: &str, count: i64) -> Result<(), Error>
 }
 
 /// Reports each change in the format that scenarios expect.
-async fn tell(
+async fn report_changes(
     client: Client,
     prefix: String,
     from: u64,

@@ -61,7 +61,7 @@ impl Browser {
     /// Starts the browser. Prints a notice and returns `None` if none is installed.
     pub async fn start() -> Option<Self> {
         let Some(program) = found() else {
-            println!("skipped: there is no Chromium here. {SETTING} names one that is on no path");
+            println!("skipped: Chromium was not found. Set {SETTING} to its path");
             return None;
         };
         let profile = TempDir::new().expect("a temporary folder");
@@ -117,19 +117,19 @@ impl Browser {
             loop {
                 let message = self.socket.next().await.expect("it answers").expect("it answers");
                 let Ok(text) = message.to_text() else { continue };
-                let told: Value = serde_json::from_str(text).unwrap_or_default();
-                if told["id"] == id {
-                    return told;
+                let received: Value = serde_json::from_str(text).unwrap_or_default();
+                if received["id"] == id {
+                    return received;
                 }
-                if let Some(complaint) = complaint(&told) {
+                if let Some(complaint) = complaint(&received) {
                     self.complaints.push(complaint);
                 }
             }
         };
-        let told = tokio::time::timeout(PATIENCE, answered).await;
-        let told = told.unwrap_or_else(|_| panic!("{method} has no answer"));
-        assert!(told["error"].is_null(), "{method}: {told}");
-        told["result"].clone()
+        let received = tokio::time::timeout(PATIENCE, answered).await;
+        let received = received.unwrap_or_else(|_| panic!("{method} has no answer"));
+        assert!(received["error"].is_null(), "{method}: {received}");
+        received["result"].clone()
     }
 
     /// Navigates to a URL.
@@ -142,9 +142,13 @@ impl Browser {
         let wanted = json!({
             "expression": expression, "awaitPromise": true, "returnByValue": true, "userGesture": true,
         });
-        let told = self.call("Runtime.evaluate", wanted).await;
-        assert!(told["exceptionDetails"].is_null(), "{expression}: {}", told["exceptionDetails"]);
-        told["result"]["value"].clone()
+        let received = self.call("Runtime.evaluate", wanted).await;
+        assert!(
+            received["exceptionDetails"].is_null(),
+            "{expression}: {}",
+            received["exceptionDetails"]
+        );
+        received["result"]["value"].clone()
     }
 
     /// Waits until an expression is true on the page.
@@ -234,9 +238,9 @@ impl Browser {
 }
 
 /// Extracts the error from a DevTools event, if it reports one.
-fn complaint(told: &Value) -> Option<String> {
-    let parameters = &told["params"];
-    match told["method"].as_str()? {
+fn complaint(received: &Value) -> Option<String> {
+    let parameters = &received["params"];
+    match received["method"].as_str()? {
         "Runtime.exceptionThrown" => Some(parameters["exceptionDetails"].to_string()),
         "Log.entryAdded" if parameters["entry"]["level"] == "error" => {
             Some(parameters["entry"].to_string())

@@ -25,7 +25,7 @@ pub struct Observer {
 #[derive(Default)]
 struct Shared {
     /// All events up to this revision have arrived.
-    told: AtomicU64,
+    received: AtomicU64,
     events: AtomicU64,
     /// How often the watch had to restart because its next revision was compacted.
     restarts: AtomicU64,
@@ -34,7 +34,7 @@ struct Shared {
 
 /// Counts of what the watch received.
 #[derive(Clone, Copy, Debug)]
-pub struct Told {
+pub struct Received {
     /// Changes of single keys.
     pub events: u64,
     /// How often the watch had to restart because its next revision was compacted.
@@ -53,19 +53,19 @@ impl Observer {
     }
 
     /// Waits for all events up to `revision`, then stops. Returns the counts and any errors.
-    pub async fn finish(self, revision: u64) -> (Told, Vec<String>) {
-        let told = || async {
+    pub async fn finish(self, revision: u64) -> (Received, Vec<String>) {
+        let received = || async {
             let failed = !self.shared.failures().is_empty();
-            let told = self.shared.told.load(Ordering::SeqCst);
-            (failed || told >= revision).then_some(())
+            let received = self.shared.received.load(Ordering::SeqCst);
+            (failed || received >= revision).then_some(())
         };
-        wait_for("end of what there is to watch", Duration::from_secs(60), told).await;
+        wait_for("end of what there is to watch", Duration::from_secs(60), received).await;
         self.running.abort();
         let events = &self.shared.events;
         let restarts = &self.shared.restarts;
         let events = events.load(Ordering::SeqCst);
         let restarts = restarts.load(Ordering::SeqCst);
-        (Told { events, restarts }, self.shared.failures().clone())
+        (Received { events, restarts }, self.shared.failures().clone())
     }
 }
 
@@ -110,13 +110,15 @@ async fn observe(builder: quorate_client::Builder, shared: Arc<Shared>) {
 }
 
 impl Shared {
-    fn take(&self, told: &Events, versions: &mut BTreeMap<Bytes, u64>) {
-        let before = self.told.swap(told.revision, Ordering::SeqCst);
-        if told.revision < before || (told.revision == before && !told.events.is_empty()) {
-            let text = format!("the watch told revision {} after {before}", told.revision);
+    fn take(&self, received: &Events, versions: &mut BTreeMap<Bytes, u64>) {
+        let before = self.received.swap(received.revision, Ordering::SeqCst);
+        if received.revision < before
+            || (received.revision == before && !received.events.is_empty())
+        {
+            let text = format!("the watch received revision {} after {before}", received.revision);
             self.failures().push(text);
         }
-        for event in &told.events {
+        for event in &received.events {
             self.events.fetch_add(1, Ordering::SeqCst);
             let key = event.entry.key.clone();
             let version = event.entry.version;
@@ -129,8 +131,8 @@ impl Shared {
             };
             if !follows {
                 self.failures().push(format!(
-                    "the watch told, at revision {}, {:?} with version {version} after {known:?}",
-                    told.revision, event.entry.key
+                    "the watch received, at revision {}, {:?} with version {version} after {known:?}",
+                    received.revision, event.entry.key
                 ));
             }
         }

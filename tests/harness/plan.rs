@@ -166,7 +166,7 @@ impl Plan {
     /// # Errors
     /// If the text is not a valid plan. The message gives the position.
     pub fn from_text(text: &str) -> Result<Self, String> {
-        toml::from_str(text).map_err(|error| format!("this is no plan: {error}"))
+        toml::from_str(text).map_err(|error| format!("invalid plan: {error}"))
     }
 
     /// Serializes the plan.

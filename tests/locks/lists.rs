@@ -13,8 +13,8 @@ use super::*;
 /// How many keys the prefix `k/` has at every revision.
 const KEYS: usize = 103;
 
-/// A node with pages of five keys. Each revision writes its number to the first and the last key, and
-/// moves a key between the two ends.
+/// Starts a node with pages of five keys. Each revision writes its number to the first and the last
+/// key, and moves a key between the two ends.
 async fn busy(history_bytes: usize) -> (Cluster, Client) {
     let more = format!("history_bytes = {history_bytes}\n[limits]\nrange_page_entries = 5\n");
     let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, &more);

@@ -1,4 +1,5 @@
-//! Redis' protocol, for Redis and Valkey. `WAITAOF` blocks its connection, so one request is under way on each.
+//! Redis' protocol, for Redis and Valkey. `WAITAOF` blocks its connection, so one request is in
+//! flight on each.
 
 use std::io;
 use std::io::Write as _;

@@ -1,4 +1,5 @@
-//! ZooKeeper's protocol, as `zookeeper.jute` and `ZooDefs.OpCode` of its sources have it: frames of big-endian fields.
+//! ZooKeeper's protocol, as defined by `zookeeper.jute` and `ZooDefs.OpCode` in its sources: frames
+//! of big-endian fields.
 
 use std::io;
 use std::time::Duration;

@@ -16,14 +16,14 @@ struct Replica {
 }
 
 /// Builds the next entry for a state machine to apply.
-fn behind(state: &StateMachine, payload: &Payload) -> Entry {
+fn next_entry(state: &StateMachine, payload: &Payload) -> Entry {
     Entry { term: Term(1), index: state.applied().next(), payload: payload.clone() }
 }
 
 impl Replica {
     fn apply(&mut self, command: &Command) -> OpResult {
         let payload = Payload::Command(command.encode());
-        let result = self.state.apply(&behind(&self.state, &payload));
+        let result = self.state.apply(&next_entry(&self.state, &payload));
         self.log.push(payload);
         result.expect("a command has a result")
     }
@@ -96,7 +96,7 @@ fn a_retry_with_a_new_leader_is_not_executed_a_second_time() {
     let lost = old.add(session, 1, 0);
     let mut new = Replica::default();
     for payload in &old.log {
-        new.state.apply(&behind(&new.state, payload));
+        new.state.apply(&next_entry(&new.state, payload));
     }
     assert_eq!(new.add(session, 1, 0), lost);
     assert_eq!(new.number(), 1);
@@ -186,7 +186,7 @@ fn sessions_expire_at_the_same_entry_everywhere() {
     assert!(replica.state.session_exists(late));
     let mut other = StateMachine::new();
     for payload in &replica.log {
-        other.apply(&behind(&other, payload));
+        other.apply(&next_entry(&other, payload));
         if let Some((_, hash)) = hashes.iter().find(|(index, _)| *index == other.applied()) {
             assert_eq!(other.hash(), *hash);
         }

@@ -1,4 +1,4 @@
-//! §5.1, §5.2 and §5.4.1: terms, leader election, and who may win one.
+//! §5.1, §5.2 and §5.4.1: terms, leader election, and the election restriction.
 
 use std::collections::BTreeSet;
 

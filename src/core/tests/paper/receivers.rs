@@ -69,7 +69,7 @@ fn an_append_after_a_mismatched_entry_is_refused() {
     ] {
         let mut server = Server::new(3, &[1, 2, 2], 5);
         let said = server.hear(2, append(5, prev, &[5], 9));
-        assert_eq!(said.outcome(), AppendOutcome::Rejected(hint), "behind {prev}");
+        assert_eq!(said.outcome(), AppendOutcome::Rejected(hint), "after {prev}");
         assert_eq!((server.terms(), server.commit()), (vec![1, 2, 2], 0));
     }
 }
@@ -121,6 +121,6 @@ fn the_commit_index_goes_no_further_than_the_last_new_entry() {
         // Its entries 3 and 4 may be another leader's, until an append says otherwise.
         let mut server = Server::new(3, &[1, 2, 2], 5);
         server.hear(2, append(5, prev, terms, told));
-        assert_eq!(server.commit(), expected, "behind {prev} {terms:?}, commit {told}");
+        assert_eq!(server.commit(), expected, "after {prev} {terms:?}, commit {told}");
     }
 }

@@ -151,7 +151,7 @@ fn command(cluster: &mut Cluster, line: &str) -> Result<(), String> {
             cluster.transfer(id, to)?;
         }
         "cut" | "isolate" | "heal" => links(cluster, verb, &mut args)?,
-        "connect" | "disconnect" | "silence" | "stepdown" => told(cluster, verb, &mut args)?,
+        "connect" | "disconnect" | "silence" | "stepdown" => notify(cluster, verb, &mut args)?,
         "status" | "log" | "members" | "flight" => show(cluster, verb, &mut args)?,
         _ => return Err("no such command".to_owned()),
     }
@@ -295,7 +295,7 @@ fn links(cluster: &mut Cluster, verb: &str, args: &mut Args<'_>) -> Result<(), S
     Ok(())
 }
 
-fn told(cluster: &mut Cluster, verb: &str, args: &mut Args<'_>) -> Result<(), String> {
+fn notify(cluster: &mut Cluster, verb: &str, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
     let input = match verb {
         "connect" => Input::Connected { peer: args.node()? },
