@@ -34,7 +34,7 @@ pub(crate) fn sends(messages: &[(NodeId, Message)]) -> Vec<String> {
 pub(crate) fn persist(id: NodeId, persist: &Persist) -> Vec<String> {
     let mut parts = vec![];
     if let Some(base) = persist.reset {
-        parts.push(format!("begin anew behind {base}"));
+        parts.push(format!("reset the log after {base}"));
     }
     if let Some(hard_state) = persist.hard_state {
         let vote = hard_state.vote.map_or("no vote".to_owned(), |v| format!("vote {}", name(v)));

@@ -90,7 +90,7 @@ impl Cluster {
             let peer = fetch.peer;
             let after = fetch.after;
             let count = found.as_ref().map_or(0, |found| found.entries.len());
-            let cause = format!("{} read   {count} entries behind {after}", name(id));
+            let cause = format!("{} read   {count} entries after {after}", name(id));
             self.below(cause, |cluster| cluster.feed(id, [Input::Fetched { peer, after, found }]))?;
         }
         Ok(())
