@@ -18,7 +18,7 @@ const MOST: usize = 1_000;
 pub struct Access {
     mode: Mode,
     /// By the index of the entry that made them.
-    tokens: BTreeMap<u64, Known>,
+    tokens: BTreeMap<u64, StoredToken>,
     /// Its part in the state's hash: 0 where there is nothing, as version 0.1.0 has it.
     #[serde(skip)]
     digest: u64,
@@ -26,7 +26,7 @@ pub struct Access {
 
 /// A token that is there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Known {
+pub struct StoredToken {
     /// What it is.
     pub token: Token,
     /// By which it is found.
@@ -41,7 +41,7 @@ impl Access {
     }
 
     /// The tokens, with their numbers.
-    pub fn tokens(&self) -> impl Iterator<Item = (u64, &Known)> {
+    pub fn tokens(&self) -> impl Iterator<Item = (u64, &StoredToken)> {
         self.tokens.iter().map(|(number, known)| (*number, known))
     }
 
@@ -72,7 +72,7 @@ impl Access {
     }
 
     /// The same with its digest, after a change or where it was read back.
-    pub(super) fn digested(mut self) -> Self {
+    pub(super) fn with_digest(mut self) -> Self {
         let is_nothing = self.mode == Mode::Off && self.tokens.is_empty();
         let encoded = || rmp_serde::to_vec(&self).expect("writes into memory cannot fail");
         self.digest = if is_nothing { 0 } else { xxh3_64(&encoded()).max(1) };
@@ -86,7 +86,7 @@ impl Access {
             AccessOp::Revoke(name) => self.revoke(by, &name)?,
             AccessOp::Set(mode) => self.set(by, mode)?,
         }
-        *self = std::mem::take(self).digested();
+        *self = std::mem::take(self).with_digest();
         Ok(())
     }
 
@@ -98,7 +98,7 @@ impl Access {
         hash: TokenHash,
     ) -> Result<(), Failure> {
         may(by, &token.grant)?;
-        let known = Known { token, hash };
+        let known = StoredToken { token, hash };
         let name = &known.token.name;
         let same = self.tokens.values().find(|it| it.token.name == *name || it.hash == hash);
         if let Some(same) = same {
@@ -141,7 +141,8 @@ impl Access {
 
     /// Whether somebody can give and take all tokens for ever, without that one.
     fn has_admin(&self, without: Option<u64>) -> bool {
-        let lasts = |known: &Known| known.token.ends_at == 0 && known.token.grant == Grant::all();
+        let lasts =
+            |known: &StoredToken| known.token.ends_at == 0 && known.token.grant == Grant::all();
         self.tokens().any(|(number, known)| Some(number) != without && lasts(known))
     }
 }

@@ -52,11 +52,11 @@ pub struct Writer {
     hash: Xxh3Default,
     after: Bytes,
     head: Option<Bytes>,
-    stage: Stage,
+    stage: NextPart,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum NextPart {
     Chunks,
     End,
     Done,
@@ -90,7 +90,7 @@ impl Writer {
         out.extend_from_slice(&head);
         let hash = Xxh3Default::new();
         let after = Bytes::new();
-        let stage = Stage::Chunks;
+        let stage = NextPart::Chunks;
         Self { state, hash, after, head: Some(out.freeze()), stage }
     }
 }
@@ -102,25 +102,25 @@ impl Iterator for Writer {
     fn next(&mut self) -> Option<Bytes> {
         let piece = match (self.head.take(), self.stage) {
             (Some(head), _) => head,
-            (None, Stage::Chunks) => {
+            (None, NextPart::Chunks) => {
                 let chunk = self.state.chunk(&self.after, CHUNK_BYTES);
                 self.after = chunk.last;
                 if chunk.done {
-                    self.stage = Stage::End;
+                    self.stage = NextPart::End;
                 }
                 let mut out = BytesMut::with_capacity(chunk.bytes.len() + 4);
                 out.put_u32_le(u32::try_from(chunk.bytes.len()).unwrap_or(u32::MAX));
                 out.extend_from_slice(&chunk.bytes);
                 out.freeze()
             }
-            (None, Stage::End) => {
-                self.stage = Stage::Done;
+            (None, NextPart::End) => {
+                self.stage = NextPart::Done;
                 let mut out = BytesMut::with_capacity(12);
                 out.put_u32_le(0);
                 out.put_u64_le(self.hash.digest());
                 return Some(out.freeze());
             }
-            (None, Stage::Done) => return None,
+            (None, NextPart::Done) => return None,
         };
         self.hash.update(&piece);
         Some(piece)

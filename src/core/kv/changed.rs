@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::data::Record as KeyRecord;
-use super::held::Held;
-use super::history::Chunk;
+use super::changes::Changes;
+use super::history::{Chunk, History};
+use super::item::Item;
 use super::keyed::Slot;
 use super::record::{self, Record};
+use super::small_bytes::SmallBytes;
 use super::state::StateMachine;
 use crate::wire::client::OpResult;
 
@@ -30,7 +31,7 @@ pub enum Change {
 pub struct Changed {
     /// As they are in the state: with short values that is one allocation for all of them, and
     /// long ones are shared.
-    keys: Vec<(Held, KeyRecord)>,
+    keys: Vec<(SmallBytes, Item)>,
     /// As they are in the state, too: the values in them may be long, and are shared.
     replies: Vec<(u64, u64, Option<OpResult>)>,
     /// Shared with the state, and encoded one at a time.
@@ -38,9 +39,46 @@ pub struct Changed {
     others: Vec<Change>,
 }
 
+impl Changes {
+    /// About how many bytes of the history there are to write, beside the records.
+    #[must_use]
+    pub fn history_bytes(&self, state: &StateMachine) -> u64 {
+        state.history().bytes_from(self.parts.1.saturating_sub(1))
+    }
+
+    /// The parts of the history that changed or are gone: the last one may have grown.
+    fn changed_parts(&self, now: &History) -> Vec<u64> {
+        let (first, end) = self.parts;
+        let (now_first, now_end) = now.chunk_numbers();
+        let gone = first..now_first.min(end);
+        gone.chain(end.saturating_sub(1).max(now_first)..now_end).collect()
+    }
+
+    /// Copies of the records that changed, the header's among them. `state` is as it was when
+    /// these changes were taken; it is of no more use to them afterwards.
+    #[must_use]
+    pub fn records(mut self, state: &StateMachine) -> Changed {
+        self.slots.sort_unstable();
+        self.slots.dedup();
+        self.sessions.sort_unstable();
+        self.sessions.dedup();
+        self.leases.sort_unstable();
+        self.leases.dedup();
+        let parts = self.changed_parts(state.history());
+        let mut replies = self.gone;
+        for session in &self.sessions {
+            replies.extend(state.sessions.replies_of_period(*session, self.period));
+        }
+        replies.sort_unstable();
+        replies.dedup();
+        let named = [&self.sessions[..], &self.leases, &parts];
+        Changed::of(state, &self.slots, &self.removed, named, &replies)
+    }
+}
+
 impl Changed {
     /// Of these slots, keys that were removed, sessions, leases, parts of the history, and replies.
-    pub(super) fn of(
+    fn of(
         state: &StateMachine,
         slots: &[Slot],
         removed: &[Bytes],

@@ -11,10 +11,8 @@
 
 use bytes::Bytes;
 
-use super::changed::Changed;
 use super::history::History;
 use super::keyed::Slot;
-use super::state::StateMachine;
 
 /// Slots are sorted out once there are so many beyond twice the distinct ones: of keys that come
 /// and go all the time.
@@ -25,25 +23,25 @@ const SLACK: usize = 1 << 16;
 pub struct Changes {
     /// The number of the time since the last checkpoint, from 1. What bears a lower one is in that
     /// checkpoint.
-    period: u64,
+    pub(super) period: u64,
     /// The store's revision at the last checkpoint.
     since_revision: u64,
     /// Where keys were written.
-    slots: Vec<Slot>,
+    pub(super) slots: Vec<Slot>,
     distinct_slots: usize,
     /// Keys that the last checkpoint holds, and that were removed. They may be there again.
-    removed: Vec<Bytes>,
-    sessions: Vec<u64>,
-    leases: Vec<u64>,
+    pub(super) removed: Vec<Bytes>,
+    pub(super) sessions: Vec<u64>,
+    pub(super) leases: Vec<u64>,
     /// Replies that the last checkpoint holds, and that are gone.
-    gone: Vec<(u64, u64)>,
+    pub(super) gone: Vec<(u64, u64)>,
     /// How many replies of this period there are.
     new_replies: u64,
     /// The changes themselves, for those who watch. It knows no checkpoints.
     pub(super) history: History,
     /// The numbers of the parts of the history that the last checkpoint holds: the first, and the one
     /// behind the last.
-    parts: (u64, u64),
+    pub(super) parts: (u64, u64),
 }
 
 impl Changes {
@@ -53,8 +51,8 @@ impl Changes {
     }
 
     /// The same, where the checkpoint holds that history.
-    pub(super) fn behind(revision: u64, history: History) -> Self {
-        let parts = history.numbers();
+    pub(super) fn with_history(revision: u64, history: History) -> Self {
+        let parts = history.chunk_numbers();
         Self { history, parts, ..Self::since(revision) }
     }
 
@@ -78,14 +76,14 @@ impl Changes {
     /// the history.
     pub(super) fn of_copy(&self, revision: u64) -> Self {
         let history = self.history.clone();
-        let parts = history.numbers();
+        let parts = history.chunk_numbers();
         Self { history, parts, ..Self::of_period(self.period + 1, revision) }
     }
 
     /// What was noted, and nothing from now on, when the store is at that revision.
     pub(super) fn take(&mut self, revision: u64) -> Self {
         let history = std::mem::take(&mut self.history);
-        let parts = history.numbers();
+        let parts = history.chunk_numbers();
         let next = Self { history, parts, ..Self::of_period(self.period + 1, revision) };
         std::mem::replace(self, next)
     }
@@ -158,40 +156,5 @@ impl Changes {
     pub fn noted(&self) -> u64 {
         let keys = self.slots.len() + self.removed.len();
         (keys + self.sessions.len() + self.leases.len() + self.gone.len()) as u64 + self.new_replies
-    }
-
-    /// About how many bytes of the history there are to write, beside the records.
-    #[must_use]
-    pub fn history_bytes(&self, state: &StateMachine) -> u64 {
-        state.history().bytes_from(self.parts.1.saturating_sub(1))
-    }
-
-    /// The parts of the history that changed or are gone: the last one may have grown.
-    fn changed_parts(&self, now: &History) -> Vec<u64> {
-        let (first, behind) = self.parts;
-        let (now_first, now_behind) = now.numbers();
-        let gone = first..now_first.min(behind);
-        gone.chain(behind.saturating_sub(1).max(now_first)..now_behind).collect()
-    }
-
-    /// Copies of the records that changed, the header's among them. `state` is as it was when
-    /// these changes were taken; it is of no more use to them afterwards.
-    #[must_use]
-    pub fn records(mut self, state: &StateMachine) -> Changed {
-        self.slots.sort_unstable();
-        self.slots.dedup();
-        self.sessions.sort_unstable();
-        self.sessions.dedup();
-        self.leases.sort_unstable();
-        self.leases.dedup();
-        let parts = self.changed_parts(state.history());
-        let mut replies = self.gone;
-        for session in &self.sessions {
-            replies.extend(state.sessions.replies_of_period(*session, self.period));
-        }
-        replies.sort_unstable();
-        replies.dedup();
-        let named = [&self.sessions[..], &self.leases, &parts];
-        Changed::of(state, &self.slots, &self.removed, named, &replies)
     }
 }

@@ -11,7 +11,7 @@ use std::fmt;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use super::write::WriteOp;
+use super::write::{WriteOp, is_zero};
 use crate::wire::pack;
 use crate::wire::scan::{Reader, Token};
 use crate::wire::whole::whole;
@@ -112,11 +112,6 @@ pub enum Command {
 #[must_use]
 pub fn drawn(chance: u64) -> u64 {
     (1 << 52) | (chance >> 12)
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde asks so")]
-pub(super) fn is_zero(number: &u64) -> bool {
-    *number == 0
 }
 
 impl Command {
@@ -220,8 +215,10 @@ impl Command {
         if [next()?, next()?, next()?] != [Token::Map(1), Token::Str(b"w"), Token::Array(5)] {
             return None;
         }
-        let [session, id] = [next()?.uint()?, next()?.uint()?];
-        let [acked, value_bytes] = [next()?.uint()?, next()?.uint()?];
+        let session = next()?.uint()?;
+        let id = next()?.uint()?;
+        let acked = next()?.uint()?;
+        let value_bytes = next()?.uint()?;
         let [Token::Map(1), name, fields] = [next()?, next()?, next()?] else { return None };
         let [Token::Bin(key), Token::Bin(value)] = [next()?, next()?] else { return None };
         let key = bytes.slice_ref(key);

@@ -5,20 +5,17 @@ use std::ops::Bound;
 use bytes::{Bytes, BytesMut};
 
 use super::changes::Changes;
-use super::digest::{self, Tally};
-use super::held::Held;
+use super::digest::Tally;
+use super::item::{FIRST_REVISION, Item};
 use super::keyed::Keyed;
 use super::leases::{Leases, no_lease};
-use super::record::{self as stored, KeyRecord, RawBytes};
+use super::record::{self, KeyRecord};
+use super::small_bytes::SmallBytes;
 use super::write::WriteOp;
 use crate::types::Index;
 use crate::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpResult, Success};
 
 pub(super) mod multi_key;
-
-/// What an entry is counted with beside its key and value: its numbers, its hash and its share
-/// of the map.
-const ENTRY_OVERHEAD_BYTES: u64 = 128;
 
 /// A header may promise what never comes: room for no more keys is made before they are there.
 const ROOM_AT_MOST: u64 = 1 << 20;
@@ -30,97 +27,10 @@ const FETCHED: usize = 1 << 10;
 /// A line of the processor's caches.
 const LINE: usize = 64;
 
-/// The revision of an empty store.
-pub(super) const FIRST_REVISION: u64 = 1;
-
-/// What the store knows of a key.
-#[derive(Clone, Debug)]
-pub(super) struct Record {
-    value: Held,
-    create_revision: u64,
-    mod_revision: u64,
-    version: u64,
-    lease: u64,
-    /// The hash of the entry, kept so that it can be taken out of the sum.
-    hash: u64,
-}
-
-impl Record {
-    /// A record of `key` at its creation.
-    pub(super) fn created(key: &[u8], value: Held, revision: u64, lease: u64) -> Self {
-        let create_revision = revision;
-        let mod_revision = revision;
-        let version = 1;
-        Self { value, create_revision, mod_revision, version, lease, hash: 0 }.hashed(key)
-    }
-
-    /// The record that follows this one when `key` is written.
-    fn rewritten(&self, key: &[u8], value: Held, revision: u64, lease: u64) -> Self {
-        let mod_revision = revision;
-        let version = self.version + 1;
-        Self { value, mod_revision, version, lease, hash: 0, ..*self }.hashed(key)
-    }
-
-    fn hashed(mut self, key: &[u8]) -> Self {
-        let numbers = [self.create_revision, self.mod_revision, self.version, self.lease];
-        self.hash = digest::entry(key, &self.value, numbers);
-        self
-    }
-
-    /// As a part of the history has it.
-    pub(super) fn to_stored(&self) -> KeyRecord<Bytes> {
-        let Self { create_revision, mod_revision, version, lease, .. } = *self;
-        KeyRecord { value: self.value.bytes(), create_revision, mod_revision, version, lease }
-    }
-
-    /// The record of `key` that was kept so.
-    pub(super) fn of_stored(key: &[u8], record: KeyRecord<Bytes>) -> Self {
-        let KeyRecord { value, create_revision, mod_revision, version, lease } = record;
-        let value = Held::of(value);
-        Self { value, create_revision, mod_revision, version, lease, hash: 0 }.hashed(key)
-    }
-
-    pub(super) fn encode(&self) -> Bytes {
-        let record = KeyRecord {
-            value: RawBytes(&self.value),
-            create_revision: self.create_revision,
-            mod_revision: self.mod_revision,
-            version: self.version,
-            lease: self.lease,
-        };
-        stored::encode_with_room(&record, self.value.len())
-    }
-
-    fn tally(&self, key: &[u8]) -> Tally {
-        let bytes = key.len() as u64 + self.value.len() as u64 + ENTRY_OVERHEAD_BYTES;
-        Tally { hash: self.hash, bytes }
-    }
-
-    pub(super) fn value(&self) -> &Held {
-        &self.value
-    }
-
-    pub(super) fn mod_revision(&self) -> u64 {
-        self.mod_revision
-    }
-
-    /// The entry, as replies bear it; long values are shared.
-    pub(super) fn entry(&self, key: Bytes) -> KeyValue {
-        KeyValue {
-            key,
-            value: self.value.bytes(),
-            create_revision: self.create_revision,
-            mod_revision: self.mod_revision,
-            version: self.version,
-            lease: self.lease,
-        }
-    }
-}
-
 /// All keys, the leases that some hang on, and the store's revision.
 #[derive(Clone, Debug)]
 pub(super) struct Data {
-    map: Keyed<Record>,
+    map: Keyed<Item>,
     pub(super) leases: Leases,
     revision: u64,
     tally: Tally,
@@ -136,14 +46,14 @@ impl Default for Data {
 }
 
 /// What a write did to a key: the entry's new numbers.
-struct Written {
+struct WriteOutcome {
     create_revision: u64,
     version: u64,
     lease: u64,
 }
 
 impl Data {
-    pub(super) fn map(&self) -> &Keyed<Record> {
+    pub(super) fn map(&self) -> &Keyed<Item> {
         &self.map
     }
 
@@ -158,8 +68,8 @@ impl Data {
     /// The tally, counted anew from every entry.
     pub(super) fn recount(&self) -> Tally {
         let mut tally = Tally::default();
-        for (key, record) in self.map.iter() {
-            tally.add(record.clone().hashed(key).tally(key));
+        for (key, item) in self.map.iter() {
+            tally.add(item.clone().hashed(key).tally(key));
         }
         tally
     }
@@ -168,36 +78,35 @@ impl Data {
     pub(super) fn from<'a>(
         &'a self,
         from: Bound<&[u8]>,
-    ) -> impl Iterator<Item = (&'a Held, &'a Record)> + use<'a> {
+    ) -> impl Iterator<Item = (&'a SmallBytes, &'a Item)> + use<'a> {
         // Whoever asks may share a long value, and never look at it.
-        self.map.from(from, |record| record.hash)
+        self.map.from(from, |item| item.hash)
     }
 
     /// The records of the keys from there on, in order.
     pub(super) fn records<'a>(
         &'a self,
         from: Bound<&[u8]>,
-    ) -> impl Iterator<Item = stored::Record> + use<'a> {
-        let lines =
-            |value: &Held| value.iter().take(FETCHED).step_by(LINE).fold(0, |sum, at| sum ^ at);
-        let records = self.map.from(from, move |record| u64::from(lines(&record.value)));
-        records.map(|(key, record)| stored::Record {
-            name: stored::key_name(key),
-            value: record.encode(),
-        })
+    ) -> impl Iterator<Item = record::Record> + use<'a> {
+        let lines = |value: &SmallBytes| {
+            value.iter().take(FETCHED).step_by(LINE).fold(0, |sum, at| sum ^ at)
+        };
+        let records = self.map.from(from, move |item| u64::from(lines(&item.value)));
+        records
+            .map(|(key, item)| record::Record { name: record::key_name(key), value: item.encode() })
     }
 
     /// The value of a key's record, if the key is there.
     pub(super) fn record(&self, key: &[u8]) -> Option<Bytes> {
-        self.map.get(key).map(Record::encode)
+        self.map.get(key).map(Item::encode)
     }
 
     /// Puts a key in as its record says.
     pub(super) fn insert(&mut self, key: &[u8], record: KeyRecord<Bytes>) {
-        let record = Record::of_stored(key, record);
-        self.tally.add(record.tally(key));
-        self.leases.moved(key, 0, record.lease);
-        self.map.insert(key, record);
+        let item = Item::of_stored(key, record);
+        self.tally.add(item.tally(key));
+        self.leases.reattach(key, 0, item.lease);
+        self.map.insert(key, item);
     }
 
     /// Makes room for so many keys, of a state that is put together.
@@ -212,7 +121,7 @@ impl Data {
 
     /// Brings what is known of keys nearer, for those that will be written next.
     pub(super) fn fetch<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) {
-        self.map.fetch(keys.map(|key| &key[..]), |record| record.hash ^ record.mod_revision);
+        self.map.fetch(keys.map(|key| &key[..]), |item| item.hash ^ item.mod_revision);
     }
 
     /// Executes one write.
@@ -225,7 +134,7 @@ impl Data {
     ) -> OpResult {
         match op {
             WriteOp::Put { key, value, return_previous, lease } => {
-                self.may_hang(&key, lease)?;
+                self.check_attach(&key, lease)?;
                 Ok(self.put(&key, &value, lease, return_previous, index, changes))
             }
             WriteOp::Append { key, value } => {
@@ -266,12 +175,12 @@ impl Data {
     }
 
     /// Whether a key may hang on that lease; 0 is none.
-    fn may_hang(&self, key: &[u8], lease: u64) -> Result<(), Failure> {
+    fn check_attach(&self, key: &[u8], lease: u64) -> Result<(), Failure> {
         if lease == 0 {
             return Ok(());
         }
-        let is_there = self.map.get(key).is_some_and(|record| record.lease == lease);
-        self.leases.takes(lease, is_there)
+        let is_attached = self.map.get(key).is_some_and(|item| item.lease == lease);
+        self.leases.check_attach(lease, is_attached)
     }
 
     /// Ends a lease: all of its keys go at one revision. How many there were, if there was a lease.
@@ -296,11 +205,11 @@ impl Data {
         changes: &mut Changes,
     ) -> Success {
         let mut previous = None;
-        let Ok(_) = self.write(key, Some(lease), changes, |record| {
+        let Ok(_) = self.write(key, Some(lease), changes, |item| {
             // A copy: the session keeps the reply, and the key is a part of a batch.
             let asked = return_previous.then(|| Bytes::copy_from_slice(key));
-            previous = asked.map(|key| record.map(|record| record.entry(key)));
-            Ok::<_, std::convert::Infallible>(Held::copied(value))
+            previous = asked.map(|key| item.map(|item| item.entry(key)));
+            Ok::<_, std::convert::Infallible>(SmallBytes::copied(value))
         });
         Success::Put { revision: self.revision, index: index.0, previous }
     }
@@ -314,19 +223,19 @@ impl Data {
         changes: &mut Changes,
     ) -> OpResult {
         let mut length = 0;
-        self.write(key, None, changes, |record| {
-            let head = record.map_or(&[][..], |record| &record.value);
+        self.write(key, None, changes, |item| {
+            let head = item.map_or(&[][..], |item| &item.value);
             length = head.len() as u64 + tail.len() as u64;
             if length > limit {
                 return Err(too_large(length, limit));
             }
             if head.is_empty() {
-                return Ok(Held::copied(tail));
+                return Ok(SmallBytes::copied(tail));
             }
             let mut value = BytesMut::with_capacity(head.len() + tail.len());
             value.extend_from_slice(head);
             value.extend_from_slice(tail);
-            Ok(Held::of(value.freeze()))
+            Ok(SmallBytes::of(value.freeze()))
         })?;
         Ok(Success::Append { revision: self.revision, index: index.0, length })
     }
@@ -340,7 +249,7 @@ impl Data {
     ) -> Success {
         let removed = self.remove(key, changes);
         let deleted = u64::from(removed.is_some());
-        let previous = return_previous.then(|| removed.map(|record| record.entry(key.clone())));
+        let previous = return_previous.then(|| removed.map(|item| item.entry(key.clone())));
         Success::Delete { revision: self.revision, index: index.0, deleted, previous }
     }
 
@@ -355,12 +264,10 @@ impl Data {
         let (swapped, entry) = match value {
             Some(value) => match self.swap(key.clone(), expect, value, changes) {
                 Ok(entry) => (true, Some(entry)),
-                Err(found) => (false, found.map(|record| record.entry(key))),
+                Err(found) => (false, found.map(|item| item.entry(key))),
             },
             None => match self.map.get(&key) {
-                found if !is_expected(expect, found) => {
-                    (false, found.map(|record| record.entry(key)))
-                }
+                found if !is_expected(expect, found) => (false, found.map(|item| item.entry(key))),
                 _ => {
                     self.remove(&key, changes);
                     (true, None)
@@ -377,10 +284,10 @@ impl Data {
         expect: &Expect,
         value: Bytes,
         changes: &mut Changes,
-    ) -> Result<KeyValue, Option<Record>> {
-        let held = Held::of(value.clone());
-        let written = self.write(&key, None, changes, |record| {
-            if is_expected(expect, record) { Ok(held) } else { Err(record.cloned()) }
+    ) -> Result<KeyValue, Option<Item>> {
+        let held = SmallBytes::of(value.clone());
+        let written = self.write(&key, None, changes, |item| {
+            if is_expected(expect, item) { Ok(held) } else { Err(item.cloned()) }
         })?;
         Ok(KeyValue {
             key,
@@ -394,11 +301,11 @@ impl Data {
 
     fn increment(&mut self, key: &[u8], by: i64, index: Index, changes: &mut Changes) -> OpResult {
         let mut number = 0;
-        self.write(key, None, changes, |record| {
-            let found = record.map_or(Some(0), |record| parse_number(&record.value));
+        self.write(key, None, changes, |item| {
+            let found = item.map_or(Some(0), |item| parse_number(&item.value));
             let found = found.ok_or_else(not_a_number)?;
             number = found.checked_add(by).ok_or_else(|| overflow(found, by))?;
-            Ok(Held::copied(number.to_string().as_bytes()))
+            Ok(SmallBytes::copied(number.to_string().as_bytes()))
         })?;
         Ok(Success::Increment { revision: self.revision, index: index.0, number })
     }
@@ -411,58 +318,56 @@ impl Data {
         key: &[u8],
         lease: Option<u64>,
         changes: &mut Changes,
-        decide: impl FnOnce(Option<&Record>) -> Result<Held, E>,
-    ) -> Result<Written, E> {
+        decide: impl FnOnce(Option<&Item>) -> Result<SmallBytes, E>,
+    ) -> Result<WriteOutcome, E> {
         let revision = self.revision + 1;
-        let written = if let Some((slot, record)) = self.map.get_mut(key) {
-            let hangs_on = lease.unwrap_or(record.lease);
-            let next = record.rewritten(key, decide(Some(record))?, revision, hangs_on);
-            self.leases.moved(key, record.lease, hangs_on);
-            changes.written(slot, record.mod_revision);
+        let written = if let Some((slot, item)) = self.map.get_mut(key) {
+            let new_lease = lease.unwrap_or(item.lease);
+            let next = item.rewritten(key, decide(Some(item))?, revision, new_lease);
+            self.leases.reattach(key, item.lease, new_lease);
+            changes.written(slot, item.mod_revision);
             self.tally.add(next.tally(key));
-            self.tally.remove(record.tally(key));
+            self.tally.remove(item.tally(key));
             let create_revision = next.create_revision;
             let version = next.version;
-            let previous = std::mem::replace(record, next);
-            changes.history.written(key, record, Some(previous));
-            Written { create_revision, version, lease: hangs_on }
+            let previous = std::mem::replace(item, next);
+            changes.history.written(key, item, Some(previous));
+            WriteOutcome { create_revision, version, lease: new_lease }
         } else {
-            let hangs_on = lease.unwrap_or(0);
-            let record = Record::created(key, decide(None)?, revision, hangs_on);
-            self.leases.moved(key, 0, hangs_on);
-            self.tally.add(record.tally(key));
-            changes.history.written(key, &record, None);
-            changes.written(self.map.insert(key, record), 0);
-            Written { create_revision: revision, version: 1, lease: hangs_on }
+            let new_lease = lease.unwrap_or(0);
+            let item = Item::created(key, decide(None)?, revision, new_lease);
+            self.leases.reattach(key, 0, new_lease);
+            self.tally.add(item.tally(key));
+            changes.history.written(key, &item, None);
+            changes.written(self.map.insert(key, item), 0);
+            WriteOutcome { create_revision: revision, version: 1, lease: new_lease }
         };
         self.revision = revision;
         Ok(written)
     }
 
     /// Removes `key`, and raises the revision if it was there.
-    fn remove(&mut self, key: &Bytes, changes: &mut Changes) -> Option<Record> {
+    fn remove(&mut self, key: &Bytes, changes: &mut Changes) -> Option<Item> {
         self.remove_with(key, 0, changes)
     }
 
     /// The same, because that lease ends; 0 for none.
-    fn remove_with(&mut self, key: &Bytes, ended: u64, changes: &mut Changes) -> Option<Record> {
-        let record = self.map.remove(key)?;
-        self.leases.moved(key, record.lease, 0);
-        changes.removed(key, record.create_revision);
-        self.tally.remove(record.tally(key));
+    fn remove_with(&mut self, key: &Bytes, ended: u64, changes: &mut Changes) -> Option<Item> {
+        let item = self.map.remove(key)?;
+        self.leases.reattach(key, item.lease, 0);
+        changes.removed(key, item.create_revision);
+        self.tally.remove(item.tally(key));
         self.revision += 1;
-        changes.history.removed(key, self.revision, &record, ended);
-        Some(record)
+        changes.history.removed(key, self.revision, &item, ended);
+        Some(item)
     }
 }
 
-fn is_expected(expect: &Expect, found: Option<&Record>) -> bool {
+fn is_expected(expect: &Expect, found: Option<&Item>) -> bool {
     match expect {
         Expect::Absent | Expect::ModRevision(0) => found.is_none(),
-        Expect::Value(value) => found.is_some_and(|record| *record.value == **value),
-        Expect::ModRevision(revision) => {
-            found.is_some_and(|record| record.mod_revision == *revision)
-        }
+        Expect::Value(value) => found.is_some_and(|item| *item.value == **value),
+        Expect::ModRevision(revision) => found.is_some_and(|item| item.mod_revision == *revision),
     }
 }
 

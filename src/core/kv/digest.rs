@@ -11,7 +11,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::history::HistoryHead;
+use super::record::HistoryHead;
 use crate::types::Membership;
 use crate::wire::client::{Failure, KeyValue, OpResult, Success};
 
@@ -107,8 +107,8 @@ pub(super) fn store(number: u64) -> u64 {
 
 /// The hash of a history's numbers. No state's hash has it in it.
 pub(super) fn history(head: &HistoryHead, bytes: u64) -> u64 {
-    let HistoryHead { bound, first, chunks, complete_behind, begun_behind, .. } = *head;
-    row([kind::HISTORY, bound, first, chunks, complete_behind, begun_behind, bytes])
+    let HistoryHead { bound, first, chunks, complete_after, begun_after, .. } = *head;
+    row([kind::HISTORY, bound, first, chunks, complete_after, begun_after, bytes])
 }
 
 /// The hash of a cached reply.

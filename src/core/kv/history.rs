@@ -18,11 +18,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::data::{FIRST_REVISION, Record};
 use super::digest;
-use super::held::Held;
+use super::item::{FIRST_REVISION, Item};
 use super::keyed::Keyed;
-use super::record::{KeyRecord, RecordError};
+use super::record::{HistoryHead, KeyRecord, RecordError};
+use super::small_bytes::SmallBytes;
 use crate::wire::client::{ErrorCode, Event, EventKind, Failure, KeyValue};
 
 /// The most changes of a chunk. Part of what replicas must agree on, as the next three: they never change.
@@ -46,10 +46,10 @@ pub struct KeyChange {
     kind: EventKind,
     /// The lease whose end removed the key; 0 for none.
     ended: u64,
-    key: Held,
-    before: Option<Record>,
+    key: SmallBytes,
+    before: Option<Item>,
     /// The record afterwards; none where the key was removed, and not known in a closed history.
-    now: Option<Box<Record>>,
+    now: Option<Box<Item>>,
 }
 
 impl KeyChange {
@@ -72,7 +72,7 @@ impl KeyChange {
     }
 
     /// What was there before.
-    pub(super) fn before(&self) -> Option<&Record> {
+    pub(super) fn before(&self) -> Option<&Item> {
         self.before.as_ref()
     }
 
@@ -92,18 +92,18 @@ impl KeyChange {
             version: 0,
             lease: self.ended,
         };
-        let previous = || self.before.as_ref().map(|record| record.entry(key.clone()));
+        let previous = || self.before.as_ref().map(|item| item.entry(key.clone()));
         Event {
             kind: self.kind(),
             previous: with_previous.then(previous),
-            entry: self.now.as_ref().map_or_else(gone, |record| record.entry(key.clone())),
+            entry: self.now.as_ref().map_or_else(gone, |item| item.entry(key.clone())),
         }
     }
 
     /// About how many bytes the event has.
     #[must_use]
     pub fn told_bytes(&self, with_previous: bool) -> usize {
-        let entry = |record: &Record| self.key.len() + record.value().len() + ENTRY_BYTES;
+        let entry = |item: &Item| self.key.len() + item.value.len() + ENTRY_BYTES;
         let previous = self.before.as_ref().filter(|_| with_previous).map_or(0, entry);
         previous + self.now.as_ref().map_or(self.key.len() + ENTRY_BYTES, |now| entry(now))
     }
@@ -111,7 +111,7 @@ impl KeyChange {
     /// What it is counted with: about what is in memory because of it. The new value is the state's, or is
     /// counted as the old one of a later change.
     fn bytes(&self) -> u64 {
-        let before = self.before.as_ref().map_or(0, |before| before.value().len());
+        let before = self.before.as_ref().map_or(0, |before| before.value.len());
         (self.key.len() + before) as u64 + CHANGE_BYTES
     }
 }
@@ -128,7 +128,7 @@ impl Chunk {
     pub(super) fn encode(&self) -> Bytes {
         let change = |change: &KeyChange| {
             let KeyChange { revision, kind, ended, key, before, .. } = change;
-            let before = before.as_ref().map(Record::to_stored);
+            let before = before.as_ref().map(Item::to_stored);
             ChangeRecord(*revision, *kind == EventKind::Delete, *ended, key.bytes(), before)
         };
         let changes: Vec<ChangeRecord> = self.changes.iter().map(change).collect();
@@ -146,31 +146,19 @@ pub struct History {
     is_shared: bool,
     chunks: VecDeque<Arc<Chunk>>,
     /// So many of the first chunks do not count any more, and are there until they have been told.
-    leaving: usize,
+    evicted: usize,
     /// The number of the first chunk that counts.
     first: u64,
     /// Everything that happened behind this revision counts.
-    complete_behind: u64,
+    complete_after: u64,
     /// Everything that happened behind this revision is here.
-    here_behind: u64,
+    here_after: u64,
     /// What happened behind this one counted once.
-    begun_behind: u64,
+    begun_after: u64,
     /// Whether changes are kept with what they made.
     is_open: bool,
     /// From this revision on they are.
     open_from: u64,
-}
-
-/// The numbers of a shared history, as the state's header bears them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct HistoryHead {
-    /// Where it is not the other numbers are 0.
-    pub(super) is_shared: bool,
-    pub(super) bound: u64,
-    pub(super) first: u64,
-    pub(super) chunks: u64,
-    pub(super) complete_behind: u64,
-    pub(super) begun_behind: u64,
 }
 
 /// One change, as a checkpoint has it: its revision, whether the key was removed, the lease that ended, the
@@ -180,13 +168,13 @@ struct ChangeRecord(u64, bool, u64, Bytes, Option<KeyRecord<Bytes>>);
 
 impl History {
     /// An empty one of a node's own that begins behind that revision, and takes at most about so many bytes.
-    pub(super) fn behind(revision: u64, bound: usize) -> Self {
-        let begun = begun_behind(revision);
-        let complete_behind = begun;
-        let here_behind = begun;
-        let begun_behind = begun;
+    pub(super) fn starting_after(revision: u64, bound: usize) -> Self {
+        let begun = begun_after(revision);
+        let complete_after = begun;
+        let here_after = begun;
+        let begun_after = begun;
         let bound = bound as u64;
-        Self { bound, complete_behind, here_behind, begun_behind, ..Self::default() }
+        Self { bound, complete_after, here_after, begun_after, ..Self::default() }
     }
 
     /// Whether anything is kept.
@@ -206,11 +194,12 @@ impl History {
     pub(super) fn share(&mut self, bound: u64, revision: u64) {
         if !self.is_shared || self.bound == 0 {
             // What a checkpoint holds of it has lower numbers.
-            self.first = self.numbers().1;
+            self.first = self.chunk_numbers().1;
             self.bytes = 0;
-            (self.is_shared, self.leaving) = (true, self.chunks.len());
-            self.complete_behind = begun_behind(revision);
-            self.begun_behind = self.complete_behind;
+            self.is_shared = true;
+            self.evicted = self.chunks.len();
+            self.complete_after = begun_after(revision);
+            self.begun_after = self.complete_after;
         }
         self.bound = bound.min(LARGEST);
         self.shorten();
@@ -226,12 +215,12 @@ impl History {
             let message = format!("revision {revision} is to come: the store is at {now}");
             return Err(Failure::new(ErrorCode::BadRequest, message));
         }
-        self.complete_behind = self.complete_behind.max(revision.saturating_sub(1));
-        let behind = self.complete_behind;
-        let goes =
-            |chunk: &Arc<Chunk>| chunk.changes.last().is_none_or(|last| last.revision <= behind);
-        while self.chunks.get(self.leaving).is_some_and(goes) {
-            self.let_first_go();
+        self.complete_after = self.complete_after.max(revision.saturating_sub(1));
+        let end = self.complete_after;
+        let is_compacted =
+            |chunk: &Arc<Chunk>| chunk.changes.last().is_none_or(|last| last.revision <= end);
+        while self.chunks.get(self.evicted).is_some_and(is_compacted) {
+            self.evict_oldest();
         }
         Ok(self.oldest())
     }
@@ -239,29 +228,29 @@ impl History {
     /// The first revision of which everything counts.
     #[must_use]
     pub fn oldest(&self) -> u64 {
-        self.complete_behind + 1
+        self.complete_after + 1
     }
 
     /// The first revision of which everything is here: what counts no more is, until it has been told.
     #[must_use]
     pub fn oldest_here(&self) -> u64 {
-        self.here_behind + 1
+        self.here_after + 1
     }
 
     /// Whether nothing is missing here of what happened to a key from that revision on, although events
     /// from then on were let go: `newest` is when it was last written, according to the state. Of a key
     /// that was not there all the time nobody knows, nor of what was before this history began: that may
     /// have been another store, of which this one is restored.
-    pub(super) fn has_all_of(&self, key: &[u8], from: u64, newest: u64) -> bool {
+    pub(super) fn is_complete_for(&self, key: &[u8], from: u64, newest: u64) -> bool {
         let mut written = newest;
         for _ in 0..MOST_STEPS {
-            if from <= self.begun_behind || written < from {
-                return from > self.begun_behind;
+            if from <= self.begun_after || written < from {
+                return from > self.begun_after;
             }
             let mut then = self.from(written).take_while(|change| change.revision == written);
             let before = then.find(|change| *change.key == *key).and_then(|it| it.before.as_ref());
             let Some(before) = before else { return false };
-            written = before.mod_revision();
+            written = before.mod_revision;
         }
         false
     }
@@ -284,14 +273,14 @@ impl History {
     }
 
     /// Makes events from that revision on readable. `state` is what they led to.
-    pub(super) fn open(&mut self, from: u64, state: &Keyed<Record>) {
+    pub(super) fn open(&mut self, from: u64, state: &Keyed<Item>) {
         if !std::mem::replace(&mut self.is_open, true) {
             self.open_from = u64::MAX;
         }
         if from >= self.open_from {
             return;
         }
-        let mut replaced: BTreeMap<Held, Option<Record>> = BTreeMap::new();
+        let mut replaced: BTreeMap<SmallBytes, Option<Item>> = BTreeMap::new();
         for chunk in self.chunks.iter_mut().rev() {
             let chunk = Arc::make_mut(chunk);
             let changes = chunk.changes.iter_mut().rev();
@@ -316,32 +305,32 @@ impl History {
     }
 
     /// A key was written.
-    pub(super) fn written(&mut self, key: &[u8], now: &Record, before: Option<Record>) {
-        let revision = now.mod_revision();
+    pub(super) fn written(&mut self, key: &[u8], now: &Item, before: Option<Item>) {
+        let revision = now.mod_revision;
         let kind = EventKind::Put;
         let ended = 0;
         if self.bound == 0 {
             return self.passed(revision);
         }
         let now = self.is_open.then(|| Box::new(now.clone()));
-        self.add(KeyChange { revision, kind, ended, key: Held::copied(key), before, now });
+        self.add(KeyChange { revision, kind, ended, key: SmallBytes::copied(key), before, now });
     }
 
     /// A key was removed at that revision, by the end of that lease; 0 for none.
-    pub(super) fn removed(&mut self, key: &[u8], revision: u64, before: &Record, ended: u64) {
+    pub(super) fn removed(&mut self, key: &[u8], revision: u64, before: &Item, ended: u64) {
         if self.bound == 0 {
             return self.passed(revision);
         }
         let kind = EventKind::Delete;
-        let key = Held::copied(key);
+        let key = SmallBytes::copied(key);
         let before = Some(before.clone());
         self.add(KeyChange { revision, kind, ended, key, before, now: None });
     }
 
     /// A revision was made of which nothing is kept.
     pub(super) fn passed(&mut self, revision: u64) {
-        self.complete_behind = revision;
-        self.here_behind = revision;
+        self.complete_after = revision;
+        self.here_after = revision;
     }
 
     fn add(&mut self, change: KeyChange) {
@@ -349,7 +338,7 @@ impl History {
         let is_full = |chunk: &Chunk| {
             chunk.changes.len() == CHUNK || chunk.bytes + bytes > self.bound / SHARE
         };
-        let counts = self.chunks.len() > self.leaving;
+        let counts = self.chunks.len() > self.evicted;
         if !counts || self.chunks.back().is_none_or(|chunk| is_full(chunk)) {
             self.chunks.push_back(Arc::default());
         }
@@ -365,49 +354,49 @@ impl History {
 
     /// Lets the oldest chunks count no more while there are too many bytes.
     fn shorten(&mut self) {
-        while self.bytes > self.bound && self.chunks.len() > self.leaving {
-            self.let_first_go();
+        while self.bytes > self.bound && self.chunks.len() > self.evicted {
+            self.evict_oldest();
         }
     }
 
-    fn let_first_go(&mut self) {
-        let Some(oldest) = self.chunks.get(self.leaving) else { return };
+    fn evict_oldest(&mut self) {
+        let Some(oldest) = self.chunks.get(self.evicted) else { return };
         self.bytes -= oldest.bytes;
         let last = oldest.changes.last().map_or(0, KeyChange::revision);
-        self.complete_behind = self.complete_behind.max(last);
-        self.leaving += 1;
+        self.complete_after = self.complete_after.max(last);
+        self.evicted += 1;
         self.first += 1;
     }
 
     /// Forgets what counts no more: those who watch have been told.
     pub(crate) fn trim(&mut self) {
-        if self.leaving > 0 {
-            self.chunks.drain(..self.leaving);
-            self.leaving = 0;
+        if self.evicted > 0 {
+            self.chunks.drain(..self.evicted);
+            self.evicted = 0;
         }
-        self.here_behind = self.complete_behind;
+        self.here_after = self.complete_after;
     }
 
     /// The numbers of the chunks that are to be kept durably: the first one, and the one behind the last.
-    pub(super) fn numbers(&self) -> (u64, u64) {
+    pub(super) fn chunk_numbers(&self) -> (u64, u64) {
         if !self.is_shared {
             return (0, 0);
         }
-        (self.first, self.first + (self.chunks.len() - self.leaving) as u64)
+        (self.first, self.first + (self.chunks.len() - self.evicted) as u64)
     }
 
     pub(super) fn head(&self) -> HistoryHead {
         if !self.is_shared {
             return HistoryHead::default();
         }
-        let (first, behind) = self.numbers();
+        let (first, end) = self.chunk_numbers();
         HistoryHead {
             is_shared: true,
             bound: self.bound,
             first,
-            chunks: behind - first,
-            complete_behind: self.complete_behind,
-            begun_behind: self.begun_behind,
+            chunks: end - first,
+            complete_after: self.complete_after,
+            begun_after: self.begun_after,
         }
     }
 
@@ -419,45 +408,43 @@ impl History {
 
     /// The chunk of that number, if it counts.
     pub(super) fn chunk(&self, number: u64) -> Option<&Arc<Chunk>> {
-        let (first, behind) = self.numbers();
+        let (first, end) = self.chunk_numbers();
         let place = usize::try_from(number.checked_sub(first)?).ok()?;
-        (number < behind).then(|| self.chunks.get(self.leaving + place))?
+        (number < end).then(|| self.chunks.get(self.evicted + place))?
     }
 
     /// About how many bytes the chunks from that number on have.
     pub(super) fn bytes_from(&self, number: u64) -> u64 {
-        let (first, behind) = self.numbers();
-        let changed = (number.max(first)..behind).filter_map(|number| self.chunk(number));
+        let (first, end) = self.chunk_numbers();
+        let changed = (number.max(first)..end).filter_map(|number| self.chunk(number));
         changed.map(|chunk| chunk.bytes).sum()
     }
 
     /// One that is put together: its chunks follow in order.
     pub(super) fn of_head(head: &HistoryHead) -> Self {
-        let HistoryHead { is_shared, bound, first, complete_behind, begun_behind, .. } = *head;
-        let here_behind = complete_behind;
-        Self {
-            bound,
-            is_shared,
-            first,
-            complete_behind,
-            here_behind,
-            begun_behind,
-            ..Self::default()
-        }
+        let HistoryHead { is_shared, bound, first, complete_after, begun_after, .. } = *head;
+        let here_after = complete_after;
+        Self { bound, is_shared, first, complete_after, here_after, begun_after, ..Self::default() }
     }
 
     /// Puts the next chunk in as its record says.
     pub(super) fn insert(&mut self, number: u64, record: &[u8]) -> Result<(), RecordError> {
-        if number != self.numbers().1 {
+        if number != self.chunk_numbers().1 {
             return Err(RecordError(format!("chunk {number} of the history is out of turn")));
         }
         let mut chunk = Chunk::default();
         for change in super::record::decode::<Vec<ChangeRecord>>(record)? {
             let ChangeRecord(revision, is_gone, ended, key, before) = change;
             let kind = if is_gone { EventKind::Delete } else { EventKind::Put };
-            let before = before.map(|before| Record::of_stored(&key, before));
-            let change =
-                KeyChange { revision, kind, ended, key: Held::copied(&key), before, now: None };
+            let before = before.map(|before| Item::of_stored(&key, before));
+            let change = KeyChange {
+                revision,
+                kind,
+                ended,
+                key: SmallBytes::copied(&key),
+                before,
+                now: None,
+            };
             chunk.bytes += change.bytes();
             chunk.changes.push(change);
         }
@@ -468,7 +455,7 @@ impl History {
 }
 
 /// Of a store that was never written to everything is known, also from revision 1 on.
-fn begun_behind(revision: u64) -> u64 {
+fn begun_after(revision: u64) -> u64 {
     if revision == FIRST_REVISION { 0 } else { revision }
 }
 
@@ -476,17 +463,17 @@ fn begun_behind(revision: u64) -> u64 {
 impl History {
     /// One for the tests of watches, which want several events in a revision.
     pub(crate) fn of_test(bound: usize) -> Self {
-        Self::begun_behind(0, bound)
+        Self::begun_after(0, bound)
     }
 
     /// One that begins behind that revision.
-    pub(crate) fn begun_behind(revision: u64, bound: usize) -> Self {
-        Self { is_open: true, ..Self::behind(revision, bound) }
+    pub(crate) fn begun_after(revision: u64, bound: usize) -> Self {
+        Self { is_open: true, ..Self::starting_after(revision, bound) }
     }
 
     /// A key is written, or removed.
     pub(crate) fn happened(&mut self, revision: u64, key: &[u8], value: Option<&[u8]>) {
-        let record = |value| Record::created(key, Held::copied(value), revision, 0);
+        let record = |value| Item::created(key, SmallBytes::copied(value), revision, 0);
         match value {
             Some(value) => self.written(key, &record(value), Some(record(value))),
             None => self.removed(key, revision, &record(b""), 0),

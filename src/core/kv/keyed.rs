@@ -20,8 +20,8 @@ use std::ops::Bound;
 use hashbrown::HashTable;
 use imbl::OrdMap;
 
-use super::held::Held;
 use super::slots::Slots;
+use super::small_bytes::SmallBytes;
 
 /// The parts of the index.
 const SHARDS: usize = 256;
@@ -29,22 +29,25 @@ const SHARDS: usize = 256;
 /// The values that are fetched at once where all are wanted.
 const AHEAD: usize = 32;
 
+/// With fewer keys than these the caches hold what is needed anyway.
+pub(super) const PREFETCH_MIN_KEYS: usize = 1 << 15;
+
 /// A slot's number.
 pub(super) type Slot = u32;
 
 /// Values by key.
 #[derive(Debug)]
 pub(super) struct Keyed<V: Clone> {
-    order: OrdMap<Held, Slot>,
+    order: OrdMap<SmallBytes, Slot>,
     /// An empty one is nobody's, to be used again.
-    slots: Slots<(Held, V)>,
+    slots: Slots<(SmallBytes, V)>,
     /// What only the original has, and a copy that is changed makes anew.
-    own: Option<Own>,
+    index: Option<HashIndex>,
 }
 
 /// The index, and which slots are nobody's.
 #[derive(Debug)]
-struct Own {
+struct HashIndex {
     hasher: RandomState,
     shards: Vec<HashTable<Slot>>,
     free: Vec<Slot>,
@@ -53,13 +56,13 @@ struct Own {
 impl<V: Clone> Clone for Keyed<V> {
     /// A point in time.
     fn clone(&self) -> Self {
-        Self { order: self.order.clone(), slots: self.slots.clone(), own: None }
+        Self { order: self.order.clone(), slots: self.slots.clone(), index: None }
     }
 }
 
 impl<V: Clone> Default for Keyed<V> {
     fn default() -> Self {
-        Self { order: OrdMap::new(), slots: Slots::default(), own: None }
+        Self { order: OrdMap::new(), slots: Slots::default(), index: None }
     }
 }
 
@@ -69,8 +72,8 @@ impl<V: Clone> Keyed<V> {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&V> {
-        let slot = match &self.own {
-            Some(own) => own.find(key, &self.slots)?,
+        let slot = match &self.index {
+            Some(index) => index.find(key, &self.slots)?,
             None => *self.order.get(key)?,
         };
         self.at(slot).map(|(_, value)| value)
@@ -80,8 +83,8 @@ impl<V: Clone> Keyed<V> {
     /// in the processor's caches. The steps to one key wait for memory one after the other; those of
     /// many keys are taken at once.
     pub(super) fn fetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>, read: impl Fn(&V) -> u64) {
-        let Some(own) = &self.own else { return };
-        let slots: Vec<Slot> = keys.filter_map(|key| own.likely(key)).collect();
+        let Some(index) = &self.index else { return };
+        let slots: Vec<Slot> = keys.filter_map(|key| index.likely(key)).collect();
         self.read(&slots, read);
     }
 
@@ -91,43 +94,43 @@ impl<V: Clone> Keyed<V> {
     }
 
     pub(super) fn get_mut(&mut self, key: &[u8]) -> Option<(Slot, &mut V)> {
-        self.own();
-        let slot = self.own.as_ref()?.find(key, &self.slots)?;
+        self.index();
+        let slot = self.index.as_ref()?.find(key, &self.slots)?;
         let (_, value) = self.slots.get_mut(place(slot))?;
         Some((slot, value))
     }
 
     /// Makes room in the index for so many keys, so that it is not made anew as it grows.
     pub(super) fn reserve(&mut self, keys: usize) {
-        self.own().reserve(keys);
+        self.index().reserve(keys);
     }
 
     /// Puts a key in that is not there; its slot.
     pub(super) fn insert(&mut self, key: &[u8], value: V) -> Slot {
-        let key = Held::copied(key);
+        let key = SmallBytes::copied(key);
         let next = self.slots.len();
-        let free = self.own().free.pop();
+        let free = self.index().free.pop();
         let slot = free.or_else(|| Slot::try_from(next).ok());
         let slot = slot.expect("memory ends before 2^32 keys");
         self.order.insert(key.clone(), slot);
-        if let Some(own) = &mut self.own {
-            own.insert(&key, slot, &self.slots);
+        if let Some(index) = &mut self.index {
+            index.insert(&key, slot, &self.slots);
         }
         self.slots.set(place(slot), Some((key, value)));
         slot
     }
 
     pub(super) fn remove(&mut self, key: &[u8]) -> Option<V> {
-        self.own();
-        let own = self.own.as_mut()?;
-        let slot = own.remove(key, &self.slots)?;
+        self.index();
+        let index = self.index.as_mut()?;
+        let slot = index.remove(key, &self.slots)?;
         self.order.remove(key);
         let (_, value) = self.slots.set(place(slot), None)?;
         Some(value)
     }
 
     /// All of them, in order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Held, &V)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&SmallBytes, &V)> {
         self.order.iter().filter_map(|(_, slot)| self.at(*slot))
     }
 
@@ -138,7 +141,7 @@ impl<V: Clone> Keyed<V> {
         &'a self,
         start: Bound<&[u8]>,
         read: R,
-    ) -> impl Iterator<Item = (&'a Held, &'a V)> + use<'a, V, R> {
+    ) -> impl Iterator<Item = (&'a SmallBytes, &'a V)> + use<'a, V, R> {
         let range = self.order.range::<_, [u8]>((start, Bound::Unbounded));
         let mut slots = range.map(|(_, slot)| *slot);
         // Few at first: most who ask want few.
@@ -165,7 +168,7 @@ impl<V: Clone> Keyed<V> {
         &self,
         start: &[u8],
         end: Option<&[u8]>,
-    ) -> impl Iterator<Item = &Held> {
+    ) -> impl Iterator<Item = &SmallBytes> {
         self.slots_between(start, end).map(|(key, _)| key)
     }
 
@@ -174,7 +177,7 @@ impl<V: Clone> Keyed<V> {
         &self,
         start: &[u8],
         end: Option<&[u8]>,
-    ) -> impl Iterator<Item = (&Held, &V)> {
+    ) -> impl Iterator<Item = (&SmallBytes, &V)> {
         self.slots_between(start, end).rev().filter_map(|(_, slot)| self.at(*slot))
     }
 
@@ -182,20 +185,20 @@ impl<V: Clone> Keyed<V> {
         &self,
         start: &[u8],
         end: Option<&[u8]>,
-    ) -> impl DoubleEndedIterator<Item = (&Held, &Slot)> {
+    ) -> impl DoubleEndedIterator<Item = (&SmallBytes, &Slot)> {
         // An end before the start would be a mistake of ours to the tree.
         let end = end.map_or(Bound::Unbounded, |end| Bound::Excluded(end.max(start)));
         self.order.range::<_, [u8]>((Bound::Included(start), end))
     }
 
     /// The key that is in a slot, and its value.
-    pub(super) fn at(&self, slot: Slot) -> Option<(&Held, &V)> {
+    pub(super) fn at(&self, slot: Slot) -> Option<(&SmallBytes, &V)> {
         self.slots.get(place(slot)).map(|(key, value)| (key, value))
     }
 
-    fn own(&mut self) -> &mut Own {
-        let Self { slots, own, .. } = self;
-        own.get_or_insert_with(|| Own::of(slots))
+    fn index(&mut self) -> &mut HashIndex {
+        let Self { slots, index, .. } = self;
+        index.get_or_insert_with(|| HashIndex::of(slots))
     }
 }
 
@@ -203,18 +206,18 @@ fn place(slot: Slot) -> usize {
     slot as usize
 }
 
-impl Own {
-    fn of<V: Clone>(slots: &Slots<(Held, V)>) -> Self {
+impl HashIndex {
+    fn of<V: Clone>(slots: &Slots<(SmallBytes, V)>) -> Self {
         let shards = (0..SHARDS).map(|_| HashTable::new()).collect();
-        let mut own = Self { hasher: RandomState::new(), shards, free: Vec::new() };
-        own.reserve(slots.len());
+        let mut index = Self { hasher: RandomState::new(), shards, free: Vec::new() };
+        index.reserve(slots.len());
         for (slot, there) in (0..).zip(slots.iter()) {
             match there {
-                Some((key, _)) => own.insert(key, slot, slots),
-                None => own.free.push(slot),
+                Some((key, _)) => index.insert(key, slot, slots),
+                None => index.free.push(slot),
             }
         }
-        own
+        index
     }
 
     fn reserve(&mut self, keys: usize) {
@@ -235,7 +238,7 @@ impl Own {
         (hash, usize::try_from((hash >> 32) % SHARDS as u64).unwrap_or(0))
     }
 
-    fn find<V: Clone>(&self, key: &[u8], slots: &Slots<(Held, V)>) -> Option<Slot> {
+    fn find<V: Clone>(&self, key: &[u8], slots: &Slots<(SmallBytes, V)>) -> Option<Slot> {
         let (hash, shard) = self.hash(key);
         self.shards.get(shard)?.find(hash, |slot| is_at(key, *slot, slots)).copied()
     }
@@ -246,7 +249,7 @@ impl Own {
         self.shards.get(shard)?.iter_hash(hash).next().copied()
     }
 
-    fn insert<V: Clone>(&mut self, key: &[u8], slot: Slot, slots: &Slots<(Held, V)>) {
+    fn insert<V: Clone>(&mut self, key: &[u8], slot: Slot, slots: &Slots<(SmallBytes, V)>) {
         let (hash, shard) = self.hash(key);
         let Self { hasher, shards, .. } = self;
         let again = |slot: &Slot| match slots.get(place(*slot)) {
@@ -259,7 +262,7 @@ impl Own {
     }
 
     /// Takes a key out; its slot is free.
-    fn remove<V: Clone>(&mut self, key: &[u8], slots: &Slots<(Held, V)>) -> Option<Slot> {
+    fn remove<V: Clone>(&mut self, key: &[u8], slots: &Slots<(SmallBytes, V)>) -> Option<Slot> {
         let (hash, shard) = self.hash(key);
         let shard = self.shards.get_mut(shard)?;
         let found = shard.find_entry(hash, |slot| is_at(key, *slot, slots)).ok()?;
@@ -269,7 +272,7 @@ impl Own {
     }
 }
 
-fn is_at<V: Clone>(key: &[u8], slot: Slot, slots: &Slots<(Held, V)>) -> bool {
+fn is_at<V: Clone>(key: &[u8], slot: Slot, slots: &Slots<(SmallBytes, V)>) -> bool {
     matches!(slots.get(place(slot)), Some((there, _)) if **there == *key)
 }
 
@@ -286,17 +289,17 @@ mod tests {
 
     fn check(keyed: &Keyed<u64>, model: &Model, from: &Bytes) {
         assert_eq!(keyed.len(), model.len());
-        let bytes = |(key, value): (&Held, &u64)| (key.bytes(), *value);
+        let bytes = |(key, value): (&SmallBytes, &u64)| (key.bytes(), *value);
         let model_bytes = |(key, value): (&Bytes, &u64)| (key.clone(), *value);
         assert!(keyed.iter().map(bytes).eq(model.iter().map(model_bytes)));
-        let behind = model.range((Bound::Excluded(from.clone()), Bound::Unbounded));
+        let after = model.range((Bound::Excluded(from.clone()), Bound::Unbounded));
         let found = keyed.from(Bound::Excluded(from), |value| *value);
-        assert!(found.map(bytes).eq(behind.map(model_bytes)));
+        assert!(found.map(bytes).eq(after.map(model_bytes)));
         assert_eq!(keyed.get(from), model.get(from));
     }
 
     #[test]
-    fn who_takes_few_has_few_fetched() {
+    fn a_short_scan_prefetches_few_values() {
         let mut keyed = Keyed::default();
         for key in 0..1_000_u64 {
             keyed.insert(&key.to_be_bytes(), key);

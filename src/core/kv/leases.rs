@@ -16,7 +16,7 @@ use imbl::{OrdMap, OrdSet};
 use super::changes::Changes;
 use super::digest::{self, Tally};
 use super::record::{self, LeaseRecord, Record};
-use crate::wire::client::{ErrorCode, Failure, Grant, Lease as Told};
+use crate::wire::client::{ErrorCode, Failure, Grant, Lease};
 
 /// What a lease is counted with: its numbers, and its share of the maps.
 const OVERHEAD_BYTES: u64 = 192;
@@ -32,12 +32,19 @@ const ENDED_KEYS: u64 = 10_000;
 const PAGE: usize = 10_000;
 
 /// How many keys are told of a lease.
-const TOLD_KEYS: usize = 10_000;
+const LISTED_KEYS: usize = 10_000;
+
+/// The deadline of a lease that was just granted or renewed: the next clock advance sets the real
+/// one. This value is stored and hashed.
+const DEADLINE_PENDING: u64 = 0;
+
+/// The `queued_ms` of a lease that is not in the expiry queue.
+const NOT_QUEUED: u64 = 0;
 
 /// All leases.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leases {
-    map: OrdMap<u64, Lease>,
+    map: OrdMap<u64, LeaseState>,
     /// Each as (when it is looked at, its number); that may be before its deadline.
     queue: OrdSet<(u64, u64)>,
     /// Those whose deadline counts from the next advance of the clock.
@@ -48,7 +55,7 @@ pub(super) struct Leases {
 }
 
 #[derive(Clone, Debug)]
-struct Lease {
+struct LeaseState {
     ttl_ms: u64,
     /// On the cluster clock; 0 until it next advances.
     deadline_ms: u64,
@@ -59,10 +66,17 @@ struct Lease {
     period: u64,
 }
 
-impl Lease {
+impl LeaseState {
     fn tally(&self, number: u64) -> Tally {
         let hash = digest::lease([number, self.ttl_ms, self.deadline_ms]);
         Tally { hash, bytes: OVERHEAD_BYTES }
+    }
+
+    /// Sets the deadline, and updates the tally of all leases, whose hash covers it.
+    fn set_deadline(&mut self, number: u64, deadline_ms: u64, total: &mut Tally) {
+        total.remove(self.tally(number));
+        self.deadline_ms = deadline_ms;
+        total.add(self.tally(number));
     }
 
     fn encode(&self) -> Bytes {
@@ -96,16 +110,16 @@ impl Leases {
 
     /// The value of a lease's record, if it is there.
     pub(super) fn record(&self, number: u64) -> Option<Bytes> {
-        self.map.get(&number).map(Lease::encode)
+        self.map.get(&number).map(LeaseState::encode)
     }
 
     /// Puts one in as its record says. Its keys are there.
     pub(super) fn insert(&mut self, number: u64, record: &LeaseRecord) {
         let LeaseRecord { ttl_ms, deadline_ms } = *record;
         let keys = self.keys_of(number).count() as u64;
-        let lease = Lease { ttl_ms, deadline_ms, queued_ms: deadline_ms, keys, period: 0 };
+        let lease = LeaseState { ttl_ms, deadline_ms, queued_ms: deadline_ms, keys, period: 0 };
         self.tally.add(lease.tally(number));
-        if deadline_ms == 0 {
+        if deadline_ms == DEADLINE_PENDING {
             self.renewed.push(number);
         } else {
             self.queue.insert((deadline_ms, number));
@@ -119,30 +133,34 @@ impl Leases {
         number: u64,
         ttl_ms: u64,
         changes: &mut Changes,
-    ) -> Result<Told, Failure> {
+    ) -> Result<Lease, Failure> {
         if self.map.contains_key(&number) {
             let message = format!("lease {number} is there already: leave `lease` out for another");
             return Err(Failure::new(ErrorCode::BadRequest, message));
         }
         let period = changes.lease(number, 0);
-        let lease = Lease { ttl_ms, deadline_ms: 0, queued_ms: 0, keys: 0, period };
+        let lease = LeaseState {
+            ttl_ms,
+            deadline_ms: DEADLINE_PENDING,
+            queued_ms: NOT_QUEUED,
+            keys: 0,
+            period,
+        };
         self.tally.add(lease.tally(number));
         self.map.insert(number, lease);
         self.renewed.push(number);
-        Ok(Told { lease: number, ttl_ms, ..Told::default() })
+        Ok(Lease { lease: number, ttl_ms, ..Lease::default() })
     }
 
     /// All of them are as if they were granted now, for a clock that begins anew.
-    pub(super) fn begin_anew(&mut self) {
+    pub(super) fn restart_all(&mut self) {
         let numbers: Vec<u64> = self.map.keys().copied().collect();
         self.queue.clear();
         self.renewed.clone_from(&numbers);
         for number in numbers {
             let Some(lease) = self.map.get_mut(&number) else { continue };
-            self.tally.remove(lease.tally(number));
-            lease.deadline_ms = 0;
-            lease.queued_ms = 0;
-            self.tally.add(lease.tally(number));
+            lease.set_deadline(number, DEADLINE_PENDING, &mut self.tally);
+            lease.queued_ms = NOT_QUEUED;
         }
     }
 
@@ -151,11 +169,9 @@ impl Leases {
     pub(super) fn renew(&mut self, numbers: &[u64], changes: &mut Changes) {
         for number in numbers {
             let Some(lease) = self.map.get_mut(number) else { continue };
-            if lease.deadline_ms != 0 {
-                self.tally.remove(lease.tally(*number));
-                lease.deadline_ms = 0;
+            if lease.deadline_ms != DEADLINE_PENDING {
+                lease.set_deadline(*number, DEADLINE_PENDING, &mut self.tally);
                 lease.period = changes.lease(*number, lease.period);
-                self.tally.add(lease.tally(*number));
                 self.renewed.push(*number);
             }
         }
@@ -164,15 +180,14 @@ impl Leases {
     /// The clock has advanced to there. Gives the leases that end, in order.
     pub(super) fn advance(&mut self, clock_ms: u64, changes: &mut Changes) -> Vec<u64> {
         for number in std::mem::take(&mut self.renewed) {
-            let Some(lease) = self.map.get_mut(&number).filter(|lease| lease.deadline_ms == 0)
+            let Some(lease) =
+                self.map.get_mut(&number).filter(|lease| lease.deadline_ms == DEADLINE_PENDING)
             else {
                 continue;
             };
-            self.tally.remove(lease.tally(number));
-            lease.deadline_ms = clock_ms.saturating_add(lease.ttl_ms);
+            lease.set_deadline(number, clock_ms.saturating_add(lease.ttl_ms), &mut self.tally);
             lease.period = changes.lease(number, lease.period);
-            self.tally.add(lease.tally(number));
-            if lease.queued_ms == 0 {
+            if lease.queued_ms == NOT_QUEUED {
                 lease.queued_ms = lease.deadline_ms;
                 self.queue.insert((lease.deadline_ms, number));
             }
@@ -213,9 +228,9 @@ impl Leases {
     }
 
     /// Whether a key may hang on a lease, which has `more` keys less where it hangs there already.
-    pub(super) fn takes(&self, number: u64, is_there: bool) -> Result<(), Failure> {
+    pub(super) fn check_attach(&self, number: u64, is_attached: bool) -> Result<(), Failure> {
         let Some(lease) = self.map.get(&number) else { return Err(no_lease(number)) };
-        if lease.keys < MOST_KEYS || is_there {
+        if lease.keys < MOST_KEYS || is_attached {
             return Ok(());
         }
         let message = format!("lease {number} has its {MOST_KEYS} keys already: grant another one");
@@ -223,7 +238,7 @@ impl Leases {
     }
 
     /// A key that hung on one lease hangs on another now; 0 is none.
-    pub(super) fn moved(&mut self, key: &[u8], from: u64, to: u64) {
+    pub(super) fn reattach(&mut self, key: &[u8], from: u64, to: u64) {
         if from == to {
             return;
         }
@@ -245,9 +260,9 @@ impl Leases {
 
     /// Whether all keys that hang on one are among those of a grant. They are in order: where the first and the last
     /// begin alike, all do.
-    pub(super) fn has_only(&self, number: u64, grant: &Grant) -> bool {
-        let behind = (number.saturating_add(1), Bytes::new());
-        let mut keys = self.keys.range((number, Bytes::new())..behind).map(|(_, key)| key);
+    pub(super) fn grant_covers_keys(&self, number: u64, grant: &Grant) -> bool {
+        let end = (number.saturating_add(1), Bytes::new());
+        let mut keys = self.keys.range((number, Bytes::new())..end).map(|(_, key)| key);
         let first = keys.next();
         let last = keys.next_back();
         let begin =
@@ -263,35 +278,39 @@ impl Leases {
     }
 
     /// What is told of a lease.
-    pub(super) fn told(
+    pub(super) fn info(
         &self,
         number: u64,
         clock_ms: u64,
         with_keys: bool,
-    ) -> Result<Told, Failure> {
+    ) -> Result<Lease, Failure> {
         let lease = self.map.get(&number).ok_or_else(|| no_lease(number))?;
         let (left_ms, keys) = if with_keys {
-            let keys = self.keys_of(number).take(TOLD_KEYS).cloned().collect();
-            (Some(left(lease, clock_ms)), Some(keys))
+            let keys = self.keys_of(number).take(LISTED_KEYS).cloned().collect();
+            (Some(time_left_ms(lease, clock_ms)), Some(keys))
         } else {
             (None, None)
         };
-        Ok(Told { lease: number, ttl_ms: lease.ttl_ms, left_ms, keys })
+        Ok(Lease { lease: number, ttl_ms: lease.ttl_ms, left_ms, keys })
     }
 
     /// A page of the leases with higher numbers.
-    pub(super) fn list(&self, after: u64, clock_ms: u64) -> Vec<Told> {
-        let behind = self.map.range((Bound::Excluded(after), Bound::Unbounded)).take(PAGE);
-        let told = behind.map(|(number, lease)| {
-            let left_ms = Some(left(lease, clock_ms));
-            Told { lease: *number, ttl_ms: lease.ttl_ms, left_ms, keys: None }
+    pub(super) fn list(&self, after: u64, clock_ms: u64) -> Vec<Lease> {
+        let page = self.map.range((Bound::Excluded(after), Bound::Unbounded)).take(PAGE);
+        let info = page.map(|(number, lease)| {
+            let left_ms = Some(time_left_ms(lease, clock_ms));
+            Lease { lease: *number, ttl_ms: lease.ttl_ms, left_ms, keys: None }
         });
-        told.collect()
+        info.collect()
     }
 }
 
-fn left(lease: &Lease, clock_ms: u64) -> u64 {
-    if lease.deadline_ms == 0 { lease.ttl_ms } else { lease.deadline_ms.saturating_sub(clock_ms) }
+fn time_left_ms(lease: &LeaseState, clock_ms: u64) -> u64 {
+    if lease.deadline_ms == DEADLINE_PENDING {
+        lease.ttl_ms
+    } else {
+        lease.deadline_ms.saturating_sub(clock_ms)
+    }
 }
 
 pub(super) fn no_lease(number: u64) -> Failure {

@@ -59,7 +59,7 @@
 //!   window; their bytes are counted into [`Summary::state_bytes`].
 
 mod access;
-mod asked;
+mod authorize;
 pub mod backup;
 mod changed;
 mod changes;
@@ -67,12 +67,12 @@ mod checkpoint;
 mod command;
 mod data;
 mod digest;
-mod held;
 mod history;
-mod holders;
+mod item;
 mod keyed;
 mod leases;
 mod lines;
+mod overview;
 mod pacemaker;
 mod past;
 mod read;
@@ -80,27 +80,33 @@ mod record;
 mod replies;
 mod sessions;
 mod slots;
+mod small_bytes;
 mod snapshot;
 mod state;
 mod transaction;
 mod write;
 
-pub use access::{Access, Known};
-pub use asked::newest_access;
+pub use access::{Access, StoredToken};
+pub use authorize::newest_access;
 pub use changed::{Change, Changed};
 pub use changes::Changes;
 pub use checkpoint::CheckpointStore;
 pub use command::{Command, CommandError, drawn};
+pub use data::multi_key::Page;
 pub use history::{History, KeyChange};
-pub use holders::Holder;
 pub use lines::{is_line_key, require_leases};
+pub use overview::Holder;
 pub use pacemaker::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed};
-pub use read::{Listing, Page, ReadOp, Summary};
+pub use read::{Listing, ReadOp, Summary};
 pub use record::{Record, RecordError};
 pub use snapshot::{Builder, Chunk};
 pub use state::StateMachine;
 pub use transaction::{Scan, Step, Transaction};
 pub use write::WriteOp;
+
+/// The former name of [`StoredToken`].
+#[deprecated(note = "renamed to `StoredToken`")]
+pub type Known = StoredToken;
 
 #[cfg(test)]
 mod tests;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use super::data::multi_key::Scanned;
-use super::data::{Data, Record};
-use super::held::Held;
+use super::data::Data;
+use super::data::multi_key::{Page, Scanned};
 use super::history::History;
-use super::read::Page;
+use super::item::Item;
+use super::small_bytes::SmallBytes;
 use super::transaction::Scan;
 
 /// The data at an old revision, which the history reaches.
@@ -18,7 +18,7 @@ pub(super) struct Past<'a> {
 }
 
 /// An entry of a range, in order.
-type Entry<'a> = (&'a [u8], &'a Record);
+type Entry<'a> = (&'a [u8], &'a Item);
 
 impl<'a> Past<'a> {
     pub(super) fn new(data: &'a Data, history: &'a History, revision: u64) -> Self {
@@ -26,7 +26,7 @@ impl<'a> Past<'a> {
     }
 
     /// What a key was: the first change since then has replaced it.
-    pub(super) fn get(&self, key: &[u8]) -> Option<&'a Record> {
+    pub(super) fn get(&self, key: &[u8]) -> Option<&'a Item> {
         let mut since = self.history.from(self.revision + 1);
         match since.find(|change| change.key() == key) {
             Some(change) => change.before(),
@@ -40,22 +40,22 @@ impl<'a> Past<'a> {
         let end = scan.keys.end();
         let is_within =
             |key: &[u8]| *key >= start[..] && end.as_ref().is_none_or(|end| *key < end[..]);
-        let mut replaced: BTreeMap<&[u8], Option<&Record>> = BTreeMap::new();
+        let mut replaced: BTreeMap<&[u8], Option<&Item>> = BTreeMap::new();
         for change in self.history.from(self.revision + 1).filter(|change| is_within(change.key()))
         {
             replaced.entry(change.key()).or_insert(change.before());
         }
-        let unchanged = |key: &Held| !replaced.contains_key(&key[..]);
+        let unchanged = |key: &SmallBytes| !replaced.contains_key(&key[..]);
         if scan.reverse {
-            let then = replaced.iter().rev().filter_map(|(key, record)| Some((*key, (*record)?)));
+            let then = replaced.iter().rev().filter_map(|(key, item)| Some((*key, (*item)?)));
             let now = self.data.map().backwards(start, end.as_deref());
-            let now = now.filter(|(key, _)| unchanged(key)).map(|(key, record)| (&key[..], record));
+            let now = now.filter(|(key, _)| unchanged(key)).map(|(key, item)| (&key[..], item));
             return Scanned::of(merged(now, then, |a, b| a > b), scan, page, counted);
         }
-        let then = replaced.iter().filter_map(|(key, record)| Some((*key, (*record)?)));
+        let then = replaced.iter().filter_map(|(key, item)| Some((*key, (*item)?)));
         let now = self.data.from(Bound::Included(start));
         let now = now.take_while(|(key, _)| end.as_ref().is_none_or(|end| key[..] < end[..]));
-        let now = now.filter(|(key, _)| unchanged(key)).map(|(key, record)| (&key[..], record));
+        let now = now.filter(|(key, _)| unchanged(key)).map(|(key, item)| (&key[..], item));
         Scanned::of(merged(now, then, |a, b| a < b), scan, page, counted)
     }
 }

@@ -6,23 +6,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::data::multi_key::{COUNTED, Scanned};
+use super::data::multi_key::{COUNTED, Page, Scanned};
+use super::keyed::PREFETCH_MIN_KEYS;
 use super::past::Past;
-use super::state::{MANY, StateMachine};
+use super::state::StateMachine;
 use super::transaction::Scan;
 use crate::types::Index;
 use crate::wire::client::{
     Consistency, ErrorCode, Failure, Get, KeyRange, KeyValue, OpResult, Range, Success,
 };
-
-/// How much of a list is read at a time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Page {
-    /// The most entries.
-    pub entries: usize,
-    /// The most bytes of keys and values; one entry may have more.
-    pub bytes: usize,
-}
 
 /// A client's read, which no log bears.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -136,7 +128,7 @@ impl StateMachine {
 
     /// Looks for keys together that will be read next, in less time than one after the other.
     pub fn fetch<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) {
-        if self.data.map().len() >= MANY {
+        if self.data.map().len() >= PREFETCH_MIN_KEYS {
             self.data.fetch(keys);
         }
     }
@@ -152,7 +144,7 @@ impl StateMachine {
             ReadOp::Tokens => Ok(Success::Tokens(self.access.told())),
             ReadOp::Lease(lease, with_keys) => {
                 let clock_ms = self.sessions.clock_ms();
-                self.data.leases.told(*lease, clock_ms, *with_keys).map(Success::Lease)
+                self.data.leases.info(*lease, clock_ms, *with_keys).map(Success::Lease)
             }
             ReadOp::Leases(after) => {
                 Ok(Success::Leases(self.data.leases.list(*after, self.sessions.clock_ms())))
@@ -203,7 +195,7 @@ impl StateMachine {
             None => self.data.map().get(&get.key),
             Some(past) => past.get(&get.key),
         };
-        let entry = found.map(|record| record.entry(get.key.clone()));
+        let entry = found.map(|item| item.entry(get.key.clone()));
         Ok(Success::Get { revision: self.revision(), index: self.applied.index.0, entry })
     }
 
@@ -219,8 +211,8 @@ impl StateMachine {
         let mut entries = Vec::new();
         let mut bytes = 0;
         let mut more = false;
-        for (key, record) in found {
-            let entry = record.entry(key.bytes());
+        for (key, item) in found {
+            let entry = item.entry(key.bytes());
             bytes += entry.key.len() + entry.value.len();
             // The first one always fits: whoever pages must get on.
             if entries.len() == page.entries || bytes > page.bytes && !entries.is_empty() {

@@ -19,8 +19,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::access::Access;
-use super::command::is_zero;
-use super::history::HistoryHead;
+use super::write::is_zero;
 use crate::types::{Membership, NodeId, Position};
 use crate::wire::client::{ErrorCode, Failure, KeyValue, Leader, Lease, OpResult, Success};
 use crate::wire::whole::whole;
@@ -139,14 +138,14 @@ pub(super) struct Header {
     pub(super) sessions: u64,
     pub(super) replies: u64,
     pub(super) hash: u64,
-    /// What version 0.1.0 does not know; absent where there is nothing of it.
-    #[serde(default, skip_serializing_if = "Later::is_nothing")]
-    pub(super) later: Later,
+    /// Fields that version 0.1.0 cannot read. They are omitted if all have their default.
+    #[serde(default, skip_serializing_if = "HeaderExtension::is_nothing")]
+    pub(super) later: HeaderExtension,
 }
 
 /// The header's numbers that came later. Further ones go to the end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Later {
+pub(super) struct HeaderExtension {
     /// The store's number; 0 without one.
     pub(super) store: u64,
     pub(super) leases: u64,
@@ -155,10 +154,24 @@ pub(super) struct Later {
     pub(super) access: Access,
 }
 
-impl Later {
+impl HeaderExtension {
     fn is_nothing(&self) -> bool {
         *self == Self::default()
     }
+}
+
+/// The numbers of a shared history, as the state's header bears them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct HistoryHead {
+    /// Where it is not the other numbers are 0.
+    pub(super) is_shared: bool,
+    pub(super) bound: u64,
+    pub(super) first: u64,
+    pub(super) chunks: u64,
+    #[serde(rename = "complete_behind")]
+    pub(super) complete_after: u64,
+    #[serde(rename = "begun_behind")]
+    pub(super) begun_after: u64,
 }
 
 /// A lease's numbers.
@@ -206,21 +219,21 @@ enum ReplyRecord {
     #[serde(rename = "e")]
     Empty,
     #[serde(rename = "p")]
-    Put { revision: u64, index: u64, asked: bool, previous: Option<Item> },
+    Put { revision: u64, index: u64, asked: bool, previous: Option<EntryRecord> },
     #[serde(rename = "a")]
     Append { revision: u64, index: u64, length: u64 },
     #[serde(rename = "d")]
-    Delete { revision: u64, index: u64, deleted: u64, asked: bool, previous: Option<Item> },
+    Delete { revision: u64, index: u64, deleted: u64, asked: bool, previous: Option<EntryRecord> },
     #[serde(rename = "c")]
-    CompareAndSwap { revision: u64, index: u64, swapped: bool, entry: Option<Item> },
+    CompareAndSwap { revision: u64, index: u64, swapped: bool, entry: Option<EntryRecord> },
     #[serde(rename = "i")]
     Increment { revision: u64, index: u64, number: i64 },
     #[serde(rename = "g")]
-    Get { revision: u64, index: u64, entry: Option<Item> },
+    Get { revision: u64, index: u64, entry: Option<EntryRecord> },
     #[serde(rename = "r")]
-    Range { revision: u64, index: u64, entries: Vec<Item>, count: u64, more: bool },
+    Range { revision: u64, index: u64, entries: Vec<EntryRecord>, count: u64, more: bool },
     #[serde(rename = "x")]
-    DeleteRange { revision: u64, index: u64, deleted: u64, previous: Option<Vec<Item>> },
+    DeleteRange { revision: u64, index: u64, deleted: u64, previous: Option<Vec<EntryRecord>> },
     /// Each result is written as a reply of its own, so that nothing here is deep.
     #[serde(rename = "t")]
     Transaction { revision: u64, index: u64, succeeded: bool, results: Vec<Bytes> },
@@ -234,21 +247,21 @@ enum ReplyRecord {
 
 /// An entry, within a reply.
 #[derive(Serialize, Deserialize)]
-struct Item {
+struct EntryRecord {
     key: Bytes,
     value: Bytes,
     numbers: [u64; 4],
 }
 
-impl From<&KeyValue> for Item {
+impl From<&KeyValue> for EntryRecord {
     fn from(from: &KeyValue) -> Self {
         let numbers = [from.create_revision, from.mod_revision, from.version, from.lease];
         Self { key: from.key.clone(), value: from.value.clone(), numbers }
     }
 }
 
-impl From<Item> for KeyValue {
-    fn from(Item { key, value, numbers }: Item) -> Self {
+impl From<EntryRecord> for KeyValue {
+    fn from(EntryRecord { key, value, numbers }: EntryRecord) -> Self {
         let [create_revision, mod_revision, version, lease] = numbers;
         Self { key, value, create_revision, mod_revision, version, lease }
     }
@@ -272,7 +285,7 @@ pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Recor
 }
 
 pub(super) fn encode_reply(reply: &OpResult) -> Bytes {
-    let item = |entry: &KeyValue| Item::from(entry);
+    let item = |entry: &KeyValue| EntryRecord::from(entry);
     encode(&match reply {
         Ok(Success::Empty) => ReplyRecord::Empty,
         Ok(Success::Put { revision, index, previous }) => ReplyRecord::Put {
@@ -354,7 +367,7 @@ pub(super) fn encode_reply(reply: &OpResult) -> Bytes {
 }
 
 pub(super) fn decode_reply(bytes: &[u8]) -> Result<OpResult, RecordError> {
-    let asked = |asked: bool, item: Option<Item>| asked.then(|| item.map(KeyValue::from));
+    let asked = |asked: bool, item: Option<EntryRecord>| asked.then(|| item.map(KeyValue::from));
     Ok(match decode::<ReplyRecord>(bytes)? {
         ReplyRecord::Empty => Ok(Success::Empty),
         ReplyRecord::Put { revision, index, asked: was, previous } => {

@@ -74,7 +74,7 @@ impl Sessions {
     }
 
     /// Each session, its token, and for how long it lasts and was made, in milliseconds.
-    pub(super) fn told(&self) -> impl Iterator<Item = [u64; 4]> + '_ {
+    pub(super) fn list(&self) -> impl Iterator<Item = [u64; 4]> + '_ {
         self.map.values().map(|session| {
             let left = session.deadline_ms.saturating_sub(self.clock_ms);
             [session.id, session.token, left, session.ttl_ms]
@@ -212,7 +212,7 @@ impl Sessions {
     }
 
     /// A session that was just made is a token's; 0 for nobody's.
-    pub(super) fn give(&mut self, session: u64, token: u64) {
+    pub(super) fn set_owner(&mut self, session: u64, token: u64) {
         let Some(session) = self.map.get_mut(&session).filter(|_| token != 0) else { return };
         self.tally.remove(session.tally());
         session.token = token;

@@ -17,7 +17,8 @@ use super::changes::Changes;
 use super::data::Data;
 use super::history::History;
 use super::record::{
-    self, FORMAT, Header, KeyRecord, Later, LeaseRecord, Name, Record, RecordError, SessionRecord,
+    self, FORMAT, Header, HeaderExtension, KeyRecord, LeaseRecord, Name, Record, RecordError,
+    SessionRecord,
 };
 use super::sessions::Sessions;
 use super::state::StateMachine;
@@ -49,21 +50,6 @@ impl StateMachine {
         self.membership.as_ref()
     }
 
-    /// This point in time. What changed until now is noted in the original only, and what is
-    /// changed in the copy, in the copy.
-    #[must_use]
-    pub fn point_in_time(&self) -> Self {
-        Self {
-            applied: self.applied,
-            store: self.store,
-            membership: self.membership.clone(),
-            data: self.data.clone(),
-            sessions: self.sessions.clone(),
-            access: Arc::clone(&self.access),
-            changes: self.changes.of_copy(self.data.revision()),
-        }
-    }
-
     /// This state without the store's number and its history: another store may begin with it. Version
     /// 0.1.0 can read it where there are no leases and no tokens.
     #[must_use]
@@ -79,7 +65,7 @@ impl StateMachine {
     pub fn restored(self, membership: Membership, revision_jump: u64) -> Self {
         let mut data = self.data;
         data.set_revision(data.revision() + revision_jump);
-        data.leases.begin_anew();
+        data.leases.restart_all();
         let changes = Changes::since(data.revision());
         Self {
             applied: self.applied,
@@ -102,7 +88,7 @@ impl StateMachine {
     /// that all nodes share stays as it is.
     pub fn keep_history(&mut self, bytes: usize) {
         if self.history().shared_bound().is_none() {
-            self.changes.history = History::behind(self.data.revision(), bytes);
+            self.changes.history = History::starting_after(self.data.revision(), bytes);
         }
     }
 
@@ -118,8 +104,8 @@ impl StateMachine {
     pub fn first_event_of(&self, key: &[u8], from: u64) -> u64 {
         let history = self.history();
         let oldest = self.history().oldest();
-        let newest = self.data.map().get(key).map(|record| record.mod_revision());
-        let has_all = |newest| history.has_all_of(key, from, newest);
+        let newest = self.data.map().get(key).map(|item| item.mod_revision);
+        let has_all = |newest| history.is_complete_for(key, from, newest);
         if (1..oldest).contains(&from) && newest.is_some_and(has_all) { oldest } else { from }
     }
 
@@ -179,17 +165,17 @@ impl StateMachine {
 
     /// The records of the parts of a history that all nodes share, behind that one.
     fn history_records(&self, after: Option<u64>) -> impl Iterator<Item = Record> {
-        let (first, behind) = self.history().numbers();
+        let (first, end) = self.history().chunk_numbers();
         let from = after.map_or(first, |part| first.max(part + 1));
-        (from..behind).filter_map(|part| self.record(&record::history_name(part)))
+        (from..end).filter_map(|part| self.record(&record::history_name(part)))
     }
 
     /// How many records there are.
     #[must_use]
     pub fn record_count(&self) -> u64 {
-        let (first, behind) = self.history().numbers();
+        let (first, end) = self.history().chunk_numbers();
         let of_sessions = self.sessions.len() + self.sessions.replies_len();
-        1 + self.data.map().len() as u64 + of_sessions + self.data.leases.len() + behind - first
+        1 + self.data.map().len() as u64 + of_sessions + self.data.leases.len() + end - first
     }
 
     /// How many records there are up to that name. Walks over them.
@@ -223,7 +209,7 @@ impl StateMachine {
             sessions: self.sessions.len(),
             replies: self.sessions.replies_len(),
             hash: self.hash(),
-            later: Later {
+            later: HeaderExtension {
                 store: self.store,
                 leases: self.data.leases.len(),
                 history: self.history().head(),
@@ -309,7 +295,7 @@ impl Builder {
     #[must_use]
     pub fn records(&self) -> Option<u64> {
         self.header.as_ref().map(|header| {
-            let Later { leases, history, .. } = &header.later;
+            let HeaderExtension { leases, history, .. } = &header.later;
             1 + header.keys + header.sessions + header.replies + leases + history.chunks
         })
     }
@@ -388,10 +374,10 @@ impl Builder {
     pub fn finish(self) -> Result<StateMachine, RecordError> {
         let header = self.header.ok_or_else(|| RecordError("there is no header".to_owned()))?;
         let Header { applied, membership, keys, sessions, replies, hash, later, .. } = header;
-        let Later { store, leases, history, access } = later;
-        let access = Arc::new(access.digested());
+        let HeaderExtension { store, leases, history, access } = later;
+        let access = Arc::new(access.with_digest());
         let data = self.data;
-        let changes = Changes::behind(data.revision(), self.history);
+        let changes = Changes::with_history(data.revision(), self.history);
         let sessions_here = self.sessions;
         let state = StateMachine {
             applied,
@@ -426,8 +412,8 @@ impl Builder {
 }
 
 fn take_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let (length, behind) = rest.split_first_chunk::<4>()?;
-    let (taken, behind) = behind.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-    *rest = behind;
+    let (length, tail) = rest.split_first_chunk::<4>()?;
+    let (taken, tail) = tail.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+    *rest = tail;
     Some(taken)
 }

@@ -7,6 +7,7 @@ use super::changes::Changes;
 use super::command::{Command, CommandError};
 use super::data::Data;
 use super::digest::{self, Tally};
+use super::keyed::PREFETCH_MIN_KEYS;
 use super::sessions::Sessions;
 use super::write::WriteOp;
 use crate::types::{Entry, Index, Membership, Payload, Position};
@@ -15,9 +16,6 @@ use crate::wire::client::{ErrorCode, Failure, OpResult, Success};
 /// So many entries are read ahead of the one that is applied: what their keys bring into the
 /// processor's nearest cache stays there until it is needed.
 pub(super) const AHEAD: usize = 64;
-
-/// With fewer keys than these the caches hold what is needed anyway.
-pub(super) const MANY: usize = 1 << 15;
 
 /// Everything that the log has decided. A clone is a point in time and costs a count of
 /// references for each thousand keys; what changed since the last checkpoint is noted in the
@@ -71,6 +69,21 @@ impl StateMachine {
         }
     }
 
+    /// This point in time. What changed until now is noted in the original only, and what is
+    /// changed in the copy, in the copy.
+    #[must_use]
+    pub fn point_in_time(&self) -> Self {
+        Self {
+            applied: self.applied,
+            store: self.store,
+            membership: self.membership.clone(),
+            data: self.data.clone(),
+            sessions: self.sessions.clone(),
+            access: Arc::clone(&self.access),
+            changes: self.changes.of_copy(self.data.revision()),
+        }
+    }
+
     /// Applies the next entry, and gives the result of its command; `None` for an entry that
     /// bears none.
     ///
@@ -88,7 +101,7 @@ impl StateMachine {
     /// # Panics
     /// As [`apply`](Self::apply).
     pub fn apply_all(&mut self, entries: &[Entry], mut done: impl FnMut(&Entry, Option<OpResult>)) {
-        if self.data.map().len() < MANY {
+        if self.data.map().len() < PREFETCH_MIN_KEYS {
             return entries.iter().for_each(|entry| done(entry, self.apply(entry)));
         }
         let mut commands = Vec::with_capacity(AHEAD.min(entries.len()));
@@ -128,7 +141,7 @@ impl StateMachine {
         if let Command::By { token, command } = command {
             return self.execute_by(index, token, *command);
         }
-        self.refuses_nameless(&command)?;
+        self.authorize_anonymous(&command)?;
         self.run(index, 0, command)
     }
 
@@ -141,7 +154,7 @@ impl StateMachine {
                 let opened =
                     self.sessions.open(id, ttl_ms, window, max_sessions, &mut self.changes);
                 if opened.is_ok() {
-                    self.sessions.give(id, token);
+                    self.sessions.set_owner(id, token);
                 }
                 opened
             }

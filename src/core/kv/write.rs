@@ -4,7 +4,6 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::command::is_zero;
 use super::transaction::Transaction;
 use crate::wire::client::{AccessOp, Expect, KeyRange, LeaseOp, Op};
 
@@ -200,4 +199,9 @@ impl WriteOp {
             }
         }
     }
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+pub(super) fn is_zero(number: &u64) -> bool {
+    *number == 0
 }

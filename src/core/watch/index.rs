@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::Name;
+use super::WatchId;
 use super::ranges::{End, Range, Ranges};
 use crate::wire::client::Watched;
 
@@ -20,7 +20,7 @@ impl Keys {
         let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
         match watched {
             Watched::Key(key) => Keys::One(copy(key)),
-            Watched::Prefix(prefix) => Keys::Range((copy(prefix), behind(prefix))),
+            Watched::Prefix(prefix) => Keys::Range((copy(prefix), prefix_end(prefix))),
             Watched::Range { start, end } if end.is_empty() => {
                 Keys::Range((copy(start), End::Open))
             }
@@ -33,14 +33,14 @@ impl Keys {
     pub(super) fn contain(&self, key: &[u8]) -> bool {
         match self {
             Keys::One(one) => *key == **one,
-            Keys::Range((start, end)) => **start <= *key && end.is_behind(key),
+            Keys::Range((start, end)) => **start <= *key && end.is_after(key),
         }
     }
 }
 
 /// The end of the keys that begin so: the same with its last byte one higher, as far as there is a
 /// byte that can be higher.
-pub(super) fn behind(prefix: &[u8]) -> End {
+pub(super) fn prefix_end(prefix: &[u8]) -> End {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
         if let Some(higher) = last.checked_add(1) {
@@ -54,7 +54,7 @@ pub(super) fn behind(prefix: &[u8]) -> End {
 /// Watches by what they watch.
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    keys: BTreeMap<Bytes, BTreeSet<Name>>,
+    keys: BTreeMap<Bytes, BTreeSet<WatchId>>,
     ranges: Ranges,
     len: usize,
 }
@@ -64,7 +64,7 @@ impl Index {
         self.len == 0
     }
 
-    pub(super) fn insert(&mut self, keys: &Keys, name: Name) {
+    pub(super) fn insert(&mut self, keys: &Keys, name: WatchId) {
         self.len += 1;
         match keys {
             Keys::One(key) => drop(self.keys.entry(key.clone()).or_default().insert(name)),
@@ -73,7 +73,7 @@ impl Index {
     }
 
     /// Takes one out that is there.
-    pub(super) fn remove(&mut self, keys: &Keys, name: Name) {
+    pub(super) fn remove(&mut self, keys: &Keys, name: WatchId) {
         self.len -= 1;
         match keys {
             Keys::Range(range) => self.ranges.remove(range, name),
@@ -88,7 +88,7 @@ impl Index {
     }
 
     /// Tells everyone who watches the key, each once.
-    pub(super) fn watching(&self, key: &[u8], mut found: impl FnMut(Name)) {
+    pub(super) fn watching(&self, key: &[u8], mut found: impl FnMut(WatchId)) {
         self.keys.get(key).into_iter().flatten().copied().for_each(&mut found);
         self.ranges.containing(key, &mut found);
     }
@@ -99,12 +99,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prefix_ends_where_no_key_begins_so_any_more() {
+    fn a_prefix_range_ends_after_the_last_key_with_that_prefix() {
         for (prefix, end) in [(&b"a"[..], &b"b"[..]), (b"a\xff", b"b"), (b"a/", b"a0")] {
-            assert_eq!(behind(prefix), End::Before(Bytes::copy_from_slice(end)));
+            assert_eq!(prefix_end(prefix), End::Before(Bytes::copy_from_slice(end)));
         }
         for prefix in [&b""[..], b"\xff", b"\xff\xff"] {
-            assert_eq!(behind(prefix), End::Open);
+            assert_eq!(prefix_end(prefix), End::Open);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::index::{Keys, behind};
+use super::index::{Keys, prefix_end};
 use super::ranges::End;
 use super::{Publisher, Watches};
 use crate::wire::client::KeyRange;
@@ -12,7 +12,7 @@ use crate::wire::client::rights::{shown, shown_range};
 fn in_words(keys: &Keys) -> String {
     match keys {
         Keys::One(key) => shown(key),
-        Keys::Range((start, end)) if *end == behind(start) => {
+        Keys::Range((start, end)) if *end == prefix_end(start) => {
             let keys = shown_range(&KeyRange::prefix(start.clone()));
             if start.is_empty() { keys } else { format!("all that begin with {keys}") }
         }

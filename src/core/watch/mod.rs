@@ -37,25 +37,25 @@ use crate::kv::{History, KeyChange};
 use crate::types::Moment;
 use crate::wire::client::{Begin, ErrorCode, EventKind, Failure, OpResult, Success, WatchOp};
 use index::{Index, Keys};
+use notices::EventEncoder;
 use progress::LEAST_PROGRESS;
 use refusals::{compacted, no_watch, too_long};
-use told::Telling;
 
 mod index;
 mod listed;
+mod notices;
 mod progress;
 mod publisher;
 mod ranges;
 mod refusals;
 #[cfg(test)]
 mod tests;
-mod told;
 
+pub use notices::{Notice, Notices};
 pub use publisher::Publisher;
-pub use told::{Notice, Notices};
 
 /// A watch's connection, and its id there.
-type Name = (u64, u64);
+type WatchId = (u64, u64);
 
 /// How much there may be.
 #[derive(Clone, Copy, Debug)]
@@ -73,7 +73,7 @@ pub struct Bounds {
 }
 
 /// Names are sorted out once there are so many more than twice the distinct ones.
-const SAME: usize = 1 << 14;
+const DEDUP_SLACK: usize = 1 << 14;
 
 impl Default for Bounds {
     fn default() -> Self {
@@ -94,7 +94,7 @@ struct Watch {
     progress: Option<(Duration, Moment)>,
     /// Nothing before this revision is to be told (any more). Of a live one it is not kept up.
     next: u64,
-    place: Place,
+    delivery: Delivery,
 }
 
 impl Watch {
@@ -110,7 +110,7 @@ enum Previous {
     Never,
     Always,
     /// Unless they are too long.
-    WhereTheyFit,
+    IfTheyFit,
 }
 
 impl Previous {
@@ -118,14 +118,14 @@ impl Previous {
         match (begin.watch.return_previous, begin.omit_long_previous) {
             (false, _) => Previous::Never,
             (true, false) => Previous::Always,
-            (true, true) => Previous::WhereTheyFit,
+            (true, true) => Previous::IfTheyFit,
         }
     }
 }
 
 /// How a watch gets its events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum Delivery {
     /// As they happen.
     Live,
     /// From the history.
@@ -148,18 +148,18 @@ struct Connection {
 #[derive(Debug)]
 pub struct Watches {
     bounds: Bounds,
-    watches: BTreeMap<Name, Watch>,
+    watches: BTreeMap<WatchId, Watch>,
     connections: BTreeMap<u64, Connection>,
     /// Everything up to here has been told to those that are live.
-    told: u64,
+    published: u64,
     live: Index,
     behind: Index,
     /// Those that are behind, by the revision that is next.
-    queue: BTreeSet<(u64, Name)>,
+    queue: BTreeSet<(u64, WatchId)>,
     /// Where the next part of the history begins, so that nobody's long way holds up the others.
     sweep: u64,
     /// When progress is due.
-    due: BTreeSet<(Moment, Name)>,
+    due: BTreeSet<(Moment, WatchId)>,
     /// The number of the store, once it has one.
     store: u64,
 }
@@ -172,7 +172,7 @@ impl Watches {
             bounds,
             watches: BTreeMap::new(),
             connections: BTreeMap::new(),
-            told: revision,
+            published: revision,
             live: Index::default(),
             behind: Index::default(),
             queue: BTreeSet::new(),
@@ -196,8 +196,8 @@ impl Watches {
 
     /// The first revision that somebody may still be told.
     fn next(&self) -> u64 {
-        let behind = self.watches.values().filter(|watch| watch.place != Place::Live);
-        behind.map(|watch| watch.next).min().unwrap_or(u64::MAX).min(self.told + 1)
+        let behind = self.watches.values().filter(|watch| watch.delivery != Delivery::Live);
+        behind.map(|watch| watch.next).min().unwrap_or(u64::MAX).min(self.published + 1)
     }
 
     /// Does what a connection's request `id` asks, and answers it. A watch bears the id of the
@@ -221,9 +221,9 @@ impl Watches {
         out.add(connection, id, Notice::Answer(result));
     }
 
-    fn begin(&mut self, name: Name, begin: &Begin, now: Moment, history: &History) -> OpResult {
+    fn begin(&mut self, name: WatchId, begin: &Begin, now: Moment, history: &History) -> OpResult {
         let watch = &begin.watch;
-        let next = if watch.from_revision == 0 { self.told + 1 } else { watch.from_revision };
+        let next = if watch.from_revision == 0 { self.published + 1 } else { watch.from_revision };
         if let Some(failure) = self.refusal(name, next, history) {
             return Err(failure);
         }
@@ -236,16 +236,16 @@ impl Watches {
         let keys = Keys::of(&watch.keys);
         let filters = watch.filters.clone();
         let previous = Previous::of(begin);
-        let place = Place::Full;
-        self.watches.insert(name, Watch { keys, filters, previous, progress, next, place });
+        let delivery = Delivery::Full;
+        self.watches.insert(name, Watch { keys, filters, previous, progress, next, delivery });
         let connection = self.connections.entry(name.0).or_default();
         connection.watches += 1;
         connection.full.insert(name.1);
-        self.follow(name);
-        Ok(Success::Watch { watch: name.1, revision: self.told })
+        self.resume(name);
+        Ok(Success::Watch { watch: name.1, revision: self.published })
     }
 
-    fn refusal(&self, name: Name, next: u64, history: &History) -> Option<Failure> {
+    fn refusal(&self, name: WatchId, next: u64, history: &History) -> Option<Failure> {
         let there = self.connections.get(&name.0).map_or(0, |connection| connection.watches);
         let Bounds { watches, watches_per_session, .. } = self.bounds;
         if !history.is_kept() {
@@ -275,15 +275,15 @@ impl Watches {
     /// The connection has ended, and its watches with it.
     pub fn end(&mut self, connection: u64) {
         let watches = self.watches.range((connection, 0)..=(connection, u64::MAX));
-        let names: Vec<Name> = watches.map(|(name, _)| *name).collect();
+        let names: Vec<WatchId> = watches.map(|(name, _)| *name).collect();
         for name in names {
             self.remove(name);
         }
         self.connections.remove(&connection);
     }
 
-    fn remove(&mut self, name: Name) -> Option<Watch> {
-        self.hold(name);
+    fn remove(&mut self, name: WatchId) -> Option<Watch> {
+        self.pause(name);
         let watch = self.watches.remove(&name)?;
         let connection = self.connections.get_mut(&name.0)?;
         connection.watches -= 1;
@@ -295,30 +295,30 @@ impl Watches {
     }
 
     /// Takes a watch out of where it gets events.
-    fn hold(&mut self, name: Name) {
+    fn pause(&mut self, name: WatchId) {
         let Some(watch) = self.watches.get_mut(&name) else { return };
-        match watch.place {
-            Place::Live => self.live.remove(&watch.keys, name),
-            Place::Behind => {
+        match watch.delivery {
+            Delivery::Live => self.live.remove(&watch.keys, name),
+            Delivery::Behind => {
                 self.behind.remove(&watch.keys, name);
                 self.queue.remove(&(watch.next, name));
             }
-            Place::Full => {}
+            Delivery::Full => {}
         }
-        watch.place = Place::Full;
+        watch.delivery = Delivery::Full;
         if let Some(connection) = self.connections.get_mut(&name.0) {
             connection.full.insert(name.1);
         }
     }
 
     /// Puts a watch that is held to where it gets events from its next revision on.
-    fn follow(&mut self, name: Name) {
+    fn resume(&mut self, name: WatchId) {
         let Some(watch) = self.watches.get_mut(&name) else { return };
-        if watch.next > self.told {
-            watch.place = Place::Live;
+        if watch.next > self.published {
+            watch.delivery = Delivery::Live;
             self.live.insert(&watch.keys, name);
         } else {
-            watch.place = Place::Behind;
+            watch.delivery = Delivery::Behind;
             self.behind.insert(&watch.keys, name);
             self.queue.insert((watch.next, name));
         }
@@ -337,37 +337,37 @@ impl Watches {
         // Not with each reply: then each would be a way through the history.
         if waiting.events <= bounds.lag_events / 2 && waiting.bytes <= bounds.lag_bytes / 2 {
             for id in std::mem::take(&mut waiting.full) {
-                self.follow((connection, id));
+                self.resume((connection, id));
             }
         }
     }
 
     /// Tells those that are live what is new in the history, up to that revision.
     pub fn publish(&mut self, history: &History, revision: u64, out: &mut Notices) {
-        let next = self.told + 1;
+        let next = self.published + 1;
         let is_gap = history.oldest_here() > next;
         if is_gap && !self.live.is_empty() {
             self.end_live(history.oldest_here(), out);
         }
         if !self.live.is_empty() {
             each_revision(history.from(next), |changes| {
-                self.tell(changes, None, out);
+                self.deliver(changes, None, out);
                 true
             });
         }
-        self.told = revision;
+        self.published = revision;
     }
 
     /// A snapshot has come, and nobody knows what happened in between.
     fn end_live(&mut self, oldest: u64, out: &mut Notices) {
-        let is_lost = |watch: &Watch| watch.place == Place::Live && watch.next < oldest;
+        let is_lost = |watch: &Watch| watch.delivery == Delivery::Live && watch.next < oldest;
         let lost = self.watches.iter().filter(|(_, watch)| is_lost(watch));
-        let lost: Vec<Name> = lost.map(|(name, _)| *name).collect();
-        let next = self.told + 1;
-        lost.into_iter().for_each(|name| self.end_behind(name, next, oldest, out));
+        let lost: Vec<WatchId> = lost.map(|(name, _)| *name).collect();
+        let next = self.published + 1;
+        lost.into_iter().for_each(|name| self.end_compacted(name, next, oldest, out));
     }
 
-    fn end_behind(&mut self, name: Name, next: u64, oldest: u64, out: &mut Notices) {
+    fn end_compacted(&mut self, name: WatchId, next: u64, oldest: u64, out: &mut Notices) {
         self.remove(name);
         out.add(name.0, name.1, Notice::End(compacted(next, oldest)));
     }
@@ -378,12 +378,12 @@ impl Watches {
         while let Some((next, name)) = self.queue.first().copied()
             && next < history.oldest_here()
         {
-            self.end_behind(name, next, history.oldest_here(), out);
+            self.end_compacted(name, next, history.oldest_here(), out);
         }
         let ahead = self.queue.range((self.sweep, (0, 0))..).next();
         let Some((from, _)) = ahead.or(self.queue.first()).copied() else { return false };
-        let last = self.told;
-        let mut to = self.told;
+        let last = self.published;
+        let mut to = self.published;
         let mut count = 0;
         let known = history.from(from).take_while(|change| change.revision() <= last);
         each_revision(known, |changes| {
@@ -392,28 +392,28 @@ impl Watches {
                 return false;
             }
             count += changes.len();
-            self.tell(changes, Some(from), out);
+            self.deliver(changes, Some(from), out);
             true
         });
         self.sweep = to + 1;
         let kept_up = self.queue.range((from, (0, 0))..=(to, (u64::MAX, u64::MAX)));
-        let kept_up: Vec<Name> = kept_up.map(|(_, name)| *name).collect();
+        let kept_up: Vec<WatchId> = kept_up.map(|(_, name)| *name).collect();
         for name in kept_up {
-            self.hold(name);
+            self.pause(name);
             if let Some(watch) = self.watches.get_mut(&name) {
                 watch.next = to + 1;
             }
-            self.follow(name);
+            self.resume(name);
         }
         !self.queue.is_empty()
     }
 
     /// Tells the changes of one revision: to those that are live, or to those that are behind and
     /// are told from the revision `behind` on.
-    fn tell(&mut self, changes: &[&KeyChange], behind: Option<u64>, out: &mut Notices) {
+    fn deliver(&mut self, changes: &[&KeyChange], behind: Option<u64>, out: &mut Notices) {
         let index = if behind.is_some() { &self.behind } else { &self.live };
         let revision = revision_of(changes);
-        let mut telling = Telling::of(changes);
+        let mut encoder = EventEncoder::of(changes);
         let mut places = Vec::new();
         for name in watching(index, changes) {
             let Some(watch) = self.watches.get(&name) else { continue };
@@ -430,7 +430,7 @@ impl Watches {
                 self.pass_over(name, revision);
                 continue;
             }
-            match telling.event(&places, watch.previous) {
+            match encoder.event(&places, watch.previous) {
                 Some(event) => self.send(name, event, out),
                 None => {
                     self.remove(name);
@@ -447,14 +447,14 @@ impl Watches {
     }
 
     /// A watch is not told this revision now, as too much waits for its connection.
-    fn pass_over(&mut self, name: Name, revision: u64) {
-        self.hold(name);
+    fn pass_over(&mut self, name: WatchId, revision: u64) {
+        self.pause(name);
         if let Some(watch) = self.watches.get_mut(&name) {
             watch.next = revision;
         }
     }
 
-    fn send(&mut self, name: Name, event: Bytes, out: &mut Notices) {
+    fn send(&mut self, name: WatchId, event: Bytes, out: &mut Notices) {
         if let Some(waiting) = self.connections.get_mut(&name.0) {
             waiting.events += 1;
             waiting.bytes += event.len();
@@ -464,13 +464,13 @@ impl Watches {
 }
 
 /// Who watches any of these keys, each once.
-fn watching(index: &Index, changes: &[&KeyChange]) -> Vec<Name> {
+fn watching(index: &Index, changes: &[&KeyChange]) -> Vec<WatchId> {
     let mut names = Vec::new();
     let mut distinct = 0;
     for change in changes {
         index.watching(change.key(), |name| names.push(name));
         // Many keys, each watched by as many: what is the same goes before it takes much room.
-        if changes.len() > 1 && names.len() > 2 * distinct + SAME {
+        if changes.len() > 1 && names.len() > 2 * distinct + DEDUP_SLACK {
             names.sort_unstable();
             names.dedup();
             distinct = names.len();
@@ -486,12 +486,12 @@ fn watching(index: &Index, changes: &[&KeyChange]) -> Vec<Name> {
 /// Gives the changes of each revision together, as long as they are wanted.
 fn each_revision<'a>(
     changes: impl Iterator<Item = &'a KeyChange>,
-    mut tell: impl FnMut(&[&'a KeyChange]) -> bool,
+    mut deliver: impl FnMut(&[&'a KeyChange]) -> bool,
 ) {
     let mut same: Vec<&KeyChange> = Vec::new();
     for change in changes {
         if same.first().is_some_and(|first| first.revision() != change.revision()) {
-            if !tell(&same) {
+            if !deliver(&same) {
                 return;
             }
             same.clear();
@@ -499,7 +499,7 @@ fn each_revision<'a>(
         same.push(change);
     }
     if !same.is_empty() {
-        tell(&same);
+        deliver(&same);
     }
 }
 

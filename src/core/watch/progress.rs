@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Name, Notices, Place, Watches};
+use super::{Delivery, Notices, WatchId, Watches};
 use crate::types::Moment;
 use crate::wire::client::encode_progress;
 
@@ -26,7 +26,7 @@ impl Watches {
             let Some((every, next)) = &mut watch.progress else { continue };
             *next = now + *every;
             self.due.insert((*next, name));
-            self.tell_progress(name, &mut encoded, out);
+            self.send_progress(name, &mut encoded, out);
         }
     }
 
@@ -34,18 +34,18 @@ impl Watches {
     /// elsewhere from there, though other nodes have stopped before and forgotten older events.
     pub fn leave(&mut self, out: &mut Notices) {
         let mut encoded = None;
-        let asked: Vec<Name> = self.due.iter().map(|(_, name)| *name).collect();
-        asked.into_iter().for_each(|name| self.tell_progress(name, &mut encoded, out));
+        let asked: Vec<WatchId> = self.due.iter().map(|(_, name)| *name).collect();
+        asked.into_iter().for_each(|name| self.send_progress(name, &mut encoded, out));
     }
 
     /// Tells the newest revision, if everything up to it has been told.
-    fn tell_progress(&mut self, name: Name, encoded: &mut Option<Bytes>, out: &mut Notices) {
+    fn send_progress(&mut self, name: WatchId, encoded: &mut Option<Bytes>, out: &mut Notices) {
         let Some(watch) = self.watches.get(&name) else { return };
         // One that asks for a revision to come, as whoever was at another node does, would take
         // it for a step back.
-        let is_reached = watch.next <= self.told + 1;
-        if watch.place == Place::Live && is_reached && !self.is_full(name.0) {
-            let progress = || encode_progress(self.told, self.store);
+        let is_reached = watch.next <= self.published + 1;
+        if watch.delivery == Delivery::Live && is_reached && !self.is_full(name.0) {
+            let progress = || encode_progress(self.published, self.store);
             let event = encoded.get_or_insert_with(progress).clone();
             self.send(name, event, out);
         }

@@ -11,7 +11,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use bytes::Bytes;
 
-use super::Name;
+use super::WatchId;
 
 /// Where a range ends. The order of the variants is theirs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,7 +23,7 @@ pub(super) enum End {
 }
 
 impl End {
-    pub(super) fn is_behind(&self, key: &[u8]) -> bool {
+    pub(super) fn is_after(&self, key: &[u8]) -> bool {
         match self {
             End::Before(end) => *key < **end,
             End::Open => true,
@@ -46,7 +46,7 @@ type Link = Option<Box<Node>>;
 #[derive(Debug)]
 struct Node {
     range: Range,
-    names: BTreeSet<Name>,
+    names: BTreeSet<WatchId>,
     priority: u64,
     /// The last end of all ranges from here down.
     furthest: End,
@@ -63,22 +63,22 @@ impl Node {
 }
 
 impl Ranges {
-    pub(super) fn insert(&mut self, range: &Range, name: Name) {
+    pub(super) fn insert(&mut self, range: &Range, name: WatchId) {
         let priority = self.chance.hash_one((&range.0, name));
         insert(&mut self.root, range, name, priority);
     }
 
-    pub(super) fn remove(&mut self, range: &Range, name: Name) {
+    pub(super) fn remove(&mut self, range: &Range, name: WatchId) {
         remove(&mut self.root, range, name);
     }
 
     /// Tells everyone whose range has the key.
-    pub(super) fn containing(&self, key: &[u8], found: &mut impl FnMut(Name)) {
+    pub(super) fn containing(&self, key: &[u8], found: &mut impl FnMut(WatchId)) {
         containing(&self.root, key, found);
     }
 }
 
-fn insert(link: &mut Link, range: &Range, name: Name, priority: u64) {
+fn insert(link: &mut Link, range: &Range, name: WatchId, priority: u64) {
     let Some(node) = link else {
         let names = BTreeSet::from([name]);
         let furthest = range.1.clone();
@@ -129,7 +129,7 @@ fn lift_right(link: &mut Link) {
     *link = Some(child);
 }
 
-fn remove(link: &mut Link, range: &Range, name: Name) {
+fn remove(link: &mut Link, range: &Range, name: WatchId) {
     let Some(node) = link else { return };
     match range.cmp(&node.range) {
         Ordering::Less => remove(&mut node.left, range, name),
@@ -164,12 +164,12 @@ fn joined(left: Link, right: Link) -> Link {
     }
 }
 
-fn containing(link: &Link, key: &[u8], found: &mut impl FnMut(Name)) {
-    let Some(node) = link.as_ref().filter(|node| node.furthest.is_behind(key)) else { return };
+fn containing(link: &Link, key: &[u8], found: &mut impl FnMut(WatchId)) {
+    let Some(node) = link.as_ref().filter(|node| node.furthest.is_after(key)) else { return };
     containing(&node.left, key, found);
     let (start, end) = &node.range;
     if **start <= *key {
-        if end.is_behind(key) {
+        if end.is_after(key) {
             node.names.iter().copied().for_each(&mut *found);
         }
         containing(&node.right, key, found);
@@ -224,7 +224,7 @@ mod tests {
                     let key = key(number);
                     let mut found = Vec::new();
                     ranges.containing(&key, &mut |name| found.push(name));
-                    let is_in = |((start, end), _): &&(Range, Name)| *start <= key && end.is_behind(&key);
+                    let is_in = |((start, end), _): &&(Range, WatchId)| *start <= key && end.is_after(&key);
                     let expected: Vec<_> = all.iter().filter(is_in).map(|(_, name)| *name).collect();
                     prop_assert_eq!(found, expected);
                 }

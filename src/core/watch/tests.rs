@@ -22,7 +22,7 @@ struct Asked {
     keys: Watched,
     filters: Vec<EventKind>,
     from: u64,
-    told: Vec<Fact>,
+    received: Vec<Fact>,
     /// Up to which revision, by progress.
     progress: u64,
     ended: bool,
@@ -46,7 +46,7 @@ struct Rig {
     watches: Watches,
     facts: Vec<Fact>,
     revision: u64,
-    asked: BTreeMap<Name, Asked>,
+    asked: BTreeMap<WatchId, Asked>,
     /// What was sent and not taken: events and bytes.
     waiting: BTreeMap<u64, (usize, usize)>,
     now: Moment,
@@ -92,14 +92,14 @@ impl Rig {
         self.history.trim();
     }
 
-    fn begin(&mut self, name: Name, watch: &Wanted) {
+    fn begin(&mut self, name: WatchId, watch: &Wanted) {
         let mut out = Notices::default();
         let op = WatchOp::Begin(watch.clone().into());
         self.watches.request(name.0, name.1, &op, self.now, &self.history, &mut out);
         let from = if watch.from_revision == 0 { self.revision + 1 } else { watch.from_revision };
         let keys = watch.keys.clone();
         let filters = watch.filters.clone();
-        let asked = Asked { keys, filters, from, told: Vec::new(), progress: 0, ended: false };
+        let asked = Asked { keys, filters, from, received: Vec::new(), progress: 0, ended: false };
         let all = self.watches.len();
         let here = self.asked.iter().filter(|(of, asked)| of.0 == name.0 && !asked.ended);
         let is_new = self.asked.get(&name).is_none_or(|asked| asked.ended);
@@ -162,19 +162,19 @@ impl Rig {
     }
 
     /// So far nobody missed anything before what it was told, or was told it twice.
-    fn check(&self, is_all_told: bool) {
+    fn check(&self, is_complete: bool) {
         for (name, asked) in &self.asked {
             let expected: Vec<_> =
                 self.facts.iter().filter(|fact| asked.wants(fact)).cloned().collect();
-            let told = expected.get(..asked.told.len());
-            assert_eq!(told, Some(&asked.told[..]), "{name:?} {asked:?}");
-            let rest = &expected[asked.told.len()..];
+            let received = expected.get(..asked.received.len());
+            assert_eq!(received, Some(&asked.received[..]), "{name:?} {asked:?}");
+            let rest = &expected[asked.received.len()..];
             assert!(
-                !is_all_told || asked.ended || rest.is_empty(),
+                !is_complete || asked.ended || rest.is_empty(),
                 "{name:?}: {rest:?} is missing"
             );
-            let is_behind = |fact: &Fact| fact.0 <= asked.progress;
-            assert!(!rest.iter().any(is_behind), "{name:?}: progress before {rest:?}");
+            let is_after = |fact: &Fact| fact.0 <= asked.progress;
+            assert!(!rest.iter().any(is_after), "{name:?}: progress before {rest:?}");
         }
     }
 }
@@ -184,16 +184,19 @@ fn heard(asked: &mut Asked, id: u64, event: &[u8]) {
     encode_reply(&mut message, id, event);
     let reply = Replies::new(&message.freeze()).next().expect("one").expect("well formed");
     assert!(reply.event && reply.id == id);
-    let told = decode_event(&reply.result.expect("an event")).expect("well formed");
-    if told.events.is_empty() {
-        assert!(told.revision + 1 >= asked.from, "progress before what is wanted: {told:?}");
-        asked.progress = told.revision;
+    let received = decode_event(&reply.result.expect("an event")).expect("well formed");
+    if received.events.is_empty() {
+        assert!(received.revision + 1 >= asked.from, "progress before what is wanted: {received:?}");
+        asked.progress = received.revision;
     }
     // All of one revision at once.
-    assert!(asked.told.last().is_none_or(|last| last.0 < told.revision) || told.events.is_empty());
-    for event in told.events {
-        assert_eq!(event.entry.mod_revision, told.revision);
-        asked.told.push((told.revision, event.entry.key, event.kind));
+    assert!(
+        asked.received.last().is_none_or(|last| last.0 < received.revision)
+            || received.events.is_empty()
+    );
+    for event in received.events {
+        assert_eq!(event.entry.mod_revision, received.revision);
+        asked.received.push((received.revision, event.entry.key, event.kind));
     }
 }
 
@@ -209,8 +212,8 @@ fn watched() -> impl Strategy<Value = Watched> {
 #[derive(Clone, Debug)]
 enum Step {
     Write(Vec<Vec<u8>>),
-    Begin(Name, Wanted),
-    Unwatch(Name),
+    Begin(WatchId, Wanted),
+    Unwatch(WatchId),
     Take(u64),
     CatchUp,
     Progress,
@@ -272,7 +275,7 @@ fn run(rig: &mut Rig, step: Step) {
                     rig.facts.push((rig.revision, vec![key; 2].into(), EventKind::Put));
                 });
             }
-            rig.history = History::begun_behind(rig.revision, 4_000);
+            rig.history = History::begun_after(rig.revision, 4_000);
             rig.write(&[]);
         }
     }
@@ -281,7 +284,7 @@ fn run(rig: &mut Rig, step: Step) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
     #[test]
-    fn each_watch_is_told_all_of_its_events_in_order_and_once_or_ends(
+    fn each_watch_gets_all_of_its_events_in_order_and_once_or_ends(
         bound in prop::sample::select(vec![4_000, 20_000, 1 << 20]),
         steps in prop::collection::vec(step(), 1..60),
     ) {
@@ -302,7 +305,7 @@ proptest! {
 }
 
 #[test]
-fn what_many_are_told_is_encoded_once() {
+fn an_event_for_many_watches_is_encoded_once() {
     let mut history = History::of_test(1 << 20);
     let mut watches = Watches::new(Bounds { watches_per_session: 5_000, ..Bounds::default() }, 1);
     let mut out = Notices::default();
@@ -313,17 +316,17 @@ fn what_many_are_told_is_encoded_once() {
     history.happened(2, b"ab", Some(&[7; 100]));
     let mut out = Notices::default();
     watches.publish(&history, 2, &mut out);
-    let told: Vec<_> = out.into_iter().flat_map(|(_, notices)| notices).collect();
+    let received: Vec<_> = out.into_iter().flat_map(|(_, notices)| notices).collect();
     let place = |(_, notice): &(u64, Notice)| match notice {
         Notice::Event(event) => event.as_ptr(),
         other => panic!("{other:?}"),
     };
-    let places: BTreeSet<_> = told.iter().map(place).collect();
-    assert_eq!((told.len(), places.len()), (5_000, 1));
+    let places: BTreeSet<_> = received.iter().map(place).collect();
+    assert_eq!((received.len(), places.len()), (5_000, 1));
 }
 
 #[test]
-fn a_long_way_through_the_history_is_taken_in_parts_and_holds_up_nobody_near() {
+fn a_long_catch_up_runs_in_parts_and_does_not_delay_a_short_one() {
     let mut history = History::of_test(64 << 20);
     let part = Bounds::default().part_events;
     let last = 10 * part as u64;
@@ -349,14 +352,14 @@ fn a_long_way_through_the_history_is_taken_in_parts_and_holds_up_nobody_near() {
         let mut out = Notices::default();
         let more = watches.catch_up(&history, &mut out);
         parts += 1;
-        let told: usize = out
+        let received: usize = out
             .into_iter()
             .map(|(connection, notices)| {
                 near = near.or((connection == 2).then_some(parts));
                 notices.len()
             })
             .sum();
-        assert!(told <= part + 1);
+        assert!(received <= part + 1);
         if !more {
             break;
         }
@@ -365,7 +368,7 @@ fn a_long_way_through_the_history_is_taken_in_parts_and_holds_up_nobody_near() {
 }
 
 #[test]
-fn who_asks_for_progress_is_told_it_when_the_node_stops() {
+fn a_watch_that_asked_for_progress_gets_it_when_the_node_stops() {
     let mut history = History::of_test(1 << 20);
     let mut watches = Watches::new(Bounds::default(), 1);
     for (id, progress_ms) in [(1, 0), (2, 60_000)] {
@@ -377,13 +380,13 @@ fn who_asks_for_progress_is_told_it_when_the_node_stops() {
     watches.publish(&history, 2, &mut Notices::default());
     let mut out = Notices::default();
     watches.leave(&mut out);
-    let told = encode_event(&Events { revision: 2, events: Vec::new() });
+    let received = encode_event(&Events { revision: 2, events: Vec::new() });
     let notices: Vec<_> = out.into_iter().flat_map(|(_, notices)| notices).collect();
-    assert_eq!(notices, [(2, Notice::Event(told))]);
+    assert_eq!(notices, [(2, Notice::Event(received))]);
 }
 
 #[test]
-fn what_is_too_long_with_the_entries_before_is_told_without_them_if_that_will_do() {
+fn omit_long_previous_drops_previous_entries_that_do_not_fit() {
     let mut history = History::of_test(1 << 30);
     let mut watches = Watches::new(Bounds { lag_bytes: usize::MAX, ..Bounds::default() }, 1);
     for (id, omit_long_previous) in [(1, false), (2, true)] {
@@ -396,23 +399,23 @@ fn what_is_too_long_with_the_entries_before_is_told_without_them_if_that_will_do
     history.happened(3, b"a", Some(b"short"));
     let mut out = Notices::default();
     watches.publish(&history, 3, &mut out);
-    let mut told = Vec::new();
+    let mut received = Vec::new();
     for (id, notice) in out.into_iter().flat_map(|(_, notices)| notices) {
         let Notice::Event(event) = notice else {
-            told.push((id, 0, false));
+            received.push((id, 0, false));
             continue;
         };
         let mut message = BytesMut::new();
         encode_reply(&mut message, id, &event);
         let reply = Replies::new(&message.freeze()).next().unwrap().unwrap();
         let events = decode_event(&reply.result.unwrap()).unwrap();
-        told.push((id, events.revision, events.events[0].previous.is_some()));
+        received.push((id, events.revision, events.events[0].previous.is_some()));
     }
-    assert_eq!(told, [(1, 0, false), (2, 2, false), (2, 3, true)]);
+    assert_eq!(received, [(1, 0, false), (2, 2, false), (2, 3, true)]);
 }
 
 #[test]
-fn what_is_too_long_to_be_told_ends_a_watch_with_the_revision_to_go_on_from() {
+fn an_oversized_event_ends_a_watch_with_the_revision_to_resume_from() {
     let mut history = History::of_test(1 << 30);
     let mut watches = Watches::new(Bounds::default(), 1);
     let op = WatchOp::Begin(Wanted::of(Watched::Prefix(Bytes::new())).into());
@@ -463,10 +466,13 @@ fn a_slow_watch_goes_on_where_it_was_when_a_snapshot_comes() {
     builder.add_chunk(&ahead.chunk(&Bytes::new(), usize::MAX).bytes).unwrap();
     let mut state = builder.finish().unwrap();
     publisher.replaced(&mut state);
-    let mut told = count(publisher.publish(&mut state));
+    let mut received = count(publisher.publish(&mut state));
     for _ in 0..6 {
         publisher.taken(1, 1, 1_000);
-        told += count(publisher.catch_up(&state).0);
+        received += count(publisher.catch_up(&state).0);
     }
-    assert_eq!(told, 4, "the two that it had no room for, and the two that the snapshot brought");
+    assert_eq!(
+        received, 4,
+        "the two that it had no room for, and the two that the snapshot brought"
+    );
 }

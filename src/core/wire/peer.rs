@@ -345,9 +345,9 @@ pub fn decode_messages(frame: &[u8]) -> Result<Vec<Message>, String> {
     let mut rest = frame;
     let mut messages = Vec::new();
     while !rest.is_empty() {
-        let (body, behind) = unseal(rest)?;
+        let (body, tail) = unseal(rest)?;
         messages.push(append::read(body).map_or_else(|| value(body), Ok)?);
-        rest = behind;
+        rest = tail;
     }
     Ok(messages)
 }

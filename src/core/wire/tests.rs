@@ -77,7 +77,7 @@ fn a_put_is_read_without_copying() {
 }
 
 #[test]
-fn a_message_bears_many_requests_and_ends_at_the_first_malformed_one() {
+fn a_message_carries_many_requests_and_ends_at_the_first_malformed_one() {
     let mut out = BytesMut::new();
     encode_request(&mut out, 1, &Op::Ping, 0);
     encode_request(&mut out, 2, &Op::Status, 1);
@@ -92,7 +92,7 @@ fn a_message_bears_many_requests_and_ends_at_the_first_malformed_one() {
 }
 
 #[test]
-fn what_has_no_id_ends_the_connection() {
+fn a_value_without_an_id_ends_the_connection() {
     for (hex, reason) in [
         (&[0xc0][..], "a request is an array [id, op] or [id, op, acked], not nil"),
         (&[0x90], "a request is an array [id, op] or [id, op, acked], not an empty array"),
@@ -107,7 +107,7 @@ fn what_has_no_id_ends_the_connection() {
 }
 
 #[test]
-fn a_request_that_is_no_request_is_refused_under_its_id() {
+fn an_invalid_request_is_refused_under_its_id() {
     for (hex, message) in [
         (&[0x91, 7][..], "a request is [id, op] or [id, op, acked], not an array of 1"),
         (&[0x94, 7, 1, 1, 1], "a request is [id, op] or [id, op, acked], not an array of 4"),
@@ -297,7 +297,7 @@ fn nil_means_something_to_compare_and_swap() {
 }
 
 #[test]
-fn what_is_optional_or_twice() {
+fn optional_and_repeated_arguments_are_accepted() {
     let op = accepted("increment", 5, |out| {
         pack::uint(out, 1);
         pack::array(out, 0);

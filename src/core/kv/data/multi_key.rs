@@ -16,11 +16,12 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::{Data, Held, Record};
+use super::Data;
 use crate::kv::changes::Changes;
 use crate::kv::digest::Tally;
-use crate::kv::read::Page;
-use crate::kv::state::MANY;
+use crate::kv::item::Item;
+use crate::kv::keyed::PREFETCH_MIN_KEYS;
+use crate::kv::small_bytes::SmallBytes;
 use crate::kv::transaction::{Scan, Step, Transaction};
 use crate::kv::write::WriteOp;
 use crate::types::Index;
@@ -45,6 +46,15 @@ const ENTRIES: usize = 1_000;
 /// What the answer to a write may bear beside twice the longest value. As above.
 const ANSWER_BYTES: u64 = 64 << 10;
 
+/// How much of a list is read at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Page {
+    /// The most entries.
+    pub entries: usize,
+    /// The most bytes of keys and values; one entry may have more.
+    pub bytes: usize,
+}
+
 /// What was found of a range.
 #[derive(Debug, Default)]
 pub(in crate::kv) struct Scanned {
@@ -66,14 +76,14 @@ struct Run {
     /// How many removed keys were noted before.
     removed: usize,
     /// What was there before each write, in order.
-    before: Vec<(Bytes, Option<Record>)>,
+    before: Vec<(Bytes, Option<Item>)>,
 }
 
 impl Scanned {
     /// A page of entries that come in the order asked for, and how many there are beyond it, counted up to
     /// `counted`.
     pub(in crate::kv) fn of<'a>(
-        mut found: impl Iterator<Item = (&'a [u8], &'a Record)>,
+        mut found: impl Iterator<Item = (&'a [u8], &'a Item)>,
         scan: &Scan,
         page: Page,
         counted: usize,
@@ -84,16 +94,16 @@ impl Scanned {
                 ..Self::default()
             };
         }
-        let mut filled = Filled::new(scan, page);
-        let more = found.any(|(key, record)| !filled.takes(key, record));
-        let count = filled.entries.len() as u64;
+        let mut builder = PageBuilder::new(scan, page);
+        let more = found.any(|(key, item)| !builder.try_push(key, item));
+        let count = builder.entries.len() as u64;
         let beyond = if more { 1 + found.take(counted).fold(0, |sum, _| sum + 1) } else { 0 };
-        Self { entries: filled.entries, count: count + beyond, more }
+        Self { entries: builder.entries, count: count + beyond, more }
     }
 }
 
 /// A page that fills.
-struct Filled {
+struct PageBuilder {
     entries: Vec<KeyValue>,
     bytes: usize,
     limit: usize,
@@ -101,7 +111,7 @@ struct Filled {
     keys_only: bool,
 }
 
-impl Filled {
+impl PageBuilder {
     fn new(scan: &Scan, page: Page) -> Self {
         let limit = match usize::try_from(scan.limit) {
             Ok(0) | Err(_) => page.entries,
@@ -113,14 +123,14 @@ impl Filled {
     }
 
     /// Whether an entry has room, and is in it now. The first one always fits: whoever pages must get on.
-    fn takes(&mut self, key: &[u8], record: &Record) -> bool {
-        let value = if self.keys_only { 0 } else { record.value.len() };
+    fn try_push(&mut self, key: &[u8], item: &Item) -> bool {
+        let value = if self.keys_only { 0 } else { item.value.len() };
         self.bytes += key.len() + value + ENTRY_BYTES;
         let is_full = self.bytes > self.most_bytes && !self.entries.is_empty();
         if self.entries.len() == self.limit || is_full {
             return false;
         }
-        let entry = record.entry(Bytes::copy_from_slice(key));
+        let entry = item.entry(Bytes::copy_from_slice(key));
         let value = if self.keys_only { Bytes::new() } else { entry.value };
         self.entries.push(KeyValue { value, ..entry });
         true
@@ -138,12 +148,12 @@ impl Data {
         if scan.count_only {
             return Scanned { count: count(counted), ..Scanned::default() };
         }
-        let mut filled = Filled::new(scan, page);
+        let mut builder = PageBuilder::new(scan, page);
         let more =
-            self.between(start, end, scan.reverse).any(|(key, record)| !filled.takes(key, record));
-        let found = filled.entries.len();
+            self.between(start, end, scan.reverse).any(|(key, item)| !builder.try_push(key, item));
+        let found = builder.entries.len();
         let count = if more { count(found.saturating_add(counted)) } else { found as u64 };
-        Scanned { entries: filled.entries, count, more }
+        Scanned { entries: builder.entries, count, more }
     }
 
     /// The keys of `[start, end)`, in order or backwards.
@@ -152,11 +162,11 @@ impl Data {
         start: &'a [u8],
         end: Option<&'a [u8]>,
         reverse: bool,
-    ) -> Box<dyn Iterator<Item = (&'a Held, &'a Record)> + 'a> {
+    ) -> Box<dyn Iterator<Item = (&'a SmallBytes, &'a Item)> + 'a> {
         if reverse {
             return Box::new(self.map.backwards(start, end));
         }
-        let is_before_end = move |key: &Held| end.is_none_or(|end| **key < *end);
+        let is_before_end = move |key: &SmallBytes| end.is_none_or(|end| **key < *end);
         let found = self.from(Bound::Included(start));
         Box::new(found.take_while(move |(key, _)| is_before_end(key)))
     }
@@ -187,7 +197,7 @@ impl Data {
     fn keys_of(&self, keys: &KeyRange, most: usize) -> Result<Vec<Bytes>, Failure> {
         let end = keys.end();
         let found = self.map.keys_between(keys.start(), end.as_deref());
-        let found: Vec<Bytes> = found.take(most + 1).map(Held::bytes).collect();
+        let found: Vec<Bytes> = found.take(most + 1).map(SmallBytes::bytes).collect();
         if found.len() <= most {
             return Ok(found);
         }
@@ -203,8 +213,8 @@ impl Data {
         let mut entries = Vec::new();
         let mut bytes = 0;
         for key in keys {
-            let Some(record) = self.map.get(key) else { continue };
-            let entry = record.entry(key.clone());
+            let Some(item) = self.map.get(key) else { continue };
+            let entry = item.entry(key.clone());
             bytes += entry_bytes(&entry);
             if bytes > room {
                 return Err(answer_too_large(bytes, room));
@@ -222,7 +232,7 @@ impl Data {
         index: Index,
         changes: &mut Changes,
     ) -> OpResult {
-        if self.map.len() >= MANY {
+        if self.map.len() >= PREFETCH_MIN_KEYS {
             self.fetch(transaction.keys());
         }
         let revision = self.revision;
@@ -241,13 +251,13 @@ impl Data {
             Ok(mut success) => {
                 self.revision = revision + u64::from(run.has_written);
                 if run.has_written {
-                    self.tell_what_became(run.before, changes);
+                    self.record_events(run.before, changes);
                 }
                 success.set_revision(self.revision);
                 Ok(success)
             }
             Err(failure) => {
-                self.take_back(run, changes);
+                self.roll_back(run, changes);
                 let message =
                     format!("{}: nothing of the transaction was written", failure.message);
                 Err(Failure { message, ..failure })
@@ -281,7 +291,7 @@ impl Data {
             Step::Write(op) => self.write_within(op, run, changes)?,
             Step::Get(key) => {
                 let found = self.map.get(&key);
-                let entry = found.map(|record| record.entry(Bytes::copy_from_slice(&key)));
+                let entry = found.map(|item| item.entry(Bytes::copy_from_slice(&key)));
                 Success::Get { revision, index, entry }
             }
             Step::Scan(scan) => {
@@ -301,8 +311,8 @@ impl Data {
     /// that all of them write at the next one.
     fn write_within(&mut self, op: WriteOp, run: &mut Run, changes: &mut Changes) -> OpResult {
         let known = |key: Bytes| {
-            let record = self.map.get(&key).cloned();
-            (key, record)
+            let item = self.map.get(&key).cloned();
+            (key, item)
         };
         if let WriteOp::DeleteRange { keys, .. } = &op {
             let room = REMOVED.saturating_sub(run.before.len());
@@ -317,13 +327,13 @@ impl Data {
     }
 
     /// Notes an event for each key that a transaction has changed, in the order of its first writes.
-    fn tell_what_became(&self, before: Vec<(Bytes, Option<Record>)>, changes: &mut Changes) {
+    fn record_events(&self, before: Vec<(Bytes, Option<Item>)>, changes: &mut Changes) {
         if !changes.history.is_kept() {
             return changes.history.passed(self.revision);
         }
-        let mut told = BTreeSet::new();
+        let mut seen = BTreeSet::new();
         for (key, before) in before {
-            if !told.insert(key.clone()) {
+            if !seen.insert(key.clone()) {
                 continue;
             }
             match (self.map.get(&key), before) {
@@ -337,20 +347,20 @@ impl Data {
     }
 
     /// Makes undone what a transaction wrote, the last write first.
-    fn take_back(&mut self, run: Run, changes: &mut Changes) {
-        for (key, record) in run.before.into_iter().rev() {
-            let lease = |record: Option<&Record>| record.map_or(0, |record| record.lease);
-            self.leases.moved(&key, lease(self.map.get(&key)), lease(record.as_ref()));
-            let Some(record) = record else {
+    fn roll_back(&mut self, run: Run, changes: &mut Changes) {
+        for (key, item) in run.before.into_iter().rev() {
+            let lease = |item: Option<&Item>| item.map_or(0, |item| item.lease);
+            self.leases.reattach(&key, lease(self.map.get(&key)), lease(item.as_ref()));
+            let Some(item) = item else {
                 self.map.remove(&key);
                 continue;
             };
             let slot = match self.map.get_mut(&key) {
                 Some((slot, there)) => {
-                    *there = record;
+                    *there = item;
                     slot
                 }
-                None => self.map.insert(&key, record),
+                None => self.map.insert(&key, item),
             };
             // A key that went and is there again may be in another slot, which nobody has noted.
             changes.written(slot, 0);
@@ -363,15 +373,15 @@ impl Data {
     fn holds(&self, Compare { key, relation, target }: &Compare) -> bool {
         let found = self.map.get(key);
         let number =
-            |of: fn(&Record) -> u64, given: &u64| relation.holds(&found.map_or(0, of), given);
+            |of: fn(&Item) -> u64, given: &u64| relation.holds(&found.map_or(0, of), given);
         match target {
             Target::Value(given) => {
-                found.is_some_and(|record| relation.holds(&record.value[..], &given[..]))
+                found.is_some_and(|item| relation.holds(&item.value[..], &given[..]))
             }
-            Target::Version(given) => number(|record| record.version, given),
-            Target::CreateRevision(given) => number(|record| record.create_revision, given),
-            Target::ModRevision(given) => number(|record| record.mod_revision, given),
-            Target::Lease(given) => number(|record| record.lease, given),
+            Target::Version(given) => number(|item| item.version, given),
+            Target::CreateRevision(given) => number(|item| item.create_revision, given),
+            Target::ModRevision(given) => number(|item| item.mod_revision, given),
+            Target::Lease(given) => number(|item| item.lease, given),
         }
     }
 }

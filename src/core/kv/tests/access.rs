@@ -53,7 +53,7 @@ fn write(session: u64, id: u64, op: WriteOp) -> Command {
 }
 
 #[test]
-fn a_token_that_is_gone_writes_nothing() {
+fn a_revoked_token_writes_nothing() {
     let mut replica = Replica::default();
     let app = replica.create("app", Role::Writer, "");
     let session = replica.open_by(app);
@@ -76,7 +76,7 @@ fn a_token_that_is_gone_writes_nothing() {
 }
 
 #[test]
-fn a_session_is_its_tokens() {
+fn a_session_belongs_to_the_token_that_opened_it() {
     let mut replica = Replica::default();
     let ann = replica.create("ann", Role::Writer, "a");
     let bob = replica.create("bob", Role::Writer, "b");
@@ -103,7 +103,7 @@ fn a_session_is_its_tokens() {
 }
 
 #[test]
-fn a_lease_ends_by_nobody_who_may_not_remove_its_keys() {
+fn revoking_a_lease_with_keys_of_another_token_is_permission_denied() {
     let mut replica = Replica::default();
     let bob = replica.create("bob", Role::Writer, "b");
     replica.write(WriteOp::GrantLease { lease: 7, ttl_ms: 1_000 }).unwrap();
@@ -149,7 +149,7 @@ fn where_tokens_are_required_nobody_writes_without_one() {
 }
 
 #[test]
-fn nobody_locks_the_cluster_or_gives_more_than_they_have() {
+fn the_last_admin_cannot_be_revoked_and_no_token_grants_more_than_it_has() {
     let mut replica = Replica::default();
     let root = replica.create("root", Role::Admin, "");
     let ops = replica.create("ops", Role::Admin, "ops/");
@@ -186,7 +186,7 @@ fn tokens_survive_snapshots_and_count_in_the_hash() {
 }
 
 #[test]
-fn a_token_is_not_made_again_by_a_request_that_comes_late() {
+fn a_late_retry_does_not_recreate_a_token() {
     let mut replica = Replica::default();
     let session = replica.open(1_000, 8);
     let create = write(session, 1, access(token("ann", Role::Writer, "")));

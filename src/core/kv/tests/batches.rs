@@ -8,7 +8,8 @@ use proptest::prelude::*;
 use super::hash::any_command;
 use super::*;
 use crate::kv::Change;
-use crate::kv::state::{AHEAD, MANY};
+use crate::kv::keyed::PREFETCH_MIN_KEYS;
+use crate::kv::state::AHEAD;
 
 /// Sessions 1 to 4, and so many keys that entries are read ahead.
 static LARGE: LazyLock<StateMachine> = LazyLock::new(|| {
@@ -16,7 +17,7 @@ static LARGE: LazyLock<StateMachine> = LazyLock::new(|| {
     for _ in 0..4 {
         replica.open(1_000_000, 4);
     }
-    for key in 0..MANY {
+    for key in 0..PREFETCH_MIN_KEYS {
         replica.write(put(&format!("key/{key}"), "1")).unwrap();
     }
     replica.state
@@ -79,7 +80,7 @@ proptest! {
 }
 
 #[test]
-fn what_is_before_a_command_that_cannot_be_read_is_applied_and_answered() {
+fn entries_before_an_unreadable_command_are_applied_and_answered() {
     let mut state = LARGE.point_in_time();
     let first = entries(&state, std::slice::from_ref(&FIRST));
     state.apply(&first[0]);
@@ -96,7 +97,7 @@ fn what_is_before_a_command_that_cannot_be_read_is_applied_and_answered() {
 }
 
 #[test]
-fn what_is_looked_up_ahead_is_there() {
+fn prefetching_finds_existing_keys() {
     let mut keyed = crate::kv::keyed::Keyed::default();
     for key in 0..1_000_u64 {
         keyed.insert(&key.to_be_bytes(), key);

@@ -91,7 +91,7 @@ fn a_cut_command_is_refused_at_every_length() {
 }
 
 #[test]
-fn bytes_behind_a_command_are_refused() {
+fn bytes_after_a_command_are_refused() {
     // The second one is the head of a map whose rest is missing.
     for byte in [0, 0x81] {
         let mut buffer = Command::KeepAlive { session: 7 }.encode().to_vec();

@@ -96,7 +96,7 @@ fn a_transaction_is_one_event_for_each_key_that_it_changed() {
 }
 
 #[test]
-fn a_transaction_that_failed_is_no_event() {
+fn a_failed_transaction_produces_no_event() {
     let mut replica = watched();
     replica.write(doing(vec![set("a", "x"), add("a", 1)])).unwrap_err();
     assert_eq!(events(&replica, 5), []);

@@ -157,7 +157,7 @@ fn replay(log: &[Command]) -> Replica {
 
 proptest! {
     #[test]
-    fn the_kept_hash_and_bytes_equal_those_counted_anew(log in any_log()) {
+    fn the_incremental_hash_and_size_equal_a_recount(log in any_log()) {
         let mut replica = Replica::default();
         for command in &log {
             let _ = replica.apply(command);

@@ -110,7 +110,7 @@ proptest! {
     }
 
     #[test]
-    fn it_is_the_same_on_nodes_that_live_otherwise(
+    fn local_activity_does_not_change_the_shared_history(
         log in any_log(),
         bytes in 1_000..40_000_u64,
         lives in prop::collection::vec(0..30_u8, 200),
@@ -132,7 +132,7 @@ proptest! {
 }
 
 #[test]
-fn what_is_compacted_can_be_read_no_more() {
+fn compacted_revisions_cannot_be_read() {
     let mut replica = keeping(1 << 20);
     for value in 2..=600 {
         replica.write(put("a", &value.to_string())).unwrap();
@@ -157,7 +157,7 @@ fn what_is_compacted_can_be_read_no_more() {
 }
 
 #[test]
-fn a_history_that_was_off_begins_anew() {
+fn a_history_that_was_off_starts_empty() {
     let mut node = Node::of(keeping(100_000).state);
     let write = |node: &mut Node, value: &str| node.replica.write(put("a", value)).unwrap();
     (0..600).for_each(|_| drop(write(&mut node, "old")));

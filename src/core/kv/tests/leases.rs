@@ -54,7 +54,7 @@ fn a_lease_counts_from_the_clocks_next_advance() {
 }
 
 #[test]
-fn a_renewed_lease_counts_from_the_advance_that_bears_the_renewal() {
+fn a_renewed_lease_counts_from_the_advance_that_carries_the_renewal() {
     let mut replica = Replica::default();
     replica.grant(7).unwrap();
     replica.advance(1);
@@ -71,7 +71,7 @@ fn a_renewed_lease_counts_from_the_advance_that_bears_the_renewal() {
 }
 
 #[test]
-fn keys_go_with_their_lease_all_at_one_revision_and_say_so() {
+fn keys_expire_with_their_lease_at_one_revision_and_events_name_it() {
     let mut replica = Replica::default();
     replica.state.keep_history(1 << 20);
     replica.state.open_history(1);
@@ -96,7 +96,7 @@ fn keys_go_with_their_lease_all_at_one_revision_and_say_so() {
 }
 
 #[test]
-fn leases_that_end_together_end_in_their_order_each_at_a_revision() {
+fn leases_that_expire_together_get_one_revision_each_in_order() {
     let mut replica = Replica::default();
     for lease in [9, 7, 8] {
         replica.grant(lease).unwrap();
@@ -130,7 +130,7 @@ fn a_revoked_lease_takes_its_keys_and_its_number_is_free() {
 }
 
 #[test]
-fn what_a_failed_transaction_did_to_leases_is_taken_back() {
+fn a_failed_transaction_rolls_back_its_lease_attachments() {
     let mut replica = Replica::default();
     (7..9).for_each(|lease| drop(replica.grant(lease)));
     replica.write(lend("a", 7)).unwrap();
@@ -151,7 +151,7 @@ fn what_a_failed_transaction_did_to_leases_is_taken_back() {
 }
 
 #[test]
-fn a_snapshot_on_the_way_changes_no_end() {
+fn a_snapshot_does_not_change_when_leases_expire() {
     let mut replica = Replica::default();
     (7..10).for_each(|lease| drop(replica.grant(lease)));
     replica.write(lend("a", 7)).unwrap();

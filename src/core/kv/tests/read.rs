@@ -20,7 +20,7 @@ fn filled() -> Replica {
 }
 
 #[test]
-fn a_get_bears_the_entry_the_revision_and_the_applied_index() {
+fn a_get_returns_the_entry_the_revision_and_the_applied_index() {
     let mut replica = Replica::default();
     replica.write(put("a", "1")).unwrap();
     replica.write(delete("missing")).unwrap();

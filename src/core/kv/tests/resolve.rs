@@ -13,7 +13,7 @@ impl Replica {
 }
 
 #[test]
-fn a_write_that_was_executed_is_told_with_its_answer() {
+fn resolve_returns_the_reply_of_an_executed_write() {
     let mut replica = Replica::default();
     let session = replica.open(1_000, 8);
     let done = replica.write_as(session, 1, 0, increment("n", 1));
@@ -37,7 +37,7 @@ fn a_write_that_was_not_executed_never_is() {
 }
 
 #[test]
-fn of_what_is_forgotten_nobody_knows_and_it_is_not_executed_either() {
+fn a_forgotten_write_has_no_known_outcome_and_cannot_execute_later() {
     let mut replica = Replica::default();
     let session = replica.open(1_000, 2);
     replica.write_as(session, 5, 4, put("a", "1")).unwrap();
@@ -58,7 +58,7 @@ fn of_what_is_forgotten_nobody_knows_and_it_is_not_executed_either() {
 }
 
 #[test]
-fn to_ask_is_a_sign_of_life_for_the_session() {
+fn resolve_keeps_the_session_alive() {
     let mut replica = Replica::default();
     let session = replica.open(1_000, 2);
     for _ in 0..4 {

@@ -257,7 +257,7 @@ fn an_expired_session_takes_its_replies_with_it() {
 }
 
 #[test]
-fn cached_replies_count_with_the_values_they_bear() {
+fn the_size_of_cached_replies_includes_their_values() {
     let (mut replica, session) = with_session(8);
     replica.write(put("a", "12345")).unwrap();
     let before = replica.state.summary().state_bytes;

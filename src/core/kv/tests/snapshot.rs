@@ -105,7 +105,7 @@ proptest! {
     }
 
     #[test]
-    fn random_bytes_are_no_state(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn random_bytes_are_not_a_valid_state(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         let mut builder = Builder::new();
         prop_assert!(builder.add_chunk(&bytes).is_err());
         prop_assert!(builder.add(&Bytes::from_static(&[1]), &bytes).is_err() || builder.finish().is_err());

@@ -43,7 +43,7 @@ fn holds(replica: &mut Replica, compare: Compare) -> bool {
 }
 
 #[test]
-fn a_transaction_raises_the_revision_by_one_and_all_its_results_bear_it() {
+fn a_transaction_raises_the_revision_by_one_and_all_its_results_carry_it() {
     let mut replica = Replica::default();
     replica.write(put("a", "1")).unwrap();
     let done = replica.write(doing(vec![get("a"), set("a", "2"), set("b", "3"), get("a")]));
@@ -240,7 +240,7 @@ fn the_deepest_transaction_is_executed_and_its_reply_survives_a_snapshot() {
 }
 
 #[test]
-fn no_more_keys_are_removed_at_once_than_all_nodes_can_bear() {
+fn the_number_of_keys_deleted_at_once_is_limited() {
     let mut replica = Replica::default();
     for number in 0..10_001 {
         replica.write(put(&format!("key/{number:05}"), "")).unwrap();

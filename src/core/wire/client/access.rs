@@ -162,7 +162,7 @@ impl Grant {
     /// Whether all keys of a range are among those that it is for. A range must lie within one prefix.
     #[must_use]
     pub fn has(&self, keys: &KeyRange) -> bool {
-        self.is_for_all_keys() || self.prefixes.iter().any(|prefix| lies_within(prefix, keys))
+        self.is_for_all_keys() || self.prefixes.iter().any(|prefix| is_within_prefix(prefix, keys))
     }
 
     /// Whether a key is.
@@ -181,7 +181,7 @@ impl Grant {
     }
 }
 
-fn lies_within(prefix: &Bytes, keys: &KeyRange) -> bool {
+fn is_within_prefix(prefix: &Bytes, keys: &KeyRange) -> bool {
     if !keys.start().starts_with(prefix) {
         return false;
     }

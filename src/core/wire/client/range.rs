@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_prefix_is_the_first_key_behind_all_that_begin_so() {
+    fn the_end_of_a_prefix_is_the_first_key_after_all_that_have_it() {
         let end = |prefix: &'static [u8]| KeyRange::prefix(prefix).end();
         assert_eq!(end(b"a/"), Some(Bytes::from_static(b"a0")));
         assert_eq!(end(b"a\xff\xff"), Some(Bytes::from_static(b"b")));

@@ -201,10 +201,10 @@ pub fn decode_event(event: &[u8]) -> Result<Events, String> {
     };
     let one = |_| {
         let raw = reader.raw(MAX_DEPTH).map_err(|error| error.to_string())?;
-        let [kind, told, previous] = Map(raw).pick(["kind", "entry", "previous"])?;
+        let [kind, received, previous] = Map(raw).pick(["kind", "entry", "previous"])?;
         let name = text(kind)?;
         let kind = EventKind::parse(&name).ok_or_else(|| kind.must_be("a known kind"))?;
-        let entry = entry(told)?.ok_or_else(|| told.must_be("an entry"))?;
+        let entry = entry(received)?.ok_or_else(|| received.must_be("an entry"))?;
         Ok(Event { kind, entry, previous: previous_entry(previous)? })
     };
     let events = (0..count).map(one).collect::<Result<_, String>>()?;
@@ -346,10 +346,10 @@ fn failure(raw: &[u8]) -> Result<Failure, String> {
     let [code, message, leader, revision] =
         Map(raw).pick(["code", "message", "leader", "revision"])?;
     let name = text(code)?;
-    let told = if message.raw.is_none() { String::new() } else { text(message)? };
+    let received = if message.raw.is_none() { String::new() } else { text(message)? };
     let (code, message) = match ErrorCode::parse(&name) {
-        Some(code) => (code, told),
-        None => (ErrorCode::Internal, format!("{name}: {told}")),
+        Some(code) => (code, received),
+        None => (ErrorCode::Internal, format!("{name}: {received}")),
     };
     let revision =
         if revision.raw.is_none() || revision.is_nil() { None } else { Some(uint(revision)?) };

@@ -32,9 +32,9 @@ pub fn needs(op: &Op) -> Vec<Need> {
 
 fn add(op: &Op, all: &mut Vec<Need>) {
     let key = |key: &bytes::Bytes| KeyRange::Prefix(key.clone());
-    let mut writes = |keys: KeyRange, tells: bool| {
+    let mut writes = |keys: KeyRange, also_reads: bool| {
         all.push(Need::Write(keys.clone()));
-        if tells {
+        if also_reads {
             all.push(Need::Read(keys));
         }
     };

@@ -46,7 +46,7 @@ fn a_misspelled_prefix_does_not_delete_everything() {
 }
 
 #[test]
-fn a_page_may_go_on_behind_the_longest_key() {
+fn a_page_may_start_after_the_longest_key() {
     let range = Range::of(KeyRange::all());
     let long = vec![b'k'; 4_096];
     assert!(matches!(asked(&Op::Range(range.beyond(&long))), Ok(Decoded::Request(_))));
@@ -55,7 +55,7 @@ fn a_page_may_go_on_behind_the_longest_key() {
 }
 
 #[test]
-fn what_is_wrong_within_a_transaction_is_told_with_its_place() {
+fn an_error_within_a_transaction_names_its_position() {
     let long = "k".repeat(5_000);
     let failure = why(&doing(vec![put("a"), doing(vec![put(&long)])]));
     let text = "transaction: success[1]: transaction: success[0]: put: key is 5000 bytes, the \
@@ -114,7 +114,7 @@ fn a_comparison_takes_its_operand_under_either_name() {
 }
 
 #[test]
-fn a_wrong_comparison_is_refused_with_what_may_stand_there() {
+fn a_wrong_comparison_is_refused_with_the_valid_choices() {
     let compare = |target: &'static [u8], op: &'static [u8]| {
         refused("transaction", 1, |out| {
             pack::text(out, "compare");

@@ -9,14 +9,14 @@ use crate::wire::scan::Reader;
 
 pub(super) fn tokens(ok: Map<'_>) -> Result<Success, String> {
     let [mode, tokens] = ok.pick(["mode", "tokens"])?;
-    let told = Mode::parse(&text(mode)?).ok_or_else(|| mode.must_be("a known mode"))?;
+    let received = Mode::parse(&text(mode)?).ok_or_else(|| mode.must_be("a known mode"))?;
     let tokens = elements(tokens)?.into_iter().map(|raw| token(Map(raw)));
     let tokens = tokens.collect::<Result<_, _>>()?;
-    Ok(Success::Tokens(Tokens { mode: told, tokens }))
+    Ok(Success::Tokens(Tokens { mode: received, tokens }))
 }
 
-fn token(told: Map<'_>) -> Result<Token, String> {
-    let [name, role, prefixes, ends_at] = told.pick(["name", "role", "prefixes", "ends_at"])?;
+fn token(received: Map<'_>) -> Result<Token, String> {
+    let [name, role, prefixes, ends_at] = received.pick(["name", "role", "prefixes", "ends_at"])?;
     let prefix = |raw: &[u8]| {
         let token = Reader::new(raw).token().map_err(|error| error.to_string())?;
         let prefix = token.bytes().ok_or_else(|| "`prefixes` must have bytes".to_owned())?;

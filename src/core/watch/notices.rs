@@ -42,13 +42,13 @@ impl IntoIterator for Notices {
 const EVENT_BYTES: usize = 16 << 20;
 
 /// The changes of one revision, and what of them is encoded already.
-pub(super) struct Telling<'a> {
+pub(super) struct EventEncoder<'a> {
     changes: &'a [&'a KeyChange],
     /// By which of them, without and with the entries before.
     encoded: BTreeMap<Vec<usize>, [Option<Bytes>; 2]>,
 }
 
-impl<'a> Telling<'a> {
+impl<'a> EventEncoder<'a> {
     pub(super) fn of(changes: &'a [&'a KeyChange]) -> Self {
         Self { changes, encoded: BTreeMap::new() }
     }
@@ -56,7 +56,7 @@ impl<'a> Telling<'a> {
     /// Those at these places, as a watch is told them; `None` where they are too long.
     pub(super) fn event(&mut self, places: &[usize], previous: Previous) -> Option<Bytes> {
         let event = self.encode(places, previous != Previous::Never);
-        if previous == Previous::WhereTheyFit {
+        if previous == Previous::IfTheyFit {
             event.or_else(|| self.encode(places, false))
         } else {
             event

@@ -26,10 +26,10 @@ impl StateMachine {
             let known = tokens.find(|(other, _)| *other == number);
             known.map(|(_, known)| known.token.name.clone()).unwrap_or_default()
         };
-        let told = self.sessions.told().take(most).map(|[session, token, left_ms, ttl_ms]| {
+        let holders = self.sessions.list().take(most).map(|[session, token, left_ms, ttl_ms]| {
             Holder { session, token: name(token), left_ms, ttl_ms }
         });
-        told.collect()
+        holders.collect()
     }
 
     /// The first so many leases, each with its keys.
@@ -38,6 +38,6 @@ impl StateMachine {
         let leases = &self.data.leases;
         let clock_ms = self.sessions.clock_ms();
         let listed = leases.list(0, clock_ms).into_iter().take(most);
-        listed.filter_map(|lease| leases.told(lease.lease, clock_ms, true).ok()).collect()
+        listed.filter_map(|lease| leases.info(lease.lease, clock_ms, true).ok()).collect()
     }
 }

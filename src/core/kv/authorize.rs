@@ -10,8 +10,8 @@ use crate::wire::client::{ErrorCode, Failure, Grant, Mode, OpResult, Role};
 
 impl StateMachine {
     /// Why the holder of a token may not have that executed.
-    pub(super) fn refuses(&self, token: u64, command: &Command) -> Result<(), Failure> {
-        let Some(grant) = self.access.grant(token) else { return Err(gone(command)) };
+    pub(super) fn authorize(&self, token: u64, command: &Command) -> Result<(), Failure> {
+        let Some(grant) = self.access.grant(token) else { return Err(invalid_token(command)) };
         if let Some(session) = command.session() {
             let owner = self.sessions.token_of(session).unwrap_or(token);
             may_use(grant, (session, owner), token, command)?;
@@ -30,7 +30,7 @@ impl StateMachine {
         match op {
             WriteOp::Put { lease: 0, .. } => Ok(()),
             WriteOp::Put { lease, .. } | WriteOp::RevokeLease { lease } => {
-                if self.data.leases.has_only(*lease, grant) {
+                if self.data.leases.grant_covers_keys(*lease, grant) {
                     return Ok(());
                 }
                 let text = format!("keys hang on lease {lease} that are not your token's");
@@ -57,7 +57,7 @@ impl StateMachine {
     }
 
     /// The same for somebody without a token.
-    pub(super) fn refuses_nameless(&self, command: &Command) -> Result<(), Failure> {
+    pub(super) fn authorize_anonymous(&self, command: &Command) -> Result<(), Failure> {
         let is_clients = match command {
             Command::OpenSession { .. } | Command::Resolve { .. } | Command::Write { .. } => true,
             // The node's own, or without harm.
@@ -68,12 +68,16 @@ impl StateMachine {
             | Command::KeepHistory { .. }
             | Command::By { .. } => false,
         };
-        if is_clients && self.access.mode() == Mode::Require { Err(gone(command)) } else { Ok(()) }
+        if is_clients && self.access.mode() == Mode::Require {
+            Err(invalid_token(command))
+        } else {
+            Ok(())
+        }
     }
 
     /// Executes what the holder of a token asks for.
     pub(super) fn execute_by(&mut self, index: Index, token: u64, command: Command) -> OpResult {
-        self.refuses(token, &command)?;
+        self.authorize(token, &command)?;
         self.run(index, token, command)
     }
 
@@ -92,12 +96,12 @@ pub fn newest_access(entries: &[Entry], applied: Index) -> Option<Position> {
         Payload::Command(bytes) => Command::decode(bytes).is_ok_and(|it| it.changes_access()),
         Payload::Noop | Payload::Membership(_) => false,
     };
-    let behind = entries.iter().rev().take_while(|entry| entry.index > applied);
-    behind.into_iter().find(is_access).map(Entry::position)
+    let unapplied = entries.iter().rev().take_while(|entry| entry.index > applied);
+    unapplied.into_iter().find(is_access).map(Entry::position)
 }
 
 /// Of what was sent in a session an earlier sending may have been executed: clients know that answer.
-fn gone(command: &Command) -> Failure {
+fn invalid_token(command: &Command) -> Failure {
     let code = match command.session() {
         Some(_) => ErrorCode::SessionExpired,
         None => ErrorCode::Unauthenticated,

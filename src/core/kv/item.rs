@@ -1,0 +1,97 @@
+//! The value and revisions of one key, in memory. The stored form is [`KeyRecord`].
+
+use bytes::Bytes;
+
+use super::digest::{self, Tally};
+use super::record::{self, KeyRecord, RawBytes};
+use super::small_bytes::SmallBytes;
+use crate::wire::client::KeyValue;
+
+/// What an entry is counted with beside its key and value: its numbers, its hash and its share
+/// of the map.
+const ENTRY_OVERHEAD_BYTES: u64 = 128;
+
+/// The revision of an empty store.
+pub(super) const FIRST_REVISION: u64 = 1;
+
+/// What the store knows of a key.
+#[derive(Clone, Debug)]
+pub(super) struct Item {
+    pub(super) value: SmallBytes,
+    pub(super) create_revision: u64,
+    pub(super) mod_revision: u64,
+    pub(super) version: u64,
+    pub(super) lease: u64,
+    /// The hash of the entry, kept so that it can be taken out of the sum.
+    pub(super) hash: u64,
+}
+
+impl Item {
+    /// A record of `key` at its creation.
+    pub(super) fn created(key: &[u8], value: SmallBytes, revision: u64, lease: u64) -> Self {
+        let create_revision = revision;
+        let mod_revision = revision;
+        let version = 1;
+        Self { value, create_revision, mod_revision, version, lease, hash: 0 }.hashed(key)
+    }
+
+    /// The record that follows this one when `key` is written.
+    pub(super) fn rewritten(
+        &self,
+        key: &[u8],
+        value: SmallBytes,
+        revision: u64,
+        lease: u64,
+    ) -> Self {
+        let mod_revision = revision;
+        let version = self.version + 1;
+        Self { value, mod_revision, version, lease, hash: 0, ..*self }.hashed(key)
+    }
+
+    pub(super) fn hashed(mut self, key: &[u8]) -> Self {
+        let numbers = [self.create_revision, self.mod_revision, self.version, self.lease];
+        self.hash = digest::entry(key, &self.value, numbers);
+        self
+    }
+
+    /// As a part of the history has it.
+    pub(super) fn to_stored(&self) -> KeyRecord<Bytes> {
+        let Self { create_revision, mod_revision, version, lease, .. } = *self;
+        KeyRecord { value: self.value.bytes(), create_revision, mod_revision, version, lease }
+    }
+
+    /// The record of `key` that was kept so.
+    pub(super) fn of_stored(key: &[u8], record: KeyRecord<Bytes>) -> Self {
+        let KeyRecord { value, create_revision, mod_revision, version, lease } = record;
+        let value = SmallBytes::of(value);
+        Self { value, create_revision, mod_revision, version, lease, hash: 0 }.hashed(key)
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        let record = KeyRecord {
+            value: RawBytes(&self.value),
+            create_revision: self.create_revision,
+            mod_revision: self.mod_revision,
+            version: self.version,
+            lease: self.lease,
+        };
+        record::encode_with_room(&record, self.value.len())
+    }
+
+    pub(super) fn tally(&self, key: &[u8]) -> Tally {
+        let bytes = key.len() as u64 + self.value.len() as u64 + ENTRY_OVERHEAD_BYTES;
+        Tally { hash: self.hash, bytes }
+    }
+
+    /// The entry, as replies bear it; long values are shared.
+    pub(super) fn entry(&self, key: Bytes) -> KeyValue {
+        KeyValue {
+            key,
+            value: self.value.bytes(),
+            create_revision: self.create_revision,
+            mod_revision: self.mod_revision,
+            version: self.version,
+            lease: self.lease,
+        }
+    }
+}
