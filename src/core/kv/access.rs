@@ -121,7 +121,7 @@ impl Access {
         may(by, &known.token.grant)?;
         if self.mode != Mode::Off && !self.has_admin(Some(number)) {
             let text = format!(
-                "\"{name}\" is the last token by which others are given: make another admin for all keys first"
+                "\"{name}\" is the last token that can manage all others: create another admin for all keys first"
             );
             return Err(bad(text));
         }
@@ -132,7 +132,7 @@ impl Access {
     fn set(&mut self, by: &Grant, mode: Mode) -> Result<(), Failure> {
         may(by, &Grant::all())?;
         if mode != Mode::Off && !self.has_admin(None) {
-            let text = "nobody could give tokens any more: make one first, of an admin for all keys, without an end";
+            let text = "no admin would be left: first create an admin token for all keys that does not expire";
             return Err(bad(text.to_owned()));
         }
         self.mode = mode;
@@ -152,7 +152,7 @@ fn may(by: &Grant, grant: &Grant) -> Result<(), Failure> {
     if by.role == Role::Admin && by.includes(grant) {
         return Ok(());
     }
-    let text = "that takes an admin's token, for these keys";
+    let text = "this needs an admin's token that covers these keys";
     Err(Failure::new(ErrorCode::PermissionDenied, text))
 }
 

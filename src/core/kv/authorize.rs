@@ -33,7 +33,7 @@ impl StateMachine {
                 if self.data.leases.grant_covers_keys(*lease, grant) {
                     return Ok(());
                 }
-                let text = format!("keys hang on lease {lease} that are not your token's");
+                let text = format!("lease {lease} has keys that are not your token's");
                 Err(Failure::new(ErrorCode::PermissionDenied, text))
             }
             WriteOp::Transaction(transaction) => {
@@ -123,7 +123,7 @@ fn may_use(
         return Ok(());
     }
     let (code, hint) = match asks {
-        true => (ErrorCode::PermissionDenied, "ask with that one"),
+        true => (ErrorCode::PermissionDenied, "ask with that token"),
         false => (ErrorCode::SessionExpired, "open a new one"),
     };
     Err(Failure::new(code, format!("session {session} was made with another token: {hint}")))

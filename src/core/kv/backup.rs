@@ -147,7 +147,7 @@ impl<R: FnMut(&mut [u8]) -> Result<(), String>> Reader<R> {
         hash.update(&start);
         let (magic, length) = start.split_at(8);
         if magic != MAGIC {
-            return Err("it is no backup of Quorate".to_owned());
+            return Err("it is not a backup of Quorate".to_owned());
         }
         let length = u32::from_le_bytes(length.try_into().unwrap_or_default());
         if length > 1 << 16 {
@@ -196,7 +196,7 @@ impl<R: FnMut(&mut [u8]) -> Result<(), String>> Reader<R> {
         }
         let state = builder.finish().map_err(|RecordError(what)| what)?;
         if state.position() != self.head.position || state.hash() != self.head.hash {
-            return Err("the state in it is not the one that its head tells of".to_owned());
+            return Err("the state in it does not match its header".to_owned());
         }
         Ok(state)
     }

@@ -165,7 +165,7 @@ impl Data {
                 Ok(Success::Delete { revision, index, deleted, previous })
             }
             WriteOp::Access(_) => {
-                Err(Failure::new(ErrorCode::Internal, "the tokens are none of the data"))
+                Err(Failure::new(ErrorCode::Internal, "a token operation is not a data write"))
             }
             WriteOp::Compact { revision } => {
                 let oldest = changes.history.compact(revision, self.revision)?;

@@ -212,7 +212,7 @@ impl History {
             return Err(Failure::new(ErrorCode::Unsupported, message));
         }
         if revision > now {
-            let message = format!("revision {revision} is to come: the store is at {now}");
+            let message = format!("revision {revision} does not exist yet: the store is at {now}");
             return Err(Failure::new(ErrorCode::BadRequest, message));
         }
         self.complete_after = self.complete_after.max(revision.saturating_sub(1));
@@ -430,7 +430,7 @@ impl History {
     /// Puts the next chunk in as its record says.
     pub(super) fn insert(&mut self, number: u64, record: &[u8]) -> Result<(), RecordError> {
         if number != self.chunk_numbers().1 {
-            return Err(RecordError(format!("chunk {number} of the history is out of turn")));
+            return Err(RecordError(format!("chunk {number} of the history is out of order")));
         }
         let mut chunk = Chunk::default();
         for change in super::record::decode::<Vec<ChangeRecord>>(record)? {

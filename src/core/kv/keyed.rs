@@ -111,7 +111,7 @@ impl<V: Clone> Keyed<V> {
         let next = self.slots.len();
         let free = self.index().free.pop();
         let slot = free.or_else(|| Slot::try_from(next).ok());
-        let slot = slot.expect("memory ends before 2^32 keys");
+        let slot = slot.expect("memory runs out before 2^32 keys");
         self.order.insert(key.clone(), slot);
         if let Some(index) = &mut self.index {
             index.insert(&key, slot, &self.slots);

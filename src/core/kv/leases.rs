@@ -135,7 +135,8 @@ impl Leases {
         changes: &mut Changes,
     ) -> Result<Lease, Failure> {
         if self.map.contains_key(&number) {
-            let message = format!("lease {number} is there already: leave `lease` out for another");
+            let message =
+                format!("lease {number} is there already: leave `lease` out to get a new one");
             return Err(Failure::new(ErrorCode::BadRequest, message));
         }
         let period = changes.lease(number, 0);
@@ -199,7 +200,7 @@ impl Leases {
             && keys < ENDED_KEYS
         {
             self.queue.remove(&(at, number));
-            let lease = self.map.get_mut(&number).expect("what is queued is there");
+            let lease = self.map.get_mut(&number).expect("a queued lease exists");
             lease.queued_ms = lease.deadline_ms;
             if lease.deadline_ms > at {
                 self.queue.insert((lease.deadline_ms, number));

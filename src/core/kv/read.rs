@@ -176,7 +176,7 @@ impl StateMachine {
             return Ok(None);
         }
         if revision > now {
-            let message = format!("revision {revision} is to come: the store is at {now}");
+            let message = format!("revision {revision} does not exist yet: the store is at {now}");
             return Err(Failure::new(ErrorCode::BadRequest, message));
         }
         if revision < oldest || !self.history().is_kept() {

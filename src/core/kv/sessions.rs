@@ -458,7 +458,7 @@ const BARRED: Success = Success::Empty;
 
 fn barred(id: u64) -> Failure {
     let message = format!(
-        "request {id} is not executed: it was asked what became of it before it came, and the answer \
+        "request {id} is not executed: `resolve` asked about it before it arrived, and the answer \
          was that it never will be"
     );
     Failure::new(ErrorCode::BadRequest, message)
@@ -486,7 +486,7 @@ fn stale(id: u64, forgotten: u64) -> Failure {
 }
 
 fn taken() -> Failure {
-    let message = "the number that was drawn for the session is taken: retry, and another is drawn";
+    let message = "the random number chosen for the session is taken: retry to get another";
     Failure::new(ErrorCode::Overloaded, message)
 }
 

@@ -148,7 +148,9 @@ impl StateMachine {
     /// Executes what may be executed, for the holder of that token; 0 for none.
     pub(super) fn run(&mut self, index: Index, token: u64, command: Command) -> OpResult {
         match command {
-            Command::By { .. } => Err(Failure::new(ErrorCode::BadRequest, "it is of two tokens")),
+            Command::By { .. } => {
+                Err(Failure::new(ErrorCode::BadRequest, "the command has two tokens"))
+            }
             Command::OpenSession { ttl_ms, window, max_sessions, number } => {
                 let id = if number == 0 { index.0 } else { number };
                 let opened =

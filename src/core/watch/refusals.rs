@@ -12,13 +12,13 @@ pub(super) fn compacted(next: u64, oldest: u64) -> Failure {
 
 pub(super) fn too_long(revision: u64) -> Failure {
     let message = format!(
-        "what changed at revision {revision} is too long to be told at once: read the keys, then watch \
-         from the revision behind it"
+        "what changed at revision {revision} is too long to be sent at once: read the keys, then watch \
+         from the next revision"
     );
     Failure { revision: Some(revision + 1), ..Failure::new(ErrorCode::Compacted, message) }
 }
 
 pub(super) fn no_watch(watch: u64) -> Failure {
-    let text = format!("this connection has no watch {watch}: it has ended, or never was");
+    let text = format!("this connection has no watch {watch}: it has ended, or never existed");
     Failure::new(ErrorCode::NotFound, text)
 }

@@ -193,7 +193,7 @@ pub fn encode_picture<T: Serialize>(value: &T) -> Bytes {
     let mut out = BytesMut::new();
     seal(&mut out, |out| {
         let mut writer = out.writer();
-        rmp_serde::encode::write_named(&mut writer, value).expect("memory takes all");
+        rmp_serde::encode::write_named(&mut writer, value).expect("writing to memory cannot fail");
     });
     out.freeze()
 }
@@ -301,7 +301,7 @@ fn value<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
 fn only<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     match unseal(bytes)? {
         (body, []) => value(body),
-        (_, _) => Err("bytes behind a message".to_owned()),
+        (_, _) => Err("extra bytes after a message".to_owned()),
     }
 }
 

@@ -200,7 +200,7 @@ fn a_lease_lasts_long_enough_to_be_renewed_and_has_a_number() {
         assert_eq!(failure.code, ErrorCode::BadRequest);
         failure.message
     };
-    let short = "lease_grant: `ttl_ms` is 999, and is from 1000 to 31536000000000";
+    let short = "lease_grant: `ttl_ms` is 999, and must be from 1000 to 31536000000000";
     assert_eq!(why("lease_grant", "ttl_ms", 999), short);
     assert_eq!(why("lease_keep_alive", "lease", 0), "lease_keep_alive: `lease` is missing or 0");
     assert_eq!(why("resolve", "session", 7), "resolve: `id` is missing or 0");

@@ -23,6 +23,6 @@ pub(crate) fn whole<'a, T: Deserialize<'a>>(
     // nothing within it is looked at.
     match <()>::deserialize(&mut reader) {
         Err(InvalidMarkerRead(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(value),
-        Ok(()) | Err(_) => Err(format!("bytes behind {thing}")),
+        Ok(()) | Err(_) => Err(format!("extra bytes after {thing}")),
     }
 }

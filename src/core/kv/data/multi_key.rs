@@ -424,7 +424,7 @@ pub(in crate::kv) fn success_bytes(success: &Success) -> u64 {
 
 fn answer_too_large(bytes: u64, room: u64) -> Failure {
     let message = format!(
-        "the answer would bear {bytes} bytes of entries where there is room for {room}: ask for less"
+        "the answer would have {bytes} bytes of entries, but there is room for {room}: ask for less"
     );
     Failure::new(ErrorCode::TooLarge, message)
 }

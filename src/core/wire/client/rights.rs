@@ -114,7 +114,7 @@ impl Grant {
         let what = match need {
             Need::Read(keys) => format!("read {}", shown_range(keys)),
             Need::Write(keys) => format!("write {}", shown_range(keys)),
-            Need::Role(role) => format!("do what is for {}s", role.as_str()),
+            Need::Role(role) => format!("do what is reserved for {}s", role.as_str()),
         };
         Failure::new(ErrorCode::PermissionDenied, format!("{} may not {what}", self.named(name)))
     }

@@ -116,7 +116,7 @@ impl<'a> Arguments<'a, '_> {
     fn member(&self, raw: Raw<'a>) -> Result<NodeId, Failure> {
         match uint(self.op, "id", raw)? {
             id @ 1..=65_535 => Ok(NodeId(id)),
-            id => Err(bad(format!("{}: `id` is {id}, and is from 1 to 65535", self.op))),
+            id => Err(bad(format!("{}: `id` is {id}, and must be from 1 to 65535", self.op))),
         }
     }
 

@@ -123,7 +123,8 @@ impl<'a> Arguments<'a, '_> {
             | Op::DeleteRange(_)
             | Op::Transaction(_) => (Consistency::default(), 0),
             Op::CompareAndSwap(_) => {
-                let text = "compare_and_swap: in its place a transaction takes a transaction";
+                let text =
+                    "compare_and_swap: within a transaction, use a nested transaction instead";
                 return Err(bad(text.to_owned()));
             }
             Op::Hello(_)

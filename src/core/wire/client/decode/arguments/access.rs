@@ -36,7 +36,7 @@ impl<'a> Arguments<'a, '_> {
         if name.is_empty() || name.len() > Token::NAME_BYTES || name.contains(is_strange) {
             let most = Token::NAME_BYTES;
             return Err(bad(format!(
-                "{}: `name` has 1 to {most} bytes and no spaces, which \"{}\" has not",
+                "{}: `name` must have 1 to {most} bytes and no spaces, but is \"{}\"",
                 self.op,
                 echo(name.as_bytes()).escape_debug()
             )));
@@ -48,7 +48,7 @@ impl<'a> Arguments<'a, '_> {
         let bytes = self.bytes("hash", raw)?;
         let wrong = |_| {
             let text = format!(
-                "{}: `hash` is {} bytes, and must be the 32 of the token's SHA-256",
+                "{}: `hash` is {} bytes, and must be the 32 bytes of the token's SHA-256",
                 self.op,
                 bytes.len()
             );

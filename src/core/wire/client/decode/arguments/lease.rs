@@ -10,8 +10,9 @@ impl Arguments<'_, '_> {
         let shortest = LeaseOp::SHORTEST_MS;
         let longest = LeaseOp::LONGEST_MS;
         if !(shortest..=longest).contains(&ttl_ms) {
-            let text =
-                format!("lease_grant: `ttl_ms` is {ttl_ms}, and is from {shortest} to {longest}");
+            let text = format!(
+                "lease_grant: `ttl_ms` is {ttl_ms}, and must be from {shortest} to {longest}"
+            );
             return Err(bad(text));
         }
         let lease = uint(self.op, "lease", lease)?;

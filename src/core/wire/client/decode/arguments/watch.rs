@@ -47,7 +47,7 @@ impl<'a> Arguments<'a, '_> {
                 let start = self.edge("start", start)?;
                 let end = self.edge("end", end)?;
                 if !end.is_empty() && end <= start {
-                    return Err(bad("watch: `end` is not behind `start`".to_owned()));
+                    return Err(bad("watch: `end` is not after `start`".to_owned()));
                 }
                 Ok(Watched::Range { start, end })
             }
@@ -78,7 +78,7 @@ impl<'a> Arguments<'a, '_> {
             let name = Reader::new(reader.raw(1).map_err(scan)?).token().map_err(scan)?;
             let kind = name.text().and_then(EventKind::parse).ok_or_else(|| {
                 let found = name.bytes().map_or_else(|| name.kind().to_owned(), echo);
-                bad(format!("watch: `filters` has \"put\" and \"delete\", not {found}"))
+                bad(format!("watch: `filters` accepts \"put\" and \"delete\", not {found}"))
             })?;
             if !kinds.contains(&kind) {
                 kinds.push(kind);
