@@ -1,5 +1,7 @@
-//! The tokens, as the log has decided them. Who speaks is found out where a connection comes in; here it is seen to
-//! that a token which is gone does nothing more, and that its holder keeps to what is its own.
+//! The replicated table of tokens, and the commands that change it.
+//!
+//! A node authenticates a client when it connects. `authorize.rs` checks each command against this
+//! table again when the command is applied.
 
 use std::collections::BTreeMap;
 
@@ -10,31 +12,31 @@ use crate::wire::client::{
     AccessOp, ErrorCode, Failure, Grant, Mode, Role, Token, TokenHash, Tokens,
 };
 
-/// How many tokens there may be. Part of what replicas must agree on: it never changes.
+/// The maximum number of tokens. Replicas must agree on it, so it must never change.
 const MOST: usize = 1_000;
 
-/// Whether tokens are asked for, and which there are.
+/// The access mode and all tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Access {
     mode: Mode,
-    /// By the index of the entry that made them.
+    /// Tokens by number. A token's number is the index of the log entry that created it.
     tokens: BTreeMap<u64, StoredToken>,
-    /// Its part in the state's hash: 0 where there is nothing, as version 0.1.0 has it.
+    /// This table's part of the state hash. It is 0 for an unused table, to match version 0.1.0.
     #[serde(skip)]
     digest: u64,
 }
 
-/// A token that is there.
+/// A token as the cluster stores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredToken {
-    /// What it is.
+    /// The token's name, rights and expiry time.
     pub token: Token,
-    /// By which it is found.
+    /// The hash of the token's secret, used to recognize it.
     pub hash: TokenHash,
 }
 
 impl Access {
-    /// Whether tokens are asked for.
+    /// Whether clients need a token.
     #[must_use]
     pub fn mode(&self) -> Mode {
         self.mode
@@ -45,14 +47,14 @@ impl Access {
         self.tokens.iter().map(|(number, known)| (*number, known))
     }
 
-    /// What is told of it.
+    /// Returns the mode and the tokens without their hashes: the reply to `tokens`.
     #[must_use]
     pub fn told(&self) -> Tokens {
         let tokens = self.tokens.values().map(|known| known.token.clone()).collect();
         Tokens { mode: self.mode, tokens }
     }
 
-    /// What those may do who show no token; `None` for nothing.
+    /// The rights of a client without a token, or `None` if it has no rights.
     #[must_use]
     pub fn of_anybody(&self) -> Option<Grant> {
         match self.mode {
@@ -62,7 +64,7 @@ impl Access {
         }
     }
 
-    /// What the holder of a token may do; `None` where it is gone.
+    /// The rights of a token, or `None` if the token does not exist.
     pub(super) fn grant(&self, number: u64) -> Option<&Grant> {
         self.tokens.get(&number).map(|known| &known.token.grant)
     }
@@ -71,7 +73,7 @@ impl Access {
         self.digest
     }
 
-    /// The same with its digest, after a change or where it was read back.
+    /// Recomputes the digest. Call this after changing or loading the table.
     pub(super) fn with_digest(mut self) -> Self {
         let is_nothing = self.mode == Mode::Off && self.tokens.is_empty();
         let encoded = || rmp_serde::to_vec(&self).expect("writes into memory cannot fail");
@@ -79,7 +81,7 @@ impl Access {
         self
     }
 
-    /// Carries out a change that somebody with that grant asks for.
+    /// Executes `op` for a client that has the rights `by`.
     pub(super) fn change(&mut self, index: u64, by: &Grant, op: AccessOp) -> Result<(), Failure> {
         match op {
             AccessOp::Create { token, hash } => self.create(index, by, token, hash)?,
@@ -139,7 +141,7 @@ impl Access {
         Ok(())
     }
 
-    /// Whether somebody can give and take all tokens for ever, without that one.
+    /// Whether a non-expiring admin token for all keys exists, not counting the token `without`.
     fn has_admin(&self, without: Option<u64>) -> bool {
         let lasts =
             |known: &StoredToken| known.token.ends_at == 0 && known.token.grant == Grant::all();
@@ -147,7 +149,7 @@ impl Access {
     }
 }
 
-/// Nobody gives or takes what they have not.
+/// Checks that `by` may create or revoke `grant`: it must be an admin with at least those rights.
 fn may(by: &Grant, grant: &Grant) -> Result<(), Failure> {
     if by.role == Role::Admin && by.includes(grant) {
         return Ok(());

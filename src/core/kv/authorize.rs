@@ -1,5 +1,7 @@
-//! Commands of clients who have shown a token, or none. The node that took them has looked at the token; the log may
-//! have taken it away since.
+//! Checks a client's rights when its command is applied.
+//!
+//! The node that received the request has already checked the token, but a log entry may have
+//! revoked the token since then.
 
 use super::command::Command;
 use super::state::StateMachine;
@@ -9,7 +11,7 @@ use crate::types::{Entry, Index, Payload, Position};
 use crate::wire::client::{ErrorCode, Failure, Grant, Mode, OpResult, Role};
 
 impl StateMachine {
-    /// Why the holder of a token may not have that executed.
+    /// Checks that the token still exists, and may use the command's session and leases.
     pub(super) fn authorize(&self, token: u64, command: &Command) -> Result<(), Failure> {
         let Some(grant) = self.access.grant(token) else { return Err(invalid_token(command)) };
         if let Some(session) = command.session() {
@@ -24,8 +26,9 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Whether what hangs on the leases that a write is about is for that grant: it would end with them, or keep them
-    /// from being ended.
+    /// Checks that `grant` covers all keys of the leases that `op` uses. Otherwise a client could
+    /// delete another client's keys by revoking their lease, or keep the owner from revoking it by
+    /// attaching a key.
     fn owns_leases(&self, grant: &Grant, op: &WriteOp) -> Result<(), Failure> {
         match op {
             WriteOp::Put { lease: 0, .. } => Ok(()),
@@ -56,11 +59,11 @@ impl StateMachine {
         }
     }
 
-    /// The same for somebody without a token.
+    /// Checks that a client without a token may run the command.
     pub(super) fn authorize_anonymous(&self, command: &Command) -> Result<(), Failure> {
         let is_clients = match command {
             Command::OpenSession { .. } | Command::Resolve { .. } | Command::Write { .. } => true,
-            // The node's own, or without harm.
+            // These commands come from the node itself, or are harmless.
             Command::KeepAlive { .. }
             | Command::CloseSession { .. }
             | Command::NameStore { .. }
@@ -75,21 +78,21 @@ impl StateMachine {
         }
     }
 
-    /// Executes what the holder of a token asks for.
+    /// Authorizes and executes a command that was sent with a token.
     pub(super) fn execute_by(&mut self, index: Index, token: u64, command: Command) -> OpResult {
         self.authorize(token, &command)?;
         self.run(index, token, command)
     }
 
-    /// What the holder of a token may do; of somebody without one, everything that is left to them.
+    /// The rights of `token`, or those of an anonymous client if there is no such token.
     pub(super) fn grant_of(&self, token: u64) -> Grant {
         let held = self.access.grant(token).cloned();
         held.or_else(|| self.access.of_anybody()).unwrap_or_else(|| Grant::of(Role::Reader))
     }
 }
 
-/// The newest entry behind that index which changes who may do what. Before it is applied, or another one took its
-/// place, a state does not know.
+/// Finds the newest entry after `applied` that changes tokens or the access mode. The state's token
+/// table may be out of date until that entry is applied or overwritten.
 #[must_use]
 pub fn newest_access(entries: &[Entry], applied: Index) -> Option<Position> {
     let is_access = |entry: &&Entry| match &entry.payload {
@@ -100,7 +103,8 @@ pub fn newest_access(entries: &[Entry], applied: Index) -> Option<Position> {
     unapplied.into_iter().find(is_access).map(Entry::position)
 }
 
-/// Of what was sent in a session an earlier sending may have been executed: clients know that answer.
+/// The failure for a missing or revoked token. Within a session an earlier attempt may have been
+/// executed; `session_expired` lets the client report that as unknown.
 fn invalid_token(command: &Command) -> Failure {
     let code = match command.session() {
         Some(_) => ErrorCode::SessionExpired,
@@ -109,8 +113,9 @@ fn invalid_token(command: &Command) -> Failure {
     Failure::new(code, "the cluster asks for a token, and yours is not valid any more")
 }
 
-/// A session is its token's; one that was made without a token may be written through with any. Who may write
-/// everything may ask what became of any write.
+/// Checks that `token` may use a session. A session belongs to the token that opened it, and any
+/// token may write in a session that was opened without one. A token that may write all keys may
+/// resolve the writes of any session.
 fn may_use(
     grant: &Grant,
     (session, owner): (u64, u64),

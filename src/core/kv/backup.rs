@@ -1,11 +1,11 @@
-//! A backup: a state in a file, which says what it is and whether it is whole.
+//! The backup file format: a state with a header and a checksum.
 //!
 //! ```text
 //!   "QRTE-BKP" │ length 4 │ head (MessagePack) │ length 4 │ chunk │ ... │ 0 │ checksum 8
 //! ```
 //!
-//! Chunks are those of a snapshot. The checksum at the end is over every byte before the zero
-//! length, so a file that was cut short is known as such.
+//! The chunks have the same format as a snapshot's. The final checksum covers every byte before the
+//! zero length, so a truncated file is detected.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -18,12 +18,12 @@ use crate::types::Position;
 pub const MAGIC: &[u8; 8] = b"QRTE-BKP";
 /// The format that this version writes, and the only one that it reads.
 const FORMAT: u64 = 1;
-/// About the size of a chunk; none is longer than this and the longest record.
+/// The target size of a chunk. A chunk exceeds it by one record at most.
 const CHUNK_BYTES: usize = 256 << 10;
-/// No chunk is longer than this.
+/// The longest chunk that the reader accepts.
 const LONGEST: u32 = 256 << 20;
 
-/// What a backup is of.
+/// The header of a backup, which describes its contents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
     /// The format of the file.
@@ -32,9 +32,9 @@ pub struct Head {
     pub cluster: String,
     /// The cluster's id.
     pub cluster_id: u64,
-    /// The version that wrote it.
+    /// The version of Quorate that wrote the backup.
     pub version: String,
-    /// The last entry that is in it.
+    /// The last log entry that the backup includes.
     pub position: Position,
     /// The store's revision.
     pub revision: u64,
@@ -46,7 +46,7 @@ pub struct Head {
     pub hash: u64,
 }
 
-/// A backup that is written, piece by piece.
+/// An iterator that produces the bytes of a backup file.
 pub struct Writer {
     state: StateMachine,
     hash: Xxh3Default,
@@ -63,8 +63,8 @@ enum NextPart {
 }
 
 impl Writer {
-    /// A backup of a point in time, and what it is of. The store's number is not in it: what begins
-    /// with a backup is another store.
+    /// Starts a backup of `state`. The store's number is left out, because a restored cluster is a
+    /// different store.
     ///
     /// # Panics
     /// Never: writing into memory cannot fail.
@@ -127,19 +127,19 @@ impl Iterator for Writer {
     }
 }
 
-/// A backup that is read, from whatever gives bytes.
+/// Reads a backup from any source of bytes.
 pub struct Reader<R> {
     from: R,
     hash: Xxh3Default,
-    /// What it is of.
+    /// The backup's header.
     pub head: Head,
 }
 
 impl<R: FnMut(&mut [u8]) -> Result<(), String>> Reader<R> {
-    /// Reads the head. `from` fills a buffer to its end, or says why it cannot.
+    /// Reads the header. `from` must fill the whole buffer or return an error.
     ///
     /// # Errors
-    /// When it is no backup, is of another format, or cannot be read.
+    /// If the input is not a backup, has another format, or cannot be read.
     pub fn new(mut from: R) -> Result<Self, String> {
         let mut hash = Xxh3Default::new();
         let mut start = [0; 12];
@@ -165,11 +165,10 @@ impl<R: FnMut(&mut [u8]) -> Result<(), String>> Reader<R> {
         Ok(Self { from, hash, head })
     }
 
-    /// Reads all of it, and gives the state if it is whole. `progress` hears how many records
-    /// were read.
+    /// Reads and verifies the state. Calls `progress` with the number of records read so far.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// If the backup is damaged, truncated or cannot be read.
     pub fn state(mut self, mut progress: impl FnMut(u64)) -> Result<StateMachine, String> {
         let mut builder = Builder::new();
         loop {

@@ -1,8 +1,8 @@
-//! Copies of the records that a checkpoint is to write.
+//! Copies of the records that an incremental checkpoint must write.
 //!
-//! A point in time is not free while it lives: what it shares is copied when it is changed. With a
-//! million keys that was more than a kilobyte for every put. So a checkpoint of changes takes them
-//! out of it, which is a matter of milliseconds, lets it go, and then writes at leisure.
+//! While a clone of the state exists, each write copies the memory that it shares with the clone:
+//! more than a kilobyte per put with a million keys. So a checkpoint copies out the changed
+//! records, which takes milliseconds, and drops the clone before it writes to disk.
 
 use std::sync::Arc;
 
@@ -17,36 +17,37 @@ use super::small_bytes::SmallBytes;
 use super::state::StateMachine;
 use crate::wire::client::OpResult;
 
-/// What became of a record.
+/// The change to one record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// It is this now.
+    /// The record was created or updated.
     Now(Record),
-    /// The one of that name is gone.
+    /// The record with this name was deleted.
     Gone(Bytes),
 }
 
-/// The records that changed, in no order, each once.
+/// The changed records, each listed once, in no particular order.
 #[derive(Debug)]
 pub struct Changed {
-    /// As they are in the state: with short values that is one allocation for all of them, and
-    /// long ones are shared.
+    /// Changed keys, not yet encoded. Short values all fit in this one allocation, and long values
+    /// are shared with the state.
     keys: Vec<(SmallBytes, Item)>,
-    /// As they are in the state, too: the values in them may be long, and are shared.
+    /// Changed replies as (session, id, reply), not yet encoded, so that long values stay shared.
     replies: Vec<(u64, u64, Option<OpResult>)>,
-    /// Shared with the state, and encoded one at a time.
+    /// Changed history chunks. They are shared with the state, and encoded one at a time.
     parts: Vec<(u64, Option<Arc<Chunk>>)>,
     others: Vec<Change>,
 }
 
 impl Changes {
-    /// About how many bytes of the history there are to write, beside the records.
+    /// Estimates the bytes of history that the checkpoint must write in addition to other records.
     #[must_use]
     pub fn history_bytes(&self, state: &StateMachine) -> u64 {
         state.history().bytes_from(self.parts.1.saturating_sub(1))
     }
 
-    /// The parts of the history that changed or are gone: the last one may have grown.
+    /// The numbers of the history chunks that were added or dropped. Includes the checkpoint's last
+    /// chunk, which may have grown.
     fn changed_parts(&self, now: &History) -> Vec<u64> {
         let (first, end) = self.parts;
         let (now_first, now_end) = now.chunk_numbers();
@@ -54,8 +55,8 @@ impl Changes {
         gone.chain(end.saturating_sub(1).max(now_first)..now_end).collect()
     }
 
-    /// Copies of the records that changed, the header's among them. `state` is as it was when
-    /// these changes were taken; it is of no more use to them afterwards.
+    /// Copies the changed records, including the header. `state` must be from the moment when these
+    /// changes were taken, and can be dropped afterwards.
     #[must_use]
     pub fn records(mut self, state: &StateMachine) -> Changed {
         self.slots.sort_unstable();
@@ -77,7 +78,7 @@ impl Changes {
 }
 
 impl Changed {
-    /// Of these slots, keys that were removed, sessions, leases, parts of the history, and replies.
+    /// Copies the given keys, sessions, leases, history chunks and replies out of `state`.
     fn of(
         state: &StateMachine,
         slots: &[Slot],
@@ -90,7 +91,7 @@ impl Changed {
         let there = slots.iter().filter_map(|slot| map.at(*slot));
         keys.extend(there.map(|(key, record)| (key.clone(), record.clone())));
         let header = std::iter::once(record::header_name());
-        // One that is there again was written, so it is among the slots.
+        // A key that was removed and created again is already listed in `slots`.
         let removed = removed.iter().filter(|key| map.get(key).is_none());
         let removed = removed.map(|key| record::key_name(key));
         let sessions = sessions.iter().map(|id| record::session_name(*id));

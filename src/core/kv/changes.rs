@@ -1,56 +1,56 @@
-//! What has changed since the last checkpoint, so that the next one writes no more than that.
+//! Tracks which records changed since the last checkpoint, so that the next one writes only those.
 //!
-//! Noted is which records, not what became of them: whoever writes the checkpoint looks at a point
-//! in time for what is there now ([`Changes::records`]). A key is noted as the number of its slot,
-//! and by its name when it goes. Each is noted once, which costs a comparison for every further
-//! change: a key's record tells by its revision whether it was written since the last checkpoint, a
-//! session and a reply bear the number of the period between two checkpoints in which they last
-//! changed. Replies are the most of what changes, and most of them come and go within one period. So
-//! the new ones are not noted at all: they are those of this period that the noted sessions still
-//! have.
+//! The new contents are not tracked: [`Changes::records`] reads them from a clone of the state. A
+//! written key is tracked by its slot number, and a removed key by its name.
+//!
+//! Each record is tracked once, and further changes to it cost one comparison. For a key, its
+//! revision shows whether it was already written since the last checkpoint. Sessions, leases and
+//! replies store the *period* of their last change. A period is the time between two checkpoints.
+//!
+//! Replies change most often, and most are created and dropped within one period. So new replies
+//! are not tracked. They are found later in the changed sessions, by their period.
 
 use bytes::Bytes;
 
 use super::history::History;
 use super::keyed::Slot;
 
-/// Slots are sorted out once there are so many beyond twice the distinct ones: of keys that come
-/// and go all the time.
+/// The slot list is deduplicated when it exceeds twice its distinct slots by this number.
+/// Duplicates come from keys that are created and deleted repeatedly.
 const SLACK: usize = 1 << 16;
 
-/// Which records were written, or are gone.
+/// The set of records that were written or deleted since the last checkpoint.
 #[derive(Debug)]
 pub struct Changes {
-    /// The number of the time since the last checkpoint, from 1. What bears a lower one is in that
-    /// checkpoint.
+    /// The current period, counted from 1. Records with a lower period are in the last checkpoint.
     pub(super) period: u64,
     /// The store's revision at the last checkpoint.
     since_revision: u64,
-    /// Where keys were written.
+    /// The slots of written keys.
     pub(super) slots: Vec<Slot>,
     distinct_slots: usize,
-    /// Keys that the last checkpoint holds, and that were removed. They may be there again.
+    /// Removed keys that the last checkpoint contains. They may have been created again.
     pub(super) removed: Vec<Bytes>,
     pub(super) sessions: Vec<u64>,
     pub(super) leases: Vec<u64>,
-    /// Replies that the last checkpoint holds, and that are gone.
+    /// Dropped replies that the last checkpoint contains, as (session, id).
     pub(super) gone: Vec<(u64, u64)>,
-    /// How many replies of this period there are.
+    /// How many cached replies were added in this period.
     new_replies: u64,
-    /// The changes themselves, for those who watch. It knows no checkpoints.
+    /// Recent changes to keys, for watches and reads of old revisions. A checkpoint does not reset
+    /// it.
     pub(super) history: History,
-    /// The numbers of the parts of the history that the last checkpoint holds: the first, and the one
-    /// behind the last.
+    /// The numbers `[first, end)` of the history chunks in the last checkpoint.
     pub(super) parts: (u64, u64),
 }
 
 impl Changes {
-    /// Nothing yet, behind a checkpoint of a state of that revision.
+    /// Starts tracking after a checkpoint at `revision`.
     pub(super) fn since(revision: u64) -> Self {
         Self::of_period(1, revision)
     }
 
-    /// The same, where the checkpoint holds that history.
+    /// Starts tracking after a checkpoint at `revision` that contains `history`.
     pub(super) fn with_history(revision: u64, history: History) -> Self {
         let parts = history.chunk_numbers();
         Self { history, parts, ..Self::since(revision) }
@@ -72,15 +72,14 @@ impl Changes {
         }
     }
 
-    /// Those of a copy of the state, at that revision: what the original bears is not of them, but for
-    /// the history.
+    /// Starts tracking for a clone of the state at `revision`. Only the history is carried over.
     pub(super) fn of_copy(&self, revision: u64) -> Self {
         let history = self.history.clone();
         let parts = history.chunk_numbers();
         Self { history, parts, ..Self::of_period(self.period + 1, revision) }
     }
 
-    /// What was noted, and nothing from now on, when the store is at that revision.
+    /// Returns the tracked changes, and starts a new period at `revision`.
     pub(super) fn take(&mut self, revision: u64) -> Self {
         let history = std::mem::take(&mut self.history);
         let parts = history.chunk_numbers();
@@ -88,8 +87,8 @@ impl Changes {
         std::mem::replace(self, next)
     }
 
-    /// The key in that slot is written, whose record was last written at that revision; 0 for
-    /// none.
+    /// Tracks a write to the key in `slot`. `last_written` is the revision of its previous write,
+    /// or 0 for a new key.
     pub(super) fn written(&mut self, slot: Slot, last_written: u64) {
         if last_written > self.since_revision {
             return;
@@ -102,25 +101,25 @@ impl Changes {
         }
     }
 
-    /// A key is removed that was created at that revision.
+    /// Tracks the removal of a key that was created at revision `created`.
     pub(super) fn removed(&mut self, key: &Bytes, created: u64) {
         if created <= self.since_revision {
-            // A copy: the key is a part of a batch.
+            // Copy the key, because a slice would keep its whole batch of entries in memory.
             self.removed.push(Bytes::copy_from_slice(key));
         }
     }
 
-    /// How many removed keys are noted.
+    /// How many removed keys are tracked.
     pub(super) fn removed_keys(&self) -> usize {
         self.removed.len()
     }
 
-    /// The keys that were removed since there were so many are there again, as they were.
+    /// Forgets all removals after the first `since`, because a transaction rolled them back.
     pub(super) fn not_removed(&mut self, since: usize) {
         self.removed.truncate(since);
     }
 
-    /// A session changes, or is gone, that bears the period of its last change; its new one.
+    /// Tracks a changed or ended session that last changed in `period`. Returns the current period.
     pub(super) fn session(&mut self, session: u64, period: u64) -> u64 {
         if period != self.period {
             self.sessions.push(session);
@@ -128,7 +127,7 @@ impl Changes {
         self.period
     }
 
-    /// The same for a lease.
+    /// Tracks a changed or ended lease that last changed in `period`. Returns the current period.
     pub(super) fn lease(&mut self, lease: u64, period: u64) -> u64 {
         if period != self.period {
             self.leases.push(lease);
@@ -136,13 +135,13 @@ impl Changes {
         self.period
     }
 
-    /// A reply is kept; the period that it is to bear.
+    /// Counts a newly cached reply. Returns the current period.
     pub(super) fn reply(&mut self) -> u64 {
         self.new_replies += 1;
         self.period
     }
 
-    /// A reply is forgotten that bears that period.
+    /// Tracks a dropped reply that was cached in `period`.
     pub(super) fn reply_gone(&mut self, session: u64, id: u64, period: u64) {
         if period == self.period {
             self.new_replies -= 1;
@@ -151,7 +150,7 @@ impl Changes {
         }
     }
 
-    /// How many records there are to look at; some of them may be the same.
+    /// How many records are tracked, possibly including duplicates.
     #[must_use]
     pub fn noted(&self) -> u64 {
         let keys = self.slots.len() + self.removed.len();

@@ -1,22 +1,25 @@
-//! The seam between whoever makes checkpoints of the state and what they are kept on.
+//! The interface to the storage that holds checkpoints.
 
 use super::{Changes, StateMachine};
 use crate::store::StoreError;
 
-/// Where a node's checkpoints live: its state as of one entry, at any time exactly one.
+/// Stores a node's single checkpoint: its state as of one log entry.
 pub trait CheckpointStore: Send {
-    /// Replaces the checkpoint, atomically: after a crash it is the old one or the new one.
-    /// Durable on return. With `changes`, which are all since the last `save`, no more than
-    /// those is written; without, everything (a first checkpoint, or a snapshot that came in). The
-    /// state is let go as early as can be: while it lives, the original copies what it changes.
+    /// Replaces the checkpoint atomically: after a crash, either the old or the new one exists. The
+    /// new one is durable when this returns.
+    ///
+    /// `changes` must cover everything since the last `save`, and only those records are written.
+    /// With `None` the whole state is written, as for a first checkpoint or a received snapshot.
+    /// Implementations drop `state` as early as possible, because writes cost more while a clone
+    /// exists.
     ///
     /// # Errors
-    /// The disk's error; fatal, and the store is of no more use.
+    /// If the disk fails. This is fatal, and the store must not be used again.
     fn save(&mut self, state: StateMachine, changes: Option<Changes>) -> Result<(), StoreError>;
 
-    /// About how many bytes `save` would write: what must be free for it.
+    /// Estimates how many bytes of free disk space `save` needs.
     fn room(&self, state: &StateMachine, changes: Option<&Changes>) -> u64;
 
-    /// The bytes that it occupies on disk.
+    /// The checkpoint's size on disk, in bytes.
     fn bytes(&self) -> u64;
 }

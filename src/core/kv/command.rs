@@ -1,10 +1,11 @@
-//! What a log entry's [`Payload::Command`](crate::types::Payload::Command) bears.
+//! The commands that log entries carry in [`Payload::Command`](crate::types::Payload::Command).
 //!
-//! One byte of format, then one MessagePack value: a map of one short name (the kind of the
-//! command) to an array of its fields. A field added at the end of an array needs a serde
-//! default; anything else needs a new format byte, because a replica that cannot read a
-//! committed entry must stop. That is also what an older replica does at a kind of write that it
-//! does not know.
+//! A command is a format byte followed by one MessagePack value: a map from the command's short
+//! name to an array of its fields. A field added at the end of an array needs a serde default. Any
+//! other change of layout needs a new format byte.
+//!
+//! A replica stops at a committed entry that it cannot read, such as an unknown kind of write.
+//! [`levels`](crate::levels) keeps such entries out of the log.
 
 use std::fmt;
 
@@ -19,30 +20,30 @@ use crate::wire::whole::whole;
 /// The format that this version writes, and the only one that it reads.
 const FORMAT: u8 = 1;
 
-/// No command is nested more deeply: a request with the deepest transaction gives about half.
+/// The maximum nesting depth of a command. The deepest valid transaction needs about half of it.
 const MAX_DEPTH: usize = 128;
 
-/// The bytes of a command beside its keys and values, at most.
+/// The bytes to reserve for a command in addition to its keys and values.
 const OVERHEAD_BYTES: usize = 96;
 
-/// One command of the log. All that decides its outcome is in it or in the state.
+/// One command in the log. Its outcome depends only on its fields and on the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Makes a session.
+    /// Opens a session.
     #[serde(rename = "o")]
     OpenSession {
-        /// How long it lives without a command of its own, in milliseconds of the cluster clock.
+        /// How long the session may be idle, in milliseconds of the cluster clock.
         ttl_ms: u64,
-        /// How many replies it keeps; 0 counts as 1.
+        /// How many replies the session caches; 0 counts as 1.
         window: u64,
-        /// Refused where the state has this many sessions already.
+        /// The command is refused if this many sessions already exist.
         max_sessions: u64,
-        /// Its id, [drawn] by whoever proposes it, and refused where it is taken; 0 and absent, as
-        /// version 0.1.0 writes it, for the entry's index.
+        /// The session's id, [drawn] at random by the proposer. The command is refused if the id is
+        /// in use. If it is 0 or absent, as in version 0.1.0, the entry's index becomes the id.
         #[serde(default, skip_serializing_if = "is_zero")]
         number: u64,
     },
-    /// Moves a session's deadline.
+    /// Extends a session's deadline.
     #[serde(rename = "k")]
     KeepAlive {
         /// The session.
@@ -57,44 +58,44 @@ pub enum Command {
     /// Gives the store its number, unless it has one.
     #[serde(rename = "n")]
     NameStore {
-        /// As [drawn].
+        /// A random number from [`drawn`].
         number: u64,
     },
     /// Advances the cluster clock, and ends the sessions and leases whose deadline it reaches.
     #[serde(rename = "t")]
     Clock {
-        /// By how much, in milliseconds.
+        /// How far the clock advances, in milliseconds.
         advance_ms: u64,
-        /// The leases that were renewed since it last advanced.
+        /// The leases that were renewed since the last advance.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         renewed: Vec<u64>,
     },
-    /// Sets how much of the newest changes every node keeps.
+    /// Sets how much history every node keeps.
     #[serde(rename = "h")]
     KeepHistory {
-        /// The most bytes, about; 0 keeps none.
+        /// The approximate size limit in bytes; 0 keeps no history.
         bytes: u64,
     },
-    /// Tells what became of a write. If it was not executed it never will be.
+    /// Reports the outcome of a write. If the write has not been executed, it never will be.
     #[serde(rename = "q")]
     Resolve {
-        /// Its session.
+        /// The write's session.
         session: u64,
-        /// Its id there.
+        /// The write's request id within that session.
         id: u64,
     },
-    /// What the holder of a token asks for.
+    /// A command that was sent with a token.
     #[serde(rename = "u")]
     By {
         /// The token's number.
         token: u64,
-        /// What is asked for; none of this kind.
+        /// The command to execute. It must not be another `By`.
         command: Box<Command>,
     },
     /// Executes a write, at most once within its session.
     #[serde(rename = "w")]
     Write {
-        /// The session; 0 is none, and then the write is executed each time.
+        /// The session, or 0 for none. Without a session, every retry is executed again.
         session: u64,
         /// The request's id within the session, from 1.
         id: u64,
@@ -107,15 +108,16 @@ pub enum Command {
     },
 }
 
-/// What random bits make the number of a session or of a store: at least 2^52, so that it is never
-/// an index and most likely in no other store, and below 2^53, which JavaScript has exactly.
+/// Turns random bits into a session or store number. The number is at least 2^52, so it never
+/// equals a log index and is very unlikely to occur in another store. It is below 2^53, so
+/// JavaScript represents it exactly.
 #[must_use]
 pub fn drawn(chance: u64) -> u64 {
     (1 << 52) | (chance >> 12)
 }
 
 impl Command {
-    /// The command as the log bears it.
+    /// Encodes the command for the log.
     ///
     /// # Panics
     /// Never: writing numbers and bytes into memory cannot fail.
@@ -126,18 +128,18 @@ impl Command {
         out.freeze()
     }
 
-    /// Adds the same to the end of a buffer.
+    /// Appends the encoded command to `out`.
     ///
     /// # Panics
-    /// As [`encode`](Self::encode).
+    /// See [`encode`](Self::encode).
     pub fn encode_to(&self, out: &mut BytesMut) {
         self.encode_by(0, out);
     }
 
-    /// Adds the command as one of the holder of a token; 0 for nobody's.
+    /// Appends the encoded command to `out`, wrapped in [`Command::By`] unless `token` is 0.
     ///
     /// # Panics
-    /// As [`encode`](Self::encode).
+    /// See [`encode`](Self::encode).
     pub fn encode_by(&self, token: u64, out: &mut BytesMut) {
         out.reserve(OVERHEAD_BYTES + self.payload_bytes());
         out.put_u8(FORMAT);
@@ -153,7 +155,8 @@ impl Command {
         }
     }
 
-    /// Writes a put or an append without serde, in a fifth of the time, to the same bytes.
+    /// Encodes a plain put or an append without serde: the same bytes in a fifth of the time.
+    /// Returns false for other commands.
     fn write_quickly(&self, out: &mut BytesMut) -> bool {
         let Command::Write { session, id, acked, value_bytes, op } = self else { return false };
         let (name, fields, key, value, flag) = match op {
@@ -185,9 +188,8 @@ impl Command {
         true
     }
 
-    /// Reads what [`encode`](Self::encode) wrote. Keys and values may be parts of `bytes`, and of
-    /// the whole batch that the entry arrived in: whoever keeps one copies it, or it would keep the
-    /// batch alive as well.
+    /// Decodes the output of [`encode`](Self::encode). Keys and values may be slices of `bytes`.
+    /// Copy them before storing them, or they keep the entry's whole batch in memory.
     ///
     /// # Errors
     /// When the bytes are of another format, damaged, or more than one command.
@@ -207,8 +209,8 @@ impl Command {
         whole(body, MAX_DEPTH, "a command").map_err(CommandError::Malformed)
     }
 
-    /// Reads what [`write_quickly`](Self::write_quickly) writes, in a part of `bytes`; nothing
-    /// else, and no damage.
+    /// Decodes the output of [`write_quickly`](Self::write_quickly) from `body`, a slice of
+    /// `bytes`. Returns `None` for other commands and for damaged input.
     fn read_quickly(bytes: &Bytes, body: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(body);
         let mut next = || reader.token().ok();
@@ -235,7 +237,7 @@ impl Command {
         all.then_some(Command::Write { session, id, acked, value_bytes, op })
     }
 
-    /// The key that it is about, of a write to a single one.
+    /// The key, if this command writes a single key.
     pub(super) fn key(&self) -> Option<&Bytes> {
         match self {
             Command::Write { op, .. } => op.key(),
@@ -250,13 +252,13 @@ impl Command {
         }
     }
 
-    /// Whether it changes who may do what.
+    /// Whether the command changes tokens or the access mode.
     pub(super) fn changes_access(&self) -> bool {
         let command = if let Command::By { command, .. } = self { command } else { self };
         matches!(command, Command::Write { op: WriteOp::Access(_), .. })
     }
 
-    /// The session that it is about, if there is one.
+    /// The session that the command uses, if any.
     pub(super) fn session(&self) -> Option<u64> {
         match self {
             Command::KeepAlive { session }
@@ -271,7 +273,7 @@ impl Command {
         }
     }
 
-    /// The bytes of its keys and values.
+    /// The total size of the command's keys and values.
     fn payload_bytes(&self) -> usize {
         match self {
             Command::Write { op, .. } => op.payload_bytes(),
@@ -287,7 +289,7 @@ impl Command {
     }
 }
 
-/// The token and the command of a [`Command::By`].
+/// Splits an encoded [`Command::By`] into its token and its encoded inner command.
 fn by(body: &[u8]) -> Option<(u64, &[u8])> {
     let mut reader = Reader::new(body);
     let mut next = || reader.token().ok();
@@ -298,14 +300,14 @@ fn by(body: &[u8]) -> Option<(u64, &[u8])> {
     Some((token, reader.rest()))
 }
 
-/// Why bytes are not a command.
+/// An error from decoding a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CommandError {
-    /// There are none.
+    /// The input is empty.
     Empty,
     /// The format byte is not one that this version reads.
     Format(u8),
-    /// They are not MessagePack of a command: what the reader said.
+    /// The input is not a valid command. Contains the decoder's message.
     Malformed(String),
 }
 

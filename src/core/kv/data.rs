@@ -1,4 +1,4 @@
-//! The data: records by key, and the writes that change them.
+//! The keys and their values, and the writes that change them.
 
 use std::ops::Bound;
 
@@ -17,17 +17,17 @@ use crate::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpResult, Succes
 
 pub(super) mod multi_key;
 
-/// A header may promise what never comes: room for no more keys is made before they are there.
+/// The most keys to reserve memory for in advance, because a header's key count may be wrong.
 const ROOM_AT_MOST: u64 = 1 << 20;
 
-/// So much of a value is fetched before its record is made: of a longer one the processor itself
-/// sees that all of it is read.
+/// How many bytes of a value are prefetched before it is encoded. The processor prefetches the rest
+/// of a longer value by itself.
 const FETCHED: usize = 1 << 10;
 
-/// A line of the processor's caches.
+/// The size of a processor cache line, in bytes.
 const LINE: usize = 64;
 
-/// All keys, the leases that some hang on, and the store's revision.
+/// All keys, all leases, and the store's revision.
 #[derive(Clone, Debug)]
 pub(super) struct Data {
     map: Keyed<Item>,
@@ -45,7 +45,7 @@ impl Default for Data {
     }
 }
 
-/// What a write did to a key: the entry's new numbers.
+/// A key's metadata after a write.
 struct WriteOutcome {
     create_revision: u64,
     version: u64,
@@ -65,7 +65,7 @@ impl Data {
         self.tally
     }
 
-    /// The tally, counted anew from every entry.
+    /// Recomputes the tally from every item.
     pub(super) fn recount(&self) -> Tally {
         let mut tally = Tally::default();
         for (key, item) in self.map.iter() {
@@ -74,16 +74,16 @@ impl Data {
         tally
     }
 
-    /// The keys from there on, in order.
+    /// Iterates over the keys and items in order, starting at `from`.
     pub(super) fn from<'a>(
         &'a self,
         from: Bound<&[u8]>,
     ) -> impl Iterator<Item = (&'a SmallBytes, &'a Item)> + use<'a> {
-        // Whoever asks may share a long value, and never look at it.
+        // Values are not prefetched: the caller may share a long value without reading it.
         self.map.from(from, |item| item.hash)
     }
 
-    /// The records of the keys from there on, in order.
+    /// Iterates over the keys' encoded records in order, starting at `from`.
     pub(super) fn records<'a>(
         &'a self,
         from: Bound<&[u8]>,
@@ -96,12 +96,12 @@ impl Data {
             .map(|(key, item)| record::Record { name: record::key_name(key), value: item.encode() })
     }
 
-    /// The value of a key's record, if the key is there.
+    /// The encoded record of `key`, if the key exists.
     pub(super) fn record(&self, key: &[u8]) -> Option<Bytes> {
         self.map.get(key).map(Item::encode)
     }
 
-    /// Puts a key in as its record says.
+    /// Loads a key from its stored record.
     pub(super) fn insert(&mut self, key: &[u8], record: KeyRecord<Bytes>) {
         let item = Item::of_stored(key, record);
         self.tally.add(item.tally(key));
@@ -109,17 +109,17 @@ impl Data {
         self.map.insert(key, item);
     }
 
-    /// Makes room for so many keys, of a state that is put together.
+    /// Reserves memory for `keys` keys before a state is loaded.
     pub(super) fn reserve(&mut self, keys: u64) {
         self.map.reserve(usize::try_from(keys.min(ROOM_AT_MOST)).unwrap_or(0));
     }
 
-    /// Sets the store's revision, of a state that is put together.
+    /// Sets the store's revision when a state is loaded or restored.
     pub(super) fn set_revision(&mut self, revision: u64) {
         self.revision = revision;
     }
 
-    /// Brings what is known of keys nearer, for those that will be written next.
+    /// Prefetches the items of `keys` into the processor's cache.
     pub(super) fn fetch<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) {
         self.map.fetch(keys.map(|key| &key[..]), |item| item.hash ^ item.mod_revision);
     }
@@ -174,7 +174,7 @@ impl Data {
         }
     }
 
-    /// Whether a key may hang on that lease; 0 is none.
+    /// Checks that `key` can be attached to `lease`. A lease of 0 means none.
     fn check_attach(&self, key: &[u8], lease: u64) -> Result<(), Failure> {
         if lease == 0 {
             return Ok(());
@@ -183,7 +183,8 @@ impl Data {
         self.leases.check_attach(lease, is_attached)
     }
 
-    /// Ends a lease: all of its keys go at one revision. How many there were, if there was a lease.
+    /// Ends a lease and deletes all its keys at one revision. Returns the number of deleted keys,
+    /// or `None` if the lease does not exist.
     pub(super) fn end_lease(&mut self, lease: u64, changes: &mut Changes) -> Option<u64> {
         let keys = self.leases.end(lease, changes)?;
         let revision = self.revision;
@@ -206,7 +207,8 @@ impl Data {
     ) -> Success {
         let mut previous = None;
         let Ok(_) = self.write(key, Some(lease), changes, |item| {
-            // A copy: the session keeps the reply, and the key is a part of a batch.
+            // Copy the key: the session caches the reply, and a slice would keep the whole batch in
+            // memory.
             let asked = return_previous.then(|| Bytes::copy_from_slice(key));
             previous = asked.map(|key| item.map(|item| item.entry(key)));
             Ok::<_, std::convert::Infallible>(SmallBytes::copied(value))
@@ -277,7 +279,8 @@ impl Data {
         Success::CompareAndSwap { revision: self.revision, index: index.0, swapped, entry }
     }
 
-    /// Writes `key` if it is as expected and gives its new entry; else gives what is there.
+    /// Writes `key` if it matches `expect`, and returns the new entry. Otherwise returns the
+    /// current item as the error.
     fn swap(
         &mut self,
         key: Bytes,
@@ -310,9 +313,9 @@ impl Data {
         Ok(Success::Increment { revision: self.revision, index: index.0, number })
     }
 
-    /// Writes `key` with the value that `decide` makes of what is there, and raises the
-    /// revision. Nothing changes where `decide` refuses. A key that exists is looked up once. It hangs
-    /// on `lease` from then on, or on what it hung on.
+    /// Sets `key` to the value that `decide` computes from the current item, and raises the
+    /// revision. Nothing changes if `decide` fails. An existing key is looked up only once. The key
+    /// is attached to `lease`; with `None` it keeps its current lease.
     fn write<E>(
         &mut self,
         key: &[u8],
@@ -351,7 +354,7 @@ impl Data {
         self.remove_with(key, 0, changes)
     }
 
-    /// The same, because that lease ends; 0 for none.
+    /// Like [`remove`](Self::remove). `ended` is the lease whose end caused the removal, or 0.
     fn remove_with(&mut self, key: &Bytes, ended: u64, changes: &mut Changes) -> Option<Item> {
         let item = self.map.remove(key)?;
         self.leases.reattach(key, item.lease, 0);
@@ -371,9 +374,8 @@ fn is_expected(expect: &Expect, found: Option<&Item>) -> bool {
     }
 }
 
-/// The number that a value spells: ASCII digits behind an optional `-`, within an `i64`, and
-/// nothing else (no `+`, no spaces, not empty). Leading zeros and `-0` are accepted, since they
-/// are decimal numbers; what an increment writes never has them.
+/// Parses an `i64` written as ASCII digits with an optional leading `-`. Rejects a `+`, spaces and
+/// an empty value. Accepts leading zeros and `-0`, although an increment never writes them.
 fn parse_number(value: &[u8]) -> Option<i64> {
     if value.first() == Some(&b'+') {
         return None;

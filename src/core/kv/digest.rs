@@ -1,13 +1,12 @@
-//! The hash of the state, and its bytes, kept as the state changes.
+//! The hash and size of the state, updated incrementally.
 //!
-//! Each item of the state (an entry, a session, a cached reply) has a 64-bit hash, and the
-//! state's is their wrapping sum: it does not depend on the order in which items came, and an
-//! item leaves by subtraction. Every item keeps its hash beside it, so that leaving does not
-//! read its value again.
+//! Each item of the state (a key, lease, session or cached reply) has a 64-bit hash. The state hash
+//! is based on their wrapping sum, so it does not depend on insertion order, and an item is removed
+//! by subtraction. Items cache their hash, so removing one does not read its value again.
 //!
-//! An item is hashed as a row of 64-bit words that starts with its kind; byte strings enter it
-//! as their length and their own hash. Rows of one kind have one length, so no two different
-//! items are written alike. This guards against faults, not against an adversary.
+//! An item is hashed as a row of 64-bit words that starts with its kind. A byte string is
+//! represented by its length and its own hash. All rows of one kind have the same length, so the
+//! encoding is unambiguous. The hash detects faults, not deliberate tampering.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -15,7 +14,7 @@ use super::record::HistoryHead;
 use crate::types::Membership;
 use crate::wire::client::{Failure, KeyValue, OpResult, Success};
 
-/// First words of rows. They are part of the hash: never reuse or renumber one.
+/// The tags that start each row. They are part of the hash: never reuse or renumber one.
 mod kind {
     pub(super) const ENTRY: u64 = 1;
     pub(super) const SESSION: u64 = 2;
@@ -41,23 +40,23 @@ mod kind {
     pub(super) const COMPACT: u64 = 29;
 }
 
-/// The sum of the hashes, and of the bytes, of a set of items.
+/// The combined hash and size of a set of items.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Tally {
     /// The wrapping sum of the items' hashes.
     pub(super) hash: u64,
-    /// The sum of the bytes that the items are counted with.
+    /// The estimated total size of the items, in bytes.
     pub(super) bytes: u64,
 }
 
 impl Tally {
-    /// Counts items in.
+    /// Adds items to the tally.
     pub(super) fn add(&mut self, items: Tally) {
         self.hash = self.hash.wrapping_add(items.hash);
         self.bytes += items.bytes;
     }
 
-    /// Counts items out that were counted in before.
+    /// Subtracts items that were added earlier.
     pub(super) fn remove(&mut self, items: Tally) {
         assert!(items.bytes <= self.bytes, "an item leaves the tally that never entered it");
         self.hash = self.hash.wrapping_sub(items.hash);
@@ -89,7 +88,7 @@ pub(super) fn session(numbers: [u64; 5]) -> u64 {
     row([kind::SESSION, id, ttl_ms, window, deadline_ms, forgotten])
 }
 
-/// What a session's token adds to its hash; 0 without one, as version 0.1.0 has it.
+/// The token's part of a session's hash. It is 0 without a token, to match version 0.1.0.
 pub(super) fn owner(session: u64, token: u64) -> u64 {
     if token == 0 { 0 } else { row([kind::OWNER, session, token]) }
 }
@@ -100,12 +99,12 @@ pub(super) fn lease(numbers: [u64; 3]) -> u64 {
     row([kind::LEASE, number, ttl_ms, deadline_ms])
 }
 
-/// The hash of a store's number; 0 without one, as version 0.1.0 has it.
+/// The hash of a store's number. It is 0 without a number, to match version 0.1.0.
 pub(super) fn store(number: u64) -> u64 {
     if number == 0 { 0 } else { row([kind::STORE, number]) }
 }
 
-/// The hash of a history's numbers. No state's hash has it in it.
+/// The hash of a history's metadata. It is not part of the state hash.
 pub(super) fn history(head: &HistoryHead, bytes: u64) -> u64 {
     let HistoryHead { bound, first, chunks, complete_after, begun_after, .. } = *head;
     row([kind::HISTORY, bound, first, chunks, complete_after, begun_after, bytes])
@@ -120,8 +119,8 @@ pub(super) fn reply(session: u64, id: u64, reply: &OpResult) -> u64 {
     row([kind::REPLY, session, id, digest])
 }
 
-/// The hash of a whole state: its items, and what belongs to no item: the applied index and its
-/// term, the hash of the membership, the revision, the cluster clock.
+/// The hash of a whole state. It combines the items' sum, the applied index and its term, the
+/// membership's hash, the revision and the cluster clock.
 pub(super) fn state(words: [u64; 6]) -> u64 {
     let [items, index, term, members, revision, clock_ms] = words;
     row([kind::STATE, items, index, term, members, revision, clock_ms])
@@ -186,8 +185,8 @@ fn success_digest(success: &Success) -> u64 {
     }
 }
 
-/// A failure's message is for people and left out, so that its wording may change between
-/// versions that run side by side.
+/// Hashes only the failure's code, so that versions running side by side may word the message
+/// differently.
 fn failure_digest(failure: &Failure) -> u64 {
     row([kind::FAILURE, xxh3_64(failure.code.as_str().as_bytes())])
 }

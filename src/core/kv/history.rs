@@ -1,16 +1,37 @@
-//! The newest changes: what watches are told from and resume in, and what the state was at an old revision.
+//! Recent changes to keys. Watches get their events from here, and reads of an old revision use the
+//! changes to reconstruct old values.
 //!
-//! Once the cluster has said how much is kept ([`Command::KeepHistory`](super::Command::KeepHistory)), the
-//! history is **shared**: it is the same on every node, lies in checkpoints and snapshots, and what is let go
-//! is decided by the log alone. Until then, as in a cluster with nodes of version 0.1.0, each node has its own, of
-//! what it has applied since its start.
+//! # What is stored
 //!
-//! A change is kept as what it replaced, which the state gives away anyway: a write is hardly dearer for it.
-//! What it made is what the next change of that key replaced, or what the state has now. While somebody
-//! watches both are kept, in memory only; that costs a write about a tenth more.
+//! A change stores the item that it replaced. The write would drop that item anyway, so keeping it
+//! costs very little. The new item is found in the key's next change, or in the current state:
 //!
-//! Changes are in chunks, which come and go as a whole. One that goes is still there until those who watch
-//! have been told of it.
+//! ```text
+//!   revision    write       stored as
+//!   5           put a=1     (5, a, before: none)
+//!   8           put a=2     (8, a, before: 1)        current state: a=2
+//! ```
+//!
+//! A read of `a` at revision 6 finds the next change, at revision 8, and returns 1. While watches
+//! exist the history is **open**: changes also hold their new item, in memory only. That makes a
+//! write about a tenth more expensive.
+//!
+//! # How long changes are kept
+//!
+//! Changes are grouped in chunks, and the oldest chunk is **evicted** when the history exceeds its
+//! size limit. An evicted chunk stays in memory until its events are published to the watches.
+//!
+//! ```text
+//!   revision 1 ───── begun_after ──── here_after ─────────────────── complete_after ──── now
+//!       never recorded    │    dropped    │    evicted, still in memory    │    retained
+//! ```
+//!
+//! # Shared and local histories
+//!
+//! After a [`Command::KeepHistory`](super::Command::KeepHistory) the history is **shared**: it is
+//! the same on every node, it is part of checkpoints and snapshots, and the log alone decides what
+//! is evicted. Until then, for example while a node still runs version 0.1.0, each node keeps a
+//! **local** history of the entries that it has applied since it started.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -25,21 +46,22 @@ use super::record::{HistoryHead, KeyRecord, RecordError};
 use super::small_bytes::SmallBytes;
 use crate::wire::client::{ErrorCode, Event, EventKind, Failure, KeyValue};
 
-/// The most changes of a chunk. Part of what replicas must agree on, as the next three: they never change.
+/// The most changes in a chunk. Replicas must agree on this constant and the next three, so they
+/// must never change.
 const CHUNK: usize = 256;
-/// A chunk of long values has fewer, so that this is the share of the bound that goes at once.
+/// A chunk is also full at `1 / SHARE` of the size limit, which bounds how much is evicted at once.
 const SHARE: u64 = 32;
-/// What a change is counted with beside its key and the value that it replaced.
+/// The estimated size of a change, apart from its key and the replaced value.
 const CHANGE_BYTES: u64 = 160;
-/// A shared history has at most this bound.
+/// The largest size limit of a shared history, in bytes.
 const LARGEST: u64 = 1 << 40;
 
-/// The most changes of one key that are looked at to learn when it was written before the oldest one.
+/// How many changes of one key [`History::is_complete_for`] follows backwards at most.
 const MOST_STEPS: usize = 1_000;
-/// What an entry has in an event beside its key and value, about.
+/// The estimated size of an entry in an event, apart from its key and value.
 const ENTRY_BYTES: usize = 80;
 
-/// One change of one key, as it is kept.
+/// One change to one key.
 #[derive(Clone, Debug)]
 pub struct KeyChange {
     revision: u64,
@@ -48,12 +70,12 @@ pub struct KeyChange {
     ended: u64,
     key: SmallBytes,
     before: Option<Item>,
-    /// The record afterwards; none where the key was removed, and not known in a closed history.
+    /// The item after the change. `None` for a delete, or if the history was closed.
     now: Option<Box<Item>>,
 }
 
 impl KeyChange {
-    /// The revision that it made.
+    /// The revision of the change.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.revision
@@ -65,18 +87,18 @@ impl KeyChange {
         &self.key
     }
 
-    /// What happened to it.
+    /// Whether the key was written or deleted.
     #[must_use]
     pub fn kind(&self) -> EventKind {
         self.kind
     }
 
-    /// What was there before.
+    /// The item that the change replaced.
     pub(super) fn before(&self) -> Option<&Item> {
         self.before.as_ref()
     }
 
-    /// The event, as watches are told.
+    /// Converts the change to a watch event.
     ///
     /// # Panics
     /// When the history was not opened from this revision on.
@@ -100,7 +122,7 @@ impl KeyChange {
         }
     }
 
-    /// About how many bytes the event has.
+    /// The estimated size of the encoded event, in bytes.
     #[must_use]
     pub fn told_bytes(&self, with_previous: bool) -> usize {
         let entry = |item: &Item| self.key.len() + item.value.len() + ENTRY_BYTES;
@@ -108,15 +130,15 @@ impl KeyChange {
         previous + self.now.as_ref().map_or(self.key.len() + ENTRY_BYTES, |now| entry(now))
     }
 
-    /// What it is counted with: about what is in memory because of it. The new value is the state's, or is
-    /// counted as the old one of a later change.
+    /// The estimated memory of this change. The new value is not included: it counts towards the
+    /// state, or towards the later change that replaces it.
     fn bytes(&self) -> u64 {
         let before = self.before.as_ref().map_or(0, |before| before.value.len());
         (self.key.len() + before) as u64 + CHANGE_BYTES
     }
 }
 
-/// Changes that come and go together.
+/// A group of changes that is stored and evicted as a unit.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Chunk {
     changes: Vec<KeyChange>,
@@ -124,7 +146,7 @@ pub(super) struct Chunk {
 }
 
 impl Chunk {
-    /// As a checkpoint has it.
+    /// Encodes the chunk for a checkpoint or snapshot.
     pub(super) fn encode(&self) -> Bytes {
         let change = |change: &KeyChange| {
             let KeyChange { revision, kind, ended, key, before, .. } = change;
@@ -136,38 +158,38 @@ impl Chunk {
     }
 }
 
-/// The newest changes, in order, within a bound of bytes.
+/// The most recent changes, in order, up to a size limit.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// The most bytes; 0 keeps nothing.
+    /// The size limit in bytes; 0 keeps nothing.
     bound: u64,
     bytes: u64,
-    /// Whether it is the same on every node.
+    /// Whether the history is the same on every node.
     is_shared: bool,
     chunks: VecDeque<Arc<Chunk>>,
-    /// So many of the first chunks do not count any more, and are there until they have been told.
+    /// How many chunks at the front are evicted. They stay until their events are published.
     evicted: usize,
-    /// The number of the first chunk that counts.
+    /// The number of the first retained chunk.
     first: u64,
-    /// Everything that happened behind this revision counts.
+    /// All changes after this revision are retained.
     complete_after: u64,
-    /// Everything that happened behind this revision is here.
+    /// All changes after this revision are still in memory, including evicted ones.
     here_after: u64,
-    /// What happened behind this one counted once.
+    /// Recording began after this revision.
     begun_after: u64,
-    /// Whether changes are kept with what they made.
+    /// Whether new changes also hold their new item.
     is_open: bool,
-    /// From this revision on they are.
+    /// While the history is open, all changes from this revision on hold their new item.
     open_from: u64,
 }
 
-/// One change, as a checkpoint has it: its revision, whether the key was removed, the lease that ended, the
-/// key, and what was there before.
+/// The stored form of a change: its revision, whether it is a delete, the lease that ended, the
+/// key, and the replaced item.
 #[derive(Serialize, Deserialize)]
 struct ChangeRecord(u64, bool, u64, Bytes, Option<KeyRecord<Bytes>>);
 
 impl History {
-    /// An empty one of a node's own that begins behind that revision, and takes at most about so many bytes.
+    /// Creates an empty local history that starts after `revision` and holds about `bound` bytes.
     pub(super) fn starting_after(revision: u64, bound: usize) -> Self {
         let begun = begun_after(revision);
         let complete_after = begun;
@@ -177,23 +199,23 @@ impl History {
         Self { bound, complete_after, here_after, begun_after, ..Self::default() }
     }
 
-    /// Whether anything is kept.
+    /// Whether the history is enabled.
     #[must_use]
     pub fn is_kept(&self) -> bool {
         self.bound > 0
     }
 
-    /// The bound of a history that is the same on every node; `None` of a node's own.
+    /// The size limit of a shared history, or `None` for a local history.
     #[must_use]
     pub fn shared_bound(&self) -> Option<u64> {
         self.is_shared.then_some(self.bound)
     }
 
-    /// From now on it is the same on every node, and has that bound. What a node had of its own counts no
-    /// more, and where nothing was kept it begins now.
+    /// Makes the history shared, and sets its size limit. A history that was local or disabled
+    /// starts empty after `revision`.
     pub(super) fn share(&mut self, bound: u64, revision: u64) {
         if !self.is_shared || self.bound == 0 {
-            // What a checkpoint holds of it has lower numbers.
+            // Continue the numbering after any chunks that a checkpoint holds.
             self.first = self.chunk_numbers().1;
             self.bytes = 0;
             self.is_shared = true;
@@ -205,7 +227,7 @@ impl History {
         self.shorten();
     }
 
-    /// Lets the changes before a revision go. Gives the oldest one that is kept.
+    /// Evicts the changes before `revision`. Returns the oldest retained revision.
     pub(super) fn compact(&mut self, revision: u64, now: u64) -> Result<u64, Failure> {
         if !self.is_shared || self.bound == 0 {
             let message = "this cluster keeps no history that could be compacted";
@@ -225,22 +247,24 @@ impl History {
         Ok(self.oldest())
     }
 
-    /// The first revision of which everything counts.
+    /// The oldest revision whose changes are all retained.
     #[must_use]
     pub fn oldest(&self) -> u64 {
         self.complete_after + 1
     }
 
-    /// The first revision of which everything is here: what counts no more is, until it has been told.
+    /// The oldest revision whose changes are all still in memory, counting evicted chunks.
     #[must_use]
     pub fn oldest_here(&self) -> u64 {
         self.here_after + 1
     }
 
-    /// Whether nothing is missing here of what happened to a key from that revision on, although events
-    /// from then on were let go: `newest` is when it was last written, according to the state. Of a key
-    /// that was not there all the time nobody knows, nor of what was before this history began: that may
-    /// have been another store, of which this one is restored.
+    /// Whether all changes to `key` since revision `from` are still available, even though other
+    /// changes of that time were dropped. `newest` is the key's current `mod_revision`.
+    ///
+    /// Returns false if that cannot be proved: if the key did not exist the whole time, or if
+    /// `from` is before recording began. Such revisions may belong to the store that this one was
+    /// restored from.
     pub(super) fn is_complete_for(&self, key: &[u8], from: u64, newest: u64) -> bool {
         let mut written = newest;
         for _ in 0..MOST_STEPS {
@@ -255,13 +279,13 @@ impl History {
         false
     }
 
-    /// The bytes that it is counted with.
+    /// The estimated size of the retained changes, in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// What happened from that revision on, in order.
+    /// Iterates over the changes in order, starting at `revision`.
     pub fn from(&self, revision: u64) -> impl Iterator<Item = &KeyChange> {
         let revision = revision.max(self.oldest_here());
         let is_before = |change: &KeyChange| change.revision < revision;
@@ -272,7 +296,8 @@ impl History {
         self.chunks.range(first..).flat_map(|chunk| &chunk.changes).skip(within)
     }
 
-    /// Makes events from that revision on readable. `state` is what they led to.
+    /// Fills in the new items of all changes since revision `from`, so that they can be converted
+    /// to events. `state` holds the current items.
     pub(super) fn open(&mut self, from: u64, state: &Keyed<Item>) {
         if !std::mem::replace(&mut self.is_open, true) {
             self.open_from = u64::MAX;
@@ -299,12 +324,12 @@ impl History {
         self.open_from = from;
     }
 
-    /// Nobody reads it for now.
+    /// Stops storing the new item with each change.
     pub(super) fn close(&mut self) {
         self.is_open = false;
     }
 
-    /// A key was written.
+    /// Records a write to `key`.
     pub(super) fn written(&mut self, key: &[u8], now: &Item, before: Option<Item>) {
         let revision = now.mod_revision;
         let kind = EventKind::Put;
@@ -316,7 +341,7 @@ impl History {
         self.add(KeyChange { revision, kind, ended, key: SmallBytes::copied(key), before, now });
     }
 
-    /// A key was removed at that revision, by the end of that lease; 0 for none.
+    /// Records the removal of `key`. `ended` is the lease whose end caused it, or 0.
     pub(super) fn removed(&mut self, key: &[u8], revision: u64, before: &Item, ended: u64) {
         if self.bound == 0 {
             return self.passed(revision);
@@ -327,7 +352,7 @@ impl History {
         self.add(KeyChange { revision, kind, ended, key, before, now: None });
     }
 
-    /// A revision was made of which nothing is kept.
+    /// Advances to `revision` without recording its changes.
     pub(super) fn passed(&mut self, revision: u64) {
         self.complete_after = revision;
         self.here_after = revision;
@@ -344,7 +369,7 @@ impl History {
         }
         self.bytes += bytes;
         if let Some(chunk) = self.chunks.back_mut() {
-            // A copy only where a point in time has it, too.
+            // This copies the chunk only if a clone of the state shares it.
             let chunk = Arc::make_mut(chunk);
             chunk.bytes += bytes;
             chunk.changes.push(change);
@@ -352,7 +377,7 @@ impl History {
         self.shorten();
     }
 
-    /// Lets the oldest chunks count no more while there are too many bytes.
+    /// Evicts the oldest chunks until the history fits its size limit.
     fn shorten(&mut self) {
         while self.bytes > self.bound && self.chunks.len() > self.evicted {
             self.evict_oldest();
@@ -368,7 +393,7 @@ impl History {
         self.first += 1;
     }
 
-    /// Forgets what counts no more: those who watch have been told.
+    /// Drops the evicted chunks. Call this after their events were published.
     pub(crate) fn trim(&mut self) {
         if self.evicted > 0 {
             self.chunks.drain(..self.evicted);
@@ -377,7 +402,7 @@ impl History {
         self.here_after = self.complete_after;
     }
 
-    /// The numbers of the chunks that are to be kept durably: the first one, and the one behind the last.
+    /// The numbers `[first, end)` of the chunks that belong in a checkpoint.
     pub(super) fn chunk_numbers(&self) -> (u64, u64) {
         if !self.is_shared {
             return (0, 0);
@@ -400,34 +425,35 @@ impl History {
         }
     }
 
-    /// A hash of its numbers, which are equal where histories that all nodes share are; 0 of a node's own.
+    /// A hash of the metadata, for comparing shared histories across nodes. It is 0 for a local
+    /// history.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
         if self.is_shared { digest::history(&self.head(), self.bytes) } else { 0 }
     }
 
-    /// The chunk of that number, if it counts.
+    /// The chunk with this number, if it is retained.
     pub(super) fn chunk(&self, number: u64) -> Option<&Arc<Chunk>> {
         let (first, end) = self.chunk_numbers();
         let place = usize::try_from(number.checked_sub(first)?).ok()?;
         (number < end).then(|| self.chunks.get(self.evicted + place))?
     }
 
-    /// About how many bytes the chunks from that number on have.
+    /// The estimated size of the chunks from `number` on, in bytes.
     pub(super) fn bytes_from(&self, number: u64) -> u64 {
         let (first, end) = self.chunk_numbers();
         let changed = (number.max(first)..end).filter_map(|number| self.chunk(number));
         changed.map(|chunk| chunk.bytes).sum()
     }
 
-    /// One that is put together: its chunks follow in order.
+    /// Starts loading a stored history. Its chunks must then be inserted in order.
     pub(super) fn of_head(head: &HistoryHead) -> Self {
         let HistoryHead { is_shared, bound, first, complete_after, begun_after, .. } = *head;
         let here_after = complete_after;
         Self { bound, is_shared, first, complete_after, here_after, begun_after, ..Self::default() }
     }
 
-    /// Puts the next chunk in as its record says.
+    /// Loads the next chunk from its stored record.
     pub(super) fn insert(&mut self, number: u64, record: &[u8]) -> Result<(), RecordError> {
         if number != self.chunk_numbers().1 {
             return Err(RecordError(format!("chunk {number} of the history is out of order")));
@@ -454,24 +480,25 @@ impl History {
     }
 }
 
-/// Of a store that was never written to everything is known, also from revision 1 on.
+/// The start of a history created at `revision`. If the store was never written to, the history is
+/// complete from revision 1.
 fn begun_after(revision: u64) -> u64 {
     if revision == FIRST_REVISION { 0 } else { revision }
 }
 
 #[cfg(test)]
 impl History {
-    /// One for the tests of watches, which want several events in a revision.
+    /// An open history for the watch tests, which need several events in one revision.
     pub(crate) fn of_test(bound: usize) -> Self {
         Self::begun_after(0, bound)
     }
 
-    /// One that begins behind that revision.
+    /// An open history that starts after `revision`.
     pub(crate) fn begun_after(revision: u64, bound: usize) -> Self {
         Self { is_open: true, ..Self::starting_after(revision, bound) }
     }
 
-    /// A key is written, or removed.
+    /// Records a write, or a removal if `value` is `None`.
     pub(crate) fn happened(&mut self, revision: u64, key: &[u8], value: Option<&[u8]>) {
         let record = |value| Item::created(key, SmallBytes::copied(value), revision, 0);
         match value {

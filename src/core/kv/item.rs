@@ -7,14 +7,14 @@ use super::record::{self, KeyRecord, RawBytes};
 use super::small_bytes::SmallBytes;
 use crate::wire::client::KeyValue;
 
-/// What an entry is counted with beside its key and value: its numbers, its hash and its share
-/// of the map.
+/// The estimated memory of an item apart from its key and value: its revisions, its hash and its
+/// share of the map.
 const ENTRY_OVERHEAD_BYTES: u64 = 128;
 
 /// The revision of an empty store.
 pub(super) const FIRST_REVISION: u64 = 1;
 
-/// What the store knows of a key.
+/// A key's value, revisions and lease.
 #[derive(Clone, Debug)]
 pub(super) struct Item {
     pub(super) value: SmallBytes,
@@ -22,12 +22,12 @@ pub(super) struct Item {
     pub(super) mod_revision: u64,
     pub(super) version: u64,
     pub(super) lease: u64,
-    /// The hash of the entry, kept so that it can be taken out of the sum.
+    /// The item's hash, cached so that it can be subtracted from the state hash later.
     pub(super) hash: u64,
 }
 
 impl Item {
-    /// A record of `key` at its creation.
+    /// The item of a newly created key.
     pub(super) fn created(key: &[u8], value: SmallBytes, revision: u64, lease: u64) -> Self {
         let create_revision = revision;
         let mod_revision = revision;
@@ -35,7 +35,7 @@ impl Item {
         Self { value, create_revision, mod_revision, version, lease, hash: 0 }.hashed(key)
     }
 
-    /// The record that follows this one when `key` is written.
+    /// The item that replaces this one when `key` is written.
     pub(super) fn rewritten(
         &self,
         key: &[u8],
@@ -54,13 +54,13 @@ impl Item {
         self
     }
 
-    /// As a part of the history has it.
+    /// Converts the item to its stored form, for a history chunk.
     pub(super) fn to_stored(&self) -> KeyRecord<Bytes> {
         let Self { create_revision, mod_revision, version, lease, .. } = *self;
         KeyRecord { value: self.value.bytes(), create_revision, mod_revision, version, lease }
     }
 
-    /// The record of `key` that was kept so.
+    /// Builds the item of `key` from its stored form.
     pub(super) fn of_stored(key: &[u8], record: KeyRecord<Bytes>) -> Self {
         let KeyRecord { value, create_revision, mod_revision, version, lease } = record;
         let value = SmallBytes::of(value);
@@ -83,7 +83,7 @@ impl Item {
         Tally { hash: self.hash, bytes }
     }
 
-    /// The entry, as replies bear it; long values are shared.
+    /// Converts the item to the form used in replies. Long values are shared, not copied.
     pub(super) fn entry(&self, key: Bytes) -> KeyValue {
         KeyValue {
             key,

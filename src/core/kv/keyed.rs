@@ -1,17 +1,17 @@
-//! Values by key, in order, with points in time for little, and found without a search.
+//! An ordered map with hash look-ups and cheap clones.
 //!
-//! A tree of keys answers a look-up with a dozen comparisons, each in another place of memory:
-//! that was a fifth of all that a put costs. So the values are in numbered [`Slots`]. Of those who
-//! know a key's slot,
+//! A look-up in a tree takes a dozen comparisons at different memory locations, which would be a
+//! fifth of the cost of a put. So values are stored in numbered [`Slots`], and two structures map a
+//! key to its slot:
 //!
-//! * the *order*, a persistent tree, is asked where order matters, and in points in time. It
-//!   changes only when a key comes or goes;
-//! * the *index*, a hash table, is asked for the rest. Points in time have none. It is in
-//!   [`SHARDS`] parts, because a table that grows moves all that it holds at once: with ten million
-//!   keys in one, applying would pause for a second.
+//! * The *order* is a persistent tree. It serves ordered scans, and all look-ups in clones. It
+//!   changes only when a key is created or removed.
+//! * The *index* is a hash table that serves the other look-ups. Clones do not get one. It is split
+//!   into [`SHARDS`] tables, because a growing table moves all its contents at once: with ten
+//!   million keys, that would pause the state machine for a second.
 //!
-//! The index hashes with the process's own random keys, so that nobody can choose keys that meet
-//! in it. Nothing of that shows: what is in order comes from the tree.
+//! The index uses a random hash seed, so clients cannot choose colliding keys. Results stay
+//! deterministic, because iteration always uses the tree.
 
 use std::hash::{BuildHasher, RandomState};
 use std::hint::black_box;
@@ -23,29 +23,29 @@ use imbl::OrdMap;
 use super::slots::Slots;
 use super::small_bytes::SmallBytes;
 
-/// The parts of the index.
+/// How many hash tables make up the index.
 const SHARDS: usize = 256;
 
-/// The values that are fetched at once where all are wanted.
+/// The most values that a scan prefetches at once.
 const AHEAD: usize = 32;
 
-/// With fewer keys than these the caches hold what is needed anyway.
+/// Prefetching starts at this number of keys. A smaller map fits in the processor's caches anyway.
 pub(super) const PREFETCH_MIN_KEYS: usize = 1 << 15;
 
 /// A slot's number.
 pub(super) type Slot = u32;
 
-/// Values by key.
+/// An ordered map from byte strings to values.
 #[derive(Debug)]
 pub(super) struct Keyed<V: Clone> {
     order: OrdMap<SmallBytes, Slot>,
-    /// An empty one is nobody's, to be used again.
+    /// The keys and values. Empty slots are reused.
     slots: Slots<(SmallBytes, V)>,
-    /// What only the original has, and a copy that is changed makes anew.
+    /// The hash index. A clone starts without one, and builds it when first modified.
     index: Option<HashIndex>,
 }
 
-/// The index, and which slots are nobody's.
+/// The hash index and the list of free slots.
 #[derive(Debug)]
 struct HashIndex {
     hasher: RandomState,
@@ -54,7 +54,7 @@ struct HashIndex {
 }
 
 impl<V: Clone> Clone for Keyed<V> {
-    /// A point in time.
+    /// Makes a cheap copy-on-write clone.
     fn clone(&self) -> Self {
         Self { order: self.order.clone(), slots: self.slots.clone(), index: None }
     }
@@ -79,9 +79,8 @@ impl<V: Clone> Keyed<V> {
         self.at(slot).map(|(_, value)| value)
     }
 
-    /// Looks for keys together, and reads a part of what is there, to no other end than to have it
-    /// in the processor's caches. The steps to one key wait for memory one after the other; those of
-    /// many keys are taken at once.
+    /// Prefetches the values of `keys` into the processor's cache, by calling `read` on each. The
+    /// memory accesses of one look-up depend on each other, but those of many look-ups can overlap.
     pub(super) fn fetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>, read: impl Fn(&V) -> u64) {
         let Some(index) = &self.index else { return };
         let slots: Vec<Slot> = keys.filter_map(|key| index.likely(key)).collect();
@@ -100,12 +99,12 @@ impl<V: Clone> Keyed<V> {
         Some((slot, value))
     }
 
-    /// Makes room in the index for so many keys, so that it is not made anew as it grows.
+    /// Reserves index space for `keys` keys, to avoid rehashing.
     pub(super) fn reserve(&mut self, keys: usize) {
         self.index().reserve(keys);
     }
 
-    /// Puts a key in that is not there; its slot.
+    /// Inserts a key that does not exist yet, and returns its slot.
     pub(super) fn insert(&mut self, key: &[u8], value: V) -> Slot {
         let key = SmallBytes::copied(key);
         let next = self.slots.len();
@@ -129,14 +128,13 @@ impl<V: Clone> Keyed<V> {
         Some(value)
     }
 
-    /// All of them, in order.
+    /// Iterates over all keys and values in order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&SmallBytes, &V)> {
         self.order.iter().filter_map(|(_, slot)| self.at(*slot))
     }
 
-    /// Those behind a key, or from it on, in order. Those that come next are [fetched](Self::fetch)
-    /// meanwhile: in the order of keys each is in another place of memory. `read` reads a part of a
-    /// value for that.
+    /// Iterates in key order from `start`. Neighbouring keys are scattered in memory, so upcoming
+    /// values are [prefetched](Self::fetch) by calling `read` on them.
     pub(super) fn from<'a, R: Fn(&V) -> u64 + 'a>(
         &'a self,
         start: Bound<&[u8]>,
@@ -144,7 +142,7 @@ impl<V: Clone> Keyed<V> {
     ) -> impl Iterator<Item = (&'a SmallBytes, &'a V)> + use<'a, V, R> {
         let range = self.order.range::<_, [u8]>((start, Bound::Unbounded));
         let mut slots = range.map(|(_, slot)| *slot);
-        // Few at first: most who ask want few.
+        // Start with a small prefetch, because most callers want only a few values.
         let mut next = Vec::new();
         let mut at = 0;
         let mut ahead = 1;
@@ -163,7 +161,7 @@ impl<V: Clone> Keyed<V> {
         std::iter::from_fn(ahead_of).filter_map(|slot| self.at(slot))
     }
 
-    /// The keys of `[start, end)`, in order; to the last one without an `end`.
+    /// Iterates over the keys in `[start, end)`. Without an `end`, continues to the last key.
     pub(super) fn keys_between(
         &self,
         start: &[u8],
@@ -172,7 +170,7 @@ impl<V: Clone> Keyed<V> {
         self.slots_between(start, end).map(|(key, _)| key)
     }
 
-    /// Those of `[start, end)`, the last one first.
+    /// Iterates over the keys and values in `[start, end)`, in reverse order.
     pub(super) fn backwards(
         &self,
         start: &[u8],
@@ -186,7 +184,7 @@ impl<V: Clone> Keyed<V> {
         start: &[u8],
         end: Option<&[u8]>,
     ) -> impl DoubleEndedIterator<Item = (&SmallBytes, &Slot)> {
-        // An end before the start would be a mistake of ours to the tree.
+        // The tree does not accept a range whose end is before its start.
         let end = end.map_or(Bound::Unbounded, |end| Bound::Excluded(end.max(start)));
         self.order.range::<_, [u8]>((Bound::Included(start), end))
     }
@@ -221,20 +219,20 @@ impl HashIndex {
     }
 
     fn reserve(&mut self, keys: usize) {
-        // No part has exactly its share.
+        // Add some slack, because keys do not spread evenly over the shards.
         let share = keys / SHARDS * 9 / 8;
         for shard in &mut self.shards {
-            // Where it is empty there is nothing to hash again.
+            // An empty shard has nothing to rehash, so the dummy hasher is never called.
             if shard.is_empty() {
                 shard.reserve(share, |_| 0);
             }
         }
     }
 
-    /// A key's hash, and the part of the index that it belongs to.
+    /// Returns a key's hash and the number of its shard.
     fn hash(&self, key: &[u8]) -> (u64, usize) {
         let hash = self.hasher.hash_one(key);
-        // A table itself looks at the highest and the lowest bits.
+        // Use the middle bits, because the table itself uses the highest and lowest.
         (hash, usize::try_from((hash >> 32) % SHARDS as u64).unwrap_or(0))
     }
 
@@ -243,7 +241,7 @@ impl HashIndex {
         self.shards.get(shard)?.find(hash, |slot| is_at(key, *slot, slots)).copied()
     }
 
-    /// Where a key most likely is, by its hash alone.
+    /// Guesses a key's slot from its hash, without comparing keys.
     fn likely(&self, key: &[u8]) -> Option<Slot> {
         let (hash, shard) = self.hash(key);
         self.shards.get(shard)?.iter_hash(hash).next().copied()
@@ -261,7 +259,7 @@ impl HashIndex {
         }
     }
 
-    /// Takes a key out; its slot is free.
+    /// Removes a key and frees its slot.
     fn remove<V: Clone>(&mut self, key: &[u8], slots: &Slots<(SmallBytes, V)>) -> Option<Slot> {
         let (hash, shard) = self.hash(key);
         let shard = self.shards.get_mut(shard)?;
@@ -324,7 +322,7 @@ mod tests {
             let mut model = Model::new();
             let mut before = (keyed.clone(), model.clone());
             for (step, (what, number)) in ops.into_iter().enumerate() {
-                // Short ones and long ones, of the longest short length, too.
+                // Use key lengths on both sides of the inline limit.
                 let length = usize::try_from(36 + number % 5).unwrap();
                 let key = Bytes::from(format!("{number:0length$}"));
                 let value = step as u64;
@@ -345,7 +343,7 @@ mod tests {
                 }
                 check(&keyed, &model, &key);
                 check(&before.0, &before.1, &key);
-                // A copy goes on by itself.
+                // A clone must work without the original.
                 if what == 3 && number == 0 {
                     keyed = keyed.clone();
                 }

@@ -1,12 +1,19 @@
-//! The leases, and the keys that hang on them.
+//! Client leases and the keys attached to them. (The leader's read lease is in `raft/reads.rs`.)
 //!
-//! A lease ends when the cluster clock has advanced by its time to live since it was last renewed. The
-//! clock lags behind time and never runs ahead (see [`Pacemaker`](super::Pacemaker)), and what is renewed
-//! between two of its advances counts from the later one. So no lease ends early, whatever becomes of
-//! leaders and of their clocks; it may end later, by about one advance.
+//! A lease expires when the cluster clock has advanced by its time to live since its last renewal.
+//! The clock never runs ahead of real time (see [`Pacemaker`](super::Pacemaker)), and a renewal
+//! counts from the clock's next advance. So no lease expires early, whatever happens to leaders and
+//! their clocks. A lease may expire late, by about one advance.
 //!
-//! To renew one costs no more than its own record: its place in the queue is looked at again when its old
-//! deadline has come.
+//! A renewal updates only the lease itself. Its position in the expiry queue is corrected when its
+//! old deadline is reached.
+//!
+//! # How a lease expires
+//!
+//! 1. The leader proposes a `Clock` command (`pacemaker.rs`).
+//! 2. Every replica applies the command in `StateMachine::advance` (`state.rs`).
+//! 3. [`Leases::advance`] returns the expired leases.
+//! 4. `Data::end_lease` (`data.rs`) removes each of them and deletes its keys.
 
 use std::ops::Bound;
 
@@ -18,20 +25,20 @@ use super::digest::{self, Tally};
 use super::record::{self, LeaseRecord, Record};
 use crate::wire::client::{ErrorCode, Failure, Grant, Lease};
 
-/// What a lease is counted with: its numbers, and its share of the maps.
+/// The estimated memory of a lease, including its share of the maps.
 const OVERHEAD_BYTES: u64 = 192;
 
-/// How many keys may hang on one lease: they go at one revision, and nothing else is applied meanwhile.
-/// Part of what replicas must agree on, as the next one: they never change.
+/// The most keys that one lease may have. They are deleted at one revision, while nothing else is
+/// applied. Replicas must agree on this constant and the next, so they must never change.
 const MOST_KEYS: u64 = 10_000;
 
-/// Behind so many removed keys no further lease ends in the same entry.
+/// Once this many keys have expired in one log entry, further leases wait for the next advance.
 const ENDED_KEYS: u64 = 10_000;
 
-/// How many leases a page of their list has.
+/// The most leases in one page of the lease list.
 const PAGE: usize = 10_000;
 
-/// How many keys are told of a lease.
+/// The most keys that are listed for one lease.
 const LISTED_KEYS: usize = 10_000;
 
 /// The deadline of a lease that was just granted or renewed: the next clock advance sets the real
@@ -45,11 +52,11 @@ const NOT_QUEUED: u64 = 0;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leases {
     map: OrdMap<u64, LeaseState>,
-    /// Each as (when it is looked at, its number); that may be before its deadline.
+    /// The expiry queue, as (time to check, lease number). The time may be before the deadline.
     queue: OrdSet<(u64, u64)>,
-    /// Those whose deadline counts from the next advance of the clock.
+    /// The leases that get their deadline at the next clock advance.
     renewed: Vec<u64>,
-    /// Which keys hang on which lease.
+    /// All attached keys, as (lease number, key).
     keys: OrdSet<(u64, Bytes)>,
     tally: Tally,
 }
@@ -57,12 +64,12 @@ pub(super) struct Leases {
 #[derive(Clone, Debug)]
 struct LeaseState {
     ttl_ms: u64,
-    /// On the cluster clock; 0 until it next advances.
+    /// The expiry time on the cluster clock, or [`DEADLINE_PENDING`].
     deadline_ms: u64,
-    /// Where it is in the queue; 0 where it is not.
+    /// The lease's time in the expiry queue, or [`NOT_QUEUED`].
     queued_ms: u64,
     keys: u64,
-    /// In which period it last changed ([`Changes`]).
+    /// The period of the lease's last change; see [`Changes`].
     period: u64,
 }
 
@@ -93,14 +100,14 @@ impl Leases {
         self.tally
     }
 
-    /// The tally, counted anew.
+    /// Recomputes the tally from every lease.
     pub(super) fn recount(&self) -> Tally {
         let mut tally = Tally::default();
         self.map.iter().for_each(|(number, lease)| tally.add(lease.tally(*number)));
         tally
     }
 
-    /// The records of the leases from there on, in order.
+    /// Iterates over the leases' encoded records in order, starting at `from`.
     pub(super) fn records(&self, from: Bound<u64>) -> impl Iterator<Item = Record> + '_ {
         self.map.range((from, Bound::Unbounded)).map(|(number, lease)| Record {
             name: record::lease_name(*number),
@@ -108,12 +115,12 @@ impl Leases {
         })
     }
 
-    /// The value of a lease's record, if it is there.
+    /// The encoded record of a lease, if the lease exists.
     pub(super) fn record(&self, number: u64) -> Option<Bytes> {
         self.map.get(&number).map(LeaseState::encode)
     }
 
-    /// Puts one in as its record says. Its keys are there.
+    /// Loads a lease from its stored record. Its keys must already be loaded.
     pub(super) fn insert(&mut self, number: u64, record: &LeaseRecord) {
         let LeaseRecord { ttl_ms, deadline_ms } = *record;
         let keys = self.keys_of(number).count() as u64;
@@ -127,7 +134,7 @@ impl Leases {
         self.map.insert(number, lease);
     }
 
-    /// Makes one.
+    /// Creates a lease. Fails if the number is in use.
     pub(super) fn grant(
         &mut self,
         number: u64,
@@ -153,7 +160,8 @@ impl Leases {
         Ok(Lease { lease: number, ttl_ms, ..Lease::default() })
     }
 
-    /// All of them are as if they were granted now, for a clock that begins anew.
+    /// Gives every lease its full time to live again. A restore needs this, because it resets the
+    /// clock.
     pub(super) fn restart_all(&mut self) {
         let numbers: Vec<u64> = self.map.keys().copied().collect();
         self.queue.clear();
@@ -165,8 +173,8 @@ impl Leases {
         }
     }
 
-    /// Lets these last for their time to live from the next advance of the clock on. One that has ended is
-    /// left out: whoever renews it is told so.
+    /// Restarts the time to live of these leases at the next clock advance. Leases that no longer
+    /// exist are skipped; the node reports that to the renewing client.
     pub(super) fn renew(&mut self, numbers: &[u64], changes: &mut Changes) {
         for number in numbers {
             let Some(lease) = self.map.get_mut(number) else { continue };
@@ -178,7 +186,7 @@ impl Leases {
         }
     }
 
-    /// The clock has advanced to there. Gives the leases that end, in order.
+    /// Sets the pending deadlines from `clock_ms`, and returns the expired leases in order.
     pub(super) fn advance(&mut self, clock_ms: u64, changes: &mut Changes) -> Vec<u64> {
         for number in std::mem::take(&mut self.renewed) {
             let Some(lease) =
@@ -212,7 +220,8 @@ impl Leases {
         ended
     }
 
-    /// Ends one, and gives its keys, which are to be removed; nothing where it is not there.
+    /// Removes a lease and returns its keys, which the caller must delete. Returns `None` if the
+    /// lease does not exist.
     pub(super) fn end(&mut self, number: u64, changes: &mut Changes) -> Option<Vec<Bytes>> {
         let lease = self.map.remove(&number)?;
         self.tally.remove(lease.tally(number));
@@ -221,14 +230,15 @@ impl Leases {
         Some(self.keys_of(number).cloned().collect())
     }
 
-    /// How long it is until a lease may end, by the cluster clock.
+    /// The cluster-clock time until the next lease might expire.
     pub(super) fn next_end_ms(&self, clock_ms: u64) -> Option<u64> {
         let renewed = self.renewed.first().map(|_| 0);
         let queued = self.queue.get_min().map(|(at, _)| at.saturating_sub(clock_ms));
         queued.or(renewed)
     }
 
-    /// Whether a key may hang on a lease, which has `more` keys less where it hangs there already.
+    /// Checks that the lease exists and has room for a key. A key that `is_attached` already needs
+    /// no room.
     pub(super) fn check_attach(&self, number: u64, is_attached: bool) -> Result<(), Failure> {
         let Some(lease) = self.map.get(&number) else { return Err(no_lease(number)) };
         if lease.keys < MOST_KEYS || is_attached {
@@ -238,7 +248,7 @@ impl Leases {
         Err(Failure::new(ErrorCode::TooLarge, message))
     }
 
-    /// A key that hung on one lease hangs on another now; 0 is none.
+    /// Detaches `key` from lease `from` and attaches it to lease `to`. A lease of 0 means none.
     pub(super) fn reattach(&mut self, key: &[u8], from: u64, to: u64) {
         if from == to {
             return;
@@ -247,7 +257,7 @@ impl Leases {
             if number == 0 {
                 continue;
             }
-            // A copy: the key is a part of a batch.
+            // Copy the key, because a slice would keep its whole batch of entries in memory.
             let place = (number, Bytes::copy_from_slice(key));
             let changed = match is_new {
                 true => self.keys.insert(place).is_none(),
@@ -259,8 +269,8 @@ impl Leases {
         }
     }
 
-    /// Whether all keys that hang on one are among those of a grant. They are in order: where the first and the last
-    /// begin alike, all do.
+    /// Whether `grant` covers all keys of a lease. The keys are sorted, so if the first and the
+    /// last have a prefix, all of them do.
     pub(super) fn grant_covers_keys(&self, number: u64, grant: &Grant) -> bool {
         let end = (number.saturating_add(1), Bytes::new());
         let mut keys = self.keys.range((number, Bytes::new())..end).map(|(_, key)| key);
@@ -278,7 +288,7 @@ impl Leases {
         from.take_while(move |(of, _)| *of == number).map(|(_, key)| key)
     }
 
-    /// What is told of a lease.
+    /// Describes a lease for a reply. `with_keys` adds its keys and its remaining time.
     pub(super) fn info(
         &self,
         number: u64,
@@ -295,7 +305,7 @@ impl Leases {
         Ok(Lease { lease: number, ttl_ms: lease.ttl_ms, left_ms, keys })
     }
 
-    /// A page of the leases with higher numbers.
+    /// Lists one page of the leases whose numbers are greater than `after`.
     pub(super) fn list(&self, after: u64, clock_ms: u64) -> Vec<Lease> {
         let page = self.map.range((Bound::Excluded(after), Bound::Unbounded)).take(PAGE);
         let info = page.map(|(number, lease)| {

@@ -1,17 +1,19 @@
-//! The keys of lines: the places of locks and elections, and the claims on the items of queues.
+//! Requires a lease on the keys that form a waiting line: places in locks and elections, and claims
+//! on queue items.
 //!
-//! Such a key without a lease would block its line for ever. Every door of a node calls
-//! [`require_leases`] before a write enters the log. The rule is not part of applying an entry: old
-//! entries must replay with their old result, and replicas of different versions must agree.
+//! Without a lease, such a key would block its line forever. Every client interface calls
+//! [`require_leases`] before a write enters the log. The rule is not checked when an entry is
+//! applied: old entries must replay with their old result, and replicas of different versions must
+//! agree.
 
 use super::transaction::Step;
 use super::write::WriteOp;
 use crate::wire::client::{ErrorCode, Expect, Failure};
 
-/// How many hexadecimal digits name a place.
+/// The number of hexadecimal digits in the `PLACE` part of a key.
 const PLACE_DIGITS: usize = 16;
 
-/// How many decimal digits name an item of a queue.
+/// The number of decimal digits in the `ITEM` part of a key.
 const ITEM_DIGITS: usize = 19;
 
 /// Whether a key is `lock/NAME/PLACE`, `election/NAME/PLACE` or `queue/NAME/ITEM/taker`, exactly

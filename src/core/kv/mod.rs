@@ -1,62 +1,78 @@
-//! The replicated state machine: what the log's commands do to the data and to the sessions.
+//! The replicated state machine, which applies the log's commands to keys, leases and sessions.
 //!
 //! ```text
-//!  committed entry ──► StateMachine::apply(index, payload) ──► OpResult, for whoever waits
-//!                         │
-//!                         ├── data      key → value, revisions            (data.rs)
-//!                         ├── leases    id → deadline, keys               (leases.rs)
-//!                         ├── sessions  id → deadline, replies, mark      (sessions.rs)
-//!                         ├── access    who may do what                   (access.rs, asked.rs)
-//!                         ├── tally     hash and bytes, kept as both change (digest.rs)
-//!                         └── changes   since the last checkpoint (changes.rs); the newest events
-//!                                       themselves, for watches (history.rs)
-//!
-//!   a point in time ──► records (record.rs) ──► checkpoint, or a snapshot's chunks ──► Builder
+//!   committed entry ──► StateMachine::apply ──► OpResult for the waiting client
+//!                           │ clone
+//!                           ▼
+//!                        records ──► checkpoint, snapshot or backup ──► Builder
 //! ```
 //!
-//! # What it is
+//! A [`StateMachine`] executes the [`Command`] of each committed entry once, in log order. Its
+//! owner (an actor, a simulated node or a test) calls it, and it does no I/O. The node that
+//! receives a request encodes it with [`Command::encode`], Raft replicates the opaque bytes, and
+//! every replica decodes them here.
 //!
-//! A [`StateMachine`] executes a [`Command`] per committed entry, in the order of the log and
-//! each index once. It is called by whoever owns the state of a node (an actor, a simulated
-//! node, a test), and it calls nobody. A session's node encodes the command once, with
-//! [`Command::encode`]; Raft carries it as opaque bytes; every replica decodes it here.
+//! # Files
+//!
+//! Each file imports only from its own row and the rows below it. Start reading at `state.rs`.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `backup.rs`, `checkpoint.rs` | the backup file format; the interface to checkpoint storage |
+//! | `changed.rs` | copies the changed records for an incremental checkpoint |
+//! | `snapshot.rs` | converts a state to records and back |
+//! | `read.rs`, `overview.rs` | reads for clients; lists of sessions and leases for operators |
+//! | `state.rs`, `authorize.rs` | applies entries; checks each command's token |
+//! | `sessions.rs` | the cluster clock, session expiry, at-most-once execution |
+//! | `past.rs` | reads at an old revision |
+//! | `data.rs`, `data/multi_key.rs` | executes writes, ranges and transactions on the keys |
+//! | `leases.rs` | leases, their keys and their expiry |
+//! | `changes.rs` | tracks which records changed since the last checkpoint |
+//! | `history.rs` | recent changes to keys, for watches and old revisions |
+//! | `item.rs`, `replies.rs` | one key's value and revisions; one session's cached replies |
+//! | `digest.rs` | the state hash |
+//! | `record.rs` | the stored form of each part of the state |
+//! | `access.rs` | the table of tokens |
+//! | `lines.rs` | requires a lease on the keys of locks, elections and queue claims |
+//! | `command.rs`, `write.rs`, `transaction.rs` | the commands in the log, and their encoding |
+//! | `pacemaker.rs` | decides when the leader advances the cluster clock |
+//! | `keyed.rs`, `slots.rs`, `small_bytes.rs` | containers that are cheap to clone |
 //!
 //! # What it promises
 //!
-//! * **Determinism.** The state is a function of the log alone. There is no clock, no chance,
-//!   no configuration: limits that matter ride in the command, so that replicas with different
-//!   settings or versions of them still decide alike.
-//! * **At most once** (dissertation §6.3). Within a session each write id is executed at most
-//!   once. A retry gets the first execution's reply, with its revision and index; a retry whose
-//!   reply is forgotten gets `stale_request`; a write of a session that is gone gets
-//!   `session_expired`. Refusals that depend on the data (`bad_request` of an increment,
-//!   `too_large` of an append) are replies like any other: executed once, remembered, repeated.
-//! * **One clock for all.** Sessions expire by `Clock` entries in the log, never by a node's
-//!   own clock; see [`Pacemaker`].
-//! * **Cheap points in time.** All of it is shared by copies, so a clone of the state machine is
-//!   a count of references for each thousand keys, and what is applied later does not show in it.
-//!   What is shared is copied when it is changed, for as long as the clone lives.
-//! * **A hash.** [`StateMachine::hash`] costs a few nanoseconds, whatever the size of the
-//!   state, and is equal on replicas at equal applied index; a difference is an alarm.
+//! * **Determinism.** The state depends only on the log: not on a local clock, randomness or
+//!   configuration. Limits that affect a result are part of the command, so replicas with different
+//!   settings reach the same result.
+//! * **At most once** (dissertation §6.3). Within a session, each write id is executed at most
+//!   once. A retry gets the original reply, with its revision and index, or `stale_request` if that
+//!   reply is no longer cached. A write in an ended session gets `session_expired`. Failures that
+//!   depend on the data (`bad_request` for an increment, `too_large` for an append) are cached and
+//!   repeated like any other reply.
+//! * **One cluster clock.** Sessions and leases expire through `Clock` entries in the log, never by
+//!   a node's own clock; see [`Pacemaker`].
+//! * **Cheap clones.** A clone is a point-in-time copy that costs one reference count per thousand
+//!   keys. Entries applied later do not affect it. While the clone exists, shared memory is copied
+//!   on write.
+//! * **A state hash.** [`StateMachine::hash`] takes constant time, whatever the size of the state.
+//!   Replicas at the same applied index have the same hash, so a difference indicates a fault.
 //!
 //! # Revisions
 //!
-//! An empty store is at revision 1, and each command that writes raises it by one, also one that
-//! writes many keys: they all bear that revision. A put, an
-//! append and an increment that succeed always write, also where the value stays as it was (the
-//! entry's `mod_revision` and `version` tell). The delete of a missing key, a compare-and-swap
-//! that finds something else, and a refusal write nothing.
+//! An empty store is at revision 1. Each write raises the revision by one, and all keys that it
+//! writes get that revision. A successful put, append or increment always counts as a write:
+//! `mod_revision` and `version` rise even if the value stays the same. Deleting a missing key, a
+//! compare-and-swap that does not match, and a refused command write nothing.
 //!
 //! # What it leaves out, and what that costs
 //!
-//! * **Old values** beyond a bound. What the newest changes replaced is kept ([`History`]), for reads at
-//!   an old revision and for [watches](crate::watch).
-//! * **Deletes of long ranges.** A `delete_range` is one entry of the log, and nothing else is applied
-//!   while it removes its keys: so it takes no more than 10,000 of them.
-//! * **Limits of requests.** The lengths of keys and put values are checked before a command is
-//!   proposed. Only the length of an append's result is known no earlier than here.
-//! * **A bound on the bytes of cached replies.** Their number is bounded by the session's
-//!   window; their bytes are counted into [`Summary::state_bytes`].
+//! * **Unlimited history.** The [`History`] keeps only recently replaced values, for reads at an
+//!   old revision and for [watches](crate::watch).
+//! * **Deletes of large ranges.** A `delete_range` is one log entry, and nothing else is applied
+//!   while it runs. So it may remove at most 10,000 keys.
+//! * **Request limits.** The lengths of keys and values are checked before a command is proposed.
+//!   The exception is the result of an append, whose length is known only here.
+//! * **A size limit for cached replies.** The session's window limits only their number. Their size
+//!   is included in [`Summary::state_bytes`].
 
 mod access;
 mod authorize;

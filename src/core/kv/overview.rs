@@ -1,24 +1,24 @@
-//! Who holds what, for people.
+//! Lists sessions and leases for display to an operator.
 
 use crate::wire::client::Lease;
 
 use super::StateMachine;
 
-/// A session.
+/// A summary of one session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
-    /// Its number.
+    /// The session's id.
     pub session: u64,
-    /// The name of the token that it was made with; empty for none, and for one that was revoked.
+    /// The name of the token that opened the session. Empty if there was none, or it was revoked.
     pub token: String,
-    /// How long it lasts if nothing more is heard of it, in milliseconds.
+    /// The time until the session expires if it stays idle, in milliseconds.
     pub left_ms: u64,
-    /// How long it lasts from each word of its client on, in milliseconds.
+    /// The session's time to live, in milliseconds.
     pub ttl_ms: u64,
 }
 
 impl StateMachine {
-    /// The first so many sessions.
+    /// Lists up to `most` sessions.
     #[must_use]
     pub fn holders(&self, most: usize) -> Vec<Holder> {
         let name = |number: u64| {
@@ -32,7 +32,7 @@ impl StateMachine {
         holders.collect()
     }
 
-    /// The first so many leases, each with its keys.
+    /// Lists up to `most` leases, each with its keys.
     #[must_use]
     pub fn held(&self, most: usize) -> Vec<Lease> {
         let leases = &self.data.leases;

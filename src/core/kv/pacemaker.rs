@@ -1,27 +1,27 @@
-//! When the leader proposes that the cluster clock advance.
+//! Decides when the leader proposes to advance the cluster clock.
 //!
-//! Sessions expire by the log and never by a node's own clock (dissertation §6.3): replicas
-//! whose clocks differ would expire a session at different places of the log, one would execute
-//! a retried write as new and another would not, and their states would part for ever. So time
-//! itself is a command: the leader measures how long it was, proposes `Clock { advance_ms }`,
-//! and every replica moves the cluster clock, and expires the same sessions, at that entry.
+//! Sessions expire through the log, never by a node's own clock (dissertation §6.3). Otherwise
+//! replicas would expire a session at different log positions. One would execute a write that
+//! another refuses, and their states would diverge. So the leader measures the elapsed time and
+//! proposes `Clock { advance_ms }`. At that entry, every replica advances the cluster clock and
+//! expires the same sessions.
 //!
-//! The cluster clock may lag behind time; it must not run ahead of the clients' chance to keep
-//! their sessions alive. Hence three rules, each of which errs towards a longer life:
+//! The cluster clock may run slow, but it must leave clients enough time to keep their sessions
+//! alive. Three rules ensure this, and each can only make a session live longer:
 //!
-//! * An advance is at most two intervals, however long ago the last one
-//!   was. An outage, a pause of the process or a change of leader thus counts as little time.
-//! * One proposal is in flight at a time. While entries do not commit, none pile up that would
-//!   all expire sessions at the moment they do. One that was not applied for
-//!   eight intervals is taken for lost.
-//! * While there are no sessions no time passes, so that a first session does not inherit it.
+//! * An advance is at most two intervals, however long ago the last one was. So an outage, a paused
+//!   process or a failover counts as little time.
+//! * Only one proposal is in flight at a time. So advances cannot pile up while nothing commits,
+//!   and then expire sessions all at once. A proposal counts as lost after eight intervals.
+//! * The clock stops while there are no sessions or leases, so that this idle time does not count
+//!   against the first new one.
 
 use std::time::Duration;
 
 use crate::types::Moment;
 
-/// How often the cluster clock advances unless set otherwise. It bounds how much later than
-/// its time to live a session may expire, and costs one small entry each.
+/// How often the cluster clock advances by default. The interval bounds how late a session may
+/// expire. Each advance costs one small log entry.
 pub const DEFAULT_CLOCK_INTERVAL: Duration = Duration::from_millis(1_000);
 
 /// The longest advance, in intervals.
@@ -30,30 +30,30 @@ const MAX_ADVANCE_INTERVALS: u32 = 2;
 /// How long a proposal may go without being applied, in intervals.
 const PATIENCE_INTERVALS: u32 = 8;
 
-/// Where somebody waits for it the clock advances after this share of an interval.
+/// If a renewal or an expiry is pending, the clock may advance after `1 / SOONEST` of an interval.
 const SOONEST: u32 = 10;
 
-/// What depends on the clock.
+/// A summary of the sessions and leases that depend on the cluster clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Timed {
     /// How many sessions and leases there are.
     pub count: usize,
-    /// When a lease may end, by the clock.
+    /// The cluster-clock time until the next lease might expire.
     pub next_end: Option<Duration>,
-    /// Whether leases are to be renewed, with its next advance.
+    /// Whether lease renewals are waiting for the next advance.
     pub has_renewals: bool,
 }
 
-/// Decides when this node proposes a `Clock` command. Owned beside the state machine; pure.
+/// Decides when this node proposes a `Clock` command. It is local to the node and does no I/O.
 #[derive(Clone, Debug)]
 pub struct Pacemaker {
     interval: Duration,
-    /// From when the next advance counts: the last `Clock` applied here, or the moment at which
-    /// this node first saw a reason to count.
+    /// The moment that the next advance is measured from: when this node last applied a `Clock`, or
+    /// when it first needed the clock as leader.
     since: Option<Moment>,
-    /// When this node, leading, proposed a `Clock` that it has not applied yet.
+    /// When this leader proposed the `Clock` that is still in flight.
     proposed: Option<Moment>,
-    /// When it proposed what the store begins with.
+    /// When this leader proposed the commands that initialize the store.
     named: Option<Moment>,
 }
 
@@ -64,22 +64,22 @@ impl Default for Pacemaker {
 }
 
 impl Pacemaker {
-    /// A pacemaker that advances the clock once in `interval`, of at least a millisecond.
+    /// Creates a pacemaker that advances the clock every `interval` (at least one millisecond).
     #[must_use]
     pub fn new(interval: Duration) -> Self {
         let interval = interval.max(Duration::from_millis(1));
         Self { interval, since: None, proposed: None, named: None }
     }
 
-    /// Notes that this node applied a `Clock` entry, whoever proposed it.
+    /// Records that this node applied a `Clock` entry, from any leader.
     pub fn applied_clock(&mut self, now: Moment) {
         self.since = Some(now);
         self.proposed = None;
     }
 
-    /// By how much the clock is to advance now, in milliseconds, if it is due. Called at every tick on every
-    /// node. `leading` is a leader that has applied all that was in the log before its term: what it has not
-    /// applied may have advanced the clock already.
+    /// Returns the milliseconds to advance the clock by, if an advance is due. Every node calls
+    /// this at every tick. Set `leading` only on a leader that has applied all entries of earlier
+    /// terms, because those may already advance the clock.
     pub fn due(&mut self, now: Moment, leading: bool, timed: Timed) -> Option<u64> {
         if !leading {
             self.proposed = None;
@@ -101,20 +101,22 @@ impl Pacemaker {
         Some(u64::try_from(advance.as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// What was due was refused, as where much is under way: it is proposed again soon.
+    /// Records that the proposed advance was refused, for example under overload. It will be
+    /// proposed again soon.
     pub fn advance_refused(&mut self) {
         self.proposed = None;
     }
 
-    /// How long the clock may stand still: not as long where somebody waits for it.
+    /// The time between two advances. It is shorter if a renewal or an expiry is pending.
     fn wait(&self, timed: Timed) -> Duration {
         let soon = if timed.has_renewals { Some(Duration::ZERO) } else { timed.next_end };
         soon.map_or(self.interval, |soon| soon.clamp(self.interval / SOONEST, self.interval))
     }
 
-    /// Whether this node is to propose what every store begins with: its number, and how much history it
-    /// keeps. `is_lacking`: the state here has not got all of it. Asked at every tick, and before a leader
-    /// proposes anything else: so it is in a new store's log before all that clients do.
+    /// Whether this node should now propose the commands that initialize the store: its number and
+    /// its history size. `is_lacking` means that the local state lacks one of them. Call this at
+    /// every tick and before any other proposal, so that these commands precede all client commands
+    /// in a new store's log.
     pub fn founds_store(&mut self, now: Moment, leading: bool, is_lacking: bool) -> bool {
         if !leading {
             self.named = None;
@@ -126,12 +128,13 @@ impl Pacemaker {
         due
     }
 
-    /// It was refused, as where much is under way: it is proposed again at once.
+    /// Records that the initializing commands were refused, for example under overload. They will
+    /// be proposed again at once.
     pub fn founding_refused(&mut self) {
         self.named = None;
     }
 
-    /// Whether what was proposed then is in flight and may still be applied.
+    /// Whether a proposal made at `proposed` still counts as in flight.
     fn awaits(&self, proposed: Option<Moment>, now: Moment) -> bool {
         let patience = self.interval * PATIENCE_INTERVALS;
         proposed.is_some_and(|proposed| now.since(proposed) < patience)

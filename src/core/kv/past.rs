@@ -1,4 +1,5 @@
-//! The data as they were at an old revision: what is there now, but for the keys that changed since.
+//! Reads at an old revision. Keys that changed since then come from the history, and all others
+//! from the current data.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -10,14 +11,14 @@ use super::item::Item;
 use super::small_bytes::SmallBytes;
 use super::transaction::Scan;
 
-/// The data at an old revision, which the history reaches.
+/// A view of the data at an old revision, which the history must still cover.
 pub(super) struct Past<'a> {
     data: &'a Data,
     history: &'a History,
     revision: u64,
 }
 
-/// An entry of a range, in order.
+/// A key and its item.
 type Entry<'a> = (&'a [u8], &'a Item);
 
 impl<'a> Past<'a> {
@@ -25,7 +26,8 @@ impl<'a> Past<'a> {
         Self { data, history, revision }
     }
 
-    /// What a key was: the first change since then has replaced it.
+    /// The item that `key` had at this revision. If the key changed later, the first such change
+    /// holds that item.
     pub(super) fn get(&self, key: &[u8]) -> Option<&'a Item> {
         let mut since = self.history.from(self.revision + 1);
         match since.find(|change| change.key() == key) {
@@ -34,7 +36,7 @@ impl<'a> Past<'a> {
         }
     }
 
-    /// As [`Data::scan`].
+    /// Like [`Data::scan`], at this revision.
     pub(super) fn scan(&self, scan: &Scan, page: Page, counted: usize) -> Scanned {
         let start = scan.keys.start();
         let end = scan.keys.end();
@@ -60,7 +62,7 @@ impl<'a> Past<'a> {
     }
 }
 
-/// Two rows without a common key as one, in the order in which both are.
+/// Merges two iterators that are sorted by `is_first` and have no key in common.
 fn merged<'a>(
     one: impl Iterator<Item = Entry<'a>>,
     other: impl Iterator<Item = Entry<'a>>,

@@ -1,5 +1,4 @@
-//! What is read from the state. How fresh a read must be is its caller's business: these
-//! functions read what is applied.
+//! Reads from the applied state. The caller must make sure that the state is fresh enough.
 
 use std::ops::Bound;
 use std::time::Duration;
@@ -16,23 +15,23 @@ use crate::wire::client::{
     Consistency, ErrorCode, Failure, Get, KeyRange, KeyValue, OpResult, Range, Success,
 };
 
-/// A client's read, which no log bears.
+/// A client's read. Reads do not go through the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadOp {
-    /// Of one key.
+    /// Reads one key.
     Get(Get),
-    /// Of a range; a page of it. Boxed, so that reads of one key are not longer for it.
+    /// Reads one page of a range. It is boxed to keep this enum small.
     Range(Box<Range>, Page),
-    /// Of one lease; with its keys and how long it lasts, or without.
+    /// Reads one lease. The flag adds its keys and its remaining time.
     Lease(u64, bool),
-    /// Of the leases with higher numbers; a page of them.
+    /// Lists one page of the leases with numbers greater than this one.
     Leases(u64),
-    /// Of the tokens.
+    /// Lists the tokens.
     Tokens,
 }
 
 impl ReadOp {
-    /// The single key that is read.
+    /// The key, if this reads a single key.
     #[must_use]
     pub fn key(&self) -> Option<&Bytes> {
         match self {
@@ -41,7 +40,7 @@ impl ReadOp {
         }
     }
 
-    /// How fresh it must be.
+    /// How fresh the read must be.
     #[must_use]
     pub fn consistency(&self) -> Consistency {
         match self {
@@ -51,7 +50,7 @@ impl ReadOp {
         }
     }
 
-    /// With `stale`: not older than this revision.
+    /// For a `stale` read: the lowest acceptable revision.
     #[must_use]
     pub fn min_revision(&self) -> u64 {
         match self {
@@ -61,7 +60,7 @@ impl ReadOp {
         }
     }
 
-    /// With `stale`: not older than this, in milliseconds.
+    /// For a `stale` read: the maximum age of the node's state, in milliseconds.
     #[must_use]
     pub fn max_age_ms(&self) -> Option<u64> {
         match self {
@@ -85,7 +84,7 @@ pub struct Listing {
     pub more: bool,
 }
 
-/// The state in numbers.
+/// Statistics about the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Summary {
     /// The index of the last entry applied.
@@ -120,23 +119,23 @@ impl StateMachine {
         self.data.revision()
     }
 
-    /// Whether a session is there: made, not ended, not expired.
+    /// Whether the session is open: neither closed nor expired.
     #[must_use]
     pub fn session_exists(&self, session: u64) -> bool {
         self.sessions.contains(session)
     }
 
-    /// Looks for keys together that will be read next, in less time than one after the other.
+    /// Prefetches keys that are about to be read, which is faster than looking them up one by one.
     pub fn fetch<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) {
         if self.data.map().len() >= PREFETCH_MIN_KEYS {
             self.data.fetch(keys);
         }
     }
 
-    /// Reads what is there now.
+    /// Executes a read on the applied state.
     ///
     /// # Errors
-    /// As [`get`](Self::get).
+    /// See [`get`](Self::get).
     pub fn read(&self, op: &ReadOp) -> OpResult {
         match op {
             ReadOp::Get(get) => self.get(get),
@@ -155,7 +154,7 @@ impl StateMachine {
     /// Reads a page of a range.
     ///
     /// # Errors
-    /// As [`get`](Self::get).
+    /// See [`get`](Self::get).
     pub fn range(&self, range: &Range, page: Page) -> OpResult {
         let counted = if range.count_only { usize::MAX } else { COUNTED };
         let past = self.past(range.revision)?;
@@ -168,7 +167,7 @@ impl StateMachine {
         Ok(Success::Range { revision, index, entries, count, more })
     }
 
-    /// The state at that revision; `None` where it is 0, or what the state is now.
+    /// A view of the data at `revision`, or `None` if `revision` is 0 or the current one.
     fn past(&self, revision: u64) -> Result<Option<Past<'_>>, Failure> {
         let now = self.revision();
         let oldest = self.history().oldest();
@@ -185,11 +184,10 @@ impl StateMachine {
         Ok(Some(Past::new(&self.data, self.history(), revision)))
     }
 
-    /// Reads one key.
+    /// Reads one key. Ignores `consistency`, `min_revision` and `max_age_ms`.
     ///
     /// # Errors
-    /// When a revision is asked for that is to come, or is not kept any more. `consistency`,
-    /// `min_revision` and `max_age_ms` are not looked at.
+    /// If the requested revision does not exist yet, or was compacted.
     pub fn get(&self, get: &Get) -> OpResult {
         let found = match self.past(get.revision)? {
             None => self.data.map().get(&get.key),
@@ -199,8 +197,8 @@ impl StateMachine {
         Ok(Success::Get { revision: self.revision(), index: self.applied.index.0, entry })
     }
 
-    /// Lists entries whose key starts with `prefix`, from the first key that is greater than
-    /// `after` (or the first at all): as many as `page` allows.
+    /// Lists one page of the entries whose keys start with `prefix`. If `after` is given, lists
+    /// only greater keys.
     #[must_use]
     pub fn list(&self, prefix: &[u8], after: Option<&[u8]>, page: Page) -> Listing {
         let start = match after {
@@ -214,7 +212,7 @@ impl StateMachine {
         for (key, item) in found {
             let entry = item.entry(key.bytes());
             bytes += entry.key.len() + entry.value.len();
-            // The first one always fits: whoever pages must get on.
+            // The first entry always fits, so that paging makes progress.
             if entries.len() == page.entries || bytes > page.bytes && !entries.is_empty() {
                 more = true;
                 break;
@@ -224,10 +222,10 @@ impl StateMachine {
         Listing { revision: self.revision(), index: self.applied.index, entries, more }
     }
 
-    /// As [`list`](Self::list), at a revision, which the listing names; 0 is now.
+    /// Like [`list`](Self::list), but reads at `revision`; 0 means the current revision.
     ///
     /// # Errors
-    /// As [`get`](Self::get).
+    /// See [`get`](Self::get).
     pub fn list_at(
         &self,
         prefix: &[u8],
@@ -245,13 +243,13 @@ impl StateMachine {
         Ok(Listing { revision, index: self.applied.index, entries, more })
     }
 
-    /// How long it may be until a lease ends, by the cluster clock; `None` without any.
+    /// The cluster-clock time until the next lease might expire, or `None` if there are no leases.
     #[must_use]
     pub fn next_end(&self) -> Option<Duration> {
         self.data.leases.next_end_ms(self.sessions.clock_ms()).map(Duration::from_millis)
     }
 
-    /// The state in numbers; costs nothing that grows with the state.
+    /// Returns statistics about the state, in constant time.
     #[must_use]
     pub fn summary(&self) -> Summary {
         Summary {

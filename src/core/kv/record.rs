@@ -1,4 +1,4 @@
-//! The state as records: what a checkpoint keeps, and what a snapshot sends.
+//! The stored form of the state: the records in checkpoints, snapshots and backups.
 //!
 //! ```text
 //!   name                          value (MessagePack, compact)
@@ -10,8 +10,8 @@
 //!   06 number (8 bytes)           a part of the history: its changes
 //! ```
 //!
-//! Names sort in this order, so whatever a record needs is before it. Numbers in names are
-//! big-endian. The header's format number says how all of it is to be read.
+//! Names sort in this order, so each record comes after the records that it depends on. Numbers in
+//! names are big-endian. The header's format number applies to all records.
 
 use std::fmt;
 
@@ -27,7 +27,7 @@ use crate::wire::whole::whole;
 /// The format that this version writes, and the only one that it reads.
 pub(super) const FORMAT: u64 = 1;
 
-/// A key's numbers and the lengths around its value are never longer.
+/// The maximum size of a key's encoded record, apart from the value.
 const NUMBERS_BYTES: usize = 48;
 
 const HEADER: u8 = 1;
@@ -40,13 +40,13 @@ const HISTORY: u8 = 6;
 /// One record of a state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its name, unique within a state.
+    /// The record's name, unique within a state.
     pub name: Bytes,
-    /// What it says.
+    /// The record's encoded contents.
     pub value: Bytes,
 }
 
-/// Why records are not a state.
+/// An error from decoding records or building a state from them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordError(pub String);
 
@@ -58,7 +58,7 @@ impl fmt::Display for RecordError {
 
 impl std::error::Error for RecordError {}
 
-/// What a name names.
+/// A parsed record name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Name<'a> {
     Header,
@@ -126,7 +126,7 @@ fn numbered_name(kind: u8, number: u64) -> Bytes {
     name.freeze()
 }
 
-/// What belongs to no item.
+/// The first record, with the fields that describe the state as a whole.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Header {
     pub(super) format: u64,
@@ -143,7 +143,7 @@ pub(super) struct Header {
     pub(super) later: HeaderExtension,
 }
 
-/// The header's numbers that came later. Further ones go to the end.
+/// Header fields added after version 0.1.0. Add new fields at the end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HeaderExtension {
     /// The store's number; 0 without one.
@@ -160,10 +160,10 @@ impl HeaderExtension {
     }
 }
 
-/// The numbers of a shared history, as the state's header bears them.
+/// The metadata of a shared history, stored in the state's header.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HistoryHead {
-    /// Where it is not the other numbers are 0.
+    /// If this is false, all other fields are 0.
     pub(super) is_shared: bool,
     pub(super) bound: u64,
     pub(super) first: u64,
@@ -174,15 +174,15 @@ pub(super) struct HistoryHead {
     pub(super) begun_after: u64,
 }
 
-/// A lease's numbers.
+/// The stored form of a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LeaseRecord {
     pub(super) ttl_ms: u64,
-    /// 0 where it counts from the clock's next advance.
+    /// The expiry time on the cluster clock, or 0 if the next clock advance will set it.
     pub(super) deadline_ms: u64,
 }
 
-/// A key's value and numbers.
+/// The stored form of a key's value, revisions and lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct KeyRecord<Value> {
     pub(super) value: Value,
@@ -192,7 +192,7 @@ pub(super) struct KeyRecord<Value> {
     pub(super) lease: u64,
 }
 
-/// Bytes as [`Bytes`] are written, without being ones.
+/// A borrowed slice that serializes exactly like [`Bytes`].
 pub(super) struct RawBytes<'a>(pub(super) &'a [u8]);
 
 impl Serialize for RawBytes<'_> {
@@ -201,14 +201,14 @@ impl Serialize for RawBytes<'_> {
     }
 }
 
-/// A session's numbers.
+/// The stored form of a session, without its replies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SessionRecord {
     pub(super) ttl_ms: u64,
     pub(super) window: u64,
     pub(super) deadline_ms: u64,
     pub(super) forgotten: u64,
-    /// The token that it was made with; 0 for none, and absent then.
+    /// The token that opened the session. 0 means none, and is not stored.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(super) token: u64,
 }
@@ -234,7 +234,7 @@ enum ReplyRecord {
     Range { revision: u64, index: u64, entries: Vec<EntryRecord>, count: u64, more: bool },
     #[serde(rename = "x")]
     DeleteRange { revision: u64, index: u64, deleted: u64, previous: Option<Vec<EntryRecord>> },
-    /// Each result is written as a reply of its own, so that nothing here is deep.
+    /// Each result is encoded as a separate reply, which keeps the nesting shallow.
     #[serde(rename = "t")]
     Transaction { revision: u64, index: u64, succeeded: bool, results: Vec<Bytes> },
     #[serde(rename = "l")]
@@ -245,7 +245,7 @@ enum ReplyRecord {
     Failure { code: String, message: String, leader: Option<(u64, String)>, revision: Option<u64> },
 }
 
-/// An entry, within a reply.
+/// The stored form of a key-value entry within a reply.
 #[derive(Serialize, Deserialize)]
 struct EntryRecord {
     key: Bytes,
@@ -267,23 +267,24 @@ impl From<EntryRecord> for KeyValue {
     }
 }
 
-/// A record's value.
+/// Encodes a record's value.
 pub(super) fn encode<T: Serialize>(value: &T) -> Bytes {
     encode_with_room(value, 0)
 }
 
-/// A record's value that bears so many bytes beside some numbers.
+/// Encodes a record's value, reserving space for `bytes` bytes of payload.
 pub(super) fn encode_with_room<T: Serialize>(value: &T, bytes: usize) -> Bytes {
     let mut out = Vec::with_capacity(NUMBERS_BYTES + bytes);
     rmp_serde::encode::write(&mut out, value).expect("writes into memory cannot fail");
     out.into()
 }
 
-/// What a record's value says; all of it is read.
+/// Decodes a record's value. Trailing bytes are an error.
 pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, RecordError> {
     whole(bytes, 16, "a record").map_err(RecordError)
 }
 
+/// Encodes a cached reply for storage.
 pub(super) fn encode_reply(reply: &OpResult) -> Bytes {
     let item = |entry: &KeyValue| EntryRecord::from(entry);
     encode(&match reply {
@@ -366,6 +367,7 @@ pub(super) fn encode_reply(reply: &OpResult) -> Bytes {
     })
 }
 
+/// Decodes the output of [`encode_reply`].
 pub(super) fn decode_reply(bytes: &[u8]) -> Result<OpResult, RecordError> {
     let asked = |asked: bool, item: Option<EntryRecord>| asked.then(|| item.map(KeyValue::from));
     Ok(match decode::<ReplyRecord>(bytes)? {

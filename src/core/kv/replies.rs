@@ -1,8 +1,8 @@
-//! The replies that a session keeps, by request id.
+//! A session's cached replies, by request id.
 //!
-//! A queue and no map: ids come nearly in order and go in order, so that keeping one is a push
-//! at the back and forgetting one a pop at the front. A clone shares the queue; the first change
-//! behind it copies it, which the session's window bounds.
+//! Ids arrive nearly in order and are dropped in order, so this is a queue instead of a map. A
+//! clone shares the queue until the first change copies it. The session's window bounds the size of
+//! that copy.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,13 +10,14 @@ use std::sync::Arc;
 use super::digest::Tally;
 use crate::wire::client::OpResult;
 
-/// A reply, and what is kept beside it.
+/// A cached reply and its bookkeeping.
 #[derive(Clone, Debug)]
 pub(super) struct Reply {
     pub(super) id: u64,
     pub(super) result: OpResult,
     pub(super) tally: Tally,
-    /// In which period it was kept ([`Changes`](super::Changes)); 0 where a checkpoint held it.
+    /// The period in which the reply was cached (see [`Changes`](super::Changes)), or 0 if it was
+    /// loaded from a checkpoint.
     pub(super) period: u64,
 }
 
@@ -46,13 +47,13 @@ impl Replies {
         self.0.iter()
     }
 
-    /// Those behind that id.
+    /// Iterates over the replies with ids greater than `id`.
     pub(super) fn after(&self, id: u64) -> impl Iterator<Item = &Reply> {
         let start = self.place(id).map_or_else(|place| place, |found| found + 1);
         self.0.range(start..)
     }
 
-    /// Keeps a reply, in the place of one with its id.
+    /// Inserts a reply, replacing any reply with the same id.
     pub(super) fn insert(&mut self, reply: Reply) {
         let place = self.place(reply.id);
         let replies = Arc::make_mut(&mut self.0);
@@ -68,7 +69,8 @@ impl Replies {
         Arc::make_mut(&mut self.0).pop_front()
     }
 
-    /// Where the reply of that id is, or belongs; the newest one is asked for first.
+    /// Finds the position of `id`, or where to insert it. New ids are the common case, so the last
+    /// reply is checked first.
     fn place(&self, id: u64) -> Result<usize, usize> {
         match self.0.back() {
             Some(last) if last.id >= id => self.0.binary_search_by_key(&id, |reply| reply.id),

@@ -1,7 +1,7 @@
 //! The sessions: the cluster clock, deadlines, and each session's replies (dissertation §6.3).
 //!
-//! Of each session the state keeps the replies of its newest writes, by id, and a mark: every
-//! id at or below it is forgotten.
+//! Each session caches the replies to its most recent writes, by request id. It also has a *mark*:
+//! the replies to all ids at or below the mark are forgotten.
 //!
 //! ```text
 //!      forgotten          cached replies: 6 8 9          never seen: 7, and all above 9
@@ -9,10 +9,10 @@
 //!  stale_request      the reply of the first execution    executed, then cached
 //! ```
 //!
-//! The mark rises when the client acknowledges (`acked`) and when more than `window` replies
-//! are kept. An id below the mark that never arrived is refused as well, so it will never be
-//! executed; a client that keeps its ids within `window` of its oldest unanswered one never
-//! meets this.
+//! The mark rises when the client acknowledges replies (`acked`), and when more than `window`
+//! replies are cached. An id below the mark is refused even if it never arrived before, so it is
+//! never executed. This cannot happen to a client that keeps its ids within `window` of its oldest
+//! unanswered request.
 
 use std::ops::Bound;
 
@@ -26,13 +26,13 @@ use super::record::{self, Record, RecordError, SessionRecord};
 use super::replies::{Replies, Reply};
 use crate::wire::client::{ErrorCode, Failure, KeyValue, OpResult, Resolved, Success};
 
-/// What a session is counted with: its numbers, its deadline and its share of the maps.
+/// The estimated memory of a session, including its share of the maps.
 const SESSION_OVERHEAD_BYTES: u64 = 256;
 
-/// What a cached reply is counted with beside the bytes that it bears.
+/// The estimated memory of a cached reply, apart from its keys and values.
 const REPLY_OVERHEAD_BYTES: u64 = 192;
 
-/// All sessions, and the clock that ends them.
+/// All sessions, and the cluster clock that expires them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sessions {
     clock_ms: u64,
@@ -44,23 +44,24 @@ pub(super) struct Sessions {
     tally: Tally,
 }
 
-/// One client's identity.
+/// One client's session.
 #[derive(Clone, Debug)]
 struct Session {
     id: u64,
     ttl_ms: u64,
     window: u64,
     deadline_ms: u64,
-    /// The token that it was made with; 0 for none.
+    /// The token that opened the session, or 0 for none.
     token: u64,
     /// Every id up to this one is forgotten.
     forgotten: u64,
-    /// In which period it last changed ([`Changes`]); 0 where that was before a checkpoint.
+    /// The period of the session's last change (see [`Changes`]), or 0 if it was loaded from a
+    /// checkpoint.
     period: u64,
     replies: Replies,
-    /// Of the session's own numbers.
+    /// The tally of the session without its replies.
     own: Tally,
-    /// Of its replies.
+    /// The tally of the cached replies.
     cached: Tally,
 }
 
@@ -73,7 +74,7 @@ impl Sessions {
         self.map.len() as u64
     }
 
-    /// Each session, its token, and for how long it lasts and was made, in milliseconds.
+    /// Lists each session as `[id, token, left_ms, ttl_ms]`.
     pub(super) fn list(&self) -> impl Iterator<Item = [u64; 4]> + '_ {
         self.map.values().map(|session| {
             let left = session.deadline_ms.saturating_sub(self.clock_ms);
@@ -89,7 +90,7 @@ impl Sessions {
         self.tally
     }
 
-    /// The tally, counted anew from every session and reply.
+    /// Recomputes the tally from every session and reply.
     pub(super) fn recount(&self) -> Tally {
         let mut tally = Tally::default();
         for (id, session) in &self.map {
@@ -105,7 +106,7 @@ impl Sessions {
         self.replies
     }
 
-    /// The records of the sessions from there on, in order.
+    /// Iterates over the sessions' encoded records in order, starting at `from`.
     pub(super) fn records(&self, from: Bound<u64>) -> impl Iterator<Item = Record> + '_ {
         self.map.range((from, Bound::Unbounded)).map(|(id, session)| Record {
             name: record::session_name(*id),
@@ -113,7 +114,7 @@ impl Sessions {
         })
     }
 
-    /// The records of all replies behind that one, in order.
+    /// Iterates over the replies' encoded records in order, after the given (session, id).
     pub(super) fn replies(&self, after: (u64, u64)) -> impl Iterator<Item = Record> + '_ {
         let (session, id) = after;
         self.map.range(session..).flat_map(move |(of, session)| {
@@ -125,25 +126,25 @@ impl Sessions {
         })
     }
 
-    /// The value of a session's record, if it is there.
+    /// The encoded record of a session, if the session exists.
     pub(super) fn record(&self, session: u64) -> Option<Bytes> {
         self.map.get(&session).map(Session::encode)
     }
 
-    /// A reply, if it is kept.
+    /// The reply to a request, if it is cached.
     pub(super) fn reply(&self, session: u64, id: u64) -> Option<&OpResult> {
         let reply = self.map.get(&session)?.replies.get(id)?;
         Some(&reply.result)
     }
 
-    /// An id above all that were executed in a session, or can be no more.
+    /// Returns a request id above all ids that the session has executed or blocked.
     pub(super) fn next_id(&self, session: u64) -> Result<u64, Failure> {
         let known = self.map.get(&session).ok_or_else(|| session_expired(session))?;
         let newest = known.replies.last().map_or(0, |reply| reply.id);
         Ok(known.forgotten.max(newest).saturating_add(1))
     }
 
-    /// The replies of a session that were kept in that period, as (session, id).
+    /// Lists a session's replies that were cached in `period`, as (session, id).
     pub(super) fn replies_of_period(
         &self,
         session: u64,
@@ -154,12 +155,12 @@ impl Sessions {
         kept.map(move |reply| (session, reply.id))
     }
 
-    /// Sets the cluster clock, of a state that is put together.
+    /// Sets the cluster clock when a state is loaded.
     pub(super) fn set_clock(&mut self, clock_ms: u64) {
         self.clock_ms = clock_ms;
     }
 
-    /// Puts a session in as its record says.
+    /// Loads a session from its stored record.
     pub(super) fn insert(&mut self, id: u64, record: &SessionRecord) {
         let SessionRecord { ttl_ms, window, deadline_ms, forgotten, token } = *record;
         let mut session = Session::new(id, ttl_ms, window, deadline_ms);
@@ -171,7 +172,7 @@ impl Sessions {
         self.map.insert(id, session);
     }
 
-    /// Puts a reply in; its session is there.
+    /// Loads a cached reply. Its session must already be loaded.
     pub(super) fn insert_reply(
         &mut self,
         session: u64,
@@ -187,7 +188,7 @@ impl Sessions {
         Ok(())
     }
 
-    /// Makes a session of that id.
+    /// Opens a session with the given id.
     pub(super) fn open(
         &mut self,
         id: u64,
@@ -211,7 +212,7 @@ impl Sessions {
         Ok(Success::Empty)
     }
 
-    /// A session that was just made is a token's; 0 for nobody's.
+    /// Makes `token` the owner of a newly opened session. A token of 0 means no owner.
     pub(super) fn set_owner(&mut self, session: u64, token: u64) {
         let Some(session) = self.map.get_mut(&session).filter(|_| token != 0) else { return };
         self.tally.remove(session.tally());
@@ -220,18 +221,18 @@ impl Sessions {
         self.tally.add(session.tally());
     }
 
-    /// The token that a session was made with; 0 for none.
+    /// The token that opened the session (0 for none), if the session exists.
     pub(super) fn token_of(&self, session: u64) -> Option<u64> {
         self.map.get(&session).map(|session| session.token)
     }
 
-    /// Moves a session's deadline.
+    /// Extends a session's deadline.
     pub(super) fn keep_alive(&mut self, session: u64, changes: &mut Changes) -> OpResult {
         let touched = self.with(session, changes, |_, _| Success::Empty);
         touched.ok_or_else(|| session_expired(session))
     }
 
-    /// Ends a session. One that is gone already is no error: what was asked for is so.
+    /// Closes a session. Does nothing if the session no longer exists.
     pub(super) fn close(&mut self, session: u64, changes: &mut Changes) {
         if let Some(session) = self.map.remove(&session) {
             self.deadlines.remove(&(session.deadline_ms, session.id));
@@ -261,8 +262,8 @@ impl Sessions {
         }
     }
 
-    /// Gives the reply of the session's write `id`, and runs `execute` to make it if this id
-    /// never ran: the rule of at most once.
+    /// Executes a write at most once. Calls `execute` if request `id` is new in this session, and
+    /// otherwise returns the cached reply.
     pub(super) fn once(
         &mut self,
         session: u64,
@@ -276,8 +277,8 @@ impl Sessions {
         answered.unwrap_or_else(|| Err(session_expired(session)))
     }
 
-    /// What became of a session's write. One that was not executed never will be: its id has an answer
-    /// from now on.
+    /// Returns the outcome of a write. If the write has not been executed, its id is blocked, so
+    /// that it never will be.
     pub(super) fn resolve(&mut self, session: u64, id: u64, changes: &mut Changes) -> Resolved {
         let resolved = self.with(session, changes, |session, changes| {
             if id <= session.forgotten {
@@ -296,7 +297,7 @@ impl Sessions {
         resolved.unwrap_or(Resolved::Forgotten)
     }
 
-    /// Lets `act` change a session, moves its deadline, and keeps the tally true.
+    /// Extends a session's deadline, runs `act` on it, and updates the tally.
     fn with<R>(
         &mut self,
         id: u64,
@@ -368,8 +369,8 @@ impl Session {
         tally
     }
 
-    /// The acknowledgement is heeded last: what it lets go must not change what this very
-    /// request is answered.
+    /// Executes request `id` at most once. `acked` is processed last, so that it cannot affect the
+    /// reply to this request.
     fn once(
         &mut self,
         id: u64,
@@ -433,9 +434,9 @@ fn reply_tally(session: u64, id: u64, result: &OpResult) -> Tally {
     Tally { hash: digest::reply(session, id, result), bytes }
 }
 
-/// The bytes that a reply bears. A value that the data bears as well is counted twice: when it
-/// leaves the data, the reply still holds it. A failure's message counts as nothing, because
-/// its wording may differ between versions.
+/// The size of the keys and values in a reply. A value shared with the data is counted twice,
+/// because the reply may outlive the key. A failure's message is not counted, because its wording
+/// may differ between versions.
 fn reply_bytes(result: &OpResult) -> u64 {
     match result {
         Ok(Success::Put { previous, .. } | Success::Delete { previous, .. }) => {
@@ -453,7 +454,8 @@ fn entry_bytes(entry: &KeyValue) -> u64 {
     entry.key.len() as u64 + entry.value.len() as u64
 }
 
-/// Stands for the answer to a write that was asked for before it came. No write is answered so otherwise.
+/// The placeholder reply for a write that was resolved before it arrived. No real write has this
+/// reply.
 const BARRED: Success = Success::Empty;
 
 fn barred(id: u64) -> Failure {

@@ -1,20 +1,20 @@
-//! Numbered places, with points in time that cost a count of references for each thousand.
+//! An array of numbered slots. A clone costs one reference count per thousand slots.
 //!
-//! Two steps lead to a place: the group's pages, then the page. What a point in time shares is
-//! copied a page at a time, when it is changed first.
+//! Slots are stored in pages, and pages in groups. A page that is shared with a clone is copied
+//! when it is first modified.
 
 use std::sync::Arc;
 
-/// The places of a page: short, because a whole page is copied where a point in time has it too.
+/// The number of slots in a page. It is small, because a write to a shared page copies all of it.
 const PAGE: usize = 16;
 
-/// The pages of a group.
+/// The number of pages in a group.
 const GROUP: usize = 64;
 
 type Page<T> = [Option<T>; PAGE];
 type Group<T> = [Option<Arc<Page<T>>>; GROUP];
 
-/// Places from 0, each empty or not.
+/// Slots numbered from 0, each of which may be empty.
 #[derive(Debug)]
 pub(super) struct Slots<T> {
     groups: Vec<Arc<Group<T>>>,
@@ -22,7 +22,7 @@ pub(super) struct Slots<T> {
 }
 
 impl<T> Clone for Slots<T> {
-    /// A point in time.
+    /// Makes a cheap copy-on-write clone.
     fn clone(&self) -> Self {
         Self { groups: self.groups.clone(), len: self.len }
     }
@@ -35,7 +35,7 @@ impl<T> Default for Slots<T> {
 }
 
 impl<T> Slots<T> {
-    /// How many places there are, empty ones among them.
+    /// The number of slots, including empty ones.
     pub(super) fn len(&self) -> usize {
         self.len
     }
@@ -46,7 +46,7 @@ impl<T> Slots<T> {
         page.get(place % PAGE)?.as_ref()
     }
 
-    /// All places, in order.
+    /// Iterates over all slots in order.
     pub(super) fn iter(&self) -> impl Iterator<Item = Option<&T>> {
         (0..self.len).map(|place| self.get(place))
     }
@@ -59,7 +59,7 @@ impl<T: Clone> Slots<T> {
         page.get_mut(place % PAGE)?.as_mut()
     }
 
-    /// Fills a place, or empties it; what was in it. Places up to that one come to be.
+    /// Fills or clears a slot, and returns its old value. Grows the array if needed.
     pub(super) fn set(&mut self, place: usize, value: Option<T>) -> Option<T> {
         self.len = self.len.max(place + 1);
         while self.groups.len() <= place / PAGE / GROUP {

@@ -1,4 +1,4 @@
-//! The bytes that the state keeps: keys and values.
+//! A byte string that stores short keys and values inline.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -6,26 +6,26 @@ use std::ops::Deref;
 
 use bytes::Bytes;
 
-/// Bytes that are kept. Short ones lie in place: nothing is allocated for them, they are compared
-/// without going elsewhere, and a page of a million keys that is copied because a point in time
-/// shares it costs no count of references for each, which are anywhere in memory.
+/// An immutable byte string. Short strings are stored inline, so they need no allocation and are
+/// compared without following a pointer. Copying a page of them also avoids updating reference
+/// counts scattered across memory.
 #[derive(Clone, Debug)]
 pub(super) enum SmallBytes {
     Short(u8, [u8; SHORT]),
     Long(Bytes),
 }
 
-/// What fits in beside the two lengths: the [`Bytes`] of a long one and its mark take 40 bytes.
+/// The longest inline string. The enum takes 40 bytes anyway, and two hold the tag and the length.
 const SHORT: usize = 38;
 
 impl SmallBytes {
-    /// Keeps these very bytes where they are long. They must be no part of something larger,
-    /// which would be kept as well.
+    /// Takes `bytes` without copying if they are long. They must not be a slice of a larger buffer,
+    /// which would then stay in memory.
     pub(super) fn of(bytes: Bytes) -> Self {
         Self::short(&bytes).unwrap_or(SmallBytes::Long(bytes))
     }
 
-    /// Keeps a copy.
+    /// Copies `bytes`.
     pub(super) fn copied(bytes: &[u8]) -> Self {
         Self::short(bytes).unwrap_or_else(|| SmallBytes::Long(Bytes::copy_from_slice(bytes)))
     }
@@ -36,7 +36,7 @@ impl SmallBytes {
         Some(SmallBytes::Short(u8::try_from(bytes.len()).ok()?, short))
     }
 
-    /// The bytes, to be given away; long ones are shared.
+    /// Converts to [`Bytes`]. Long strings are shared, not copied.
     pub(super) fn bytes(&self) -> Bytes {
         match self {
             SmallBytes::Short(..) => Bytes::copy_from_slice(self),

@@ -1,10 +1,9 @@
-//! A state taken apart into records, and put together again.
+//! Converts a state to records, and builds a state from records.
 //!
-//! A [`StateMachine`] is a point in time once it is cloned, so its records can be read at leisure
-//! while the original goes on. A checkpoint stores them; a snapshot sends them in
-//! [chunks](StateMachine::chunk). A [`Builder`] makes a state of them, and believes nothing: the
-//! counts must be right, and the hash that is computed from what came must be the one that the
-//! sender kept while it applied.
+//! The records are read from a clone of the [`StateMachine`], while the original keeps applying
+//! entries. A checkpoint stores them, and a snapshot sends them in [chunks](StateMachine::chunk). A
+//! [`Builder`] loads and verifies them: the record counts and the recomputed state hash must match
+//! the header.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -27,13 +26,13 @@ use crate::types::{Membership, Position};
 /// A piece of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chunk {
-    /// Its records, with a checksum.
+    /// The encoded records, with a checksum.
     pub bytes: Bytes,
-    /// The name of its last record: the next chunk begins behind it.
+    /// The name of the last record. The next chunk starts after it.
     pub last: Bytes,
-    /// How many records are in it.
+    /// The number of records in this chunk.
     pub records: u64,
-    /// Whether nothing follows.
+    /// Whether this is the last chunk.
     pub done: bool,
 }
 
@@ -50,17 +49,18 @@ impl StateMachine {
         self.membership.as_ref()
     }
 
-    /// This state without the store's number and its history: another store may begin with it. Version
-    /// 0.1.0 can read it where there are no leases and no tokens.
+    /// Removes the store's number and history, so that a new store can start from this state.
+    /// Version 0.1.0 can read the result if it has no leases and no tokens.
     #[must_use]
     pub fn nameless(self) -> Self {
         let changes = Changes::since(self.data.revision());
         Self { store: 0, changes, ..self }
     }
 
-    /// This state as the beginning of another cluster: with other members, without the store's number
-    /// and the sessions, whose clients belong to the old one, and with a revision raised by so much, so that nobody
-    /// who knew the old cluster takes what is new for what was there.
+    /// Turns this state into the initial state of a restored cluster with the given members. Drops
+    /// the store's number and the sessions, which belong to the old cluster. Raises the revision by
+    /// `revision_jump`, so that clients cannot mistake new revisions for ones they saw in the old
+    /// cluster.
     #[must_use]
     pub fn restored(self, membership: Membership, revision_jump: u64) -> Self {
         let mut data = self.data;
@@ -78,28 +78,29 @@ impl StateMachine {
         }
     }
 
-    /// The same without tokens: everybody may do everything.
+    /// Removes all tokens and turns access control off.
     #[must_use]
     pub fn without_tokens(self) -> Self {
         Self { access: Arc::default(), ..self }
     }
 
-    /// Keeps the events from now on, in about so many bytes; 0 keeps none. What was kept is gone. A history
-    /// that all nodes share stays as it is.
+    /// Starts a new, empty local history of about `bytes` bytes; 0 keeps none. Does nothing if the
+    /// history is shared by all nodes.
     pub fn keep_history(&mut self, bytes: usize) {
         if self.history().shared_bound().is_none() {
             self.changes.history = History::starting_after(self.data.revision(), bytes);
         }
     }
 
-    /// To be called before events from that revision on are read, and once is enough for all that
-    /// come later. Until [`close_history`](Self::close_history) writes cost a little more.
+    /// Makes the events from `from_revision` on readable, including future ones. Writes cost a
+    /// little more until [`close_history`](Self::close_history) is called.
     pub fn open_history(&mut self, from_revision: u64) {
         self.changes.history.open(from_revision, self.data.map());
     }
 
-    /// From which revision on a key is to be watched that is wanted from `from` on: from the oldest one
-    /// that is kept, where older events were let go and none of them was this key's.
+    /// The revision at which to start a watch of `key` that asks for `from`. If `from` is compacted
+    /// but none of the dropped events concern this key, returns the oldest retained revision.
+    /// Otherwise returns `from`.
     #[must_use]
     pub fn first_event_of(&self, key: &[u8], from: u64) -> u64 {
         let history = self.history();
@@ -109,33 +110,33 @@ impl StateMachine {
         if (1..oldest).contains(&from) && newest.is_some_and(has_all) { oldest } else { from }
     }
 
-    /// Nobody reads events for now.
+    /// Stops preparing events for watches, which makes writes cheaper.
     pub fn close_history(&mut self) {
         self.changes.history.close();
     }
 
-    /// Lets old events go where there are too many. To be called when all that was applied has been
-    /// told to those who watch.
+    /// Drops the events that exceed the history's size limit. Call this after all applied changes
+    /// were published to the watches.
     pub fn trim_history(&mut self) {
         self.changes.history.trim();
     }
 
-    /// The newest events, as far as they are kept here.
+    /// The recent changes that this node keeps.
     #[must_use]
     pub fn history(&self) -> &History {
         &self.changes.history
     }
 
-    /// What has changed since this was last called.
+    /// Returns the records that changed since the last call.
     pub fn take_changes(&mut self) -> Changes {
         self.changes.take(self.data.revision())
     }
 
-    /// Every record behind that name, in order; all of them behind the empty name.
+    /// Iterates in order over the records after the name `after`. An empty name gives all records.
     pub fn records<'a>(&'a self, after: &'a Bytes) -> impl Iterator<Item = Record> + 'a {
         let place = Name::parse(after);
         let kind = after.first().copied().unwrap_or(0);
-        // Of the kind that the name has, those behind it; of the later kinds, all.
+        // Take the remaining records of `after`'s kind, and then all records of later kinds.
         let numbered = |number: Option<u64>| number.map_or(Bound::Unbounded, Bound::Excluded);
         let header = after.is_empty().then(|| self.header_record());
         let from_key = (kind <= record::KEY).then_some(match &place {
@@ -163,7 +164,7 @@ impl StateMachine {
         all.chain(self.history_records(part))
     }
 
-    /// The records of the parts of a history that all nodes share, behind that one.
+    /// The records of the shared history's chunks, after chunk number `after`.
     fn history_records(&self, after: Option<u64>) -> impl Iterator<Item = Record> {
         let (first, end) = self.history().chunk_numbers();
         let from = after.map_or(first, |part| first.max(part + 1));
@@ -178,13 +179,13 @@ impl StateMachine {
         1 + self.data.map().len() as u64 + of_sessions + self.data.leases.len() + end - first
     }
 
-    /// How many records there are up to that name. Walks over them.
+    /// Counts the records up to and including `name`. Takes linear time.
     #[must_use]
     pub fn records_until(&self, name: &Bytes) -> u64 {
         self.record_count() - self.records(name).count() as u64
     }
 
-    /// The record of that name, if it is there now.
+    /// The record with this name, if it exists.
     #[must_use]
     pub fn record(&self, name: &Bytes) -> Option<Record> {
         let value = match Name::parse(name)? {
@@ -219,8 +220,8 @@ impl StateMachine {
         Record { name: record::header_name(), value: record::encode(&header) }
     }
 
-    /// The next piece of a snapshot behind that name, of about `max_bytes`; a single larger
-    /// record is a piece of its own. The same for the same point in time, always.
+    /// Encodes about `max_bytes` of the records after the name `after`. A larger record gets a
+    /// chunk to itself. The same state and arguments always give the same chunk.
     #[must_use]
     pub fn chunk(&self, after: &Bytes, max_bytes: usize) -> Chunk {
         let mut out = BytesMut::with_capacity(max_bytes.min(1 << 20) + 64);
@@ -253,20 +254,20 @@ fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// A state that is put together from its records.
+/// Builds a state from its records.
 #[derive(Debug, Default)]
 pub struct Builder {
     header: Option<Header>,
     data: Data,
     sessions: Sessions,
     history: History,
-    /// Its memory is used again.
+    /// The name of the last added record. The buffer is reused.
     last: Vec<u8>,
     count: u64,
 }
 
 impl Builder {
-    /// Nothing yet.
+    /// Creates an empty builder.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -284,14 +285,13 @@ impl Builder {
         self.count
     }
 
-    /// Which state it is, once the header has come.
+    /// The state's last applied entry, once the header has been added.
     #[must_use]
     pub fn position(&self) -> Option<Position> {
         self.header.as_ref().map(|header| header.applied)
     }
 
-    /// How many records there are in all, once the header has come: those of the keys, the
-    /// sessions and the replies.
+    /// The total number of records to expect, once the header has been added.
     #[must_use]
     pub fn records(&self) -> Option<u64> {
         self.header.as_ref().map(|header| {
@@ -300,10 +300,10 @@ impl Builder {
         })
     }
 
-    /// Adds a record. They come in order.
+    /// Adds a record. Records must be added in order of their names.
     ///
     /// # Errors
-    /// Where it is not one, or comes out of turn.
+    /// If the record is invalid or out of order.
     pub fn add(&mut self, name: &[u8], value: &[u8]) -> Result<(), RecordError> {
         if *name <= self.last[..] {
             return Err(RecordError("records out of order".to_owned()));
@@ -350,7 +350,7 @@ impl Builder {
     /// Adds a piece of a snapshot.
     ///
     /// # Errors
-    /// Where its checksum or one of its records is wrong.
+    /// If the checksum is wrong or a record is invalid.
     pub fn add_chunk(&mut self, chunk: &[u8]) -> Result<(), RecordError> {
         let wrong = || RecordError("a piece that is cut short".to_owned());
         let checksum = chunk.get(..8).and_then(|bytes| bytes.try_into().ok());
@@ -367,10 +367,10 @@ impl Builder {
         Ok(())
     }
 
-    /// The state, if it is whole.
+    /// Verifies and returns the state.
     ///
     /// # Errors
-    /// Where records are missing, or the hash is another than the header says.
+    /// If records are missing, or the state hash does not match the header.
     pub fn finish(self) -> Result<StateMachine, RecordError> {
         let header = self.header.ok_or_else(|| RecordError("there is no header".to_owned()))?;
         let Header { applied, membership, keys, sessions, replies, hash, later, .. } = header;

@@ -13,13 +13,13 @@ use super::write::WriteOp;
 use crate::types::{Entry, Index, Membership, Payload, Position};
 use crate::wire::client::{ErrorCode, Failure, OpResult, Success};
 
-/// So many entries are read ahead of the one that is applied: what their keys bring into the
-/// processor's nearest cache stays there until it is needed.
+/// How many entries are decoded and prefetched together. It is small enough that their keys stay in
+/// the processor's first-level cache until they are applied.
 pub(super) const AHEAD: usize = 64;
 
-/// Everything that the log has decided. A clone is a point in time and costs a count of
-/// references for each thousand keys; what changed since the last checkpoint is noted in the
-/// original only.
+/// The state that results from applying the log. A clone is a point-in-time copy, and costs one
+/// reference count per thousand keys. Only the original remembers what changed since the last
+/// checkpoint.
 #[derive(Debug)]
 pub struct StateMachine {
     pub(super) applied: Position,
@@ -46,7 +46,7 @@ impl Default for StateMachine {
     }
 }
 
-/// The command that an entry bears, if it bears one.
+/// Decodes the entry's command, if it has one.
 fn read(entry: &Entry) -> Option<Result<Command, CommandError>> {
     match &entry.payload {
         Payload::Command(bytes) => Some(Command::decode(bytes)),
@@ -69,8 +69,8 @@ impl StateMachine {
         }
     }
 
-    /// This point in time. What changed until now is noted in the original only, and what is
-    /// changed in the copy, in the copy.
+    /// Makes a cheap copy of the current state. The copy does not inherit the changes tracked for
+    /// the next checkpoint; it tracks only its own.
     #[must_use]
     pub fn point_in_time(&self) -> Self {
         Self {
@@ -84,8 +84,7 @@ impl StateMachine {
         }
     }
 
-    /// Applies the next entry, and gives the result of its command; `None` for an entry that
-    /// bears none.
+    /// Applies the next entry. Returns its command's result, or `None` if it has no command.
     ///
     /// # Panics
     /// When the entry does not follow the applied one, and when the command cannot be read: a
@@ -94,12 +93,11 @@ impl StateMachine {
         self.apply_read(entry, read(entry))
     }
 
-    /// Applies the next entries, in less time than one after the other: their keys are looked up
-    /// together, so that the processor waits for all of them at once. Each result is given away
-    /// before the next entry is applied.
+    /// Applies a batch of entries. This is faster than applying them one by one, because their keys
+    /// are prefetched together. Calls `done` with each result before applying the next entry.
     ///
     /// # Panics
-    /// As [`apply`](Self::apply).
+    /// See [`apply`](Self::apply).
     pub fn apply_all(&mut self, entries: &[Entry], mut done: impl FnMut(&Entry, Option<OpResult>)) {
         if self.data.map().len() < PREFETCH_MIN_KEYS {
             return entries.iter().for_each(|entry| done(entry, self.apply(entry)));
@@ -145,7 +143,7 @@ impl StateMachine {
         self.run(index, 0, command)
     }
 
-    /// Executes what may be executed, for the holder of that token; 0 for none.
+    /// Executes an authorized command on behalf of `token`; 0 means no token.
     pub(super) fn run(&mut self, index: Index, token: u64, command: Command) -> OpResult {
         match command {
             Command::By { .. } => {
@@ -194,7 +192,7 @@ impl StateMachine {
                     }
                     (op, _) => data.execute(op, value_bytes, index, changes),
                 };
-                // Without a session it is executed each time.
+                // Without a session, retries cannot be detected.
                 if session == 0 {
                     return execute(changes);
                 }
@@ -203,7 +201,8 @@ impl StateMachine {
         }
     }
 
-    /// Time has passed: sessions and leases end. What was renewed meanwhile counts from now.
+    /// Advances the cluster clock, and expires sessions and leases. The `renewed` leases count
+    /// their time to live from the new time.
     fn advance(&mut self, advance_ms: u64, renewed: &[u64]) {
         self.data.leases.renew(renewed, &mut self.changes);
         self.sessions.advance(advance_ms, &mut self.changes);
@@ -212,21 +211,21 @@ impl StateMachine {
         }
     }
 
-    /// The number that tells this store from every other, also from one that is made anew or restored
-    /// at the same place; 0 before it has one.
+    /// The store's unique number, or 0 if it has none yet. A store that is recreated or restored at
+    /// the same addresses gets a different number.
     #[must_use]
     pub fn store(&self) -> u64 {
         self.store
     }
 
-    /// Who may do what.
+    /// The access mode and all tokens.
     #[must_use]
     pub fn access(&self) -> &Arc<Access> {
         &self.access
     }
 
-    /// What every store begins with and this one lacks: a number, which is `number` then, and a history of so
-    /// many bytes.
+    /// Returns the commands still needed to initialize this store: one that gives it `number`, and
+    /// one that sets its history size to `history_bytes`.
     #[must_use]
     pub fn lacks(&self, number: u64, history_bytes: u64) -> Vec<Command> {
         let named = (self.store == 0).then_some(Command::NameStore { number });
@@ -235,8 +234,8 @@ impl StateMachine {
         named.into_iter().chain(kept).collect()
     }
 
-    /// An id above all that were executed in a session: whoever takes it up from another program goes
-    /// on behind that.
+    /// Returns a request id above all ids executed in a session. A client that takes over the
+    /// session from another program continues with this id.
     ///
     /// # Errors
     /// When there is no such session: it may have expired right after it was kept alive.
@@ -250,8 +249,8 @@ impl StateMachine {
         self.mixed(self.tally())
     }
 
-    /// The hash, made anew from every entry, session and reply instead of kept. It equals
-    /// [`hash`](Self::hash) unless memory or this code is at fault; costs a walk of the state.
+    /// Recomputes the state hash from scratch, in linear time. The result equals
+    /// [`hash`](Self::hash) unless memory is corrupt or this code has a bug.
     #[must_use]
     pub fn recompute_hash(&self) -> u64 {
         self.mixed(self.recount())
@@ -267,7 +266,7 @@ impl StateMachine {
         digest::state([items, index.0, term.0, members, revision, clock_ms])
     }
 
-    /// The hash and bytes of all items, as kept.
+    /// The incrementally maintained hash and size of all items.
     pub(super) fn tally(&self) -> Tally {
         let mut tally = self.data.tally();
         tally.add(self.data.leases.tally());
@@ -275,7 +274,7 @@ impl StateMachine {
         tally
     }
 
-    /// The hash and bytes of all items, counted anew.
+    /// Recomputes the hash and size of all items.
     pub(super) fn recount(&self) -> Tally {
         let mut tally = self.data.recount();
         tally.add(self.data.leases.recount());

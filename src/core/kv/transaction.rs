@@ -1,4 +1,4 @@
-//! What the log bears of a transaction. What it does is in `data/multi_key.rs`.
+//! A transaction as it is stored in the log. `data/multi_key.rs` executes it.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 use super::write::WriteOp;
 use crate::wire::client::{self, Compare, KeyRange, Op, Range, Target};
 
-/// Several operations, of which all are executed or none.
+/// Several operations that are executed atomically.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transaction {
-    /// What must hold, all of it.
+    /// The conditions that choose the branch.
     pub compare: Vec<Compare>,
-    /// What is done if it does.
+    /// The operations to run if all conditions hold.
     pub success: Vec<Step>,
-    /// What is done if it does not.
+    /// The operations to run if any condition fails.
     pub failure: Vec<Step>,
 }
 
@@ -31,24 +31,24 @@ pub enum Step {
     Scan(Scan),
 }
 
-/// What is read of a range.
+/// The arguments of a range read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scan {
-    /// Which keys.
+    /// The keys that the operation covers.
     pub keys: KeyRange,
-    /// The most entries; 0 is as many as a page holds.
+    /// The maximum number of entries; 0 means a full page.
     pub limit: u64,
-    /// The last key first.
+    /// Whether to return the keys in descending order.
     pub reverse: bool,
-    /// Entries with empty values.
+    /// Whether to leave the values empty.
     pub keys_only: bool,
-    /// No entries, only how many there are.
+    /// Whether to return only the count, without entries.
     pub count_only: bool,
 }
 
 impl Transaction {
-    /// As a client asks for it. The bytes are shared. Operations that cannot be part of one are
-    /// left out: whoever reads requests refuses them.
+    /// Converts a client's transaction, sharing its bytes. Skips operations that are not allowed in
+    /// a transaction; the request decoder has already refused those.
     #[must_use]
     pub fn from_op(from: &client::Transaction) -> Self {
         let steps = |ops: &[Op]| ops.iter().filter_map(Step::from_op).collect();
@@ -57,7 +57,7 @@ impl Transaction {
         Self { compare: from.compare.clone(), success, failure }
     }
 
-    /// The single keys that it most likely needs.
+    /// The keys worth prefetching: those of the comparisons and of the success branch.
     pub(super) fn keys(&self) -> impl Iterator<Item = &Bytes> {
         let compared = self.compare.iter().map(|compare| &compare.key);
         compared.chain(self.success.iter().filter_map(Step::key))

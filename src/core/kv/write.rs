@@ -1,5 +1,4 @@
-//! What a write does, with all that decides its outcome: the log bears it within a
-//! [`Command`](super::Command).
+//! The write operations, as they are stored in the log within a [`Command`](super::Command).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -17,9 +16,9 @@ pub enum WriteOp {
         key: Bytes,
         /// Its new value.
         value: Bytes,
-        /// Whether the reply bears the entry that was there before.
+        /// Whether the reply includes the previous entry.
         return_previous: bool,
-        /// The lease that the key hangs on from now on; 0 for none, and absent then.
+        /// The lease to attach the key to. 0 means none, and is not stored.
         #[serde(default, skip_serializing_if = "is_zero")]
         lease: u64,
     },
@@ -36,7 +35,7 @@ pub enum WriteOp {
     Delete {
         /// The key.
         key: Bytes,
-        /// Whether the reply bears the entry that was there before.
+        /// Whether the reply includes the previous entry.
         return_previous: bool,
     },
     /// Sets or removes a key if it is as expected.
@@ -44,7 +43,7 @@ pub enum WriteOp {
     CompareAndSwap {
         /// The key.
         key: Bytes,
-        /// What must be there.
+        /// The condition that the current entry must meet.
         #[serde(with = "ExpectCode")]
         expect: Expect,
         /// The new value; `None` removes the key.
@@ -55,46 +54,46 @@ pub enum WriteOp {
     Increment {
         /// The key.
         key: Bytes,
-        /// What is added.
+        /// The amount to add.
         by: i64,
     },
     /// Removes the keys of a range.
     #[serde(rename = "r")]
     DeleteRange {
-        /// Which keys.
+        /// The keys that the operation covers.
         keys: KeyRange,
-        /// Whether the reply bears the entries that were there before.
+        /// Whether the reply includes the deleted entries.
         return_previous: bool,
     },
-    /// Does several things, or none of them.
+    /// Executes several operations atomically.
     #[serde(rename = "t")]
     Transaction(Box<Transaction>),
-    /// Makes a lease.
+    /// Creates a lease.
     #[serde(rename = "g")]
     GrantLease {
-        /// Its number.
+        /// The lease's number.
         lease: u64,
-        /// How long it lasts without being renewed, in milliseconds.
+        /// How long the lease lasts without a renewal, in milliseconds.
         ttl_ms: u64,
     },
     /// Ends a lease, and removes its keys.
     #[serde(rename = "l")]
     RevokeLease {
-        /// Its number.
+        /// The lease's number.
         lease: u64,
     },
-    /// Changes who may do what.
+    /// Changes the tokens or the access mode.
     #[serde(rename = "u")]
     Access(Box<AccessOp>),
-    /// Lets the history before a revision go.
+    /// Discards the history before a revision.
     #[serde(rename = "m")]
     Compact {
-        /// The oldest revision that is to be kept.
+        /// The oldest revision to keep.
         revision: u64,
     },
 }
 
-/// How the log writes the protocol's [`Expect`].
+/// The log's encoding of the protocol's [`Expect`].
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Expect")]
 enum ExpectCode {
@@ -107,8 +106,7 @@ enum ExpectCode {
 }
 
 impl WriteOp {
-    /// The write that a client's operation asks for; `None` for an operation that writes
-    /// nothing. The bytes are shared.
+    /// Converts a client's operation, sharing its bytes. Returns `None` if it is not a write.
     #[must_use]
     pub fn from_op(op: &Op) -> Option<Self> {
         Some(match op {
@@ -162,7 +160,7 @@ impl WriteOp {
         })
     }
 
-    /// The key that it is about, where it is about a single one.
+    /// The key, if this writes a single key.
     #[must_use]
     pub fn key(&self) -> Option<&Bytes> {
         match self {

@@ -1,4 +1,4 @@
-//! Who watches a key: found without a walk of all watches.
+//! Finds the watches of a key without scanning all watches.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use super::WatchId;
 use super::ranges::{End, Range, Ranges};
 use crate::wire::client::Watched;
 
-/// What a watch is found by. Its bytes are its own, and no part of the message that asked.
+/// The keys that a watch covers. The bytes are copied, so that the request's buffer can be freed.
 #[derive(Clone, Debug)]
 pub(super) enum Keys {
     One(Bytes),
@@ -38,8 +38,8 @@ impl Keys {
     }
 }
 
-/// The end of the keys that begin so: the same with its last byte one higher, as far as there is a
-/// byte that can be higher.
+/// The exclusive end of the keys that start with `prefix`. It is found by dropping trailing `0xff`
+/// bytes and incrementing the last remaining byte.
 pub(super) fn prefix_end(prefix: &[u8]) -> End {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
@@ -51,7 +51,7 @@ pub(super) fn prefix_end(prefix: &[u8]) -> End {
     End::Open
 }
 
-/// Watches by what they watch.
+/// Watches, indexed by their keys.
 #[derive(Debug, Default)]
 pub(super) struct Index {
     keys: BTreeMap<Bytes, BTreeSet<WatchId>>,
@@ -72,7 +72,7 @@ impl Index {
         }
     }
 
-    /// Takes one out that is there.
+    /// Removes a watch, which must be in the index.
     pub(super) fn remove(&mut self, keys: &Keys, name: WatchId) {
         self.len -= 1;
         match keys {
@@ -87,7 +87,7 @@ impl Index {
         }
     }
 
-    /// Tells everyone who watches the key, each once.
+    /// Calls `found` once for each watch that covers `key`.
     pub(super) fn watching(&self, key: &[u8], mut found: impl FnMut(WatchId)) {
         self.keys.get(key).into_iter().flatten().copied().for_each(&mut found);
         self.ranges.containing(key, &mut found);

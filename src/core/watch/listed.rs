@@ -1,4 +1,4 @@
-//! Who watches what, for people.
+//! Lists watches for display to an operator.
 
 use bytes::Bytes;
 
@@ -8,7 +8,7 @@ use super::{Publisher, Watches};
 use crate::wire::client::KeyRange;
 use crate::wire::client::rights::{shown, shown_range};
 
-/// Which keys, in words.
+/// Describes the watched keys as text.
 fn in_words(keys: &Keys) -> String {
     match keys {
         Keys::One(key) => shown(key),
@@ -33,7 +33,7 @@ impl Watches {
 }
 
 impl Publisher {
-    /// The first so many watches: each with the number of its connection, and its keys in words.
+    /// Lists up to `most` watches, each with its connection number and a description of its keys.
     #[must_use]
     pub fn listed(&self, most: usize) -> Vec<(u64, String)> {
         self.watches.listed(most)

@@ -1,32 +1,31 @@
-//! The watches of one node: who is told what becomes of which keys.
+//! The watches of one node, which stream changes of keys to clients.
 //!
 //! ```text
 //!   applied entries ──► History (kv) ──► Watches ──► Notices, by connection ──► sockets
-//!                                         ▲  │
-//!    watch, unwatch, the end ─────────────┘  └── live ──────► told with each new revision
-//!    of a connection, what a                     │    ▲
-//!    socket has taken                            ▼    │
-//!                                              full ► behind: told from the history
+//!
+//!   a watch is:  live ── its connection's queue fills ──► full
+//!                 ▲                                        │ the queue drains
+//!                 └─── has caught up ─── behind ◄──────────┘
 //! ```
 //!
-//! [`Watches`] is called by whoever owns the state of a node, after each batch of entries that it
-//! applied, and calls nobody. **What is to be sent is given back, in order, by connection.**
+//! The owner of the node's state calls [`Watches`] after each batch of applied entries. **This
+//! module does no I/O: it returns the messages to send, in order, grouped by connection.**
 //!
 //! # What it promises
-//! * A watch is told all events of its keys from its first revision on, in order, each once, all
-//!   events of one revision in one reply; or it ends, with the revision from which another one can
-//!   go on.
-//! * One that does not take what it is told costs nobody else anything. At most
-//!   [`Bounds::lag_events`] and [`Bounds::lag_bytes`] wait for a connection; beyond that its watches
-//!   are passed over, and when it takes data again they are told from the history.
-//! * A write costs what there is to tell, not a walk of all watches (`index.rs`). What thousands
-//!   are told is encoded once (`told.rs`).
-//! * To tell from the history takes many steps where there is much of it: [`Watches::catch_up`]
-//!   does a part, so that the node gets to other things in between.
+//! * A watch receives every event of its keys from its first revision on, in order and exactly
+//!   once. All events of one revision arrive in one reply. If that is impossible, the watch ends
+//!   with the revision from which a new watch can start.
+//! * A slow client does not delay others. A connection queues at most [`Bounds::lag_events`]
+//!   replies and [`Bounds::lag_bytes`] bytes. Then its watches pause, and later catch up from the
+//!   history.
+//! * The cost of a write depends on the watches that it matches, not on all watches (`index.rs`).
+//!   An event is encoded once, however many watches receive it (`notices.rs`).
+//! * A long catch-up does not block the node, because each call of [`Watches::catch_up`] sends only
+//!   a part of the history.
 //!
 //! # What it leaves out
-//! Watches are no part of the replicated state: they end with their connection, and a client goes
-//! on elsewhere by itself, from the next revision.
+//! Watches are not replicated. They end with their connection, and the client resumes them on
+//! another node from the next revision.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -54,25 +53,25 @@ mod tests;
 pub use notices::{Notice, Notices};
 pub use publisher::Publisher;
 
-/// A watch's connection, and its id there.
+/// Identifies a watch: its connection number, and its id within that connection.
 type WatchId = (u64, u64);
 
-/// How much there may be.
+/// Limits on watches and their queued events.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// Watches in all.
+    /// The most watches on the node.
     pub watches: usize,
-    /// Watches of one connection.
+    /// The most watches on one connection.
     pub watches_per_session: usize,
-    /// Replies with events that may wait for a connection.
+    /// The most event replies that may be queued for one connection.
     pub lag_events: usize,
-    /// Their bytes.
+    /// The most bytes of event replies that may be queued for one connection.
     pub lag_bytes: usize,
-    /// A part of the history that is told at once to those that are behind, in events.
+    /// How many events of the history one catch-up step processes.
     pub part_events: usize,
 }
 
-/// Names are sorted out once there are so many more than twice the distinct ones.
+/// A list of watch ids is deduplicated when it exceeds twice its distinct ids by this number.
 const DEDUP_SLACK: usize = 1 << 14;
 
 impl Default for Bounds {
@@ -87,12 +86,12 @@ impl Default for Bounds {
 #[derive(Debug)]
 struct Watch {
     keys: Keys,
-    /// None: all kinds.
+    /// The kinds of event to send. Empty means all kinds.
     filters: Vec<EventKind>,
     previous: Previous,
-    /// How often the newest revision is told, and when next.
+    /// The interval between progress reports, and the time of the next one.
     progress: Option<(Duration, Moment)>,
-    /// Nothing before this revision is to be told (any more). Of a live one it is not kept up.
+    /// The lowest revision still to send. It is not updated while the watch is live.
     next: u64,
     delivery: Delivery,
 }
@@ -104,12 +103,12 @@ impl Watch {
     }
 }
 
-/// Whether events bear the entries before.
+/// Whether events include the previous entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Previous {
     Never,
     Always,
-    /// Unless they are too long.
+    /// Only if they do not make the reply too long.
     IfTheyFit,
 }
 
@@ -126,21 +125,21 @@ impl Previous {
 /// How a watch gets its events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Delivery {
-    /// As they happen.
+    /// The watch gets events as they happen.
     Live,
-    /// From the history.
+    /// The watch is catching up from the history.
     Behind,
-    /// Not at all, until its connection takes what waits for it.
+    /// The watch is paused until its connection's queue drains.
     Full,
 }
 
-/// What waits for a connection.
+/// A connection's watch count, and the events queued for it.
 #[derive(Debug, Default)]
 struct Connection {
     watches: usize,
     events: usize,
     bytes: usize,
-    /// Its watches that are [`Place::Full`].
+    /// The ids of its paused ([`Delivery::Full`]) watches.
     full: BTreeSet<u64>,
 }
 
@@ -150,22 +149,23 @@ pub struct Watches {
     bounds: Bounds,
     watches: BTreeMap<WatchId, Watch>,
     connections: BTreeMap<u64, Connection>,
-    /// Everything up to here has been told to those that are live.
+    /// Live watches have been sent all events up to this revision.
     published: u64,
     live: Index,
     behind: Index,
-    /// Those that are behind, by the revision that is next.
+    /// The watches that are catching up, ordered by their next revision.
     queue: BTreeSet<(u64, WatchId)>,
-    /// Where the next part of the history begins, so that nobody's long way holds up the others.
+    /// The revision where the next catch-up step starts. It sweeps upwards and wraps around, so
+    /// that the watches take turns.
     sweep: u64,
-    /// When progress is due.
+    /// When each watch's next progress report is due.
     due: BTreeSet<(Moment, WatchId)>,
     /// The number of the store, once it has one.
     store: u64,
 }
 
 impl Watches {
-    /// No watches yet, of a state of that revision.
+    /// Creates an empty set of watches for a state at `revision`.
     #[must_use]
     pub fn new(bounds: Bounds, revision: u64) -> Self {
         Self {
@@ -182,26 +182,26 @@ impl Watches {
         }
     }
 
-    /// How many there are.
+    /// The number of watches.
     #[must_use]
     pub fn len(&self) -> usize {
         self.watches.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no watches.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.watches.is_empty()
     }
 
-    /// The first revision that somebody may still be told.
+    /// The lowest revision that any watch still needs.
     fn next(&self) -> u64 {
         let behind = self.watches.values().filter(|watch| watch.delivery != Delivery::Live);
         behind.map(|watch| watch.next).min().unwrap_or(u64::MAX).min(self.published + 1)
     }
 
-    /// Does what a connection's request `id` asks, and answers it. A watch bears the id of the
-    /// request that began it.
+    /// Handles a `watch` or `unwatch` request, and adds the answer to `out`. A new watch gets the
+    /// request's `id` as its own.
     pub fn request(
         &mut self,
         connection: u64,
@@ -228,7 +228,8 @@ impl Watches {
             return Err(failure);
         }
         let progress = Duration::from_millis(watch.progress_ms).max(LEAST_PROGRESS);
-        // The first one soon: until then nobody knows how far a quiet watch has been told here.
+        // Send the first report soon: until then the client cannot know how far an idle watch has
+        // got.
         let progress = (watch.progress_ms > 0).then_some((progress, now + LEAST_PROGRESS));
         if let Some((_, at)) = progress {
             self.due.insert((at, name));
@@ -272,7 +273,7 @@ impl Watches {
         (next < history.oldest()).then(|| compacted(next, history.oldest()))
     }
 
-    /// The connection has ended, and its watches with it.
+    /// Removes all watches of a closed connection.
     pub fn end(&mut self, connection: u64) {
         let watches = self.watches.range((connection, 0)..=(connection, u64::MAX));
         let names: Vec<WatchId> = watches.map(|(name, _)| *name).collect();
@@ -294,7 +295,7 @@ impl Watches {
         Some(watch)
     }
 
-    /// Takes a watch out of where it gets events.
+    /// Stops delivering events to a watch.
     fn pause(&mut self, name: WatchId) {
         let Some(watch) = self.watches.get_mut(&name) else { return };
         match watch.delivery {
@@ -311,7 +312,7 @@ impl Watches {
         }
     }
 
-    /// Puts a watch that is held to where it gets events from its next revision on.
+    /// Resumes a paused watch at its next revision, either live or from the history.
     fn resume(&mut self, name: WatchId) {
         let Some(watch) = self.watches.get_mut(&name) else { return };
         if watch.next > self.published {
@@ -327,14 +328,14 @@ impl Watches {
         }
     }
 
-    /// So many replies with events, and so many bytes of them, have left for the connection's
-    /// socket. Where there is room again, its watches go on: see [`catch_up`](Self::catch_up).
+    /// Records that `events` replies of `bytes` bytes in total were passed to the connection's
+    /// socket. If the queue has room again, its watches resume; see [`catch_up`](Self::catch_up).
     pub fn taken(&mut self, connection: u64, events: usize, bytes: usize) {
         let bounds = self.bounds;
         let Some(waiting) = self.connections.get_mut(&connection) else { return };
         waiting.events = waiting.events.saturating_sub(events);
         waiting.bytes = waiting.bytes.saturating_sub(bytes);
-        // Not with each reply: then each would be a way through the history.
+        // Wait until the queue is half empty, or every reply would trigger a scan of the history.
         if waiting.events <= bounds.lag_events / 2 && waiting.bytes <= bounds.lag_bytes / 2 {
             for id in std::mem::take(&mut waiting.full) {
                 self.resume((connection, id));
@@ -342,7 +343,7 @@ impl Watches {
         }
     }
 
-    /// Tells those that are live what is new in the history, up to that revision.
+    /// Sends the new events, up to `revision`, to the live watches.
     pub fn publish(&mut self, history: &History, revision: u64, out: &mut Notices) {
         let next = self.published + 1;
         let is_gap = history.oldest_here() > next;
@@ -358,7 +359,7 @@ impl Watches {
         self.published = revision;
     }
 
-    /// A snapshot has come, and nobody knows what happened in between.
+    /// Ends the live watches that missed events because a snapshot replaced the state.
     fn end_live(&mut self, oldest: u64, out: &mut Notices) {
         let is_lost = |watch: &Watch| watch.delivery == Delivery::Live && watch.next < oldest;
         let lost = self.watches.iter().filter(|(_, watch)| is_lost(watch));
@@ -372,8 +373,8 @@ impl Watches {
         out.add(name.0, name.1, Notice::End(compacted(next, oldest)));
     }
 
-    /// Tells a part of the history to those that are behind; whether there is more to do. To be
-    /// asked again then, after other things.
+    /// Sends one part of the history to the watches that are catching up. Returns true if more
+    /// remains; the caller should then do its other work and call this again.
     pub fn catch_up(&mut self, history: &History, out: &mut Notices) -> bool {
         while let Some((next, name)) = self.queue.first().copied()
             && next < history.oldest_here()
@@ -408,8 +409,8 @@ impl Watches {
         !self.queue.is_empty()
     }
 
-    /// Tells the changes of one revision: to those that are live, or to those that are behind and
-    /// are told from the revision `behind` on.
+    /// Sends the changes of one revision. If `behind` is `None`, they go to the live watches.
+    /// Otherwise they go to the watches that are catching up from that revision or a later one.
     fn deliver(&mut self, changes: &[&KeyChange], behind: Option<u64>, out: &mut Notices) {
         let index = if behind.is_some() { &self.behind } else { &self.live };
         let revision = revision_of(changes);
@@ -446,7 +447,7 @@ impl Watches {
         })
     }
 
-    /// A watch is not told this revision now, as too much waits for its connection.
+    /// Pauses a watch whose connection's queue is full. It will resume at `revision`.
     fn pass_over(&mut self, name: WatchId, revision: u64) {
         self.pause(name);
         if let Some(watch) = self.watches.get_mut(&name) {
@@ -463,13 +464,13 @@ impl Watches {
     }
 }
 
-/// Who watches any of these keys, each once.
+/// Finds the watches that cover any of the changed keys, without duplicates.
 fn watching(index: &Index, changes: &[&KeyChange]) -> Vec<WatchId> {
     let mut names = Vec::new();
     let mut distinct = 0;
     for change in changes {
         index.watching(change.key(), |name| names.push(name));
-        // Many keys, each watched by as many: what is the same goes before it takes much room.
+        // Many keys with many watches each would make a huge list, so deduplicate early.
         if changes.len() > 1 && names.len() > 2 * distinct + DEDUP_SLACK {
             names.sort_unstable();
             names.dedup();
@@ -483,7 +484,7 @@ fn watching(index: &Index, changes: &[&KeyChange]) -> Vec<WatchId> {
     names
 }
 
-/// Gives the changes of each revision together, as long as they are wanted.
+/// Calls `deliver` with the changes of each revision, until it returns false.
 fn each_revision<'a>(
     changes: impl Iterator<Item = &'a KeyChange>,
     mut deliver: impl FnMut(&[&'a KeyChange]) -> bool,

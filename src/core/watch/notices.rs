@@ -1,4 +1,4 @@
-//! What is told: each thing once encoded, however many hear it.
+//! Outgoing messages for watches. Each event is encoded once, however many watches receive it.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,14 @@ use super::Previous;
 use crate::kv::KeyChange;
 use crate::wire::client::{Events, Failure, OpResult, encode_event};
 
-/// Something for a connection, to be sent under an id.
+/// A message for a connection. It is sent with a request id or a watch id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// The answer to the request of that id.
+    /// The answer to a `watch` or `unwatch` request.
     Answer(OpResult),
-    /// Events of the watch of that id: the encoded result, to which only the id is to be added.
+    /// A watch's events, already encoded except for the id.
     Event(Bytes),
-    /// The end of the watch of that id.
+    /// The failure that ends a watch.
     End(Failure),
 }
 
@@ -38,13 +38,14 @@ impl IntoIterator for Notices {
     }
 }
 
-/// What one event may have, about: a connection takes messages of 64 MiB, and there may be others on it.
+/// The approximate size limit of one event reply. Clients accept websocket messages of 64 MiB, and
+/// a message may hold several replies.
 const EVENT_BYTES: usize = 16 << 20;
 
-/// The changes of one revision, and what of them is encoded already.
+/// Encodes the changes of one revision, and caches the results.
 pub(super) struct EventEncoder<'a> {
     changes: &'a [&'a KeyChange],
-    /// By which of them, without and with the entries before.
+    /// The encodings of each selection of changes: first without, then with the previous entries.
     encoded: BTreeMap<Vec<usize>, [Option<Bytes>; 2]>,
 }
 
@@ -53,7 +54,8 @@ impl<'a> EventEncoder<'a> {
         Self { changes, encoded: BTreeMap::new() }
     }
 
-    /// Those at these places, as a watch is told them; `None` where they are too long.
+    /// Encodes the changes at the positions `places`. Returns `None` if the result would be too
+    /// long.
     pub(super) fn event(&mut self, places: &[usize], previous: Previous) -> Option<Bytes> {
         let event = self.encode(places, previous != Previous::Never);
         if previous == Previous::IfTheyFit {

@@ -1,5 +1,5 @@
-//! How far watches have been told, where nothing happens to their keys: whoever knows goes on from
-//! there elsewhere, and needs no older events.
+//! Progress reports, which give a watch the current revision even if its keys do not change. The
+//! client can then resume on another node from that revision, without needing older history.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use super::{Delivery, Notices, WatchId, Watches};
 use crate::types::Moment;
 use crate::wire::client::encode_progress;
 
-/// Progress is not told more often than this.
+/// The shortest interval between progress reports.
 pub(super) const LEAST_PROGRESS: Duration = Duration::from_millis(100);
 
 impl Watches {
-    /// Tells the newest revision to those that asked for it and have heard of everything up to it.
-    /// To be called now and then, and only while the node hears of what is committed: whoever hears
-    /// nothing then knows that this node has nothing to say.
+    /// Sends the due progress reports to the watches that are up to date. Call this periodically,
+    /// but only while the node is receiving commits: clients take silence to mean that the node is
+    /// cut off.
     pub fn progress(&mut self, now: Moment, out: &mut Notices) {
         let mut encoded = None;
         while let Some((at, name)) = self.due.first().copied()
@@ -30,19 +30,19 @@ impl Watches {
         }
     }
 
-    /// The node stops: whoever asked for progress is told how far it got here, so that it can go on
-    /// elsewhere from there, though other nodes have stopped before and forgotten older events.
+    /// Sends a final progress report before the node stops. Clients can then resume on other nodes,
+    /// even if those have restarted and lost older events.
     pub fn leave(&mut self, out: &mut Notices) {
         let mut encoded = None;
         let asked: Vec<WatchId> = self.due.iter().map(|(_, name)| *name).collect();
         asked.into_iter().for_each(|name| self.send_progress(name, &mut encoded, out));
     }
 
-    /// Tells the newest revision, if everything up to it has been told.
+    /// Reports the current revision to a watch, if it has been sent all events up to that revision.
     fn send_progress(&mut self, name: WatchId, encoded: &mut Option<Bytes>, out: &mut Notices) {
         let Some(watch) = self.watches.get(&name) else { return };
-        // One that asks for a revision to come, as whoever was at another node does, would take
-        // it for a step back.
+        // A watch that moved here from another node may start at a future revision. A report would
+        // then look like a step backwards.
         let is_reached = watch.next <= self.published + 1;
         if watch.delivery == Delivery::Live && is_reached && !self.is_full(name.0) {
             let progress = || encode_progress(self.published, self.store);

@@ -1,26 +1,27 @@
-//! The watches of a state, and the state's history for them: kept in full only while somebody watches.
+//! Connects the watches to the state machine, and keeps its history open only while watches exist.
 
 use super::{Bounds, Notices, Watches};
 use crate::kv::StateMachine;
 use crate::types::Moment;
 use crate::wire::client::{Begin, WatchOp, Watched};
 
-/// After so many [`rests`](Publisher::rest) without a watch the history is closed again.
+/// The history is closed after this many calls of [`Publisher::rest`] without a watch.
 const IDLE: u32 = 600;
 
-/// Tells those who watch what becomes of a state. Every method that gives [`Notices`] leaves it to the
-/// caller to send them.
+/// Publishes a state's changes to its watches. The caller must send the [`Notices`] that the
+/// methods return.
 #[derive(Debug)]
 pub struct Publisher {
     pub(super) watches: Watches,
-    /// How much of the newest events a state keeps.
+    /// The size limit of the state's local history.
     history_bytes: usize,
-    /// How often it was seen that there is no watch.
+    /// How many consecutive calls of [`Publisher::rest`] found no watch.
     idle: u32,
 }
 
 impl Publisher {
-    /// No watches yet, of a state that keeps so many bytes of its newest events from now on.
+    /// Creates a publisher without watches, and starts a local history of `history_bytes` in
+    /// `state`.
     pub fn of(state: &mut StateMachine, bounds: Bounds, history_bytes: usize) -> Self {
         state.keep_history(history_bytes);
         let watches = Watches { store: state.store(), ..Watches::new(bounds, state.revision()) };
@@ -33,8 +34,8 @@ impl Publisher {
         self.watches.len()
     }
 
-    /// Another state takes the place of the one before, with its history. To be
-    /// [published](Self::publish) then.
+    /// Prepares the history of a state that replaces the previous one. Call
+    /// [`publish`](Self::publish) next.
     pub fn replaced(&self, state: &mut StateMachine) {
         state.keep_history(self.history_bytes);
         if self.idle < IDLE {
@@ -42,7 +43,7 @@ impl Publisher {
         }
     }
 
-    /// What is new, for those who watch. To be called after each batch that was applied.
+    /// Returns the new events for the watches. Call this after each applied batch.
     #[must_use]
     pub fn publish(&mut self, state: &mut StateMachine) -> Notices {
         let mut out = Notices::default();
@@ -52,13 +53,13 @@ impl Publisher {
         out
     }
 
-    /// Whether there has been no watch for a while, so that nothing is left to be done at even times.
+    /// Whether the node has been without watches for so long that the periodic calls can stop.
     #[must_use]
     pub fn is_at_rest(&self) -> bool {
         self.idle >= IDLE
     }
 
-    /// Closes the history where there has been no watch for a while. To be called at even times.
+    /// Closes the history if there has been no watch for a while. Call this at regular intervals.
     pub fn rest(&mut self, state: &mut StateMachine) {
         self.idle = if self.watches.is_empty() { self.idle.saturating_add(1) } else { 0 };
         if self.idle == IDLE {
@@ -66,8 +67,8 @@ impl Publisher {
         }
     }
 
-    /// The newest revision, for those who asked for it. Only for a node that knows a leader
-    /// and whose disk answers: others do not know how old their state is.
+    /// Returns the progress reports that are due. Call this only if the node knows a leader and its
+    /// disk responds; otherwise its state may be arbitrarily old.
     #[must_use]
     pub fn progress(&mut self, now: Moment) -> Notices {
         let mut out = Notices::default();
@@ -75,7 +76,8 @@ impl Publisher {
         out
     }
 
-    /// The node stops: the newest revision, for all who ever ask for it.
+    /// Returns a final report for the watches that asked for progress. Call this when the node
+    /// stops.
     #[must_use]
     pub fn leave(&mut self) -> Notices {
         let mut out = Notices::default();
@@ -83,7 +85,7 @@ impl Publisher {
         out
     }
 
-    /// A part of what those that are behind lack, and whether there is more.
+    /// Returns the next events for the watches that are catching up, and whether more remain.
     #[must_use]
     pub fn catch_up(&mut self, state: &StateMachine) -> (Notices, bool) {
         let mut out = Notices::default();
@@ -91,7 +93,8 @@ impl Publisher {
         (out, more)
     }
 
-    /// A connection's request about watches, and its answer. A watch that begins may be behind.
+    /// Handles a `watch` or `unwatch` request, and returns the answer. A new watch may need
+    /// [`catch_up`](Self::catch_up).
     #[must_use]
     pub fn request(
         &mut self,
@@ -115,13 +118,13 @@ impl Publisher {
         out
     }
 
-    /// So many replies with events, and so many bytes of them, have left for a connection's socket.
-    /// Its watches may be behind.
+    /// Records that `events` replies of `bytes` bytes in total were passed to a connection's
+    /// socket. Its watches may then need [`catch_up`](Self::catch_up).
     pub fn taken(&mut self, connection: u64, events: usize, bytes: usize) {
         self.watches.taken(connection, events, bytes);
     }
 
-    /// A connection has ended, and its watches with it.
+    /// Removes all watches of a closed connection.
     pub fn end(&mut self, connection: u64) {
         self.watches.end(connection);
     }

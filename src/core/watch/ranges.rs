@@ -1,9 +1,9 @@
-//! Ranges of keys, found by a key that is in them: a search tree in the order of their starts, of
-//! which each node also knows how far the ranges below it reach.
+//! An interval tree that finds the watched ranges containing a key. It is ordered by range start,
+//! and each node stores the greatest range end in its subtree.
 //!
-//! It is balanced by chance (a treap): each node has a priority, and none is above one with a
-//! higher one. The priorities come from the process's own random keys, so that nobody can choose
-//! ranges that make a chain of it. What is found, and in which order, does not depend on them.
+//! The tree is a treap: each node has a random priority, which is at least that of its children.
+//! The random seed is private to the process, so clients cannot choose ranges that unbalance the
+//! tree. Results and their order do not depend on the priorities.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -13,12 +13,12 @@ use bytes::Bytes;
 
 use super::WatchId;
 
-/// Where a range ends. The order of the variants is theirs.
+/// The end of a range. The derived ordering relies on the order of the variants.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum End {
-    /// Before this key.
+    /// The range ends just before this key.
     Before(Bytes),
-    /// Behind the last key.
+    /// The range has no upper bound.
     Open,
 }
 
@@ -31,10 +31,10 @@ impl End {
     }
 }
 
-/// The first key, and the end.
+/// A range's inclusive start and its end.
 pub(super) type Range = (Bytes, End);
 
-/// Who watches which range.
+/// The watched ranges, each with its watches.
 #[derive(Debug, Default)]
 pub(super) struct Ranges {
     root: Link,
@@ -48,7 +48,7 @@ struct Node {
     range: Range,
     names: BTreeSet<WatchId>,
     priority: u64,
-    /// The last end of all ranges from here down.
+    /// The greatest range end in this subtree.
     furthest: End,
     left: Link,
     right: Link,
@@ -72,7 +72,7 @@ impl Ranges {
         remove(&mut self.root, range, name);
     }
 
-    /// Tells everyone whose range has the key.
+    /// Calls `found` for each watch whose range contains `key`.
     pub(super) fn containing(&self, key: &[u8], found: &mut impl FnMut(WatchId)) {
         containing(&self.root, key, found);
     }
@@ -147,7 +147,7 @@ fn remove(link: &mut Link, range: &Range, name: WatchId) {
     node.update();
 }
 
-/// One tree of two, of which all of the first is before the second.
+/// Joins two trees. Every range in `left` must sort before every range in `right`.
 fn joined(left: Link, right: Link) -> Link {
     match (left, right) {
         (None, one) | (one, None) => one,

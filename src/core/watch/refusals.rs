@@ -1,4 +1,4 @@
-//! What a client is told of a watch that does not begin, or ends.
+//! The failures that a client gets when a watch is refused or ended.
 
 use crate::wire::client::{ErrorCode, Failure};
 

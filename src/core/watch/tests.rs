@@ -1,5 +1,4 @@
-//! Watches against a naive model: a list of all that ever happened, and for each watch the part of
-//! it that it must be told.
+//! Tests watches against a naive model: a list of all events, filtered for each watch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,14 +15,14 @@ use crate::wire::client::{
 /// Revision, key, kind.
 type Fact = (u64, Bytes, EventKind);
 
-/// What a watch asked for, and what it has been told.
+/// A watch's request, and the events that it has received.
 #[derive(Clone, Debug)]
 struct Asked {
     keys: Watched,
     filters: Vec<EventKind>,
     from: u64,
     received: Vec<Fact>,
-    /// Up to which revision, by progress.
+    /// The revision of the latest progress report.
     progress: u64,
     ended: bool,
 }
@@ -47,7 +46,7 @@ struct Rig {
     facts: Vec<Fact>,
     revision: u64,
     asked: BTreeMap<WatchId, Asked>,
-    /// What was sent and not taken: events and bytes.
+    /// The events and bytes queued for each connection.
     waiting: BTreeMap<u64, (usize, usize)>,
     now: Moment,
 }
@@ -73,7 +72,7 @@ impl Rig {
         }
     }
 
-    /// One revision for each list of keys, and one batch for all of them.
+    /// Writes each list of keys at one revision, and publishes all of them as one batch.
     fn write(&mut self, revisions: &[Vec<u8>]) {
         for keys in revisions {
             self.revision += 1;
@@ -139,7 +138,8 @@ impl Rig {
                         heard(asked, id, &event);
                     }
                     Notice::End(failure) => {
-                        // Whoever is ended may go on from there, and has missed something before.
+                        // An ended watch has missed earlier events, and can restart at the reported
+                        // revision.
                         assert_eq!(failure.code, ErrorCode::Compacted);
                         assert_eq!(failure.revision, Some(self.history.oldest()));
                         asked.ended = true;
@@ -161,7 +161,7 @@ impl Rig {
         more
     }
 
-    /// So far nobody missed anything before what it was told, or was told it twice.
+    /// Checks that no watch has skipped an event or received one twice.
     fn check(&self, is_complete: bool) {
         for (name, asked) in &self.asked {
             let expected: Vec<_> =
@@ -186,10 +186,13 @@ fn heard(asked: &mut Asked, id: u64, event: &[u8]) {
     assert!(reply.event && reply.id == id);
     let received = decode_event(&reply.result.expect("an event")).expect("well formed");
     if received.events.is_empty() {
-        assert!(received.revision + 1 >= asked.from, "progress before what is wanted: {received:?}");
+        assert!(
+            received.revision + 1 >= asked.from,
+            "progress before what is wanted: {received:?}"
+        );
         asked.progress = received.revision;
     }
-    // All of one revision at once.
+    // All events of a revision arrive together.
     assert!(
         asked.received.last().is_none_or(|last| last.0 < received.revision)
             || received.events.is_empty()
@@ -218,7 +221,7 @@ enum Step {
     CatchUp,
     Progress,
     Close(u64),
-    /// A snapshot takes the place of the state, so many revisions later.
+    /// Replaces the state with a snapshot that is this many revisions ahead.
     Install(u64),
 }
 
@@ -268,7 +271,7 @@ fn run(rig: &mut Rig, step: Step) {
             rig.asked.retain(|name, _| name.0 != connection);
         }
         Step::Install(later) => {
-            // What happened in between is nobody's: who was to hear of it must be ended.
+            // The events in between are lost, so the watches that needed them must end.
             for _ in 0..later {
                 rig.revision += 1;
                 (b'a'..b'e').for_each(|key| {
@@ -293,7 +296,7 @@ proptest! {
             run(&mut rig, step);
             rig.check(false);
         }
-        // Once all take what they are sent, nothing is left to be told.
+        // Once all connections drain their queues, every event must have arrived.
         for _ in 0..1_000 {
             (0..4).for_each(|connection| rig.take(connection));
             if !rig.catch_up() && rig.waiting.values().all(|waiting| waiting.0 == 0) {
@@ -394,7 +397,7 @@ fn omit_long_previous_drops_previous_entries_that_do_not_fit() {
         let op = WatchOp::Begin(Begin { watch, omit_long_previous });
         watches.request(1, id, &op, Moment(0), &history, &mut Notices::default());
     }
-    // The value before is as long.
+    // The previous value has the same length.
     history.happened(2, b"a", Some(&vec![0; 9 << 20]));
     history.happened(3, b"a", Some(b"short"));
     let mut out = Notices::default();
@@ -432,7 +435,7 @@ fn an_oversized_event_ends_a_watch_with_the_revision_to_resume_from() {
     assert!(watches.is_empty());
 }
 
-/// What a node does with a log of these puts of one key.
+/// Applies one put of the same key for each value.
 fn apply(state: &mut StateMachine, values: std::ops::Range<u64>) {
     let put = |value: u64| {
         let key = Bytes::from("a");

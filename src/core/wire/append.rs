@@ -1,9 +1,9 @@
-//! AppendEntries by hand: the one message whose encoding costs something.
+//! A specialized codec for AppendEntries, the only peer message whose encoding cost matters.
 //!
-//! The bytes are those of the derived encoding, to the last one; reading takes what it writes and
-//! leaves everything else (a membership among the entries, any other message, any damage) to the
-//! derived decoder. It takes a quarter of that one's time, and the commands of a message share
-//! one allocation: they enter the log together, and leave it together.
+//! It writes exactly the same bytes as serde. It reads only what it can write, and leaves
+//! membership entries, other messages and damaged input to serde. Decoding takes a quarter of
+//! serde's time. The commands of a message share one allocation, since they enter and leave the log
+//! together.
 
 use bytes::{Bytes, BytesMut};
 
@@ -12,7 +12,7 @@ use super::scan::{Reader, Token};
 use crate::raft::Message;
 use crate::types::{Entry, Index, Payload, Position, Term};
 
-/// Writes the message, if it is one of these.
+/// Encodes an AppendEntries without membership entries. Returns false for any other message.
 pub(super) fn write(out: &mut BytesMut, message: &Message) -> bool {
     let Message::AppendEntries { term, prev, commit, entries } = message else { return false };
     let plain = |entry: &Entry| !matches!(entry.payload, Payload::Membership(_));
@@ -47,7 +47,7 @@ pub(super) fn write(out: &mut BytesMut, message: &Message) -> bool {
 
 /// Reads what [`write()`] writes; `None` for anything else.
 pub(super) fn read(body: &[u8]) -> Option<Message> {
-    // Most messages are none of these: nothing is copied for them.
+    // Most messages are of other kinds, so check before copying.
     if !body.starts_with(b"\x81\xa2ae\x94") {
         return None;
     }
@@ -64,7 +64,7 @@ pub(super) fn read(body: &[u8]) -> Option<Message> {
     let prev = Position { term: Term(prev_term.uint()?), index: Index(prev_index.uint()?) };
     let term = Term(term.uint()?);
     let commit = Index(commit.uint()?);
-    // Each takes four bytes at least: a count that lies reserves no more than the message.
+    // An entry takes at least four bytes. This bounds the allocation if the count is wrong.
     let mut entries = Vec::with_capacity(count.min(shared.len() / 4));
     for _ in 0..count {
         entries.push(entry(&shared, &mut reader)?);

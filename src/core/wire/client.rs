@@ -1,4 +1,4 @@
-//! The client's protocol, version 1, as types. `docs/protocol.md` is its contract.
+//! The types of the client protocol, version 1, which `docs/protocol.md` specifies.
 //!
 //! A websocket message carries one or more MessagePack values. Client to node, each is a
 //! request `[id, op]` or `[id, op, acked]`; node to client, each is a reply `[id, result]`.
@@ -42,13 +42,13 @@ pub use status::{
 pub use transaction::{Compare, Relation, Target, Transaction};
 pub use watch::{Begin, Event, EventKind, Events, Watch, WatchOp, Watched};
 
-/// The sub-protocol's path on the client address.
+/// The websocket path for sessions, on a node's client address.
 pub const SESSION_PATH: &str = "/v1/session";
 
 /// Values nested deeper than this are refused.
 pub const MAX_DEPTH: usize = 32;
 
-/// The bounds that a node tells in `hello` and enforces.
+/// The limits that a node enforces, and announces in its reply to `hello`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The longest key, in bytes; the shortest is 1.
@@ -59,27 +59,28 @@ pub struct Limits {
     pub request_bytes: u64,
     /// How many writes of a session may be unanswered.
     pub window: u64,
-    /// How long a session lives without a sign of its client, in milliseconds.
+    /// How long a session may be idle before it expires, in milliseconds.
     pub session_ttl_ms: u64,
     /// How many operations, or comparisons, each list of a transaction may have.
     pub txn_ops: u64,
 }
 
-/// The longest message of a node that every client accepts.
+/// Every client accepts messages from a node up to this size.
 pub const MESSAGE_BYTES: u64 = 64 << 20;
 
-/// The bytes that are sent, decoded and stored in a millisecond, also where nodes share a slow disk.
+/// A cautious estimate of the bytes sent, decoded and stored per millisecond. It allows for nodes
+/// that share a slow disk.
 const BYTES_EACH_MS: u64 = 16 << 10;
 
 impl Limits {
-    /// How long the longest request may be under way from one machine to the next, and to its disk.
-    /// Nothing else is heard of that machine meanwhile, so whoever judges its silence has to bear it.
+    /// How long the largest request may take to reach another machine and its disk. That machine
+    /// seems silent in the meantime, so timeouts must allow for this.
     #[must_use]
     pub fn longest_transfer(&self) -> Duration {
         Duration::from_millis(self.request_bytes / BYTES_EACH_MS)
     }
 
-    /// How often a node puts a sign of life into the log for a session that only reads or pings.
+    /// How often a node logs a keep-alive for a session that only reads or pings.
     #[must_use]
     pub fn keep_alive_interval(&self) -> Duration {
         Duration::from_millis(self.session_ttl_ms) / 4
@@ -102,11 +103,11 @@ impl Default for Limits {
 /// One request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// Chosen by the client, strictly rising within a session; 0 is `hello`'s.
+    /// The request id. The client chooses strictly increasing ids within a session; `hello` uses 0.
     pub id: u64,
-    /// What is asked.
+    /// The requested operation.
     pub op: Op,
-    /// Every id up to this one has been answered; 0 says nothing.
+    /// The client has received the replies to all ids up to this one; 0 acknowledges nothing.
     pub acked: u64,
 }
 
@@ -135,31 +136,31 @@ pub enum Op {
     Range(Range),
     /// Removes the keys of a range.
     DeleteRange(DeleteRange),
-    /// Does several things at once, or others if something is not as expected.
+    /// Checks conditions, and then atomically runs one of two lists of operations.
     Transaction(Transaction),
-    /// Makes, renews or ends a lease, or tells of some.
+    /// Grants, renews, revokes, describes or lists leases.
     Lease(LeaseOp),
-    /// Tells what became of a write, and sees to it that this stays so.
+    /// Reports the outcome of a write. If the write has not been executed, it never will be.
     Resolve {
-        /// Its session.
+        /// The write's session.
         session: u64,
-        /// Its id there.
+        /// The write's request id within that session.
         id: u64,
     },
-    /// Lets the history before a revision go.
+    /// Discards the history before a revision.
     Compact {
-        /// The oldest revision that is to be kept.
+        /// The oldest revision to keep.
         revision: u64,
     },
-    /// This node's state.
+    /// Returns this node's status.
     Status,
-    /// The cluster's members.
+    /// Lists the cluster's members.
     Members,
-    /// What an operator asks for.
+    /// Runs an operator's command.
     Admin(Admin),
-    /// The tokens that there are.
+    /// Lists the tokens.
     Tokens,
-    /// Gives or takes one, or says whether they are asked for.
+    /// Creates or revokes a token, or sets the access mode.
     Access(AccessOp),
     /// Begins or ends a watch.
     Watch(WatchOp),
@@ -168,7 +169,7 @@ pub enum Op {
 /// Arguments of `hello`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Hello {
-    /// `None` makes a session, 0 means sessionless, another number resumes.
+    /// `None` opens a new session, 0 uses no session, and any other number resumes that session.
     pub session: Option<u64>,
     /// A bearer token.
     pub token: Option<String>,
@@ -193,16 +194,16 @@ pub struct Put {
     pub key: Bytes,
     /// Its new value.
     pub value: Bytes,
-    /// The lease it hangs on; 0 for none.
+    /// The lease to attach the key to, or 0 for none.
     pub lease: u64,
-    /// Whether the reply bears the entry that was there before.
+    /// Whether the reply includes the previous entry.
     pub return_previous: bool,
 }
 
 /// Arguments of `append`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Append {
-    /// The key; one that is absent counts as empty.
+    /// The key. A missing key counts as empty.
     pub key: Bytes,
     /// The bytes to add.
     pub value: Bytes,
@@ -214,9 +215,9 @@ pub enum Consistency {
     /// The read takes effect between its call and its reply (dissertation §6.4).
     #[default]
     Linearizable,
-    /// As linearizable, by a leader's lease where the cluster allows it.
+    /// Like `Linearizable`, but uses the leader's read lease if the cluster allows it.
     Lease,
-    /// What this node has applied.
+    /// Reads this node's applied state, which may be out of date.
     Stale,
 }
 
@@ -225,13 +226,13 @@ pub enum Consistency {
 pub struct Get {
     /// The key.
     pub key: Bytes,
-    /// How fresh.
+    /// How fresh the read must be.
     pub consistency: Consistency,
-    /// The revision to read at; 0 is now.
+    /// The revision to read at; 0 means the current one.
     pub revision: u64,
-    /// With `stale`: not older than this revision.
+    /// For a `stale` read: the lowest acceptable revision.
     pub min_revision: u64,
-    /// With `stale`: not older than this, in milliseconds.
+    /// For a `stale` read: the maximum age of the node's state, in milliseconds.
     pub max_age_ms: Option<u64>,
 }
 
@@ -240,18 +241,18 @@ pub struct Get {
 pub struct Delete {
     /// The key.
     pub key: Bytes,
-    /// Whether the reply bears the entry that was there before.
+    /// Whether the reply includes the previous entry.
     pub return_previous: bool,
 }
 
 /// What `compare_and_swap` expects to find.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expect {
-    /// No such key.
+    /// The key does not exist.
     Absent,
-    /// Exactly this value.
+    /// The key has exactly this value.
     Value(Bytes),
-    /// An entry written last at this revision; 0 is as `Absent`.
+    /// The key was last written at this revision; 0 means the same as `Absent`.
     ModRevision(u64),
 }
 
@@ -260,7 +261,7 @@ pub enum Expect {
 pub struct CompareAndSwap {
     /// The key.
     pub key: Bytes,
-    /// What must be there.
+    /// The condition that the current entry must meet.
     pub expect: Expect,
     /// The new value; `None` removes the key.
     pub value: Option<Bytes>,
@@ -269,136 +270,136 @@ pub struct CompareAndSwap {
 /// Arguments of `increment`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Increment {
-    /// The key; one that is absent counts as 0.
+    /// The key. A missing key counts as 0.
     pub key: Bytes,
-    /// What is added.
+    /// The amount to add.
     pub by: i64,
 }
 
-/// A key, its value and their numbers, as replies bear them.
+/// A key with its value and metadata, as returned in replies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyValue {
     /// The key.
     pub key: Bytes,
-    /// Its value.
+    /// The key's value.
     pub value: Bytes,
-    /// The revision that created it.
+    /// The revision that created the key.
     pub create_revision: u64,
-    /// The revision that last wrote it.
+    /// The revision that last wrote the key.
     pub mod_revision: u64,
-    /// How often it was written since its creation.
+    /// How many times the key was written since it was created.
     pub version: u64,
-    /// The lease it hangs on; 0 for none (then absent on the wire).
+    /// The lease that the key is attached to. 0 means none, and is omitted on the wire.
     pub lease: u64,
 }
 
-/// What an operation gives when it succeeds: the map behind `ok`.
+/// The result of a successful operation: the `ok` map of a reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Success {
-    /// Of `hello`.
+    /// The result of `hello`.
     Hello(Welcome),
-    /// Of `ping` and `bye`.
+    /// The result of `ping` and `bye`.
     Empty,
-    /// Of `put`.
+    /// The result of `put`.
     Put {
-        /// The store's revision afterwards.
+        /// The store's revision after the write.
         revision: u64,
         /// The log index of the write.
         index: u64,
-        /// Present where asked for: the entry before, or nil.
+        /// The previous entry, if it was requested. `Some(None)` means that the key did not exist.
         previous: Option<Option<KeyValue>>,
     },
-    /// Of `append`.
+    /// The result of `append`.
     Append {
-        /// The store's revision afterwards.
+        /// The store's revision after the write.
         revision: u64,
         /// The log index of the write.
         index: u64,
         /// The value's new length in bytes.
         length: u64,
     },
-    /// Of `get`.
+    /// The result of `get`.
     Get {
         /// The store's revision at the read.
         revision: u64,
-        /// The log index of the read point.
+        /// The applied index at the read.
         index: u64,
-        /// The entry, or nil.
+        /// The entry, or `None` if the key does not exist.
         entry: Option<KeyValue>,
     },
-    /// Of `delete`.
+    /// The result of `delete`.
     Delete {
-        /// The store's revision afterwards.
+        /// The store's revision after the write.
         revision: u64,
         /// The log index of the write.
         index: u64,
-        /// How many entries went: 0 or 1.
+        /// How many keys were deleted: 0 or 1.
         deleted: u64,
-        /// Present where asked for: the entry before, or nil.
+        /// The previous entry, if it was requested. `Some(None)` means that the key did not exist.
         previous: Option<Option<KeyValue>>,
     },
-    /// Of `compare_and_swap`.
+    /// The result of `compare_and_swap`.
     CompareAndSwap {
-        /// The store's revision afterwards.
+        /// The store's revision after the write.
         revision: u64,
         /// The log index of the write.
         index: u64,
-        /// Whether it was as expected.
+        /// Whether the key matched the expectation.
         swapped: bool,
-        /// The entry now, or nil.
+        /// The current entry, or `None` if the key does not exist.
         entry: Option<KeyValue>,
     },
-    /// Of `increment`.
+    /// The result of `increment`.
     Increment {
-        /// The store's revision afterwards.
+        /// The store's revision after the write.
         revision: u64,
         /// The log index of the write.
         index: u64,
-        /// The number now.
+        /// The new number.
         number: i64,
     },
-    /// Of `range`.
+    /// The result of `range`.
     Range {
         /// The store's revision at the read.
         revision: u64,
-        /// The log index of the read point.
+        /// The applied index at the read.
         index: u64,
         /// The entries, in the order asked for.
         entries: Vec<KeyValue>,
-        /// How many keys the range has, also beyond the entries.
+        /// How many keys were counted in the range, including keys beyond this page.
         count: u64,
         /// Whether the range has keys beyond the last entry.
         more: bool,
     },
-    /// Of `delete_range`.
+    /// The result of `delete_range`.
     DeleteRange {
-        /// The store's revision afterwards.
+        /// The store's revision after the write.
         revision: u64,
         /// The log index of the write.
         index: u64,
-        /// How many entries went.
+        /// How many keys were deleted.
         deleted: u64,
-        /// Present where asked for: the entries before.
+        /// The deleted entries, if they were requested.
         previous: Option<Vec<KeyValue>>,
     },
-    /// Of `transaction`.
+    /// The result of `transaction`.
     Transaction {
-        /// The store's revision afterwards.
+        /// The store's revision after the write.
         revision: u64,
         /// The log index of the transaction.
         index: u64,
-        /// Whether all was as expected.
+        /// Whether all comparisons held.
         succeeded: bool,
-        /// What each operation gave that was executed.
+        /// The result of each operation in the branch that ran.
         results: Vec<Success>,
     },
-    /// Of `lease_grant`, `lease_keep_alive` and `lease_info`.
+    /// The result of `lease_grant`, `lease_keep_alive` and `lease_info`.
     Lease(Lease),
-    /// Of `leases`.
+    /// The result of `leases`.
     Leases(Vec<Lease>),
-    /// Of `resolve`.
+    /// The result of `resolve`.
     Resolved(Box<Resolved>),
-    /// Of `compact`.
+    /// The result of `compact`.
     Compact {
         /// The store's revision.
         revision: u64,
@@ -407,17 +408,17 @@ pub enum Success {
         /// The oldest revision that is kept.
         oldest: u64,
     },
-    /// Of `status`.
+    /// The result of `status`.
     Status(Box<Status>),
-    /// Of `tokens`.
+    /// The result of `tokens`.
     Tokens(Tokens),
-    /// Of `members`.
+    /// The result of `members`.
     Members(Vec<MemberInfo>),
-    /// Of `watch`.
+    /// The result of `watch`.
     Watch {
-        /// The watch's number: the id of the request that began it, and of its events.
+        /// The watch's id, which is that of the `watch` request. All its events carry this id.
         watch: u64,
-        /// The revision of the node that watches, when the watch began.
+        /// The node's revision when the watch began.
         revision: u64,
     },
 }
@@ -425,11 +426,11 @@ pub enum Success {
 /// The reply to `hello`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Welcome {
-    /// The session's number; 0 where sessionless.
+    /// The session's number, or 0 without a session.
     pub session: u64,
     /// The node that answers.
     pub node: NodeId,
-    /// The leader, where known.
+    /// The leader, if known.
     pub leader: Option<Leader>,
     /// The cluster's name.
     pub cluster: String,
@@ -437,16 +438,16 @@ pub struct Welcome {
     pub version: String,
     /// The node's limits.
     pub limits: Limits,
-    /// The number of the node's store, which no other has; 0 where it tells none.
+    /// The store's unique number, or 0 if the node does not report one.
     pub store: u64,
-    /// Of a session that was resumed: an id above all that were executed in it. Else 0.
+    /// For a resumed session, a request id above all ids executed in it. Otherwise 0.
     pub next_id: u64,
 }
 
-/// Who leads, and its client address.
+/// The leader's id and client address.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Leader {
-    /// Its id.
+    /// The node's id.
     pub id: NodeId,
     /// Its client address, `host:port`.
     pub address: String,

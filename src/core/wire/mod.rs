@@ -1,5 +1,4 @@
-//! MessagePack, the only place that knows it: the clients' protocol ([`client`]) and the nodes'
-//! ([`peer`]).
+//! The MessagePack protocols: between clients and nodes ([`client`]), and among nodes ([`peer`]).
 
 mod append;
 pub mod client;

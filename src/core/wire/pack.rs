@@ -7,7 +7,7 @@ pub fn nil(out: &mut BytesMut) {
     out.put_u8(0xc0);
 }
 
-/// Writes a truth.
+/// Writes a boolean.
 pub fn boolean(out: &mut BytesMut, truth: bool) {
     out.put_u8(if truth { 0xc3 } else { 0xc2 });
 }
@@ -55,7 +55,7 @@ pub fn int(out: &mut BytesMut, number: i64) {
 /// Writes a string.
 ///
 /// # Panics
-/// When it is 4 GiB long, which every limit is far below.
+/// If the length is 4 GiB or more, which is far above every limit.
 pub fn text(out: &mut BytesMut, text: &str) {
     let len = length(text.len());
     if let Ok(short) = u8::try_from(len) {
@@ -74,7 +74,7 @@ pub fn text(out: &mut BytesMut, text: &str) {
 /// Writes bytes as `bin`.
 ///
 /// # Panics
-/// As [`text`].
+/// See [`text`].
 pub fn binary(out: &mut BytesMut, bytes: &[u8]) {
     let len = length(bytes.len());
     if let Ok(short) = u8::try_from(len) {
@@ -89,7 +89,7 @@ pub fn binary(out: &mut BytesMut, bytes: &[u8]) {
 /// Writes the head of an array: `count` values must follow.
 ///
 /// # Panics
-/// As [`text`].
+/// See [`text`].
 pub fn array(out: &mut BytesMut, count: usize) {
     container(out, 0x90, 0xdc, count);
 }
@@ -97,7 +97,7 @@ pub fn array(out: &mut BytesMut, count: usize) {
 /// Writes the head of a map: `pairs` keys and values must follow.
 ///
 /// # Panics
-/// As [`text`].
+/// See [`text`].
 pub fn map(out: &mut BytesMut, pairs: usize) {
     container(out, 0x80, 0xde, pairs);
 }
@@ -110,7 +110,7 @@ fn container(out: &mut BytesMut, short_tag: u8, long_tag: u8, count: usize) {
     }
 }
 
-/// A tag and 16 bits of length, or the tag after it and 32 bits.
+/// Writes `tag` and a 16-bit length, or `tag + 1` and a 32-bit length.
 fn long_length(out: &mut BytesMut, tag: u8, len: u32) {
     if let Ok(len) = u16::try_from(len) {
         out.put_u8(tag);

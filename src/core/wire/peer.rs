@@ -4,9 +4,9 @@
 //! message carries one or more sealed MessagePack values, compact (structs as arrays), because
 //! both ends are of one version: the handshake compares [`PROTOCOL_VERSION`].
 //!
-//! The seal is the value's length and checksum, four bytes each. TCP's own checksum has 16 bits,
-//! and proxies and network cards make it anew over what they spoiled: one wrong bit in an entry
-//! would be another entry on one node, and in a vote another vote.
+//! The *seal* is the value's length and checksum, four bytes each. TCP's checksum is not enough: it
+//! has only 16 bits, and proxies and network cards recompute it over data that they may have
+//! corrupted. A single wrong bit could change an entry on one node, or change a vote.
 //!
 //! ```text
 //!   dialler                                   acceptor
@@ -17,8 +17,8 @@
 //!     messages of Raft                     ─►
 //! ```
 //!
-//! With a shared secret each side proves that it knows it by an HMAC over both nonces and both
-//! names; without one the proofs are empty.
+//! If the cluster has a shared secret, each side proves that it knows the secret with an HMAC over
+//! both nonces and both identities. Otherwise the proofs are empty.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
@@ -30,17 +30,17 @@ use super::whole::whole;
 use crate::raft::Message;
 use crate::types::{Index, NodeId, Position};
 
-/// Where a node's peer address takes connections.
+/// The path for Raft connections, on a node's peer address.
 pub const RAFT_PATH: &str = "/v1/raft";
 
-/// Where a node's peer address takes snapshots: a connection of their own, so that no heartbeat
-/// waits behind one.
+/// The path for snapshot transfers. They use a separate connection, so that they cannot delay
+/// heartbeats.
 pub const SNAPSHOT_PATH: &str = "/v1/snapshot";
 
-/// Where a node's peer address tells the others what they draw of it.
+/// The path at which other nodes fetch this node's status for the web UI.
 pub const PICTURE_PATH: &str = "/v1/picture";
 
-/// Raised with every change that an older node would not understand.
+/// The version of this protocol. Raise it with every change that an older node cannot understand.
 pub const PROTOCOL_VERSION: u32 = 5;
 
 /// The longest websocket message during a handshake, in bytes.
@@ -49,40 +49,40 @@ pub const HANDSHAKE_BYTES: usize = 4_096;
 /// The messages of a handshake.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Handshake {
-    /// Dialler: who I am and whom I mean to reach.
+    /// The dialler identifies itself and the node that it wants to reach.
     Hello(PeerHello),
-    /// Acceptor: that is me; prove that you know the secret, as I do.
+    /// The acceptor proves that it knows the secret, and asks the dialler to do the same.
     Challenge(Challenge),
-    /// Dialler: here is the proof; empty without a secret.
+    /// The dialler's proof; empty without a secret.
     Proof(Bytes),
-    /// Acceptor: messages may flow.
+    /// The acceptor completes the handshake.
     Welcome,
-    /// Acceptor: no, and why.
+    /// The acceptor refuses the connection.
     Refused(Refused),
 }
 
 /// A dialler's introduction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerHello {
-    /// Its [`PROTOCOL_VERSION`].
+    /// The dialler's [`PROTOCOL_VERSION`].
     pub version: u32,
-    /// Its cluster's name.
+    /// The name of the dialler's cluster.
     pub cluster: String,
-    /// Its cluster's id.
+    /// The id of the dialler's cluster.
     pub cluster_id: u64,
-    /// Its id.
+    /// The dialler's id.
     pub from: NodeId,
-    /// The node it means to reach.
+    /// The node that the dialler wants to reach.
     pub to: NodeId,
-    /// The incarnation of its disk.
+    /// The number that identifies the sender's disk.
     pub incarnation: u64,
-    /// What it knows itself of the entry that added it: its index, 0 where it is no member or one
-    /// of the first start, and nothing where it knows no members: on a new disk, or with its state
-    /// lost. A removal counts only once it is known to be committed.
+    /// The index of the entry that added the sender, according to its own log. It is 0 for a
+    /// founding member or a non-member. It is `None` if the sender knows no members, because its
+    /// disk is new or its state was lost. A removal counts only once it is known to be committed.
     pub added: Option<Index>,
-    /// Its election timeout; it should be equal everywhere.
+    /// The dialler's election timeout, which should be the same on all nodes.
     pub election_timeout_ms: u64,
-    /// Where it is reached itself: the acceptor may not know it as a member yet.
+    /// The dialler's peer address, in case the acceptor does not know this member yet.
     pub address: String,
     /// Thirty-two random bytes.
     pub nonce: Bytes,
@@ -91,37 +91,37 @@ pub struct PeerHello {
 /// An acceptor's answer to a `Hello` that it does not refuse.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Challenge {
-    /// The incarnation of its disk.
+    /// The number that identifies the sender's disk.
     pub incarnation: u64,
-    /// What it knows itself of the entry that added it: its index, 0 where it is no member or one
-    /// of the first start, and nothing where it knows no members: on a new disk, or with its state
-    /// lost. A removal counts only once it is known to be committed.
+    /// The index of the entry that added the sender, according to its own log. It is 0 for a
+    /// founding member or a non-member. It is `None` if the sender knows no members, because its
+    /// disk is new or its state was lost. A removal counts only once it is known to be committed.
     pub added: Option<Index>,
-    /// Its election timeout.
+    /// The acceptor's election timeout.
     pub election_timeout_ms: u64,
     /// Thirty-two random bytes.
     pub nonce: Bytes,
-    /// Its own proof; empty without a secret.
+    /// The acceptor's proof; empty without a secret.
     pub proof: Bytes,
 }
 
 /// Why a dialler is turned away.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refused {
-    /// The kind, for the program.
+    /// The kind of refusal.
     pub why: RefusedWhy,
-    /// A sentence, for the person.
+    /// A human-readable explanation.
     pub reason: String,
 }
 
 /// The kinds of refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RefusedWhy {
-    /// Another protocol version.
+    /// The protocol versions differ.
     Version,
-    /// Another cluster's name or id.
+    /// The cluster's name or id differs.
     Cluster,
-    /// The dialler meant to reach another node, or is this very one.
+    /// The dialler meant to reach another node, or has the acceptor's own id.
     Node,
     /// The dialler was a member, and was removed.
     Removed,
@@ -129,42 +129,41 @@ pub enum RefusedWhy {
     Incarnation,
     /// The proof is wrong.
     Secret,
-    /// Not a handshake at all.
+    /// The message is not a valid handshake.
     Malformed,
 }
 
-/// What goes over a connection for snapshots, both ways. The dialler offers a state, the
-/// acceptor says from where it wants it, and the dialler sends piece after piece, a few ahead of
-/// the answers. A connection that breaks costs what was on its way: the next offer of the same
-/// state goes on behind the last piece that was taken in.
+/// The messages of a snapshot transfer. The dialler offers a snapshot, and the acceptor says where
+/// to start. The dialler then sends chunks, staying a few ahead of the answers. If the connection
+/// breaks, the next offer of the same snapshot resumes after the last accepted chunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SnapshotMessage {
-    /// Dialler: I have a state as of that entry, of so many records.
+    /// The dialler offers a snapshot.
     #[serde(rename = "o")]
     Offer {
-        /// The last entry that it holds.
+        /// The last log entry that the snapshot includes.
         position: Position,
-        /// The records in it.
+        /// The number of records in the snapshot.
         records: u64,
     },
-    /// Dialler: the next piece.
+    /// The dialler sends the next chunk.
     #[serde(rename = "p")]
     Piece(Bytes),
-    /// Acceptor: go on behind the record of that name; empty: from the start.
+    /// The acceptor asks for the records after this name. An empty name means all records.
     #[serde(rename = "n")]
     Next(Bytes),
-    /// Acceptor: it is installed, or this node holds all of it anyway.
+    /// The acceptor has installed the snapshot, or already had everything in it.
     #[serde(rename = "d")]
     Done,
-    /// Acceptor: one is whole and being installed; ask again.
+    /// The acceptor is installing a complete snapshot. The dialler should ask again.
     #[serde(rename = "i")]
     Installing,
-    /// Acceptor: not now, or not this one.
+    /// The acceptor refuses this snapshot, at least for now, and gives the reason.
     #[serde(rename = "r")]
     Refused(String),
 }
 
-/// A message about a snapshot as a websocket message.
+/// Encodes a snapshot message as a websocket message.
 ///
 /// # Panics
 /// Never: writing into memory cannot fail.
@@ -175,16 +174,16 @@ pub fn encode_snapshot(message: &SnapshotMessage) -> Bytes {
     out.freeze()
 }
 
-/// The message about a snapshot in a websocket message.
+/// Decodes a snapshot message.
 ///
 /// # Errors
-/// What is wrong with it, for a person.
+/// If the message is damaged or invalid.
 pub fn decode_snapshot(bytes: &[u8]) -> Result<SnapshotMessage, String> {
     only(bytes)
 }
 
-/// Something for a picture as a websocket message. Fields have their names: nodes of different
-/// versions draw each other.
+/// Encodes data for the web UI as a websocket message. Fields are named, so that nodes of different
+/// versions can read each other's data.
 ///
 /// # Panics
 /// Never: writing into memory cannot fail.
@@ -198,15 +197,15 @@ pub fn encode_picture<T: Serialize>(value: &T) -> Bytes {
     out.freeze()
 }
 
-/// What a websocket message has for a picture.
+/// Decodes another node's data for the web UI.
 ///
 /// # Errors
-/// What is wrong with it, for a person.
+/// If the message is damaged or invalid.
 pub fn decode_picture<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     only(bytes)
 }
 
-/// Who proves its knowledge of the secret.
+/// The side of a handshake that proves its knowledge of the secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prover {
     /// The side that dials.
@@ -215,13 +214,14 @@ pub enum Prover {
     Acceptor,
 }
 
-/// A claim to have been added, as a number; one that knows no members makes none.
+/// Encodes an `added` field as a number for the transcript.
 fn claim(added: Option<Index>) -> u64 {
     added.map_or(u64::MAX, |index| index.0)
 }
 
-/// What a proof is made over: the prover's side, both nonces, and everything that was said of
-/// the two nodes, each with its length, so that no two handshakes share one.
+/// The bytes that a proof signs: the prover's side, both nonces, and both nodes' identities.
+/// Variable-length parts are prefixed with their length, so that different handshakes never have
+/// the same transcript.
 #[must_use]
 pub fn transcript(prover: Prover, hello: &PeerHello, challenge: &Challenge) -> Vec<u8> {
     let label: &[u8] = match prover {
@@ -261,7 +261,7 @@ fn seal_value<T: Serialize>(out: &mut BytesMut, value: &T) {
     });
 }
 
-/// Adds what is written, and its seal.
+/// Appends the output of `write`, preceded by its seal.
 fn seal(out: &mut BytesMut, write: impl FnOnce(&mut BytesMut)) {
     let start = out.len();
     out.put_bytes(0, SEAL_BYTES);
@@ -279,7 +279,7 @@ pub(crate) fn seal_of(body: &[u8]) -> [u8; SEAL_BYTES] {
     ((u64::from(length) << 32) | u64::from(sum)).to_be_bytes()
 }
 
-/// The bytes of the first value behind its seal, and what follows it.
+/// Verifies the first seal. Returns that value's bytes and the remaining input.
 fn unseal(bytes: &[u8]) -> Result<(&[u8], &[u8]), String> {
     let (seal, rest) =
         bytes.split_first_chunk::<SEAL_BYTES>().ok_or("a message that is cut short")?;
@@ -292,12 +292,12 @@ fn unseal(bytes: &[u8]) -> Result<(&[u8], &[u8]), String> {
     Ok((body, rest))
 }
 
-/// The one value in these bytes.
+/// Decodes bytes that must hold exactly one value.
 fn value<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     whole(body, 16, "a message")
 }
 
-/// The one value that a websocket message holds.
+/// Decodes a websocket message that must hold exactly one sealed value.
 fn only<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     match unseal(bytes)? {
         (body, []) => value(body),
@@ -305,7 +305,7 @@ fn only<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     }
 }
 
-/// One handshake message as a websocket message.
+/// Encodes a handshake message as a websocket message.
 ///
 /// # Panics
 /// Never: writing into memory cannot fail.
@@ -316,18 +316,18 @@ pub fn encode_handshake(message: &Handshake) -> Bytes {
     out.freeze()
 }
 
-/// The handshake message in a websocket message.
+/// Decodes a handshake message.
 ///
 /// # Errors
-/// What is wrong with it, for a person.
+/// If the message is damaged or invalid.
 pub fn decode_handshake(bytes: &[u8]) -> Result<Handshake, String> {
     only(bytes)
 }
 
-/// Adds a message of Raft to a websocket message.
+/// Appends a Raft message to a websocket message.
 ///
 /// # Panics
-/// When the message has 4 GiB, which no limit allows.
+/// If the message is 4 GiB or longer, which no limit allows.
 pub fn encode_message(out: &mut BytesMut, message: &Message) {
     seal(out, |out| {
         if !append::write(out, message) {
@@ -337,10 +337,10 @@ pub fn encode_message(out: &mut BytesMut, message: &Message) {
     });
 }
 
-/// The messages of Raft in a websocket message.
+/// Decodes the Raft messages in a websocket message.
 ///
 /// # Errors
-/// What is wrong with the first one that does not decode; the connection is to be closed.
+/// If any of them is damaged or invalid. The caller must then close the connection.
 pub fn decode_messages(frame: &[u8]) -> Result<Vec<Message>, String> {
     let mut rest = frame;
     let mut messages = Vec::new();

@@ -1,15 +1,13 @@
-//! Walks over MessagePack without building anything: where a value ends, and whether it is
-//! nested too deeply. Lengths are checked against the bytes that are there, so a value that
-//! announces gigabytes costs nothing.
+//! Scans MessagePack without allocating, to find where a value ends and how deeply it is nested.
+//! Lengths are checked against the available input, so a value that claims gigabytes costs nothing.
 //!
-//! The clients' protocol is decoded with these few readers by hand: a wrong request must be
-//! answered with the field and the limit it breaks, and keys and values must stay slices of the
-//! message they came in. Both are awkward with a derived decoder. Every reader is total: any bytes
-//! at all give a value or a [`ScanError`], in time linear in the bytes.
+//! The client protocol uses these readers instead of serde, for two reasons: errors must name the
+//! field or limit at fault, and keys and values must stay slices of their message. For any input, a
+//! reader returns a value or a [`ScanError`] in linear time.
 
 use std::fmt;
 
-/// Why bytes are no MessagePack value.
+/// Why the input is not a valid MessagePack value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScanError {
     /// The bytes end before the value does.
@@ -34,25 +32,25 @@ impl std::error::Error for ScanError {}
 
 /// The length in bytes of the first value of `bytes`.
 ///
-/// `max_depth` is how many arrays and maps may lie inside one another: 0 allows only scalars. The
-/// recursion is no deeper than that.
+/// `max_depth` limits the nesting of arrays and maps, and thus the recursion; 0 allows only
+/// scalars.
 ///
 /// # Errors
-/// When the value is cut short, too deep, or no MessagePack.
+/// If the value is truncated, nested too deeply, or not valid MessagePack.
 pub fn value_len(bytes: &[u8], max_depth: usize) -> Result<usize, ScanError> {
     let mut reader = Reader::new(bytes);
     reader.skip(max_depth)?;
     Ok(bytes.len() - reader.rest().len())
 }
 
-/// A scalar whole, or the head of an array or map whose elements follow.
+/// A complete scalar, or the header of an array or map whose elements follow.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Token<'a> {
-    /// Nothing.
+    /// The nil value.
     Nil,
-    /// A truth.
+    /// A boolean.
     Bool(bool),
-    /// An integer from 0, however it was encoded.
+    /// A non-negative integer, however it was encoded.
     Uint(u64),
     /// An integer below 0.
     Negative(i64),
@@ -64,14 +62,14 @@ pub enum Token<'a> {
     Bin(&'a [u8]),
     /// An extension's bytes, without its type.
     Ext(&'a [u8]),
-    /// How many elements follow.
+    /// An array header, with the number of elements.
     Array(usize),
-    /// How many pairs follow.
+    /// A map header, with the number of pairs.
     Map(usize),
 }
 
 impl<'a> Token<'a> {
-    /// What it is, with its article, for messages.
+    /// The token's type for error messages, such as "an array".
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -94,19 +92,19 @@ impl<'a> Token<'a> {
         if let Token::Bin(bytes) | Token::Str(bytes) = self { Some(bytes) } else { None }
     }
 
-    /// The text of a `str` or a `bin`, where it is UTF-8.
+    /// The text of a `str` or a `bin`, if it is valid UTF-8.
     #[must_use]
     pub fn text(self) -> Option<&'a str> {
         self.bytes().and_then(|bytes| std::str::from_utf8(bytes).ok())
     }
 
-    /// The number, where it is not negative.
+    /// The integer, if it is not negative.
     #[must_use]
     pub fn uint(self) -> Option<u64> {
         if let Token::Uint(number) = self { Some(number) } else { None }
     }
 
-    /// The number, where it fits in 64 signed bits.
+    /// The integer, if it fits in an `i64`.
     #[must_use]
     pub fn int(self) -> Option<i64> {
         if let Token::Negative(number) = self {
@@ -116,10 +114,10 @@ impl<'a> Token<'a> {
     }
 }
 
-/// Nothing, as MessagePack has it.
+/// The encoding of nil.
 const NIL: &[u8] = &[0xc0];
 
-/// The values at some names, where they are there, and the first other name.
+/// The encoded values found for the requested map keys, and the first unexpected key.
 pub type Picked<'a, const N: usize> = ([Option<&'a [u8]>; N], Option<&'a [u8]>);
 
 /// Reads values one after another.
@@ -135,7 +133,7 @@ impl<'a> Reader<'a> {
         Self { rest: bytes }
     }
 
-    /// What has not been read.
+    /// The unread input.
     #[must_use]
     pub fn rest(&self) -> &'a [u8] {
         self.rest
@@ -144,7 +142,7 @@ impl<'a> Reader<'a> {
     /// The next scalar, or the head of the next array or map.
     ///
     /// # Errors
-    /// When the bytes end, or are no MessagePack.
+    /// If the input is truncated or not valid MessagePack.
     pub fn token(&mut self) -> Result<Token<'a>, ScanError> {
         let tag = self.byte()?;
         Ok(match tag {
@@ -181,11 +179,10 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Passes over the next value, in which at most `max_depth` arrays and maps lie inside one
-    /// another.
+    /// Skips the next value, which may be nested up to `max_depth` levels.
     ///
     /// # Errors
-    /// When the bytes end, are nested too deeply, or are no MessagePack.
+    /// If the value is truncated, nested too deeply, or not valid MessagePack.
     pub fn skip(&mut self, max_depth: usize) -> Result<(), ScanError> {
         let elements = if let token @ (Token::Array(count) | Token::Map(count)) = self.token()? {
             if matches!(token, Token::Map(_)) { count.saturating_mul(2) } else { count }
@@ -193,7 +190,7 @@ impl<'a> Reader<'a> {
             return Ok(());
         };
         let depth = max_depth.checked_sub(1).ok_or(ScanError::TooDeep)?;
-        // An element takes at least a byte: a length that lies is found out before the walk.
+        // An element takes at least one byte, so an impossible length is caught before the loop.
         if elements > self.rest.len() {
             return Err(ScanError::Truncated);
         }
@@ -203,19 +200,19 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// The bytes of the next value, which is passed over.
+    /// Consumes the next value and returns its encoded bytes.
     ///
     /// # Errors
-    /// As [`Reader::skip`].
+    /// See [`Reader::skip`].
     pub fn raw(&mut self, max_depth: usize) -> Result<&'a [u8], ScanError> {
         self.take(value_len(self.rest, max_depth)?)
     }
 
-    /// Passes over the `pairs` of a map whose head has been read, and gives the bytes of the
-    /// values at `names`. Other keys are ignored; of a key that is there twice the last counts.
+    /// Consumes the `pairs` of a map whose header has been read, and returns the encoded values for
+    /// `names`. Other keys are ignored. If a key occurs twice, the last one counts.
     ///
     /// # Errors
-    /// As [`Reader::skip`].
+    /// See [`Reader::skip`].
     pub fn pick<const N: usize>(
         &mut self,
         pairs: usize,
@@ -225,10 +222,10 @@ impl<'a> Reader<'a> {
         self.pick_and_tell(pairs, names, max_depth).map(|(found, _)| found)
     }
 
-    /// As [`Reader::pick`]; also the first other name whose value is not nil.
+    /// Like [`Reader::pick`], but also returns the first unexpected key whose value is not nil.
     ///
     /// # Errors
-    /// As [`Reader::skip`].
+    /// See [`Reader::skip`].
     pub fn pick_and_tell<const N: usize>(
         &mut self,
         pairs: usize,

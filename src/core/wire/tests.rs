@@ -1,5 +1,5 @@
-//! The clients' wire format: what is accepted, what is refused and how, and that nothing a
-//! stranger sends can panic or cost more than its bytes.
+//! Tests of the client protocol: which input is accepted, and how the rest is refused. No input may
+//! cause a panic, or work out of proportion to its size.
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
@@ -17,7 +17,7 @@ fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-/// The one thing decoded from `write`'s bytes.
+/// Decodes the single request that `write` produces.
 fn decode(write: impl FnOnce(&mut BytesMut)) -> Result<Decoded, Malformed> {
     let mut out = BytesMut::new();
     write(&mut out);
@@ -306,7 +306,7 @@ fn optional_and_repeated_arguments_are_accepted() {
         argument(out, "key", b"first");
         pack::text(out, "key");
         pack::text(out, "last");
-        // One of a later version that is not set.
+        // An argument from a newer version, set to nil.
         pack::text(out, "unknown");
         pack::nil(out);
     });
@@ -355,7 +355,7 @@ fn an_argument_that_is_not_known_is_refused_by_its_name() {
         argument(out, "mod_revison", b"5");
     });
     assert!(failure.message.contains("`expect`: `mod_revison`"), "{failure}");
-    // What a later client says of itself harms nobody.
+    // Unknown arguments from a newer client are harmless for these operations.
     for op in ["ping", "status", "members"] {
         accepted(op, 1, |out| argument(out, "unknown", b"x"));
     }

@@ -1,16 +1,16 @@
-//! Reads the one value that some bytes hold, with serde. Every reader of the core goes through here:
-//! rmp-serde is compiled anew for each kind of source that it reads from.
+//! Decodes exactly one value with serde. The core's decoders share this function, because rmp-serde
+//! is compiled again for each type of input source.
 
 use std::io;
 
 use rmp_serde::decode::Error::InvalidMarkerRead;
 use serde::Deserialize;
 
-/// The value that fills the bytes, nested so deep at most. It is read from where it lies: a reader would
-/// copy it once more.
+/// Decodes a value that fills `bytes` and is nested at most `depth` levels. It reads the slice
+/// directly, because an `io::Read` would add a copy.
 ///
 /// # Errors
-/// What is wrong with them, for a person. What is left over is called "bytes behind" the `thing`.
+/// If the value is invalid or followed by more bytes. `thing` names the value in that message.
 pub(crate) fn whole<'a, T: Deserialize<'a>>(
     bytes: &'a [u8],
     depth: usize,
@@ -19,8 +19,8 @@ pub(crate) fn whole<'a, T: Deserialize<'a>>(
     let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
     reader.set_max_depth(depth);
     let value = T::deserialize(&mut reader).map_err(|error| error.to_string())?;
-    // Nothing more can be read then, not even a first byte. What has a first byte is no unit, and
-    // nothing within it is looked at.
+    // The input must end here. Decoding `()` checks that cheaply: it reports the end of the input,
+    // and never descends into a trailing value.
     match <()>::deserialize(&mut reader) {
         Err(InvalidMarkerRead(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(value),
         Ok(()) | Err(_) => Err(format!("extra bytes after {thing}")),

@@ -1,15 +1,14 @@
-//! Several keys at once: ranges, and transactions.
+//! Executes operations on several keys: ranges and transactions.
 //!
 //! # Transactions
 //!
-//! The comparisons look at the state before the transaction; its operations are executed one after
-//! the other and see what those before them did. It is one change: whatever it writes bears one
-//! revision, the next one, and so do all results. If one operation fails, what those before it did
-//! is taken back, and its failure is the transaction's. A client that is told of a failure knows
-//! that nothing was written.
+//! The comparisons see the state before the transaction. The operations run in order, and each sees
+//! the effects of the earlier ones. All writes and results share one revision. If an operation
+//! fails, the earlier ones are rolled back and the transaction returns that failure. So a failure
+//! always means that nothing was written.
 //!
-//! The operations are those that a single write executes. So that this costs single writes nothing,
-//! a transaction itself looks up what they are about to change, and keeps it.
+//! The operations use the same code as single writes. The transaction itself saves the old items
+//! for a rollback, so single writes pay nothing for this.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -29,33 +28,33 @@ use crate::wire::client::{
     Compare, ErrorCode, Failure, KeyRange, KeyValue, OpResult, Success, Target,
 };
 
-/// What an answer bears for each entry beside its key and value, about.
+/// The estimated size of an entry in a reply, apart from its key and value.
 const ENTRY_BYTES: usize = 64;
 
-/// How far keys are counted that are not in the answer, where each node must do it, or each page of
-/// a list. Part of what replicas must agree on: it never changes.
+/// The most keys that are counted beyond the returned entries. This bounds the work for a page, and
+/// for a range within a transaction. Replicas must agree on it, so it must never change.
 pub(in crate::kv) const COUNTED: usize = 10_000;
 
-/// How many keys a range may have that is removed at once, and that one transaction removes in all:
-/// every node does it in one go, and nothing else meanwhile. As above.
+/// The most keys that one range delete, or one whole transaction, may remove. Nodes apply nothing
+/// else in the meantime. It must never change.
 const REMOVED: usize = 10_000;
 
-/// How many entries a range gives within a transaction, at most. As above.
+/// The most entries that a range returns within a transaction. It must never change.
 const ENTRIES: usize = 1_000;
 
-/// What the answer to a write may bear beside twice the longest value. As above.
+/// The reply to a write may hold this many bytes plus twice the value limit. It must never change.
 const ANSWER_BYTES: u64 = 64 << 10;
 
-/// How much of a list is read at a time.
+/// The size limits of one page of results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Page {
-    /// The most entries.
+    /// The maximum number of entries.
     pub entries: usize,
-    /// The most bytes of keys and values; one entry may have more.
+    /// The maximum size of keys and values, in bytes. A page with a single entry may exceed it.
     pub bytes: usize,
 }
 
-/// What was found of a range.
+/// The result of reading a range.
 #[derive(Debug, Default)]
 pub(in crate::kv) struct Scanned {
     pub(in crate::kv) entries: Vec<KeyValue>,
@@ -67,21 +66,21 @@ pub(in crate::kv) struct Scanned {
 struct Run {
     value_bytes: u64,
     index: Index,
-    /// The store's revision before.
+    /// The store's revision before the transaction.
     revision: u64,
     tally: Tally,
     has_written: bool,
-    /// How many bytes its results may still bear.
+    /// How many more bytes of results fit in the reply.
     room: u64,
-    /// How many removed keys were noted before.
+    /// How many removed keys [`Changes`] tracked before the transaction.
     removed: usize,
-    /// What was there before each write, in order.
+    /// The undo log: the key and its old item for each write, in order.
     before: Vec<(Bytes, Option<Item>)>,
 }
 
 impl Scanned {
-    /// A page of entries that come in the order asked for, and how many there are beyond it, counted up to
-    /// `counted`.
+    /// Fills a page from `found`, which must be in the requested order. Also counts up to `counted`
+    /// entries beyond the page.
     pub(in crate::kv) fn of<'a>(
         mut found: impl Iterator<Item = (&'a [u8], &'a Item)>,
         scan: &Scan,
@@ -102,7 +101,7 @@ impl Scanned {
     }
 }
 
-/// A page that fills.
+/// Collects entries until a page is full.
 struct PageBuilder {
     entries: Vec<KeyValue>,
     bytes: usize,
@@ -122,7 +121,8 @@ impl PageBuilder {
         Self { entries, bytes, limit, most_bytes: page.bytes, keys_only: scan.keys_only }
     }
 
-    /// Whether an entry has room, and is in it now. The first one always fits: whoever pages must get on.
+    /// Adds an entry if it fits, and returns whether it did. The first entry always fits, so that
+    /// paging makes progress.
     fn try_push(&mut self, key: &[u8], item: &Item) -> bool {
         let value = if self.keys_only { 0 } else { item.value.len() };
         self.bytes += key.len() + value + ENTRY_BYTES;
@@ -184,7 +184,7 @@ impl Data {
         let previous = if return_previous { Some(self.entries(&found, room)?) } else { None };
         let revision = self.revision;
         for key in &found {
-            // All of them at the next one.
+            // Reset the revision, so that all keys are removed at the same one.
             self.revision = revision;
             self.remove(key, changes);
         }
@@ -193,7 +193,7 @@ impl Data {
         Ok(Success::DeleteRange { revision: self.revision, index: index.0, deleted, previous })
     }
 
-    /// The keys of a range that is to be removed, unless there are more than `most`.
+    /// Collects the keys of a range for removal. Fails if there are more than `most`.
     fn keys_of(&self, keys: &KeyRange, most: usize) -> Result<Vec<Bytes>, Failure> {
         let end = keys.end();
         let found = self.map.keys_between(keys.start(), end.as_deref());
@@ -208,7 +208,7 @@ impl Data {
         Err(Failure::new(ErrorCode::TooLarge, message))
     }
 
-    /// The entries of these keys, unless they bear more than `room` bytes.
+    /// Collects the entries of `keys`. Fails if they exceed `room` bytes.
     fn entries(&self, keys: &[Bytes], room: u64) -> Result<Vec<KeyValue>, Failure> {
         let mut entries = Vec::new();
         let mut bytes = 0;
@@ -224,7 +224,7 @@ impl Data {
         Ok(entries)
     }
 
-    /// Executes a transaction: all of it or nothing.
+    /// Executes a transaction atomically.
     pub(super) fn transact(
         &mut self,
         transaction: Transaction,
@@ -243,7 +243,7 @@ impl Data {
         let before = Vec::new();
         let mut run =
             Run { value_bytes, index, revision, tally, has_written, room, removed, before };
-        // What it does on the way nobody sees, and those who watch do not, either.
+        // Set the history aside, so that watches never see intermediate states.
         let history = std::mem::take(&mut changes.history);
         let result = self.branch(transaction, &mut run, changes);
         changes.history = history;
@@ -326,7 +326,8 @@ impl Data {
         result
     }
 
-    /// Notes an event for each key that a transaction has changed, in the order of its first writes.
+    /// Adds one event to the history for each key that the transaction changed, in the order in
+    /// which the keys were first written.
     fn record_events(&self, before: Vec<(Bytes, Option<Item>)>, changes: &mut Changes) {
         if !changes.history.is_kept() {
             return changes.history.passed(self.revision);
@@ -346,7 +347,7 @@ impl Data {
         }
     }
 
-    /// Makes undone what a transaction wrote, the last write first.
+    /// Undoes a transaction's writes, in reverse order.
     fn roll_back(&mut self, run: Run, changes: &mut Changes) {
         for (key, item) in run.before.into_iter().rev() {
             let lease = |item: Option<&Item>| item.map_or(0, |item| item.lease);
@@ -362,7 +363,7 @@ impl Data {
                 }
                 None => self.map.insert(&key, item),
             };
-            // A key that went and is there again may be in another slot, which nobody has noted.
+            // A deleted and restored key may be in a different slot, which is not tracked yet.
             changes.written(slot, 0);
         }
         changes.not_removed(run.removed);
@@ -386,7 +387,7 @@ impl Data {
     }
 }
 
-/// How many bytes of entries the answer to a write may bear: all of it is kept for a retry.
+/// The size limit for the entries in a write's reply. The whole reply is cached for retries.
 pub(super) fn answer_bytes(value_bytes: u64) -> u64 {
     value_bytes.saturating_mul(2).saturating_add(ANSWER_BYTES)
 }
@@ -395,7 +396,7 @@ fn entry_bytes(entry: &KeyValue) -> u64 {
     (entry.key.len() + entry.value.len() + ENTRY_BYTES) as u64
 }
 
-/// The bytes of the entries that a result bears.
+/// The total size of the entries in a result.
 pub(in crate::kv) fn success_bytes(success: &Success) -> u64 {
     match success {
         Success::Put { previous, .. } | Success::Delete { previous, .. } => {

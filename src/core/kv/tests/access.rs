@@ -1,4 +1,4 @@
-//! Tokens: what a revoked one does no more, and what is whose.
+//! Tests of token revocation, and of who owns sessions and leases.
 
 use super::*;
 use crate::kv::{Step, Transaction};
@@ -35,7 +35,7 @@ impl Replica {
         self.write(access(op))
     }
 
-    /// The number of a token that is made.
+    /// Creates a token and returns its number.
     fn create(&mut self, name: &str, role: Role, prefix: &str) -> u64 {
         self.access(token(name, role, prefix)).unwrap();
         self.state.applied().0
@@ -60,7 +60,7 @@ fn a_revoked_token_writes_nothing() {
     replica.by(app, write(session, 1, put("a", "1"))).unwrap();
     replica.by(app, once(put("b", "1"))).unwrap();
     replica.access(revoke("app")).unwrap();
-    // What was sent before may have been executed, as the second sending of the first write.
+    // An earlier attempt may have been executed, as is the case for the first write here.
     for id in [1, 2] {
         let late = replica.by(app, write(session, id, put("a", "2")));
         assert_eq!(code(&late), Some(ErrorCode::SessionExpired));
@@ -112,7 +112,7 @@ fn revoking_a_lease_with_keys_of_another_token_is_permission_denied() {
     let end = || once(WriteOp::RevokeLease { lease: 7 });
     assert_eq!(code(&replica.by(bob, end())), Some(ErrorCode::PermissionDenied));
     assert!(replica.entry("a1").is_some());
-    // Nor does anybody hang a key on it, also not within a transaction.
+    // Attaching a key to the lease is refused too, even within a transaction.
     let hang = Step::Write(lend("b2", 7));
     let within = Transaction { failure: vec![hang], ..Transaction::default() };
     for op in [lend("b2", 7), WriteOp::Transaction(Box::new(within))] {

@@ -1,4 +1,4 @@
-//! Entries applied together.
+//! Tests of applying entries in batches.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::LazyLock;
@@ -11,7 +11,7 @@ use crate::kv::Change;
 use crate::kv::keyed::PREFETCH_MIN_KEYS;
 use crate::kv::state::AHEAD;
 
-/// Sessions 1 to 4, and so many keys that entries are read ahead.
+/// A state with sessions 1 to 4, and enough keys to enable prefetching.
 static LARGE: LazyLock<StateMachine> = LazyLock::new(|| {
     let mut replica = Replica::default();
     for _ in 0..4 {
@@ -46,7 +46,7 @@ fn name(change: &Change) -> &Bytes {
     }
 }
 
-/// The log's entries behind those of a state.
+/// Builds log entries that follow the state's applied index.
 fn entries(state: &StateMachine, commands: &[Command]) -> Vec<Entry> {
     let payloads = commands.iter().map(|command| Payload::Command(command.encode()));
     let first = state.applied().next().0;
@@ -63,7 +63,7 @@ proptest! {
     ) {
         let mut together = if few { StateMachine::new() } else { LARGE.point_in_time() };
         let mut one_by_one = together.point_in_time();
-        // A copy makes its index with the first write.
+        // A clone builds its hash index at the first write.
         for copy in [&mut together, &mut one_by_one] {
             let first = entries(copy, std::slice::from_ref(&FIRST));
             copy.apply(&first[0]);
@@ -108,7 +108,8 @@ fn prefetching_finds_existing_keys() {
         read.borrow_mut().push(*value);
         0
     });
-    // By a part of the hash only, so that a few are others; and a few of those that are not there.
+    // Prefetching compares only part of the hash, so it reads a few wrong slots, also for missing
+    // keys.
     let read = read.into_inner();
     let found = (0..1_000).filter(|key| read.contains(key)).count();
     assert!(found > 900 && (1_000..1_200).contains(&read.len()), "{found} of {}", read.len());

@@ -128,7 +128,7 @@ proptest! {
         let _ = Command::decode(&Bytes::from(noise));
     }
 
-    /// What a damaged command still holds is no more than its bytes.
+    /// A damaged command never decodes to more data than its input has.
     #[test]
     fn a_damaged_command_is_a_command_or_an_error(
         command in any_asked_command(),

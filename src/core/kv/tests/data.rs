@@ -185,7 +185,8 @@ fn the_bytes_of_the_state_follow_what_is_in_it() {
     assert_eq!(replica.state.summary().state_bytes, 0);
 }
 
-/// An entry is a part of the batch that it came in: whoever keeps a part of it keeps the batch.
+/// An entry is a slice of its batch, so storing any part of it would keep the whole batch in
+/// memory.
 #[test]
 fn nothing_that_is_kept_keeps_an_entry_alive() {
     let mut replica = Replica::default();

@@ -1,10 +1,10 @@
-//! What those who watch are told of changes of several keys.
+//! Tests of the watch events for changes to several keys.
 
 use super::transactions::{add, doing, set};
 use super::*;
 use crate::wire::client::{DeleteRange, Event, EventKind, KeyRange, Op};
 
-/// What happened from a revision on: the revision, the key, its new value and the one before.
+/// The events since `from`, as (revision, key, new value, previous value).
 fn events(replica: &Replica, from: u64) -> Vec<(u64, String, Option<String>, Option<String>)> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let told = replica.state.history().from(from).map(|change| {
@@ -34,7 +34,7 @@ fn delete_all(prefix: &str) -> DeleteRange {
     DeleteRange { keys: KeyRange::prefix(bytes(prefix)), return_previous: false }
 }
 
-/// Writes a key until the history has let go of what is older than its newest write.
+/// Writes a key until the history has evicted all older changes.
 fn forget(replica: &mut Replica) {
     let last = replica.revision();
     while replica.state.history().oldest() <= last {
@@ -56,12 +56,13 @@ fn a_key_that_was_not_written_lacks_no_event_whatever_was_forgotten() {
     let first = |replica: &Replica, key, from| replica.state.first_event_of(key, from);
     assert_eq!(first(&replica, b"a", begun + 1), oldest);
     assert_eq!(first(&replica, b"b", begun + 2), oldest);
-    // Written, removed, never there, or before anything was kept: nobody knows.
+    // Events may be missing if the key was written, removed or never existed, or before recording
+    // began.
     for (key, from) in [(&b"b"[..], begun + 1), (b"c", begun + 1), (b"d", begun + 1), (b"a", begun)]
     {
         assert_eq!(first(&replica, key, from), from);
     }
-    // What is kept of it does not hide what is not.
+    // A retained event of the key does not hide that an older one was dropped.
     replica.write(put("a", "new")).unwrap();
     replica.write(put("a", "newer")).unwrap();
     replica.write(put("b", "newer")).unwrap();

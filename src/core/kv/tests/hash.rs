@@ -4,8 +4,8 @@ use super::*;
 use crate::kv::{Scan, Step, Transaction};
 use crate::wire::client::{Compare, KeyRange, Relation, Target};
 
-/// Any command over few keys, sessions and ids, so that they meet. Sessions are the first
-/// entries of the log, or not there.
+/// Generates commands over few keys, sessions and ids, so that they collide. A session is either
+/// opened by one of the log's first entries, or does not exist.
 pub(super) fn any_command() -> impl Strategy<Value = Command> {
     let write =
         (0..5_u64, 0..12_u64, 0..12_u64, any_write()).prop_map(|(session, id, acked, op)| {
@@ -26,7 +26,7 @@ pub(super) fn any_command() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// The same, now and then of somebody with a token.
+/// Like `any_command`, but sometimes with a token.
 pub(super) fn any_asked_command() -> impl Strategy<Value = Command> {
     (any_command(), prop::option::of(any::<u64>())).prop_map(|(command, token)| match token {
         None => command,
@@ -46,7 +46,7 @@ fn any_write() -> impl Strategy<Value = WriteOp> {
     ]
 }
 
-/// The end of a lease, or of a part of the past.
+/// Generates a lease revocation or a compaction.
 fn any_end() -> impl Strategy<Value = WriteOp> {
     prop_oneof![
         (1..4_u64).prop_map(|lease| WriteOp::RevokeLease { lease }),
@@ -55,7 +55,7 @@ fn any_end() -> impl Strategy<Value = WriteOp> {
 }
 
 fn any_range() -> impl Strategy<Value = KeyRange> {
-    // None without an end: what only some tests write is to stay.
+    // No unbounded ranges: keys that individual tests add must survive.
     prop_oneof![
         "[a-d]{1,2}".prop_map(|prefix| KeyRange::prefix(bytes(&prefix))),
         ("[a-d]{0,2}", "[a-e]{1,2}")
@@ -82,7 +82,8 @@ fn any_compare() -> impl Strategy<Value = Compare> {
     (key, relation, target).prop_map(|(key, relation, target)| Compare { key, relation, target })
 }
 
-/// Transactions within transactions, too. Half of them compare nothing, so that much is written.
+/// Generates transactions, including nested ones. Half have no comparisons, so that many writes
+/// run.
 fn any_transaction() -> impl Strategy<Value = WriteOp> {
     let scan = (any_range(), 0..3_u64, any::<[bool; 3]>()).prop_map(|(keys, limit, flags)| {
         let [reverse, keys_only, count_only] = flags;
@@ -192,7 +193,7 @@ proptest! {
     }
 }
 
-/// Two replicas after a common beginning and one different last command.
+/// Whether two replicas differ after a common log and one different last command.
 fn differ(common: &[Command], left: Command, right: Command) -> bool {
     let hash_after = |last: Command| {
         let mut replica = replay(common);

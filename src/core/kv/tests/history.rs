@@ -1,4 +1,4 @@
-//! The history that all nodes share: what was there at old revisions, whatever a node does beside applying.
+//! Tests of the shared history: old revisions read correctly, whatever a node does locally.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::*;
 use crate::kv::{Builder, Change, Record};
 use crate::wire::client::{Get, KeyRange, Range};
 
-/// The page of a read that has room for everything.
+/// Reads a range with an unlimited page.
 fn all(state: &StateMachine, range: &Range) -> OpResult {
     state.range(range, at_most(usize::MAX))
 }
@@ -55,7 +55,7 @@ impl Node {
         }
     }
 
-    /// Does something that no other node knows of.
+    /// Performs a local action that is not in the log.
     fn live(&mut self, what: u8) {
         let state = &mut self.replica.state;
         match what {
@@ -142,7 +142,7 @@ fn compacted_revisions_cannot_be_read() {
     else {
         panic!("not compacted")
     };
-    // One may ask for less than is gone.
+    // Compacting an already compacted revision succeeds.
     let Ok(Success::Compact { oldest: 300, .. }) = replica.write(compact(5)) else { panic!() };
     assert_eq!(code(&replica.write(compact(601))), Some(ErrorCode::BadRequest));
     let read = |revision| {

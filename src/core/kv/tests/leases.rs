@@ -1,4 +1,4 @@
-//! Leases: when they end, and what goes with them.
+//! Tests of when leases expire, and which keys are deleted with them.
 
 use super::transactions::{add, doing, set};
 use super::*;
@@ -13,7 +13,7 @@ impl Replica {
         self.write(WriteOp::GrantLease { lease, ttl_ms: TTL_MS })
     }
 
-    /// The clock advances, and these leases were renewed meanwhile.
+    /// Advances the clock and renews the given leases.
     fn renew(&mut self, advance_ms: u64, renewed: &[u64]) {
         self.apply(&Command::Clock { advance_ms, renewed: renewed.to_vec() }).unwrap();
     }
@@ -30,7 +30,7 @@ impl Replica {
         self.lease(lease).ok()?.left_ms
     }
 
-    /// The same state, as a snapshot brings it.
+    /// A copy of this replica, transferred by snapshot.
     fn moved(&self) -> Self {
         let mut builder = Builder::new();
         builder.add_chunk(&self.state.chunk(&Bytes::new(), usize::MAX).bytes).unwrap();
@@ -44,7 +44,7 @@ fn a_lease_counts_from_the_clocks_next_advance() {
     replica.advance(500);
     replica.grant(7).unwrap();
     assert_eq!(replica.left_ms(7), Some(TTL_MS));
-    // Some of this time was before it was granted: nobody knows how much.
+    // An unknown part of this advance passed before the lease was granted.
     replica.advance(2_000);
     assert_eq!(replica.left_ms(7), Some(TTL_MS));
     replica.advance(TTL_MS - 1);
@@ -62,7 +62,7 @@ fn a_renewed_lease_counts_from_the_advance_that_carries_the_renewal() {
         replica.renew(TTL_MS - 1, &[7]);
         assert_eq!(replica.left_ms(7), Some(TTL_MS));
     }
-    // Also one that would have ended with this very advance.
+    // A renewal also saves a lease that this same advance would have expired.
     replica.renew(5_000, &[7, 7, 8]);
     assert_eq!(replica.left_ms(7), Some(TTL_MS));
     assert_eq!(replica.lease(8), Err(ErrorCode::NotFound), "to renew does not grant");

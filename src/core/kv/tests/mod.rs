@@ -26,7 +26,7 @@ use crate::wire::client::{ErrorCode, Expect, KeyValue, OpResult, Success};
 /// The value limit of the tests.
 const VALUE_BYTES: u64 = 64;
 
-/// A page of so many entries, however long they are.
+/// A page limited to `entries` entries, of any size.
 fn at_most(entries: usize) -> Page {
     Page { entries, bytes: usize::MAX }
 }
@@ -53,7 +53,7 @@ impl Replica {
         self.apply(&Command::Write { session, id, acked, value_bytes: VALUE_BYTES, op })
     }
 
-    /// A session of that time to live and window.
+    /// Opens a session.
     fn open(&mut self, ttl_ms: u64, window: u64) -> u64 {
         let open = Command::OpenSession { ttl_ms, window, max_sessions: 100, number: 0 };
         let opened = self.apply(&open);
@@ -97,7 +97,7 @@ fn put(key: &str, value: &str) -> WriteOp {
     WriteOp::Put { key: bytes(key), value: bytes(value), return_previous: false, lease: 0 }
 }
 
-/// A put that hangs the key on a lease.
+/// A put that attaches the key to a lease.
 fn lend(key: &str, lease: u64) -> WriteOp {
     WriteOp::Put { key: bytes(key), value: bytes("v"), return_previous: false, lease }
 }

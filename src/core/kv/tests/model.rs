@@ -17,9 +17,10 @@ struct Model {
     clock_ms: u64,
     data: BTreeMap<Bytes, KeyValue>,
     sessions: BTreeMap<u64, ModelSession>,
-    /// By number: the time to live, and the deadline, once the clock has advanced.
+    /// Each lease's time to live and deadline, by number. The next clock advance sets a missing
+    /// deadline.
     leases: BTreeMap<u64, (u64, Option<u64>)>,
-    /// Whether the cluster has said that a history is kept.
+    /// Whether the shared history is enabled.
     keeps_history: bool,
 }
 
@@ -29,12 +30,13 @@ struct ModelSession {
     window: usize,
     deadline_ms: u64,
     acked: u64,
-    /// `None` for what will never be.
+    /// Replies by request id. `None` marks an id that `resolve` has blocked.
     executed: BTreeMap<u64, Option<Result<Success, ErrorCode>>>,
 }
 
 impl ModelSession {
-    /// The largest id whose reply is not kept: the newest `window` above `acked` are.
+    /// The largest id whose reply is forgotten. The newest `window` replies above `acked` are
+    /// cached.
     fn mark(&self) -> u64 {
         let kept = self.executed.range(self.acked + 1..).rev();
         kept.map(|(id, _)| *id).nth(self.window).unwrap_or(0).max(self.acked)
@@ -110,12 +112,12 @@ impl Model {
         };
         let session = self.sessions.get_mut(&id).unwrap();
         session.executed.insert(request, Some(result.clone()));
-        // A mark never falls, also when ids arrive between it and the newest ones.
+        // The mark never falls, even if ids arrive out of order.
         session.acked = session.mark().max(acked.min(request - 1));
         result
     }
 
-    /// Failures are told by their code alone.
+    /// Resolves a write. Failures have a code but no message.
     fn resolve(&mut self, id: u64, request: u64) -> Resolved {
         if self.touch(id).is_err() || request <= self.sessions[&id].mark() {
             return Resolved::Forgotten;
@@ -127,7 +129,7 @@ impl Model {
         found.map_or(Resolved::NotExecuted, |result| Resolved::Executed(told(result)))
     }
 
-    /// Those whose time is over go, in the order in which it was.
+    /// Expires leases in the order of their deadlines.
     fn end_leases(&mut self) {
         let now = self.clock_ms;
         for (ttl_ms, deadline_ms) in self.leases.values_mut() {
@@ -224,14 +226,14 @@ impl Model {
             WriteOp::Access(_) => unreachable!("`access.rs` has those"),
             WriteOp::Compact { .. } if !self.keeps_history => Err(ErrorCode::Unsupported),
             WriteOp::Compact { revision } if revision > self.revision => Err(ErrorCode::BadRequest),
-            // How much is kept is another matter.
+            // The model does not track how much history is kept.
             WriteOp::Compact { .. } => {
                 Ok(Success::Compact { revision: self.revision, index, oldest: 0 })
             }
         }
     }
 
-    /// A copy is changed, and takes the place of the data where nothing fails.
+    /// Runs the transaction on a copy, which replaces the data if nothing fails.
     fn transact(&mut self, transaction: &Transaction) -> Result<Success, ErrorCode> {
         let data = self.data.clone();
         let revision = self.revision;
@@ -351,7 +353,7 @@ fn related<T: Ord>(relation: Relation, found: &T, given: &T) -> bool {
     }
 }
 
-/// The same, without the words of a failure that it tells of, and without how much is kept.
+/// Removes details that the model does not predict: failure messages and the oldest kept revision.
 fn wordless(mut success: Success) -> Success {
     match &mut success {
         Success::Compact { oldest, .. } => *oldest = 0,

@@ -1,4 +1,4 @@
-//! What became of a write: told once, and true for ever.
+//! Tests of `resolve`: its answer is true, and stays true.
 
 use super::*;
 use crate::wire::client::Resolved;
@@ -45,7 +45,7 @@ fn a_forgotten_write_has_no_known_outcome_and_cannot_execute_later() {
         assert_eq!(replica.resolve(session, id), Resolved::Forgotten);
         assert!(replica.write_as(session, id, 0, put("a", "2")).is_err());
     }
-    // It takes a place in the window, as the write would have.
+    // The blocked id takes a place in the window, as the write would have.
     assert_eq!(replica.resolve(session, 7), Resolved::NotExecuted);
     assert_eq!(replica.resolve(session, 8), Resolved::NotExecuted);
     assert_eq!(replica.resolve(session, 5), Resolved::Forgotten);

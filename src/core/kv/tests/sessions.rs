@@ -3,7 +3,7 @@ use crate::kv::drawn;
 
 const TTL_MS: u64 = 1_000;
 
-/// A replica and its one session, of that window.
+/// Creates a replica with one session that has the given window.
 fn with_session(window: u64) -> (Replica, u64) {
     let mut replica = Replica::default();
     let session = replica.open(TTL_MS, window);
@@ -233,7 +233,7 @@ fn a_time_to_live_without_end_never_expires() {
     assert!(replica.state.session_exists(session));
 }
 
-/// Between the entry that keeps it alive and the answer to `hello`, its time may run out.
+/// A session may expire between its keep-alive entry and the answer to `hello`.
 #[test]
 fn an_expired_session_has_no_next_id() {
     let (mut replica, session) = with_session(8);

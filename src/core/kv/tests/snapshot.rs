@@ -1,4 +1,4 @@
-//! The state taken apart and put together again.
+//! Tests of converting the state to records and back.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ fn built(stored: &Stored) -> StateMachine {
     builder.finish().unwrap()
 }
 
-/// What a checkpoint does with changes.
+/// Applies `changes` to the stored records, as a checkpoint does.
 fn update(stored: &mut Stored, state: &StateMachine, changes: Changes) {
     let mut seen = BTreeSet::new();
     for change in changes.records(state) {

@@ -1,4 +1,4 @@
-//! Operations on several keys, by claim; the [model](super::model) has them at random.
+//! Tests of ranges and transactions. The [model](super::model) also tests them with random input.
 
 use super::*;
 use crate::kv::{Builder, Change, Record, Transaction};
@@ -84,14 +84,14 @@ fn a_failing_operation_takes_back_all_before_it_and_is_named() {
     assert!(message.ends_with("nothing of the transaction was written"), "{message}");
     assert_eq!(replica.state.list(b"", None, at_most(9)).entries, before);
     assert_eq!((replica.state.tally(), replica.revision()), (hash, 3));
-    // The failure is the answer of this request for good.
+    // A retry of this request gets the same failure.
     assert_eq!(code(&replica.write_as(session, 1, 0, all.clone())), Some(ErrorCode::BadRequest));
     replica.write(put("name", "7")).unwrap();
     assert_eq!(code(&replica.write_as(session, 1, 0, all)), Some(ErrorCode::BadRequest));
     assert_eq!(replica.value("name").as_deref(), Some("7"));
 }
 
-/// A checkpoint would write that it is gone twice.
+/// Otherwise a checkpoint would record the key's removal twice.
 #[test]
 fn a_removal_that_was_taken_back_is_not_noted() {
     let mut replica = Replica::default();
@@ -143,7 +143,7 @@ fn a_range_is_deleted_as_one_change_without_its_end() {
         panic!("{done:?}")
     };
     assert_eq!(previous.iter().map(|entry| &entry.key[..]).collect::<Vec<_>>(), [b"b", b"c"]);
-    // Nothing there, an end before the start, and then everything.
+    // A range without keys, a range that ends before its start, and then all keys.
     for (keys, deleted) in [
         (KeyRange::prefix("b"), 0),
         (KeyRange::between("d", "a"), 0),
@@ -170,7 +170,7 @@ fn an_answer_that_is_too_long_to_be_kept_is_refused_and_nothing_is_deleted() {
     let both = doing(vec![set("c", "1"), get("a"), get("b")]);
     assert_eq!(code(&replica.write(both)), Some(ErrorCode::TooLarge));
     assert_eq!((replica.value("c"), replica.revision()), (None, 3));
-    // A range ends where there is no more room, and says so.
+    // A range read stops when the reply is full, and sets `more`.
     let range = Op::Range(Range::of(KeyRange::all()));
     let (_, results) = results(replica.write(doing(vec![range])));
     assert!(matches!(&results[0], Success::Range { entries, count: 2, more: true, .. }
@@ -211,7 +211,7 @@ fn a_range_is_read_in_pages_both_ways() {
         if entries.is_empty()));
 }
 
-/// The deepest request that is read becomes a command and a kept reply that are read, too.
+/// The deepest accepted request must produce a command and a cached reply that can be decoded.
 #[test]
 fn the_deepest_transaction_is_executed_and_its_reply_survives_a_snapshot() {
     use crate::wire::client::{Decoded, Limits, Requests, encode_request};

@@ -1,26 +1,27 @@
-//! Tokens: who may do what, how that is changed, and what is told of it.
+//! Types for access control: tokens, roles, and the operations that manage them.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::KeyRange;
 
-/// The SHA-256 of a token. The token itself is its holder's alone.
+/// The SHA-256 of a token. The cluster never stores the token itself.
 pub type TokenHash = [u8; 32];
 
-/// What somebody is for. Each may do all that those before it may. The log bears it as it is written here.
+/// A token's role. Each role includes the rights of those listed before it. This type is part of
+/// the log format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Role {
     /// Reads and watches keys.
     #[serde(rename = "r")]
     Reader,
-    /// Writes them, too.
+    /// Also writes keys.
     #[serde(rename = "w")]
     Writer,
-    /// Looks after the cluster: members, leadership, backups.
+    /// Also manages the cluster: members, leadership and backups.
     #[serde(rename = "o")]
     Operator,
-    /// Gives and takes tokens.
+    /// Also creates and revokes tokens.
     #[serde(rename = "a")]
     Admin,
 }
@@ -28,63 +29,64 @@ pub enum Role {
 /// What the holder of a token may do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// What it is for.
+    /// The role, which decides the allowed operations.
     pub role: Role,
-    /// Only with keys that begin with one of these; where there are none, with all keys.
+    /// The token may use only keys with one of these prefixes. An empty list means all keys.
     pub prefixes: Vec<Bytes>,
 }
 
 /// A token, without its secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
-    /// Its name, which no other has.
+    /// The token's unique name.
     pub name: String,
-    /// What its holder may do.
+    /// The token's rights.
     pub grant: Grant,
-    /// From when on it is worth nothing, in seconds since 1970 by the clock of the node that is asked; 0 for never.
+    /// When the token expires, in seconds since 1970, or 0 for never. Each node checks this against
+    /// its own clock.
     pub ends_at: u64,
 }
 
-/// Whether tokens are asked for.
+/// Whether clients need a token.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mode {
-    /// Nobody looks at them, and everybody may do everything.
+    /// Tokens are ignored, and every client may do everything.
     #[default]
     #[serde(rename = "o")]
     Off,
-    /// A token counts; whoever shows none may do everything but give and take tokens.
+    /// Tokens are checked. A client without one may do everything except manage tokens.
     #[serde(rename = "a")]
     Accept,
-    /// Nothing goes without one.
+    /// Every client needs a token.
     #[serde(rename = "r")]
     Require,
 }
 
-/// How tokens are changed. The log bears it as it is written here.
+/// A change to the tokens or the access mode. This type is part of the log format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessOp {
-    /// `token_create`.
+    /// `token_create`: adds a token.
     #[serde(rename = "c")]
     Create {
         /// The token.
         token: Token,
-        /// Its hash.
+        /// The hash of the token's secret.
         hash: TokenHash,
     },
-    /// `token_revoke`: the one of that name is worth nothing from now on.
+    /// `token_revoke`: revokes the token with this name.
     #[serde(rename = "r")]
     Revoke(String),
-    /// `access`.
+    /// `access`: sets the access mode.
     #[serde(rename = "m")]
     Set(Mode),
 }
 
-/// What `tokens` tells.
+/// The reply to `tokens`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tokens {
-    /// Whether they are asked for.
+    /// Whether clients need a token.
     pub mode: Mode,
-    /// All there are, in the order in which they were made.
+    /// All tokens, in order of creation.
     pub tokens: Vec<Token>,
 }
 
@@ -98,10 +100,10 @@ impl Token {
 }
 
 impl Role {
-    /// All there are.
+    /// All variants.
     pub const ALL: [Self; 4] = [Self::Reader, Self::Writer, Self::Operator, Self::Admin];
 
-    /// The word for it on the wire.
+    /// The name used on the wire.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -112,7 +114,7 @@ impl Role {
         }
     }
 
-    /// The role of that word.
+    /// Parses a role's name.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|known| known.as_str() == text)
@@ -120,10 +122,10 @@ impl Role {
 }
 
 impl Mode {
-    /// All there are.
+    /// All variants.
     pub const ALL: [Self; 3] = [Self::Off, Self::Accept, Self::Require];
 
-    /// The word for it on the wire.
+    /// The name used on the wire.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -133,7 +135,7 @@ impl Mode {
         }
     }
 
-    /// The mode of that word.
+    /// Parses a mode's name.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|known| known.as_str() == text)
@@ -141,37 +143,37 @@ impl Mode {
 }
 
 impl Grant {
-    /// Everything.
+    /// Full rights: an admin for all keys.
     #[must_use]
     pub fn all() -> Self {
         Self::of(Role::Admin)
     }
 
-    /// That role, for all keys.
+    /// A grant of `role` for all keys.
     #[must_use]
     pub fn of(role: Role) -> Self {
         Self { role, prefixes: Vec::new() }
     }
 
-    /// Whether it is for all keys.
+    /// Whether the grant covers all keys.
     #[must_use]
     pub fn is_for_all_keys(&self) -> bool {
         self.prefixes.is_empty()
     }
 
-    /// Whether all keys of a range are among those that it is for. A range must lie within one prefix.
+    /// Whether the grant covers a whole range. The range must be within a single prefix.
     #[must_use]
     pub fn has(&self, keys: &KeyRange) -> bool {
         self.is_for_all_keys() || self.prefixes.iter().any(|prefix| is_within_prefix(prefix, keys))
     }
 
-    /// Whether a key is.
+    /// Whether the grant covers `key`.
     #[must_use]
     pub fn has_key(&self, key: &[u8]) -> bool {
         self.is_for_all_keys() || self.prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 
-    /// Whether it is at least as much as another one.
+    /// Whether this grant allows everything that `other` allows.
     #[must_use]
     pub fn includes(&self, other: &Self) -> bool {
         let is_within = |prefix: &Bytes| self.has_key(prefix);

@@ -1,49 +1,49 @@
-//! What operators ask for.
+//! Commands for operating a cluster.
 
 use crate::types::NodeId;
 
 /// An operator's command. The leader carries it out and answers when it is done.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admin {
-    /// `add_member`: a node that receives the log, and votes once it has caught up.
+    /// `add_member`: adds a node that receives the log, and votes once it has caught up.
     AddMember {
-        /// Its id.
+        /// The node's id.
         id: NodeId,
-        /// Where the other nodes reach it.
+        /// The address that other nodes connect to.
         peer: String,
-        /// Where clients reach it.
+        /// The address that clients connect to.
         client: String,
-        /// It stays without a vote.
+        /// Whether the node stays a non-voter after it has caught up.
         standby: bool,
     },
     /// `promote_member`: gives a member a vote.
     PromoteMember {
-        /// Which.
+        /// The member's id.
         id: NodeId,
-        /// Also when it lags, or a quorum may not be reachable.
+        /// Promote the member even if it lags, or a quorum may be unreachable.
         force: bool,
     },
-    /// `remove_member`.
+    /// `remove_member`: removes a member from the cluster.
     RemoveMember {
-        /// Which.
+        /// The member's id.
         id: NodeId,
-        /// Also when a quorum of the rest may not be reachable.
+        /// Remove the member even if a quorum of the remaining voters may be unreachable.
         force: bool,
     },
-    /// `move_member`: other addresses.
+    /// `move_member`: changes a member's addresses.
     MoveMember {
-        /// Which.
+        /// The member's id.
         id: NodeId,
-        /// Where the other nodes reach it from now on.
+        /// The new address for other nodes.
         peer: Option<String>,
-        /// Where clients reach it from now on.
+        /// The new address for clients.
         client: Option<String>,
     },
-    /// `transfer_leadership`.
+    /// `transfer_leadership`: makes another voter the leader.
     TransferLeadership {
-        /// To whom; 0: to whoever lacks least.
+        /// The new leader, or 0 for the most up-to-date voter.
         to: NodeId,
     },
-    /// `snapshot`: a checkpoint now, on the node that is asked.
+    /// `snapshot`: makes the node that receives this request write a checkpoint now.
     Snapshot,
 }

@@ -1,12 +1,15 @@
-//! Decodes requests, by hand over slices of the message they came in.
+//! Decodes requests without copying their keys and values.
 //!
-//! Called by a node's client connection with each binary message. Three things can come of a value:
-//! a [`Request`]; a request that is refused under its id, with the field and the limit that it
-//! breaks; or bytes of which no id can be told, which end the connection.
+//! A node's client connection calls this for each binary message. Each value in the message has one
+//! of three outcomes:
 //!
-//! Lenient where nothing is lost: of a key that is there twice the last counts, a `str` stands for
-//! bytes and a UTF-8 `bin` for a string, an integer may be encoded in any width, nil for an optional
-//! argument means its default. Strict otherwise: an argument that is not known is refused.
+//! * It is a valid [`Request`].
+//! * It is refused, with a failure that names the field or limit at fault.
+//! * It is malformed or too long, so its id cannot be read, and the connection is closed.
+//!
+//! Harmless variations are accepted. If a map key occurs twice, the last one counts. A `str` is
+//! accepted for bytes, and a UTF-8 `bin` for a string. Integers may have any width. Nil selects the
+//! default of an optional argument. Unknown arguments are refused.
 
 use std::fmt;
 
@@ -19,31 +22,31 @@ use arguments::{Arguments, uint};
 mod arguments;
 mod multi_key;
 
-/// The close code for what is no MessagePack, or no request (RFC 6455 §7.4.1).
+/// The close code for data that is not valid MessagePack or not a request (RFC 6455 §7.4.1).
 const INVALID_DATA: u16 = 1007;
-/// The close code for what is too big to read.
+/// The close code for a request that exceeds the size limit.
 const TOO_BIG: u16 = 1009;
 
-/// What a value says.
+/// The result of decoding one request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decoded {
     /// A request that may be executed.
     Request(Request),
-    /// A request that is wrong in itself; it is answered and the connection goes on.
+    /// An invalid request. The node answers it, and the connection stays open.
     Refused {
         /// The request's id.
         id: u64,
-        /// What is wrong with it.
+        /// Why the request is refused.
         failure: Failure,
     },
 }
 
-/// Bytes that end the connection.
+/// A protocol error that closes the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Malformed {
     /// The websocket's close code: 1007 or 1009.
     pub close_code: u16,
-    /// What was wrong; at most 123 bytes, as a close frame allows.
+    /// A description of the error. A close frame allows at most 123 bytes.
     pub reason: String,
 }
 
@@ -110,7 +113,7 @@ impl Requests {
         })
     }
 
-    /// Reads what follows the id.
+    /// Decodes the part of a request after its id.
     fn request(
         &self,
         id: u64,
@@ -152,7 +155,7 @@ impl Iterator for Requests {
     }
 }
 
-/// An operation with its arguments: a request's, or one of a transaction.
+/// Decodes an operation and its arguments, at the top level or within a transaction.
 fn operation(reader: &mut Reader<'_>, frame: &Bytes, limits: &Limits) -> Result<Op, Failure> {
     one_pair(reader.token().map_err(scan)?)?;
     let name = Reader::new(reader.raw(MAX_DEPTH).map_err(scan)?).token().map_err(scan)?;
@@ -178,7 +181,8 @@ fn bad(message: String) -> Failure {
     Failure::new(ErrorCode::BadRequest, message)
 }
 
-/// Unreachable once the value has been walked, yet never a panic.
+/// Converts a scan error. None should occur in a value that was already scanned, but client input
+/// must never cause a panic.
 fn scan(error: ScanError) -> Failure {
     bad(error.to_string())
 }

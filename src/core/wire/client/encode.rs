@@ -1,8 +1,7 @@
-//! Encodes results, replies and requests, straight into the bytes that are sent.
+//! Encodes results, replies and requests directly into the output buffer.
 //!
-//! A node encodes a result once, keeps it with the session, and puts it behind the id of every
-//! retry. Optional arguments and fields that have their default are left out, so that of each
-//! request there is one encoding.
+//! A result can be encoded once and then sent under several ids. Optional arguments and fields are
+//! omitted if they have their default, so each request has exactly one encoding.
 
 use bytes::{Bytes, BytesMut};
 
@@ -38,14 +37,14 @@ fn put_result(out: &mut BytesMut, result: &OpResult) {
     }
 }
 
-/// Adds the reply `[id, result]`, straight from the result.
+/// Appends the reply `[id, result]` to `out`.
 pub fn encode_answer(out: &mut BytesMut, id: u64, result: &OpResult) {
     pack::array(out, 2);
     pack::uint(out, id);
     put_result(out, result);
 }
 
-/// The same to a request about watches: that one has begun is told with the node's store.
+/// Appends the reply to `watch` or `unwatch`. A successful `watch` also reports the store's number.
 pub fn encode_watch_answer(out: &mut BytesMut, id: u64, result: &OpResult, store: u64) {
     let Ok(Success::Watch { watch, revision }) = result else {
         return encode_answer(out, id, result);
@@ -57,7 +56,7 @@ pub fn encode_watch_answer(out: &mut BytesMut, id: u64, result: &OpResult, store
     put_begun(out, *watch, *revision, store);
 }
 
-/// Adds the reply `[id, result]`; `result` is what [`encode_result`] gave.
+/// Appends the reply `[id, result]`, with a `result` from [`encode_result`].
 pub fn encode_reply(out: &mut BytesMut, id: u64, result: &[u8]) {
     out.reserve(10 + result.len());
     pack::array(out, 2);
@@ -65,7 +64,7 @@ pub fn encode_reply(out: &mut BytesMut, id: u64, result: &[u8]) {
     out.extend_from_slice(result);
 }
 
-/// Adds the request `[id, op]`, or `[id, op, acked]` where `acked` is not 0.
+/// Appends the request `[id, op]`, or `[id, op, acked]` if `acked` is not 0.
 pub fn encode_request(out: &mut BytesMut, id: u64, op: &Op, acked: u64) {
     pack::array(out, if acked == 0 { 2 } else { 3 });
     pack::uint(out, id);
@@ -82,6 +81,7 @@ fn put_op(out: &mut BytesMut, op: &Op) {
     put_arguments(out, op);
 }
 
+/// Writes the map of an operation's arguments.
 fn put_arguments(out: &mut BytesMut, op: &Op) {
     match op {
         Op::Ping | Op::Bye | Op::Status | Op::Members | Op::Tokens => pack::map(out, 0),
@@ -223,7 +223,7 @@ fn put_watch(out: &mut BytesMut, begin: &Begin) {
     uint_unless_0(out, "progress_ms", *progress_ms);
 }
 
-/// The `result` map of what a watch streams: `{event: {...}}`.
+/// Encodes a watch's events as a `result` map: `{event: {...}}`.
 #[must_use]
 pub fn encode_event(events: &Events) -> Bytes {
     let mut out = BytesMut::with_capacity(256);
@@ -238,7 +238,8 @@ pub fn encode_event(events: &Events) -> Bytes {
     out.freeze()
 }
 
-/// The same without events: everything up to that revision of the store has been told.
+/// Encodes a progress report: an empty event list, meaning that all events up to `revision` were
+/// sent.
 #[must_use]
 pub fn encode_progress(revision: u64, store: u64) -> Bytes {
     let mut out = BytesMut::with_capacity(64);
@@ -247,7 +248,7 @@ pub fn encode_progress(revision: u64, store: u64) -> Bytes {
     out.freeze()
 }
 
-/// All but the list of events.
+/// Writes the part of an event result that precedes the list of events.
 fn put_event_head(out: &mut BytesMut, revision: u64, store: u64) {
     pack::map(out, 1);
     pack::text(out, "event");
@@ -287,6 +288,7 @@ fn put_expect(out: &mut BytesMut, expect: &Expect) {
     }
 }
 
+/// Writes the `ok` map of a reply.
 fn put_success(out: &mut BytesMut, success: &Success) {
     match success {
         Success::Hello(welcome) => put_welcome(out, welcome),
@@ -365,7 +367,7 @@ fn put_begun(out: &mut BytesMut, watch: u64, revision: u64, store: u64) {
     uint_unless_0(out, "store", store);
 }
 
-/// The head of a map with `more` fields after its revision and its index.
+/// Starts a map with `revision` and `index`. The caller must add `more` further fields.
 fn place(out: &mut BytesMut, more: usize, revision: u64, index: u64) {
     pack::map(out, 2 + more);
     uint(out, "revision", revision);

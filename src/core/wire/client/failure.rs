@@ -1,24 +1,24 @@
-//! Why requests fail.
+//! Request failures and their error codes.
 
 use std::fmt;
 
 use super::{Leader, Success};
 
-/// Why an operation failed: the map behind `error`.
+/// Why an operation failed: the `error` map of a reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// Its kind.
+    /// The kind of failure.
     pub code: ErrorCode,
-    /// One sentence for a person that says what to do.
+    /// A human-readable sentence that says what to do.
     pub message: String,
-    /// The leader, where the node knows it.
+    /// The leader, if the node knows it.
     pub leader: Option<Leader>,
     /// With `compacted`: the oldest revision kept.
     pub revision: Option<u64>,
 }
 
 impl Failure {
-    /// A failure without a leader.
+    /// Creates a failure with only a code and a message.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), leader: None, revision: None }
     }
@@ -30,7 +30,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// What a request ends with.
+/// The outcome of a request.
 pub type OpResult = Result<Success, Failure>;
 
 macro_rules! codes {
@@ -43,13 +43,13 @@ macro_rules! codes {
             /// Every code.
             pub const ALL: &[ErrorCode] = &[$(ErrorCode::$name,)*];
 
-            /// The code as the wire bears it.
+            /// The code's name on the wire.
             #[must_use]
             pub fn as_str(self) -> &'static str {
                 match self { $(ErrorCode::$name => $text,)* }
             }
 
-            /// The code of that name.
+            /// Parses a code's name.
             #[must_use]
             pub fn parse(text: &str) -> Option<Self> {
                 match text { $($text => Some(ErrorCode::$name),)* _ => None }
@@ -67,11 +67,12 @@ codes! {
     Overloaded = "overloaded",
     /// Perhaps executed; retry with the same session and id.
     UnknownOutcome = "unknown_outcome",
-    /// Perhaps executed; as `unknown_outcome`.
+    /// Perhaps executed; handle it like `unknown_outcome`.
     Timeout = "timeout",
-    /// Not executed now; if sent before under this id, unknown.
+    /// This attempt was not executed. The outcome of an earlier attempt with the same id is
+    /// unknown.
     SessionExpired = "session_expired",
-    /// Answered before, and its reply is forgotten.
+    /// The request was answered before, and its reply is no longer cached.
     StaleRequest = "stale_request",
     /// Not executed; fix the request.
     BadRequest = "bad_request",
@@ -79,11 +80,11 @@ codes! {
     TooLarge = "too_large",
     /// Not executed; present a token.
     Unauthenticated = "unauthenticated",
-    /// Not executed; ask for the right.
+    /// Not executed; the token lacks the necessary rights.
     PermissionDenied = "permission_denied",
     /// Not executed; the revision asked for is compacted.
     Compacted = "compacted",
-    /// Executed; what it names does not exist.
+    /// Executed; the lease, token or other object that the request names does not exist.
     NotFound = "not_found",
     /// Not executed; unknown to this version.
     Unsupported = "unsupported",

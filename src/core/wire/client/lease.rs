@@ -1,64 +1,64 @@
-//! Leases, and what became of a write: what is asked, and what a node tells.
+//! Types for lease operations and for `resolve`.
 
 use bytes::Bytes;
 
 use super::OpResult;
 
-/// What is asked about leases. A lease is a time that ends unless its holder renews it; the keys that hang
-/// on it end with it.
+/// An operation on leases. A lease expires unless its holder renews it, and the keys attached to it
+/// are then deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaseOp {
-    /// `lease_grant`: makes one.
+    /// `lease_grant`: creates a lease.
     Grant {
-        /// Its number; 0 for one that the node chooses.
+        /// The lease's number, or 0 to let the node choose.
         lease: u64,
-        /// How long it lasts without being renewed, in milliseconds.
+        /// How long the lease lasts without a renewal, in milliseconds.
         ttl_ms: u64,
     },
-    /// `lease_keep_alive`: renews the one of that number.
+    /// `lease_keep_alive`: renews the lease with this number.
     KeepAlive(u64),
-    /// `lease_revoke`: ends it, and removes its keys.
+    /// `lease_revoke`: ends the lease and deletes its keys.
     Revoke(u64),
-    /// `lease_info`: tells of it.
+    /// `lease_info`: describes the lease.
     Info(u64),
-    /// `leases`: tells of those with higher numbers than this one.
+    /// `leases`: lists the leases with numbers greater than this one.
     List(u64),
 }
 
 impl LeaseOp {
-    /// The shortest time that a lease may last: its holder needs some of it to renew it.
+    /// The shortest time to live. It leaves the holder enough time to renew the lease.
     pub const SHORTEST_MS: u64 = 1_000;
-    /// The longest one, a thousand years: sums of times stay numbers.
+    /// The longest time to live: a thousand years, so that deadlines cannot overflow.
     pub const LONGEST_MS: u64 = 1_000 * 365 * 86_400 * 1_000;
 }
 
 /// A lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lease {
-    /// Its number.
+    /// The lease's number.
     pub lease: u64,
-    /// How long it lasts without being renewed, in milliseconds.
+    /// How long the lease lasts without a renewal, in milliseconds.
     pub ttl_ms: u64,
-    /// How long it lasts from now on; told where it is asked for, in milliseconds.
+    /// The remaining time in milliseconds, as reported by `lease_info` and `leases`.
     pub left_ms: Option<u64>,
-    /// The keys that hang on it; told of a single one, where it is asked for.
+    /// The attached keys, as reported by `lease_info`.
     pub keys: Option<Vec<Bytes>>,
 }
 
-/// What became of a write.
+/// The outcome of a write, as reported by `resolve`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resolved {
-    /// It was executed, with this result.
+    /// The write was executed, with this result.
     Executed(OpResult),
-    /// It was not, and never will be.
+    /// The write was not executed, and never will be.
     NotExecuted,
-    /// It will not be executed from now on. Whether it was, nobody knows any more: its answer was
-    /// acknowledged, or its session is gone.
+    /// The outcome is no longer known, because the reply was acknowledged or the session has ended.
+    /// The write will not be executed from now on.
     Forgotten,
 }
 
 impl Resolved {
-    /// The word for it on the wire.
+    /// The name used on the wire.
     #[must_use]
     pub fn as_str(&self) -> &'static str {
         match self {

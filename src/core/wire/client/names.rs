@@ -1,6 +1,5 @@
-//! The arguments of the operations that a transaction may have, as the wire bears them: the decoder
-//! reads these and refuses others, and whoever writes a transaction by hand can be told of a mistake
-//! with its place.
+//! The argument names of the operations that a transaction may contain. The decoder refuses other
+//! names. Tools use the lists to locate mistakes in a transaction that a user typed.
 
 pub(super) const PUT: [&str; 4] = ["key", "value", "lease", "return_previous"];
 pub(super) const APPEND: [&str; 2] = ["key", "value"];
@@ -23,11 +22,11 @@ pub(super) const RANGE: [&str; 11] = [
 ];
 pub(super) const DELETE_RANGE: [&str; 4] = ["start", "end", "prefix", "return_previous"];
 pub(super) const TRANSACTION: [&str; 3] = ["compare", "success", "failure"];
-/// What a comparison of a transaction has.
+/// The field names of a comparison.
 pub const COMPARE: [&str; 8] =
     ["key", "op", "target", "value", "version", "create_revision", "mod_revision", "lease"];
 
-/// The arguments of an operation that a transaction may have, by its name.
+/// The argument names of `op`, or `None` if a transaction cannot contain that operation.
 #[must_use]
 pub fn arguments_of(op: &str) -> Option<&'static [&'static str]> {
     Some(match op {

@@ -1,20 +1,37 @@
-//! What can be said of an operation without executing it.
+//! The name and basic properties of each operation.
 //!
 //! # To add an operation
 //!
-//! Follow `increment`, the plainest one. The compiler leads to most places, and a test fails where one of the others
-//! is forgotten.
+//! Use `increment` as a model: `git grep -il increment` lists its files. Start with step 1, and the
+//! compiler will point out most of the Rust code to change. It cannot do so for steps 7 and 10.
+//! Paths in steps 1 to 4 are relative to `src/core`.
 //!
-//! | | |
-//! |---|---|
-//! | the words | `Op` and `Success` in `wire/client.rs`; here; `encode.rs`; `decode/arguments.rs`; `replies.rs`; `names.rs`, if a transaction may have it |
-//! | the log and the state | `kv/write.rs`, `kv/data.rs`, `kv/record.rs` |
-//! | who may | `rights.rs`, whose test misses it where it is forgotten |
-//! | upgrades and the audit log | `levels/needs.rs`; `actors/shared/audit.rs` |
-//! | who asks | `src/client` (`answers`, `handle`, `store`, `txn`); `src/cli/args.rs`, `src/cli/keys.rs`, `src/cli/txn` |
-//! | the proof | `sim/habits.rs`, which asks for it; `sim/oracle.rs`, written from the page; `sim/history` |
-//! | the judges of real processes | `tests/harness/history.rs`, `tests/second_opinion` |
-//! | the page | `docs/protocol.md`; a test notices when it is missing there |
+//! 1. **Protocol.** Add variants to `Op` and `Success` in `wire/client.rs`. In `wire/client/`,
+//!    extend this file, `encode.rs`, `decode/arguments.rs` and `replies.rs`. A new result of a
+//!    write also needs a case in `any_success` (`replies/multi_key.rs`), which `resolve` uses.
+//!    To allow the operation in transactions, extend `names.rs` and `decode/multi_key.rs`.
+//! 2. **State machine.** In `kv/`, define a write in `write.rs` and `command.rs`, execute it in
+//!    `data.rs`, store its reply in `record.rs`, and hash its reply in `digest.rs`. If it can
+//!    create a key, check that key in `lines.rs`. A read goes in `read.rs` instead.
+//! 3. **Rights.** Extend `wire/client/rights.rs`, and `kv/authorize.rs` for leases.
+//! 4. **Upgrades.** A new write raises `LEVEL` in `levels.rs`, and gets that level in
+//!    `levels/needs.rs`. Otherwise older nodes would stop at its log entry.
+//! 5. **Node.** Route the request in `actors/client_session/requests.rs`, and decide in
+//!    `actors/shared/audit.rs` whether it belongs in the audit log.
+//! 6. **Rust client and command line.** Extend `answers.rs`, `handle.rs`, `store.rs` and `txn.rs`
+//!    in `src/client`, and `args.rs`, `keys.rs` and `txn/` in `src/cli`.
+//! 7. **Python and JavaScript clients.** Extend `client.py`, `sync.py`, `txn.py`, `client.js` and
+//!    `txn.js` under `clients/`. Add a read to `READS` in `calls.py` and `call.js`. Add cases to
+//!    `clients/scenarios.json` and to `src/core/tests/vectors.rs`, which generates
+//!    `clients/vectors.json`.
+//! 8. **Simulator.** In `src/sim`, send the operation in `habits.rs`, and model it in `oracle.rs`
+//!    (from the documentation, not from the code) and in `history/`.
+//! 9. **Cluster tests.** Extend `tests/harness/history.rs` and `tests/second_opinion`.
+//! 10. **Documentation.** Describe the operation in `docs/protocol.md`; a test checks for it.
+//!
+//! An operation on several keys, such as a rename, should follow `delete_range` instead.
+//! [`Op::key`] and `WriteOp::key` return `None` for it. Name all its keys in `rights.rs`, and save
+//! them in `write_within` (`kv/data/multi_key.rs`), or a failed transaction will not restore them.
 
 use bytes::Bytes;
 
@@ -23,10 +40,10 @@ use super::{AccessOp, Admin, Consistency, ErrorCode, LeaseOp, Op, WatchOp};
 macro_rules! names {
     ($($op:pat => $name:literal,)*) => {
         impl Op {
-            /// The names of all operations of this version, as the wire bears them.
+            /// The wire names of all operations in this version.
             pub const NAMES: &[&str] = &[$($name,)*];
 
-            /// The operation's name, as the wire bears it.
+            /// The operation's name on the wire.
             #[must_use]
             pub fn name(&self) -> &'static str {
                 match self { $($op => $name,)* }
@@ -72,7 +89,8 @@ names! {
 }
 
 impl Op {
-    /// Whether it goes through the log under the session's protection: executed at most once.
+    /// Whether the operation is a write, which goes through the log and runs at most once in a
+    /// session.
     #[must_use]
     pub fn is_write(&self) -> bool {
         match self {
@@ -101,7 +119,7 @@ impl Op {
         }
     }
 
-    /// The key it is about, where it is about a single one.
+    /// The key, if the operation reads or writes a single key.
     #[must_use]
     pub fn key(&self) -> Option<&Bytes> {
         match self {
@@ -118,7 +136,7 @@ impl Op {
         }
     }
 
-    /// The value that it writes or adds, where it is about a single key and brings one.
+    /// The value that a single-key operation writes or appends, if any.
     #[must_use]
     pub fn value(&self) -> Option<&Bytes> {
         match self {
@@ -135,7 +153,7 @@ impl Op {
 }
 
 impl Consistency {
-    /// The word for it on the wire.
+    /// The name used on the wire.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -145,7 +163,7 @@ impl Consistency {
         }
     }
 
-    /// The consistency of that word.
+    /// Parses the name of a consistency level.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         [Consistency::Linearizable, Consistency::Lease, Consistency::Stale]
@@ -155,7 +173,7 @@ impl Consistency {
 }
 
 impl ErrorCode {
-    /// Whether it says that this sending was not executed, and that another may be.
+    /// Whether this attempt was certainly not executed, and a retry may succeed.
     #[must_use]
     pub fn is_refusal(self) -> bool {
         matches!(self, ErrorCode::NotLeader | ErrorCode::NoLeader | ErrorCode::Overloaded)

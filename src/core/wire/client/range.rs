@@ -5,18 +5,18 @@ use serde::{Deserialize, Serialize};
 
 use super::Consistency;
 
-/// Keys that lie together in the order of their bytes. The log bears it as it is written here.
+/// A contiguous range of keys, in byte order. This type is part of the log format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyRange {
-    /// Those that begin so; all of them where it is empty.
+    /// The keys that start with this prefix. An empty prefix matches all keys.
     #[serde(rename = "p")]
     Prefix(Bytes),
-    /// `[start, end)`.
+    /// The keys in `[start, end)`.
     #[serde(rename = "b")]
     Between {
-        /// The first key that may be in it; there need not be such a key.
+        /// The inclusive start. This key need not exist.
         start: Bytes,
-        /// The first one behind it; where it is empty, the range goes to the last key.
+        /// The exclusive end. If it is empty, the range has no upper bound.
         end: Bytes,
     },
 }
@@ -28,17 +28,17 @@ impl KeyRange {
         Self::Prefix(Bytes::new())
     }
 
-    /// The keys that begin so.
+    /// The keys that start with `prefix`.
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
         Self::Prefix(prefix.into())
     }
 
-    /// The keys from `start` on, up to `end`, which is not in it.
+    /// The keys from `start` (inclusive) to `end` (exclusive).
     pub fn between(start: impl Into<Bytes>, end: impl Into<Bytes>) -> Self {
         Self::Between { start: start.into(), end: end.into() }
     }
 
-    /// The first key that may be in it.
+    /// The inclusive start of the range.
     #[must_use]
     pub fn start(&self) -> &Bytes {
         match self {
@@ -46,13 +46,13 @@ impl KeyRange {
         }
     }
 
-    /// The first key behind it; `None` where it goes to the last key.
+    /// The exclusive end of the range, or `None` if it has no upper bound.
     #[must_use]
     pub fn end(&self) -> Option<Bytes> {
         match self {
             Self::Between { end, .. } => Some(end.clone()).filter(|end| !end.is_empty()),
             Self::Prefix(prefix) => {
-                // What follows all that begin so: the last byte that can be raised is.
+                // Drop trailing 0xff bytes, and increment the last remaining byte.
                 let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
                 let (head, tail) = prefix.split_at_checked(last)?;
                 let raised = tail.first()?.checked_add(1)?;
@@ -61,7 +61,7 @@ impl KeyRange {
         }
     }
 
-    /// The part of it behind a key that is in it.
+    /// The part of the range after `key`, which must be in the range.
     #[must_use]
     pub fn behind(&self, key: &[u8]) -> Self {
         let mut start = BytesMut::with_capacity(key.len() + 1);
@@ -70,14 +70,14 @@ impl KeyRange {
         Self::Between { start: start.freeze(), end: self.end().unwrap_or_default() }
     }
 
-    /// The part of it before a key that is in it.
+    /// The part of the range before `key`, which must be in the range.
     #[must_use]
     pub fn before(&self, key: &[u8]) -> Self {
         Self::Between { start: self.start().clone(), end: Bytes::copy_from_slice(key) }
     }
 }
 
-/// A text stands for the keys that begin so.
+/// Converts a string or bytes to the range of keys with that prefix.
 macro_rules! from_text {
     ($($text:ty),*) => {
         $(impl From<$text> for KeyRange {
@@ -94,28 +94,28 @@ from_text!(&str, String, &String, &[u8], Vec<u8>, Bytes, &Bytes);
 /// Arguments of `range`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Range {
-    /// Which keys.
+    /// The keys that the operation covers.
     pub keys: KeyRange,
-    /// The most entries; 0 is as many as a page holds.
+    /// The maximum number of entries; 0 means a full page.
     pub limit: u64,
-    /// The last key first.
+    /// Whether to return the keys in descending order.
     pub reverse: bool,
-    /// Entries with empty values.
+    /// Whether to leave the values empty.
     pub keys_only: bool,
-    /// No entries, only how many there are.
+    /// Whether to return only the count, without entries.
     pub count_only: bool,
-    /// How fresh.
+    /// How fresh the read must be.
     pub consistency: Consistency,
-    /// The revision to read at; 0 is now.
+    /// The revision to read at; 0 means the current one.
     pub revision: u64,
-    /// With `stale`: not older than this revision.
+    /// For a `stale` read: the lowest acceptable revision.
     pub min_revision: u64,
-    /// With `stale`: not older than this, in milliseconds.
+    /// For a `stale` read: the maximum age of the node's state, in milliseconds.
     pub max_age_ms: Option<u64>,
 }
 
 impl Range {
-    /// All that there is of these keys, as of now.
+    /// A read of `keys` at the current revision, with default options.
     #[must_use]
     pub fn of(keys: KeyRange) -> Self {
         Self {
@@ -131,7 +131,7 @@ impl Range {
         }
     }
 
-    /// The same for what lies beyond the last entry of a page.
+    /// The request for the next page, given the `last` key of the previous page.
     #[must_use]
     pub fn beyond(&self, last: &[u8]) -> Self {
         let keys = if self.reverse { self.keys.before(last) } else { self.keys.behind(last) };
@@ -142,9 +142,9 @@ impl Range {
 /// Arguments of `delete_range`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteRange {
-    /// Which keys.
+    /// The keys that the operation covers.
     pub keys: KeyRange,
-    /// Whether the reply bears the entries that were there before.
+    /// Whether the reply includes the deleted entries.
     pub return_previous: bool,
 }
 
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn before_the_first_key_of_a_range_without_a_start_there_is_nothing() {
-        // An empty end would be the last key.
+        // An empty end would mean that there is no upper bound.
         let range = Range { reverse: true, ..Range::of(KeyRange::all()) };
         assert_eq!(range.beyond(b"a").keys, KeyRange::between("", "a"));
     }

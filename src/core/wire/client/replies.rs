@@ -1,7 +1,7 @@
-//! Decodes replies: what a client does with a message from a node.
+//! Decodes the replies that a client receives from a node.
 //!
-//! A reply is split into its id and the raw map behind `ok`; what that map holds depends on the
-//! operation, which only the client knows, and [`decode_success`] reads it then.
+//! A reply is first split into its id and its undecoded `ok` map. That map's fields depend on the
+//! operation, so the client looks up the request and then calls [`decode_success`].
 
 use bytes::Bytes;
 
@@ -17,14 +17,14 @@ mod access;
 mod lease;
 mod multi_key;
 
-/// A reply whose result has not been read further than its success or failure.
+/// A reply whose `ok` or `event` map is not decoded yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RawReply {
     /// The request's id.
     pub id: u64,
-    /// The bytes of the map behind `ok` or `event`, or the failure.
+    /// The encoded `ok` or `event` map, or the failure.
     pub result: Result<Bytes, Failure>,
-    /// Whether it is an `event`: it bears the id of a watch, and ends nothing.
+    /// Whether this is a watch event. An event carries the watch's id, and completes no request.
     pub event: bool,
 }
 
@@ -78,10 +78,10 @@ impl Iterator for Replies {
     }
 }
 
-/// Reads the map behind `ok` as the success of `op`. Unknown keys are ignored.
+/// Decodes the `ok` map of a reply to `op`. Unknown keys are ignored.
 ///
 /// # Errors
-/// The field that is missing or has the wrong type.
+/// If a field is missing or has the wrong type.
 pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
     let whole = value_len(ok, MAX_DEPTH).map_err(|error| error.to_string())?;
     let ok = Map(ok.get(..whole).unwrap_or_default());
@@ -180,17 +180,17 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
     }
 }
 
-/// The number of the node's store, as the answers to `hello` and `watch` and a watch's progress tell it; 0 where
-/// they do not.
+/// Reads the store's number from a reply to `hello` or `watch`, or from a progress report. Returns
+/// 0 if it is absent.
 #[must_use]
 pub fn told_store(ok: &[u8]) -> u64 {
     Map(ok).pick(["store"]).and_then(|[store]| uint_or(store, 0)).unwrap_or(0)
 }
 
-/// Reads the map behind `event`. Unknown keys are ignored.
+/// Decodes an `event` map. Unknown keys are ignored.
 ///
 /// # Errors
-/// The field that is missing or has the wrong type.
+/// If a field is missing or has the wrong type.
 pub fn decode_event(event: &[u8]) -> Result<Events, String> {
     let whole = value_len(event, MAX_DEPTH).map_err(|error| error.to_string())?;
     let [revision, events] =
@@ -314,7 +314,7 @@ fn welcome(ok: Map<'_>) -> Result<Welcome, String> {
     })
 }
 
-/// A node that tells no limit has the default one.
+/// Decodes a node's limits, using the default for any that it does not report.
 fn limits_of(field: Field<'_>) -> Result<Limits, String> {
     let default = Limits::default();
     if field.raw.is_none() || field.is_nil() {
@@ -341,7 +341,7 @@ fn leader_of(field: Field<'_>) -> Result<Option<Leader>, String> {
     Ok(Some(Leader { id: NodeId(uint(id)?), address: text(address)? }))
 }
 
-/// A code that this version does not know becomes `internal`, which promises nothing.
+/// Decodes a failure. An unknown code becomes `internal`, which leaves the outcome open.
 fn failure(raw: &[u8]) -> Result<Failure, String> {
     let [code, message, leader, revision] =
         Map(raw).pick(["code", "message", "leader", "revision"])?;

@@ -1,4 +1,4 @@
-//! What each operation needs: the one place that says so, for every way into a node.
+//! The rights that each operation needs. All of a node's client interfaces use this one definition.
 
 use std::borrow::Cow;
 
@@ -7,22 +7,22 @@ use super::{
     Watched,
 };
 
-/// How much of a key is shown to who may not use it, and to the log.
+/// How many bytes of a key appear in error messages and logs.
 const SHOWN_BYTES: usize = 64;
 
-/// Something that an operation needs.
+/// A right that an operation needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// To read these keys.
+    /// The right to read these keys.
     Read(KeyRange),
-    /// To write these keys.
+    /// The right to write these keys.
     Write(KeyRange),
-    /// To be of that role, whatever keys are concerned.
+    /// At least this role, regardless of keys.
     Role(Role),
 }
 
-/// All that an operation needs, with whatever is nested in it. A key stands as what begins so: who may use it may
-/// use those behind it, too.
+/// Lists the rights that an operation and its nested operations need. A single key is represented
+/// as a prefix, because a grant that covers a key also covers all keys that start with it.
 #[must_use]
 pub fn needs(op: &Op) -> Vec<Need> {
     let mut all = Vec::with_capacity(2);
@@ -54,16 +54,16 @@ fn add(op: &Op, all: &mut Vec<Need>) {
             all.extend(compare.iter().map(|compare| Need::Read(key(&compare.key))));
             success.iter().chain(failure).for_each(|op| add(op, all));
         }
-        // What hangs on the lease has to be the token's, too: that is looked at where it is known.
+        // The token must also cover the lease's keys. That is checked later, against the state.
         Op::Lease(LeaseOp::Grant { .. } | LeaseOp::KeepAlive(_) | LeaseOp::Revoke(_)) => {
             all.push(Need::Role(Role::Writer));
         }
         Op::Lease(LeaseOp::Info(_)) => all.push(Need::Role(Role::Reader)),
         Op::Lease(LeaseOp::List(_)) => all.push(Need::Read(KeyRange::all())),
-        // Whose write it is, the state knows.
+        // Whether the write is the caller's own is checked when the command is applied.
         Op::Resolve { .. } => all.push(Need::Role(Role::Writer)),
         Op::Compact { .. } | Op::Admin(_) => all.push(Need::Role(Role::Operator)),
-        // How much of it, the state decides.
+        // Which tokens this admin may manage is checked when the command is applied.
         Op::Tokens | Op::Access(_) => all.push(Need::Role(Role::Admin)),
     }
 }
@@ -77,7 +77,7 @@ fn watched(keys: &Watched) -> KeyRange {
 }
 
 impl Grant {
-    /// Whether it is enough for that.
+    /// Whether this grant satisfies `need`.
     #[must_use]
     pub fn meets(&self, need: &Need) -> bool {
         match need {
@@ -87,10 +87,10 @@ impl Grant {
         }
     }
 
-    /// Whether its holder, who has that name, may do that.
+    /// Checks that this grant allows `op`. `name` is the token's name, for the error message.
     ///
     /// # Errors
-    /// `permission_denied`, with what is lacking.
+    /// `permission_denied`, naming the missing right.
     pub fn permits(&self, name: &str, op: &Op) -> Result<(), Failure> {
         if *self == Self::all() {
             return Ok(());
@@ -101,8 +101,8 @@ impl Grant {
         }
     }
 
-    /// Removes the keys that its holder may not read from an answer about a lease. Returns whether
-    /// the holder may renew the lease: only if all its keys are the holder's.
+    /// Removes the keys that this grant does not cover from a lease reply. Returns true if it
+    /// covers all of them, which is required to renew the lease.
     pub fn restrict(&self, lease: &mut Lease) -> bool {
         let Some(keys) = &mut lease.keys else { return true };
         let all = keys.len();
@@ -119,7 +119,7 @@ impl Grant {
         Failure::new(ErrorCode::PermissionDenied, format!("{} may not {what}", self.named(name)))
     }
 
-    /// `token "app" (a writer of "app/")`, for messages.
+    /// Describes a token for messages, for example `token "app" (writer of "app/")`.
     #[must_use]
     pub fn named(&self, name: &str) -> String {
         let prefixes: Vec<String> = self.prefixes.iter().map(|prefix| shown(prefix)).collect();
@@ -128,7 +128,7 @@ impl Grant {
     }
 }
 
-/// An operation on tokens in a few words, without what is secret or long.
+/// Summarizes a token operation for the audit log, without the token's hash.
 #[must_use]
 pub fn told(op: &AccessOp) -> String {
     match op {
@@ -140,7 +140,7 @@ pub fn told(op: &AccessOp) -> String {
     }
 }
 
-/// Keys for messages.
+/// Formats a key range for messages.
 #[must_use]
 pub fn shown_range(keys: &KeyRange) -> String {
     match keys {
@@ -153,7 +153,7 @@ pub fn shown_range(keys: &KeyRange) -> String {
     }
 }
 
-/// A key for messages and logs: in quotes, without control characters, and not longer than a line.
+/// Formats a key for messages and logs: quoted, escaped and truncated.
 #[must_use]
 pub fn shown(key: &[u8]) -> String {
     let head = key.get(..SHOWN_BYTES).unwrap_or(key);

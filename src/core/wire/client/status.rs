@@ -1,4 +1,4 @@
-//! What a node tells of itself and of the members.
+//! The replies to `status` and `members`.
 
 use super::Leader;
 use crate::types::NodeId;
@@ -6,26 +6,28 @@ use crate::types::NodeId;
 /// One row of `members`.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct MemberInfo {
-    /// Its id.
+    /// The node's id.
     pub id: NodeId,
-    /// Where nodes reach it.
+    /// The address that other nodes connect to.
     pub peer: String,
-    /// Where clients reach it.
+    /// The address that clients connect to.
     pub client: String,
     /// `voter`, `learner`, `standby` or `leaving`.
     pub role: String,
 }
 
-/// The alarm of a node whose disk does not answer: it may be far behind, though it knows its leader.
+/// Alarm: the node's disk does not respond. The node may lag far behind even if it knows the
+/// leader.
 pub const DISK_HANGS: &str = "disk_hangs";
 
-/// The alarm of a node whose checkpoint was lost: nothing is applied there before a snapshot comes.
+/// Alarm: the node lost its checkpoint, and cannot apply entries until it receives a snapshot.
 pub const LACKS_STATE: &str = "lacks_state";
 
-/// The alarm of a node that has a certificate which ends within 30 days.
+/// Alarm: one of the node's certificates expires within 30 days.
 pub const CERTIFICATE_ENDS: &str = "certificate_ends";
 
-/// A node's state, as `status` and `GET /v1/status` give it. Field names are the wire's.
+/// A node's status, as returned by `status` and `GET /v1/status`. The field names are used on the
+/// wire.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 pub struct Status {
@@ -35,36 +37,36 @@ pub struct Status {
     pub cluster_id: u64,
     /// The node that answers.
     pub node: u64,
-    /// Its version.
+    /// The node's version.
     pub version: String,
     /// `leader`, `follower`, `candidate`, `pre-candidate` or `learner`.
     pub role: String,
-    /// Its term.
+    /// The node's current term.
     pub term: u64,
-    /// The leader it knows.
+    /// The leader, if the node knows it.
     pub leader: Option<Leader>,
-    /// Its commit index.
+    /// The node's commit index.
     pub commit_index: u64,
-    /// Its applied index.
+    /// The node's applied index.
     pub applied_index: u64,
     /// The first index in its log.
     pub first_index: u64,
     /// The last index in its log.
     pub last_index: u64,
-    /// The index of its newest snapshot.
+    /// The log index of the node's newest checkpoint.
     pub snapshot_index: u64,
-    /// Bytes of its log on disk.
+    /// The size of the node's log on disk.
     pub log_bytes: u64,
-    /// Bytes that are left on the disk of its data.
+    /// The free space on the node's data disk.
     pub free_bytes: u64,
-    /// What is wrong with it, a word each: `low_space` while it takes no writes, [`DISK_HANGS`],
-    /// [`LACKS_STATE`], [`CERTIFICATE_ENDS`].
+    /// The active alarms: `low_space` (the node refuses writes), [`DISK_HANGS`], [`LACKS_STATE`] or
+    /// [`CERTIFICATE_ENDS`].
     pub alarms: Vec<String>,
-    /// Bytes of its newest snapshot.
+    /// The size of the node's newest checkpoint.
     pub snapshot_bytes: u64,
     /// Bytes of the state in memory.
     pub state_bytes: u64,
-    /// The store's revision here.
+    /// The store's revision on this node.
     pub revision: u64,
     /// How many keys there are.
     pub keys: u64,
@@ -74,21 +76,21 @@ pub struct Status {
     pub uptime_ms: u64,
     /// The hash of the replicated state at an applied index.
     pub state_hash: StateHash,
-    /// The followers, filled on the leader.
+    /// The followers. Only the leader reports them.
     pub peers: Vec<PeerStatus>,
-    /// The store's number; 0 where it is not known. Older nodes lack this field and those below.
+    /// The store's number, or 0 if unknown. Older nodes omit this field and those below.
     pub store: u64,
-    /// The members, as its log has them.
+    /// The members according to the node's log.
     pub members: Vec<MemberInfo>,
-    /// While the voters change: those before the change.
+    /// The previous voters, while a change of voters is in progress.
     pub outgoing: Vec<NodeId>,
-    /// The other members to which it has no connection.
+    /// The members that the node is not connected to.
     pub disconnected: Vec<NodeId>,
-    /// The peers with which its handshakes fail because of a cluster's id or a disk.
+    /// The peers whose handshakes fail because the cluster id or a disk does not match.
     pub conflicts: Vec<Conflict>,
-    /// Its `raft.election_timeout_ms`.
+    /// The node's `raft.election_timeout_ms`.
     pub election_timeout_ms: Option<u64>,
-    /// Milliseconds since it heard its leader; on the leader: a quorum.
+    /// Milliseconds since the node heard from the leader, or since the leader heard from a quorum.
     pub leader_contact_ms: Option<u64>,
 }
 
@@ -97,21 +99,21 @@ pub struct Status {
 pub struct Conflict {
     /// The peer.
     pub id: NodeId,
-    /// Why: one of this type's constants.
+    /// The cause: one of this type's constants.
     pub kind: String,
 }
 
 impl Conflict {
     /// The peer has another cluster's name or id.
     pub const OTHER_CLUSTER: &str = "other_cluster";
-    /// The peer has another disk than the one that this node knows.
+    /// The peer's disk is not the one that this node has on record.
     pub const OTHER_DISK: &str = "other_disk";
-    /// The peer knows this node by another disk.
+    /// This node's disk is not the one that the peer has on record.
     pub const REFUSES_DISK: &str = "refuses_disk";
 }
 
 impl Status {
-    /// Whether what is new reaches the node's state, as far as it knows.
+    /// Whether the node appears to receive and apply new entries.
     #[must_use]
     pub fn is_kept_up(&self) -> bool {
         let left_behind = |alarm: &String| [DISK_HANGS, LACKS_STATE].contains(&alarm.as_str());
@@ -132,22 +134,22 @@ pub struct StateHash {
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 pub struct PeerStatus {
-    /// Its id.
+    /// The node's id.
     pub id: u64,
     /// Its peer address.
     pub address: String,
     /// `voter`, `learner`, `standby` or `leaving`.
     pub role: String,
-    /// The highest index known to be durable there.
+    /// The highest index known to be durable on the follower.
     pub match_index: u64,
     /// The next entry to send.
     pub next_index: u64,
     /// `probe`, `replicate` or `snapshot`.
     pub state: String,
-    /// Whether a connection to it stands.
+    /// Whether the leader is connected to the follower.
     pub connected: bool,
-    /// Milliseconds since it was last heard of.
+    /// Milliseconds since the leader last heard from the follower.
     pub last_contact_ms: u64,
-    /// Whether it stores the leader's entries in time. Older leaders do not report it.
+    /// Whether the follower stores the leader's entries in time. Older leaders do not report this.
     pub keeps_up: Option<bool>,
 }

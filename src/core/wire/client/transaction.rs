@@ -1,4 +1,4 @@
-//! Several operations at once: all of them or none.
+//! Types for transactions, which execute several operations atomically.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -8,65 +8,65 @@ use super::{Op, Success};
 /// Arguments of `transaction`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Transaction {
-    /// What must hold, all of it.
+    /// The conditions that choose the branch.
     pub compare: Vec<Compare>,
-    /// What is done if it does.
+    /// The operations to run if all conditions hold.
     pub success: Vec<Op>,
-    /// What is done if it does not.
+    /// The operations to run if any condition fails.
     pub failure: Vec<Op>,
 }
 
-/// What must hold of a key. The log bears it as it is written here.
+/// A condition on a key. This type is part of the log format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compare {
     /// The key.
     pub key: Bytes,
-    /// How what is there relates to what is given.
+    /// How the key's field must compare with the operand.
     pub relation: Relation,
-    /// What of the key, and what it is compared with.
+    /// The field to compare, and the operand.
     pub target: Target,
 }
 
-/// How what is there relates to what is given.
+/// How the key's field must compare with the operand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Relation {
-    /// It is the same.
+    /// The field equals the operand.
     #[serde(rename = "=")]
     Equal,
-    /// It is another.
+    /// The field differs from the operand.
     #[serde(rename = "!")]
     NotEqual,
-    /// It is less; of values, earlier in the order of their bytes.
+    /// The field is less than the operand. Values are compared byte by byte.
     #[serde(rename = "<")]
     Less,
-    /// It is greater.
+    /// The field is greater than the operand.
     #[serde(rename = ">")]
     Greater,
 }
 
-/// What of a key is compared, and with what. Of a key that is not there all numbers are 0, and no
-/// comparison of its value holds.
+/// The field of a key to compare, with the operand. For a missing key, all numeric fields are 0 and
+/// every comparison of the value is false.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Target {
-    /// Its value.
+    /// The key's value.
     #[serde(rename = "v")]
     Value(Bytes),
-    /// How often it was written since its creation.
+    /// How many times the key was written since it was created.
     #[serde(rename = "n")]
     Version(u64),
-    /// The revision that created it.
+    /// The revision that created the key.
     #[serde(rename = "c")]
     CreateRevision(u64),
-    /// The revision that last wrote it.
+    /// The revision that last wrote the key.
     #[serde(rename = "m")]
     ModRevision(u64),
-    /// The lease it hangs on.
+    /// The lease that the key is attached to.
     #[serde(rename = "l")]
     Lease(u64),
 }
 
 impl Transaction {
-    /// How many operations and comparisons a list counts, with all that is nested in it.
+    /// Counts the operations in a list, plus all nested operations and comparisons.
     #[must_use]
     pub fn count(ops: &[Op]) -> u64 {
         let nested = |op: &Op| {
@@ -81,7 +81,7 @@ impl Relation {
     /// Every relation.
     pub const ALL: [Self; 4] = [Self::Equal, Self::NotEqual, Self::Less, Self::Greater];
 
-    /// The sign for it on the wire.
+    /// The operator used on the wire.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -92,7 +92,7 @@ impl Relation {
         }
     }
 
-    /// Whether it holds between these two.
+    /// Whether `found` has this relation to `given`.
     #[must_use]
     pub fn holds<T: Ord + ?Sized>(self, found: &T, given: &T) -> bool {
         match self {
@@ -105,10 +105,10 @@ impl Relation {
 }
 
 impl Target {
-    /// The names of all of them, as the wire bears them.
+    /// The wire names of all targets.
     pub const NAMES: [&str; 5] = ["value", "version", "create_revision", "mod_revision", "lease"];
 
-    /// Its name, as the wire bears it.
+    /// The target's name on the wire.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -122,7 +122,7 @@ impl Target {
 }
 
 impl Success {
-    /// The store's revision and the log index, of those that bear both.
+    /// The store's revision and the log index, if this result has both.
     #[must_use]
     pub fn place(&self) -> Option<(u64, u64)> {
         match self {
@@ -148,7 +148,7 @@ impl Success {
         }
     }
 
-    /// Sets the store's revision in it, and in all that is nested in it.
+    /// Sets the store's revision in this result and in all nested results.
     pub(crate) fn set_revision(&mut self, to: u64) {
         match self {
             Success::Put { revision, .. }

@@ -1,25 +1,25 @@
-//! Watches: what is asked for, and what a node streams.
+//! Types for watch requests and their events.
 
 use bytes::Bytes;
 
 use super::KeyValue;
 
-/// What is asked about watches. A watch belongs to its connection, and has no part in the log.
+/// An operation on watches. A watch belongs to its connection, and is not recorded in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchOp {
-    /// `watch`: tell what becomes of keys.
+    /// `watch`: starts streaming changes to keys.
     Begin(Begin),
-    /// `unwatch`: end the watch of that number.
+    /// `unwatch`: ends the watch with this id.
     End(u64),
 }
 
-/// Arguments of `watch`: those that programs give, and what they may leave to their client.
+/// Arguments of `watch`: the application's request, and options that the client library may set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Begin {
-    /// What is asked for.
+    /// The keys and events to watch.
     pub watch: Watch,
-    /// What of a revision is too long with the entries before is told without them. Otherwise the
-    /// watch ends there.
+    /// Whether to leave out the previous entries if they make a revision's events too long.
+    /// Otherwise the watch ends at that revision.
     pub omit_long_previous: bool,
 }
 
@@ -29,23 +29,23 @@ impl From<Watch> for Begin {
     }
 }
 
-/// What is to be told, of which keys.
+/// The keys and events that a watch asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watch {
-    /// Which keys.
+    /// The keys to watch.
     pub keys: Watched,
-    /// The first revision that is told; 0 for the next one.
+    /// The first revision to send; 0 starts at the next revision.
     pub from_revision: u64,
-    /// Only events of these kinds; none for all.
+    /// The kinds of event to send. An empty list means all kinds.
     pub filters: Vec<EventKind>,
-    /// Whether events bear the entry that was there before.
+    /// Whether events include the previous entry.
     pub return_previous: bool,
-    /// How often the newest revision is told, in milliseconds; 0 for never.
+    /// How often the node reports its current revision, in milliseconds; 0 for never.
     pub progress_ms: u64,
 }
 
 impl Watch {
-    /// A watch of these keys from now on, without more.
+    /// A watch of future changes to `keys`, with default options.
     #[must_use]
     pub fn of(keys: Watched) -> Self {
         let filters = Vec::new();
@@ -57,33 +57,33 @@ impl Watch {
 /// Which keys are watched.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Watched {
-    /// One.
+    /// A single key.
     Key(Bytes),
-    /// Those from `start` on and before `end`; an empty `end` is behind the last key.
+    /// The keys in `[start, end)`. An empty `end` means no upper bound.
     Range {
-        /// The first one.
+        /// The inclusive start.
         start: Bytes,
-        /// The first one behind them.
+        /// The exclusive end.
         end: Bytes,
     },
-    /// Those that begin so; with an empty prefix, all.
+    /// The keys that start with this prefix. An empty prefix matches all keys.
     Prefix(Bytes),
 }
 
 /// What happened to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EventKind {
-    /// It was written.
+    /// The key was written.
     Put,
-    /// It was removed.
+    /// The key was deleted.
     Delete,
 }
 
 impl EventKind {
-    /// All there are.
+    /// All variants.
     pub const ALL: &[EventKind] = &[EventKind::Put, EventKind::Delete];
 
-    /// The word for it on the wire.
+    /// The name used on the wire.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -92,7 +92,7 @@ impl EventKind {
         }
     }
 
-    /// The kind of that word.
+    /// Parses the name of an event kind.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| kind.as_str() == text)
@@ -102,21 +102,22 @@ impl EventKind {
 /// One change of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// What happened.
+    /// Whether the key was written or deleted.
     pub kind: EventKind,
-    /// The entry as it is afterwards. Of a key that was removed: the key and, as `mod_revision`,
-    /// the revision that removed it; all else is empty or 0.
+    /// The entry after the change. For a deleted key, `mod_revision` is the revision of the delete,
+    /// `lease` is the lease whose end caused it (or 0), and the value and other numbers are empty
+    /// or 0.
     pub entry: KeyValue,
-    /// Present where asked for: the entry before, or nil. Absent also where it is too long to be told
-    /// and the watch is to go on without it.
+    /// The previous entry; `Some(None)` if the key did not exist. `None` if it was not requested,
+    /// or was left out because of `omit_long_previous`.
     pub previous: Option<Option<KeyValue>>,
 }
 
-/// The map behind `event`: what a watch has of one revision.
+/// A watch's events for one revision: the `event` map of a reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Events {
-    /// The revision: all events up to it have been told.
+    /// The revision. All events up to and including it have now been sent.
     pub revision: u64,
-    /// Its events, in the order in which they happened; none reports progress only.
+    /// The events, in the order in which they happened. An empty list is a progress report.
     pub events: Vec<Event>,
 }

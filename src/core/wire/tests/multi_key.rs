@@ -1,4 +1,4 @@
-//! Ranges and transactions: what is accepted, and what is refused by which words.
+//! Tests of decoding ranges and transactions, including the error messages.
 
 use super::*;
 

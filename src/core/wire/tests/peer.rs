@@ -1,5 +1,5 @@
-//! The nodes' protocol: what is sent comes back, and what is damaged or hostile costs no more than
-//! its bytes.
+//! Tests of the peer protocol: messages survive a round trip, and damaged input needs memory only
+//! in proportion to its size.
 
 use super::*;
 use crate::raft::{AppendOutcome, Message};
@@ -33,7 +33,7 @@ fn entry() -> impl Strategy<Value = Entry> {
     })
 }
 
-/// Every message there is.
+/// Generates messages of every kind.
 fn message() -> impl Strategy<Value = Message> {
     let append = (any::<[u64; 2]>(), position(), prop::collection::vec(entry(), 0..6)).prop_map(
         |([term, commit], prev, entries)| Message::AppendEntries {
@@ -127,7 +127,7 @@ fn handshake() -> impl Strategy<Value = Handshake> {
     ]
 }
 
-/// The bytes of a message as serde derives them, which is what the wire bears.
+/// Encodes a message with serde, which defines the wire format.
 fn derived(message: &Message) -> Vec<u8> {
     rmp_serde::to_vec(message).unwrap()
 }
@@ -138,7 +138,7 @@ proptest! {
         prop_assert_eq!(&frame_of(std::slice::from_ref(&message))[SEAL_BYTES..], derived(&message));
     }
 
-    /// Whatever is done to it, a message is what serde takes it for, or refused as serde does.
+    /// However a message is damaged, the specialized decoder agrees with serde.
     #[test]
     fn what_is_read_by_hand_is_what_serde_reads(
         bytes in damaged(message().prop_map(|message| derived(&message))),
@@ -163,7 +163,7 @@ fn frame_of(messages: &[Message]) -> Vec<u8> {
     frame.to_vec()
 }
 
-/// A body that was tampered with by somebody who can make a seal.
+/// Gives a damaged body a valid seal.
 fn sealed(body: &[u8]) -> Vec<u8> {
     [&seal_of(body), body].concat()
 }
@@ -181,7 +181,7 @@ fn damaged(bytes: impl Strategy<Value = Vec<u8>>) -> impl Strategy<Value = Vec<u
     })
 }
 
-/// The bytes that decoded messages hold, each thing counted as at least one.
+/// The size of decoded messages, counting each element as at least one byte.
 fn held(messages: &[Message]) -> usize {
     let entry = |entry: &Entry| match &entry.payload {
         Payload::Noop => 1,
@@ -236,7 +236,7 @@ proptest! {
     }
 }
 
-/// A length of four gigabytes at every place of a message that bears one.
+/// Claims a length of four gigabytes in every length field of a message.
 #[test]
 fn lengths_that_lie_are_errors() {
     let members = vec![Member::voter(NodeId(1), "p", "c")];
@@ -262,7 +262,7 @@ fn lengths_that_lie_are_errors() {
     }
 }
 
-/// Deeper than any message: an error, not a stack that overflows.
+/// Excessive nesting must give an error, not a stack overflow.
 #[test]
 fn nesting_that_never_ends_is_an_error() {
     for tag in [0x91, 0x81] {

@@ -1,4 +1,4 @@
-//! What holds for every request, every reply and any bytes at all.
+//! Property tests over arbitrary requests, replies and bytes.
 
 use std::collections::BTreeSet;
 
@@ -108,7 +108,7 @@ fn access() -> impl Strategy<Value = AccessOp> {
     ]
 }
 
-/// What may be told of tokens.
+/// Builds a reply to `tokens`.
 fn tokens(count: u64, entry: Option<&KeyValue>) -> Tokens {
     let prefixes = entry.iter().map(|entry| entry.key.clone()).collect();
     let grant = Grant { role: Role::Writer, prefixes };
@@ -123,7 +123,7 @@ fn later() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// What a request about leases may give.
+/// Builds a reply to a lease operation.
 fn leased(op: &LeaseOp, [revision, index, count]: [u64; 3], entry: Option<&KeyValue>) -> Success {
     let told = Lease { lease: revision, ttl_ms: index, ..Lease::default() };
     let keys = entry.iter().map(|entry| entry.key.clone()).collect();
@@ -140,7 +140,7 @@ fn leased(op: &LeaseOp, [revision, index, count]: [u64; 3], entry: Option<&KeyVa
     }
 }
 
-/// What may have become of a write: every kind of answer is among them.
+/// Builds a reply to `resolve`. The inputs select among all kinds of result.
 fn resolved([revision, index, count]: [u64; 3], entry: Option<KeyValue>) -> Resolved {
     let previous = entry.clone().map(Some);
     let all: Vec<KeyValue> = entry.clone().into_iter().collect();
@@ -174,7 +174,7 @@ fn keys() -> impl Strategy<Value = KeyRange> {
     ]
 }
 
-/// A transaction within others, or a `delete_range` alone.
+/// Generates nested transactions, or a single `delete_range`.
 fn transaction() -> impl Strategy<Value = Op> {
     let leaf = prop_oneof![
         (blob(1), blob(0)).prop_map(|(key, value)| Op::Put(Put { key, value, ..Put::default() })),
@@ -208,7 +208,7 @@ fn transaction() -> impl Strategy<Value = Op> {
     .prop_filter("a request of its own", |op| matches!(op, Op::Transaction(_) | Op::DeleteRange(_)))
 }
 
-/// What an operation of a transaction may give, for these numbers and this entry.
+/// Builds a result for an operation of a transaction, from these numbers and this entry.
 fn given(op: &Op, numbers: [u64; 3], entry: Option<&KeyValue>) -> Success {
     let [revision, index, count] = numbers;
     let entries: Vec<KeyValue> = entry.cloned().into_iter().collect();
@@ -298,7 +298,7 @@ fn status() -> impl Strategy<Value = Success> {
     )
 }
 
-/// An operation and a success that it may have.
+/// Generates an operation and a matching result.
 fn outcome() -> impl Strategy<Value = (Op, Success)> {
     let place = any::<[u64; 3]>();
     (op(), place, option(entry()), any::<(bool, bool, i64)>(), welcome(), status()).prop_map(
@@ -348,7 +348,7 @@ fn failure() -> impl Strategy<Value = Failure> {
         .prop_map(|(code, message, leader, revision)| Failure { code, message, leader, revision })
 }
 
-/// Bytes that are often nearly MessagePack: a request, somewhere changed.
+/// Generates almost valid input by corrupting a request.
 fn nearly() -> impl Strategy<Value = Vec<u8>> {
     (op(), any::<u64>(), prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4))
         .prop_map(|(op, id, changes)| {
@@ -362,7 +362,7 @@ fn nearly() -> impl Strategy<Value = Vec<u8>> {
         })
 }
 
-/// So that no operation is left out by the decoder, or by what is tested of all of them below.
+/// Ensures that the decoder and the property tests below cover every operation.
 #[test]
 fn every_name_is_read_as_its_own_operation() {
     let mut runner = TestRunner::deterministic();
@@ -448,7 +448,7 @@ proptest! {
         let _ = decode_event(&frame);
     }
 
-    /// A reply, somewhere changed, for the operation it was for or for another.
+    /// Decodes corrupted replies, for the right operation and for a wrong one.
     #[test]
     fn damaged_replies_end_in_a_value_or_an_error(
         (own, success) in outcome(),

@@ -1,4 +1,4 @@
-//! The arguments of each operation: which there are, what each must be, what it defaults to.
+//! Decodes and validates each operation's arguments, and fills in defaults.
 
 use bytes::Bytes;
 
@@ -14,12 +14,12 @@ mod access;
 mod lease;
 mod watch;
 
-/// How much of a name that a client made up is repeated to it.
+/// How many characters of a client's invalid text an error message quotes.
 const ECHOED_CHARS: usize = 40;
-/// The version whose operations these are.
+/// This node's version, for messages about unknown operations and arguments.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// An argument as it lies in the message; for optional ones absent and nil are the same.
+/// An argument's encoded bytes, if present. For an optional argument, nil is the same as absent.
 pub(super) type Raw<'a> = Option<&'a [u8]>;
 
 /// A map of arguments whose head has been read.
@@ -28,16 +28,16 @@ pub(super) struct Arguments<'a, 'r> {
     pub(super) op: &'static str,
     /// How many arguments follow.
     pub(super) pairs: usize,
-    /// Where they are read from.
+    /// The reader, positioned at the first argument.
     pub(super) reader: &'r mut Reader<'a>,
-    /// The message of which keys and values become slices.
+    /// The whole message. Decoded keys and values are slices of it.
     pub(super) frame: &'r Bytes,
-    /// How long those may be.
+    /// The size limits to enforce.
     pub(super) limits: &'r Limits,
 }
 
 impl<'a> Arguments<'a, '_> {
-    /// The operation with its arguments.
+    /// Decodes the arguments and returns the operation.
     pub(super) fn decode(mut self) -> Result<Op, Failure> {
         match self.op {
             "hello" => self.hello(),
@@ -204,7 +204,7 @@ impl<'a> Arguments<'a, '_> {
         Ok(Op::Delete(Delete { key: self.key(key)?, return_previous }))
     }
 
-    /// Nil means something in both `expect` and `value`, so both must be there.
+    /// `expect` and `value` are both required, because nil has a meaning for each of them.
     fn compare_and_swap(&mut self) -> Result<Op, Failure> {
         let [key, expect, value] = self.pick(names::COMPARE_AND_SWAP)?;
         let key = self.key(key)?;
@@ -324,9 +324,9 @@ impl<'a> Arguments<'a, '_> {
     }
 }
 
-/// The arguments of these names. One of another name is refused, unless it is nil: it was misspelt, or
-/// is of a later version, and to leave it out may mean to do more than was asked. Only `hello` and the
-/// operations without arguments bear others: there nothing depends on them.
+/// Picks the arguments with these names, and refuses any other argument that is not nil. Such an
+/// argument is misspelt or from a newer version, and ignoring it might do more than the client
+/// intended. Only `hello` and operations without arguments ignore unknown ones, which is harmless.
 pub(super) fn known<'a, const N: usize>(
     whose: &str,
     reader: &mut Reader<'a>,
@@ -343,12 +343,12 @@ pub(super) fn known<'a, const N: usize>(
     Err(Failure::new(ErrorCode::Unsupported, message))
 }
 
-/// An argument's first token; nothing where it is absent or nil.
+/// An argument's first token, or `None` if the argument is absent or nil.
 pub(super) fn given(raw: Raw<'_>) -> Option<Token<'_>> {
     raw.and_then(|bytes| Reader::new(bytes).token().ok()).filter(|token| *token != Token::Nil)
 }
 
-/// An unsigned integer, 0 where it is absent or nil.
+/// Decodes an unsigned integer. An absent or nil argument gives 0.
 pub(super) fn uint(op: &str, name: &str, raw: Raw<'_>) -> Result<u64, Failure> {
     match given(raw) {
         None => Ok(0),

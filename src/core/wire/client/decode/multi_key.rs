@@ -39,7 +39,7 @@ impl<'a> Arguments<'a, '_> {
         Ok(Op::DeleteRange(DeleteRange { keys, return_previous }))
     }
 
-    /// One of them must be there: a misspelled name is not to mean all keys.
+    /// Decodes a key range. `start` or `prefix` is required, so that a typo cannot select all keys.
     fn keys(&self, start: Raw<'a>, end: Raw<'a>, prefix: Raw<'a>) -> Result<KeyRange, Failure> {
         let op = self.op;
         let is_given = |raw| given(raw).is_some();
@@ -56,7 +56,8 @@ impl<'a> Arguments<'a, '_> {
         }
     }
 
-    /// Behind the longest key there is a place, too: a page may have ended with it.
+    /// Decodes a range bound. It may be one byte longer than a key, so that a page can start after
+    /// a key of maximum length.
     fn border(&self, name: &str, raw: Raw<'a>) -> Result<Bytes, Failure> {
         let bytes = self.bytes(name, raw)?;
         self.bounded(name, bytes, self.limits.key_bytes.saturating_add(1))
@@ -73,7 +74,7 @@ impl<'a> Arguments<'a, '_> {
         Ok(Op::Transaction(Transaction { compare, success, failure }))
     }
 
-    /// The elements of a list; none where it is absent or nil.
+    /// Decodes a list. An absent or nil argument gives an empty list.
     fn list<T>(
         &self,
         name: &str,
@@ -151,7 +152,8 @@ impl<'a> Arguments<'a, '_> {
         Err(bad(format!("{name}: a transaction reads its own state: leave `{left_out}` out")))
     }
 
-    /// What is compared with stands under the target's name, or under `value` for any of them.
+    /// Decodes a comparison. Its operand is in the field named after the target, or else in
+    /// `value`.
     fn compare(&self, raw: &'a [u8]) -> Result<Compare, Failure> {
         let mut reader = Reader::new(raw);
         let token = reader.token().map_err(scan)?;
@@ -182,7 +184,7 @@ impl<'a> Arguments<'a, '_> {
         Ok(Compare { key, relation, target })
     }
 
-    /// One of some words.
+    /// Decodes a string that must name one of the `known` choices.
     pub(super) fn word<T: Copy, const N: usize>(
         &self,
         name: &str,

@@ -1,4 +1,4 @@
-//! What is asked about tokens, and what is told.
+//! Encodes token requests and their replies.
 
 use bytes::BytesMut;
 

@@ -1,4 +1,4 @@
-//! What is asked about leases, and what is told.
+//! Encodes lease requests and their replies.
 
 use bytes::BytesMut;
 

@@ -1,4 +1,4 @@
-//! Operations on several keys, and what they give.
+//! Encodes ranges and transactions, and their replies.
 
 use bytes::BytesMut;
 
@@ -92,7 +92,7 @@ fn put_compare(out: &mut BytesMut, Compare { key, relation, target }: &Compare) 
     }
 }
 
-/// What these operations give; nothing for others.
+/// Writes the result of a range, a range delete or a transaction. Writes nothing for other results.
 pub(super) fn put_success(out: &mut BytesMut, success: &Success) {
     match success {
         Success::Range { revision, index, entries, count, more } => {

@@ -1,4 +1,4 @@
-//! What is told of tokens.
+//! Decodes the reply to `tokens`.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! What is told of leases, and of writes whose outcome was unknown.
+//! Decodes the replies to lease operations and to `resolve`.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! What operations on several keys give.
+//! Decodes the replies to ranges and transactions.
 
 use super::{Field, Map, decode_success, entry, key_value, previous_entry, uint};
 use crate::wire::client::{KeyValue, MAX_DEPTH, Success, Transaction};
@@ -26,7 +26,8 @@ pub(super) fn delete_range(ok: Map<'_>) -> Result<Success, String> {
     Ok(Success::DeleteRange { revision, index, deleted, previous })
 }
 
-/// What each result is, the operations of the branch tell that was taken.
+/// Decodes a transaction's reply. The operations of the branch that ran determine each result's
+/// type.
 pub(super) fn transaction(asked: &Transaction, ok: Map<'_>) -> Result<Success, String> {
     let [revision, index, succeeded, results] =
         ok.pick(["revision", "index", "succeeded", "results"])?;
@@ -62,7 +63,8 @@ pub(super) fn elements(field: Field<'_>) -> Result<Vec<&[u8]>, String> {
     (0..count).map(element).collect()
 }
 
-/// What a write gave of which only the answer is there: its fields tell what it was.
+/// Decodes the result of an unknown write, as returned by `resolve`. The fields present determine
+/// its type.
 pub(super) fn any_success(ok: Map<'_>) -> Result<Success, String> {
     let names =
         ["revision", "index", "length", "number", "swapped", "succeeded", "oldest", "lease"];

@@ -9,12 +9,12 @@ use crate::wire::client::{
     Increment, Mode, Put, Range, Relation, Target, Token, Watch,
 };
 
-/// What an operation may do to keys, by the roles that may ask for it.
+/// An operation and the rights that it should need.
 struct Row {
     op: Op,
-    /// The least role.
+    /// The lowest role that may run the operation.
     role: Option<Role>,
-    /// Whether it is about keys, which must be those of the token.
+    /// Whether the operation uses keys, which the token must cover.
     has_keys: bool,
 }
 

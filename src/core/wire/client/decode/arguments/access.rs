@@ -1,4 +1,4 @@
-//! The arguments of what is asked about tokens.
+//! Decodes the arguments of token operations.
 
 use bytes::Bytes;
 
@@ -29,7 +29,8 @@ impl<'a> Arguments<'a, '_> {
         Ok(Op::Access(AccessOp::Set(self.word("mode", mode, Mode::ALL, Mode::as_str)?)))
     }
 
-    /// A name is shown in lines of logs and tables.
+    /// Decodes a token's name. It appears in logs and tables, so it must be one short, printable
+    /// word.
     fn token_name(&self, raw: Raw<'a>) -> Result<String, Failure> {
         let name = self.text("name", raw)?.unwrap_or_default();
         let is_strange = |letter: char| letter.is_control() || letter.is_whitespace();
@@ -75,11 +76,11 @@ impl<'a> Arguments<'a, '_> {
         let wrong = || mistyped(self.op, "prefixes", "an array of bytes", token.kind());
         let prefix = token.bytes().ok_or_else(wrong)?;
         if prefix.is_empty() {
-            // A variable that is not set must not open everything.
+            // An unset variable in a script must not grant access to all keys.
             let text = "a prefix is empty: leave `prefixes` out for all keys";
             return Err(bad(format!("{}: {text}", self.op)));
         }
-        // A copy: it stays for as long as the token does.
+        // Copy the prefix, because it outlives the message.
         self.bounded("a prefix", Bytes::copy_from_slice(prefix), Token::PREFIX_BYTES as u64)
     }
 }

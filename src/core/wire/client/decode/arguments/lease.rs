@@ -1,4 +1,4 @@
-//! The arguments of what is asked about leases, the history, and writes whose outcome is unknown.
+//! Decodes the arguments of lease operations, `compact` and `resolve`.
 
 use super::{Arguments, bad, uint};
 use crate::wire::client::{Failure, LeaseOp, Op};
@@ -43,7 +43,7 @@ impl Arguments<'_, '_> {
         Ok(Op::Compact { revision: self.number("revision", revision)? })
     }
 
-    /// A number that must be there, and is not 0.
+    /// Decodes a required number that must not be 0.
     fn number(&self, name: &str, raw: super::Raw<'_>) -> Result<u64, Failure> {
         match uint(self.op, name, raw)? {
             0 => Err(bad(format!("{}: `{name}` is missing or 0", self.op))),

@@ -31,7 +31,7 @@ impl<'a> Arguments<'a, '_> {
         Ok(Op::Watch(WatchOp::Begin(Begin { watch, omit_long_previous })))
     }
 
-    /// Exactly one of a key, a range and a prefix.
+    /// Decodes the keys to watch: either a key, a range or a prefix.
     fn watched(
         &self,
         key: Raw<'a>,
@@ -58,7 +58,7 @@ impl<'a> Arguments<'a, '_> {
         }
     }
 
-    /// A part of a key, or nothing.
+    /// Decodes a prefix or a range bound. An absent argument gives empty bytes.
     fn edge(&self, name: &str, raw: Raw<'a>) -> Result<Bytes, Failure> {
         if given(raw).is_none() {
             return Ok(Bytes::new());
