@@ -1,5 +1,5 @@
-//! Puts jemalloc's settings into the binary, however it is built: `cargo install` reads no
-//! `.cargo/config.toml`. jemalloc takes them from a symbol of C's, which safe Rust cannot make.
+//! Compiles jemalloc's settings into the binary, because `cargo install` does not read
+//! `.cargo/config.toml`. jemalloc reads them from a C symbol, which safe Rust cannot define.
 
 fn main() {
     println!("cargo::rerun-if-changed=src/malloc_conf.c");

@@ -73,7 +73,7 @@ pub enum Operation {
 pub struct Introduced {
     /// The peer.
     pub peer: NodeId,
-    /// Its peer address.
+    /// The address at which the peer accepts other nodes.
     pub address: String,
 }
 

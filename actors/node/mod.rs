@@ -55,7 +55,7 @@ pub struct Start {
     pub disk: Box<dyn FreeSpace>,
 }
 
-/// Why a node does not start.
+/// The reason that a node failed to start or to keep serving.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     /// An address cannot be listened on.

@@ -49,7 +49,7 @@ impl Recipients {
     }
 }
 
-/// Sends a state to a follower, over as many connections as it takes.
+/// Sends a snapshot to a follower, reconnecting if an attempt fails.
 pub async fn send(mut dial: Dial, state: Arc<StateMachine>, recipients: Recipients) {
     let peer = dial.peer;
     let index = state.applied();

@@ -287,7 +287,7 @@ impl Client {
 
     /// Like [`Client::call`], but starts the operation at once, so that you can submit many and
     /// then await them. Dropping the future does not cancel the operation.
-    #[must_use = "the outcome is told by the future"]
+    #[must_use = "await the future to get the outcome"]
     pub fn submit(&self, op: Op, deadline: Option<Duration>) -> Pending {
         let (reply, outcome) = oneshot::channel();
         let is_write = op.is_write();

@@ -35,7 +35,7 @@ pub enum Answer {
     Silent,
 }
 
-/// What an empty node does.
+/// The decision on whether an empty node may start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Take part in Raft.
@@ -61,15 +61,16 @@ pub enum Obstacle {
     Silent(Vec<NodeId>),
 }
 
-/// What an empty node has heard from the other nodes of its list.
+/// The answers that an empty node has received from its listed peers.
 #[derive(Clone, Debug)]
 pub struct Founding {
     /// Each peer's latest answer; `None` until the first attempt has ended.
     answers: BTreeMap<NodeId, Option<Answer>>,
     refused_by: BTreeSet<NodeId>,
     wait: Duration,
-    /// Since when a majority accepts and the others are silent. The wait counts from here: a node
-    /// that ran alone for an hour must not begin with whichever node comes next.
+    /// The time since which a majority has accepted and the others have been silent. The wait
+    /// starts then, so that a node that ran alone for an hour does not begin as soon as one peer
+    /// appears.
     ready_since: Option<Moment>,
     cluster_runs: bool,
 }
@@ -88,7 +89,7 @@ impl Founding {
         }
     }
 
-    /// Notes an answer. A refusal is final for this start; nodes outside the list do not count.
+    /// Records an answer. A refusal is final for this start. Unlisted nodes are ignored.
     pub fn answered(&mut self, now: Moment, node: NodeId, answer: Answer) {
         let Some(known) = self.answers.get_mut(&node) else { return };
         if *known == Some(Answer::Refused) {
@@ -126,7 +127,7 @@ impl Founding {
         self.wait
     }
 
-    /// What the node does now.
+    /// Decides whether the node begins, waits or exits.
     #[must_use]
     pub fn verdict(&self, now: Moment) -> Verdict {
         if let Some(node) = self.first_with(Some(Answer::Refused)) {

@@ -41,11 +41,11 @@ pub const LEVEL: u64 = V0_2;
 /// What one node knows of the members' levels.
 #[derive(Clone, Debug, Default)]
 pub struct Levels {
-    /// What nodes have reported since this node started, itself included.
+    /// The levels reported since this node started, including its own.
     reported: BTreeMap<NodeId, u64>,
     /// Founding members that this node has never met.
     never_met: BTreeSet<NodeId>,
-    /// The level that the applied log needs: all members had it when that was written.
+    /// The level that the applied entries need. All members had it when they were written.
     store: u64,
     /// Whether this node leads and has applied all earlier terms, so that `store` is up to date.
     is_current: bool,
@@ -142,8 +142,8 @@ impl Levels {
         self.reported.get(&node).copied().unwrap_or(assumed)
     }
 
-    /// A member below that level. A silent one counts only when the state is current: entries that
-    /// are not applied yet may show that it was upgraded long ago.
+    /// Finds a member below the given level. A member that has not reported counts only if the
+    /// state is current, because unapplied entries may show that it was upgraded long ago.
     fn first_below(&self, level: u64, members: &Membership) -> Option<NodeId> {
         let counts = |id: &NodeId| self.is_current || self.reported.contains_key(id);
         members.ids().filter(counts).find(|id| self.level_of(*id) < level)

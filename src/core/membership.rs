@@ -35,13 +35,13 @@ pub struct Membership {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "search", derive(Hash))]
 pub struct Member {
-    /// Its id.
+    /// The member's id.
     pub id: NodeId,
     /// The `host:port` at which the other nodes reach it.
     pub peer: String,
     /// The `host:port` at which clients reach it.
     pub client: String,
-    /// Its role.
+    /// The member's role.
     #[serde(default)]
     pub role: MemberRole,
     /// The index of the entry that added the member; 0 for a founding member. A member that is

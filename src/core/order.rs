@@ -32,7 +32,7 @@ pub const PATIENCE: Duration = Duration::from_secs(3);
 /// A write's position among the writes of its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// Its id.
+    /// The write's request id.
     pub id: u64,
     /// The client expects no more answers for ids up to this one.
     pub acked: u64,

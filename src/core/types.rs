@@ -127,11 +127,11 @@ pub struct HardState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "search", derive(Hash))]
 pub struct Entry {
-    /// The term of the leader that made it.
+    /// The term of the leader that created the entry.
     pub term: Term,
-    /// Its place in the log.
+    /// The entry's index in the log.
     pub index: Index,
-    /// Its content.
+    /// The entry's content.
     pub payload: Payload,
 }
 
@@ -148,7 +148,7 @@ impl Entry {
     /// The bytes added to each entry's payload size in [`Entry::weight`].
     pub const OVERHEAD: usize = 32;
 
-    /// Its term and index.
+    /// The entry's term and index.
     #[must_use]
     pub fn position(&self) -> Position {
         Position { term: self.term, index: self.index }

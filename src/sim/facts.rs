@@ -126,7 +126,7 @@ pub enum Fact<'a> {
     Captured {
         /// The node.
         node: NodeId,
-        /// Its last entry.
+        /// The last entry that the checkpoint covers.
         position: Position,
     },
     /// A node trims the beginning of its log.
@@ -189,16 +189,16 @@ pub enum Fact<'a> {
     Clock {
         /// The node.
         node: NodeId,
-        /// How fast it runs, in parts per million of true time.
+        /// The clock's rate, in parts per million of true time.
         rate: u64,
-        /// How far it has just jumped ahead, in microseconds.
+        /// How far the clock has just jumped ahead, in microseconds.
         jumped_us: u64,
     },
     /// A node runs this version from now on. By default, nodes run the current version.
     Version {
         /// The node.
         node: NodeId,
-        /// Whether it is version 0.1.0.
+        /// Whether the node runs version 0.1.0.
         is_old: bool,
     },
     /// All nodes restart with empty disks at the same addresses. Clients keep running.

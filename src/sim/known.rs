@@ -145,9 +145,9 @@ pub struct NodeImage {
     pub hard_state: HardState,
     /// The staged log, which may not be durable yet.
     pub log: LogImage,
-    /// Its term and vote on its disk.
+    /// The term and vote on the node's disk.
     pub durable_hard_state: HardState,
-    /// Its log on its disk. It outlives the process.
+    /// The log on the node's disk, which outlives the process.
     pub durable_log: LogImage,
     /// Staged changes that are not yet durable, in order. They are kept from a crash until the next
     /// start, because any prefix of their records may have reached the disk.

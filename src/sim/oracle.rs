@@ -30,15 +30,15 @@ pub use told::Change;
 /// What an entry did.
 #[derive(Clone, Debug)]
 pub struct Execution {
-    /// Its index.
+    /// The entry's index.
     pub index: u64,
-    /// Its term.
+    /// The entry's term.
     pub term: u64,
     /// The session of the entry's write; 0 if it has none.
     pub session: u64,
     /// The request's id within the session.
     pub id: u64,
-    /// Its write.
+    /// The entry's write, if it has one.
     pub op: Option<WriteOp>,
     /// Whether this entry executed the write. False for a retry, or if the session refused it.
     pub fresh: bool,

@@ -247,7 +247,7 @@ pub struct Upkeep {
     pub loads_in_pieces: bool,
 }
 
-/// More than any run writes.
+/// A size limit that no run reaches.
 fn plenty() -> usize {
     1 << 30
 }

@@ -22,7 +22,7 @@ impl FirstStartFile {
         Self(data_dir.to_owned())
     }
 
-    /// Whether it exists.
+    /// Whether the file exists.
     #[must_use]
     pub fn exists(&self) -> bool {
         self.0.join(NAME).exists()

@@ -50,7 +50,7 @@ pub enum More {
     Stop {
         /// The affected node.
         node: Target,
-        /// How long it is down.
+        /// How long the node is down.
         down_ms: u64,
     },
     /// Each of a disk's syncs takes longer.

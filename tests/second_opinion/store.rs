@@ -211,7 +211,7 @@ impl Revision {
 }
 
 impl Effect {
-    /// Whether it raises the revision.
+    /// Whether the effect raises the revision.
     fn changes(&self, found: Option<&Entry>) -> bool {
         match self {
             Effect::Keep | Effect::Refuse => false,

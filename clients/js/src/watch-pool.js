@@ -43,7 +43,7 @@ export class WatchPool {
     this.closed = closed;
   }
 
-  /** A route for one watch, starting at the leader: followers can be a heartbeat late. */
+  /** The nodes that a watch tries. The leader is first, as followers can lag by a heartbeat. */
   route() {
     const route = new Route(this.#sessionRoute.endpoints);
     route.hint(this.#sessionRoute.current);

@@ -1,4 +1,4 @@
-//! Single rules, and a seeded model of machines whose lists differ.
+//! Tests of each founding rule, and a seeded model of machines with different member lists.
 
 use super::*;
 use crate::raft::Random;
@@ -54,17 +54,17 @@ fn a_late_node_waits_only_until_it_has_asked_all_and_hears_of_an_election() {
     assert!(!begins(&founding, 0), "node 2 was not asked yet");
 }
 
-/// A machine of the model. Its list stands for its cluster's id.
+/// A machine of the model. Its member list serves as its cluster id.
 struct Machine {
     list: List,
-    /// Whether it has the data of an earlier cluster, which knew the others with other disks.
+    /// Whether the machine has data from an earlier cluster, in which its peers had other disks.
     has_data: bool,
     secret: bool,
     starts_at: u64,
     process: Option<Founding>,
     on_disk: List,
     has_begun: bool,
-    /// The checker's own record: when a listed node last answered anything but yes, and what.
+    /// For the checker: the time and content of a listed node's last answer other than acceptance.
     objections: BTreeMap<NodeId, (u64, Answer)>,
 }
 
@@ -101,7 +101,7 @@ fn answer(asker: &Machine, asked: &Machine, second: u64) -> Answer {
     }
 }
 
-/// One second of an empty machine that is up; whether its process ends.
+/// Runs an empty machine for one second. Returns whether its process exits.
 fn step(all: &mut BTreeMap<NodeId, Machine>, id: NodeId, second: u64) -> bool {
     let others = &all[&id].list - &[id].into();
     let ask = |other: &NodeId| (*other, answer(&all[&id], &all[other], second));

@@ -1,10 +1,10 @@
-//! Which members are well, and how many voters may fail: [`assess`].
+//! [`assess`] decides which members are healthy and how many voters may fail.
 //!
-//! The commands, the metrics, the page and the simulator all call it, each with the reports that it
-//! could get. The members are those of the log, never those of a configuration file. Only a leader
-//! knows which of them store entries, so without its report no failure is promised to be harmless.
+//! The commands, the metrics, the web UI and the simulator all call it with the reports that they
+//! could get. The membership comes from the log, never from a configuration file. Only the leader
+//! knows which members store entries, so without its report the number that may fail is unknown.
 //!
-//! Nothing is probed: a disk that hangs in an idle cluster shows with the next write.
+//! Disks are not probed, so a hung disk in an idle cluster is only detected at the next write.
 
 use std::time::Duration;
 
@@ -22,78 +22,80 @@ mod words;
 pub use report::{member_rows, report};
 pub use words::names;
 
-/// How a cluster is.
+/// The health of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Health {
-    /// All of it in a word.
+    /// A one-word summary.
     pub verdict: Verdict,
-    /// Why the nodes are not one cluster, and what to do.
+    /// If the nodes belong to different clusters, the evidence and the remedy.
     pub split: Option<String>,
-    /// The leader, by its own report or by that of a node that hears it.
+    /// The leader, according to its own report or that of a node in contact with it.
     pub leader: Option<NodeId>,
-    /// How many members vote, before or after a change that is under way.
+    /// The number of voters. During a membership change, both old and new voters count.
     pub voters: usize,
-    /// How many of them are well.
+    /// The number of healthy voters.
     pub voters_up: usize,
-    /// How many more voters may fail, whichever they are, while writes go on. `None`: not known.
+    /// How many more voters, in any combination, may fail without stopping writes. `None` if
+    /// unknown.
     pub may_lose: Option<usize>,
     /// Every member.
     pub members: Vec<MemberHealth>,
-    /// Pairs of voters that are well and do not reach each other, which matters in an election.
+    /// Pairs of healthy voters that cannot reach each other, which matters in an election.
     pub broken_links: Vec<[NodeId; 2]>,
 }
 
-/// How a cluster is, in a word.
+/// A one-word summary of a cluster's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// There is a leader, and all voters are well.
+    /// There is a leader, and all voters are healthy.
     Healthy,
-    /// There is a leader, and a quorum is well.
+    /// There is a leader, and a quorum is healthy.
     Degraded,
-    /// A node hears a leader whose own report is missing.
+    /// A node is in contact with a leader, but the leader's own report is missing.
     Unknown,
-    /// There is a leader, and fewer than a quorum are well.
+    /// There is a leader, but the healthy voters do not form a quorum.
     Stalled,
     /// A quorum has reported, and has no leader.
     NoLeader,
     /// Fewer than a quorum have reported, and they have no leader.
     NoQuorum,
-    /// The nodes are not one cluster.
+    /// The nodes belong to different clusters.
     Split,
 }
 
-/// One member.
+/// The health of one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct MemberHealth {
-    /// Its row in the members' list.
+    /// The member's row in the member list.
     #[serde(flatten)]
     pub member: MemberInfo,
-    /// Whether it counts in a quorum.
+    /// Whether the member counts toward a quorum.
     pub votes: bool,
-    /// How it is.
+    /// The member's condition.
     pub condition: Condition,
 }
 
-/// How a member is.
+/// Whether a member is healthy, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Condition {
-    /// It stores the leader's entries. Without a leader's report: it runs.
+    /// The member stores the leader's entries. Without a leader's report, this only means that the
+    /// member is running.
     Well,
-    /// It has not reported, and no leader says that it hears it.
+    /// The member has not reported, and no leader reports contact with it.
     Unreachable,
-    /// It runs, and has no contact with the leader.
+    /// The member is running, but has no contact with the leader.
     CutOff,
-    /// It answers the leader, and lacks entries that it should have by now.
+    /// The member answers the leader, but lacks entries that it should have by now.
     Behind,
-    /// Its disk does not answer.
+    /// The member's disk does not respond.
     DiskHangs,
-    /// It waits for a snapshot, or is getting one.
+    /// The member is waiting for a snapshot or receiving one.
     NeedsSnapshot,
 }
 
-/// Judges a cluster by what some of its nodes report, at about the same time.
+/// Assesses a cluster from reports that some of its nodes made at about the same time.
 #[must_use]
 pub fn assess(reports: &[&Status]) -> Health {
     let split = split::find(reports);
@@ -133,25 +135,25 @@ pub fn assess(reports: &[&Status]) -> Health {
     Health { verdict, split, leader, voters, voters_up: up.len(), may_lose, members, broken_links }
 }
 
-/// How many of that many voters are a quorum.
+/// The size of a quorum for this number of voters.
 #[must_use]
 pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// How long a member may lack an entry and still be well.
+/// How long a member may lack an entry and still count as healthy.
 #[must_use]
 pub fn longest_lag(election_timeout: Duration) -> Duration {
     election_timeout * 4
 }
 
-/// A node's election timeout; the default where its version does not report it.
+/// A node's election timeout, or the default if its version does not report one.
 #[must_use]
 pub fn election_timeout(report: &Status) -> Duration {
     Duration::from_millis(report.election_timeout_ms.unwrap_or(500))
 }
 
-/// The voters after the change that is under way, and those before it: each needs a quorum.
+/// The new and the old voters of a membership change in progress. Each set needs a quorum.
 struct Sides(Vec<Vec<NodeId>>);
 
 impl Sides {
@@ -160,7 +162,7 @@ impl Sides {
             report.members.iter().filter(|it| it.role == role).map(|it| it.id).collect()
         };
         let incoming = with("voter");
-        // Older versions show a change only by the role of those that leave.
+        // Older versions show a membership change only through the role of the leaving members.
         let outgoing = if report.outgoing.is_empty() {
             [incoming.clone(), with("leaving")].concat()
         } else {
@@ -173,7 +175,7 @@ impl Sides {
         self.0.iter().any(|side| side.contains(&id))
     }
 
-    /// How many more than a quorum count; `None` where they are fewer.
+    /// By how many the counted voters exceed a quorum; `None` if they do not form one.
     fn spare(&self, counts: impl Fn(NodeId) -> bool) -> Option<usize> {
         let spare = |side: &Vec<NodeId>| {
             side.iter().filter(|id| counts(**id)).count().checked_sub(quorum(side.len()))
@@ -189,7 +191,7 @@ impl Sides {
     }
 }
 
-/// The report whose members' list counts: the newest leader's, or the nearest to that.
+/// The report whose member list is used: the newest leader's, or else the most up-to-date one.
 fn best_informed<'a>(reports: &[&'a Status]) -> Option<&'a Status> {
     reports.iter().copied().max_by_key(|it| {
         (known_leader(it).is_some(), it.term, leads(it), !it.members.is_empty(), it.last_index)
@@ -200,7 +202,7 @@ fn leads(report: &Status) -> bool {
     report.role == "leader"
 }
 
-/// The leader that a node is, or still hears.
+/// The node itself if it leads, or else the leader that it is still in contact with.
 fn known_leader(report: &Status) -> Option<NodeId> {
     if leads(report) {
         return Some(NodeId(report.node));

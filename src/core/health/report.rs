@@ -1,4 +1,4 @@
-//! What a node reports of its part in Raft, in the form of the wire.
+//! Converts a node's Raft status to the types of the client protocol.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub fn report(raft: &raft::Status, now: Moment) -> Status {
     }
 }
 
-/// A membership as rows of `members`.
+/// Converts a membership to the rows of a `members` reply.
 #[must_use]
 pub fn member_rows(membership: &Membership) -> Vec<MemberInfo> {
     let rows = membership.members.iter().map(|member| MemberInfo {
@@ -60,7 +60,7 @@ fn peer_row(membership: &Membership, follower: &Follower, now: Moment) -> PeerSt
     }
 }
 
-/// A node's role in its term; `learner` where it has no vote.
+/// A node's role in its term; `learner` if it has no vote.
 fn own_role(raft: &raft::Status) -> &'static str {
     if raft.role == RoleKind::Leader || raft.membership.votes(raft.id) {
         raft.role.as_str()

@@ -1,9 +1,9 @@
-//! Whether nodes that are taken for one cluster are two.
+//! Detects nodes that should form one cluster but belong to two.
 //!
-//! Clusters that were first started with different lists have different ids. One that was started
-//! again from empty disks, with the same list, has the same id: it is another *life* of the cluster.
-//! That shows by the store's number, or, on a node that has applied nothing since its start, by the
-//! disks that it remembers.
+//! Clusters founded with different member lists have different ids. A cluster that was recreated
+//! from empty disks with the same list has the same id, and is called another *life* of the
+//! cluster. The store's number distinguishes two lives. For a node that has applied nothing since
+//! it started, the peer disks that it remembers are compared instead.
 
 use std::collections::BTreeSet;
 
@@ -15,13 +15,13 @@ const KEEP_ALL: &str = "A write to one is not in the other. Keep every data dire
     the addresses. Stop the nodes that do not belong; quorate recover reads their data, and \
     quorate member add brings them in with an empty directory";
 
-/// What shows that there are two clusters, and what to do.
+/// If there are two clusters, describes the evidence and the remedy.
 pub(super) fn find(reports: &[&Status]) -> Option<String> {
     let found = earlier_life(reports).or_else(|| groups(reports)).or_else(|| refused(reports));
     found.map(|what| format!("TWO CLUSTERS: {what}"))
 }
 
-/// Whether nothing in two reports says that they are of different clusters or lives.
+/// Whether two reports could come from the same life of the same cluster.
 pub(super) fn same_cluster(a: &Status, b: &Status) -> bool {
     let same_store = a.store == b.store || a.store == 0 || b.store == 0;
     a.cluster == b.cluster && a.cluster_id == b.cluster_id && same_store
@@ -49,7 +49,7 @@ fn describe(group: &[&Status]) -> Option<String> {
     ))
 }
 
-/// A node whose own report is missing, and whose handshake shows another cluster.
+/// Finds a node that sent no report, but whose handshake shows that it is in another cluster.
 fn refused(reports: &[&Status]) -> Option<String> {
     reports.iter().find_map(|report| {
         let others = names(in_conflict(report, Conflict::OTHER_CLUSTER));
@@ -59,8 +59,8 @@ fn refused(reports: &[&Status]) -> Option<String> {
     })
 }
 
-/// Nodes that know the leader, or a quorum, by other disks. One lost disk is not that: its node is
-/// refused, and never leads.
+/// Finds nodes that remember different disks for the leader or for a quorum. A single lost disk
+/// does not cause this, because its node is refused and never leads.
 fn earlier_life(reports: &[&Status]) -> Option<String> {
     let mut earlier = BTreeSet::new();
     for report in reports {

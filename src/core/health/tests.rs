@@ -1,4 +1,4 @@
-//! Reports that real nodes give only for a moment, or only in other versions.
+//! Tests with reports that real nodes give only briefly, or only in other versions.
 
 use proptest::prelude::*;
 
@@ -10,7 +10,8 @@ fn voters(count: u64) -> Membership {
     Membership::of((1..=count).map(|id| Member::voter(NodeId(id), "", "")).collect())
 }
 
-/// Node 1 as a leader that hears these, without the fields that older versions lack.
+/// The report of leader 1 in contact with the given nodes, without the fields that older versions
+/// lack.
 fn leader(membership: &Membership, heard: &[u64]) -> Status {
     let peer =
         |id: &u64| PeerStatus { id: *id, connected: true, match_index: 9, ..Default::default() };

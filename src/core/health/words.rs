@@ -1,10 +1,10 @@
-//! Health in words, the same for the commands and the page.
+//! Describes health in text, for both the commands and the web UI.
 
 use super::{Condition, Health, Verdict};
 use crate::types::NodeId;
 
 impl Health {
-    /// Such as `2 of 3 voters up, may lose 0`.
+    /// A summary such as `2 of 3 voters up, may lose 0`.
     #[must_use]
     pub fn summary(&self) -> String {
         let up = format!("{} of {} voters up", self.voters_up, self.voters);
@@ -20,7 +20,7 @@ impl Health {
         }
     }
 
-    /// A sentence for each member that is not well, and for each broken link.
+    /// A sentence for each unhealthy member and each broken link.
     #[must_use]
     pub fn faults(&self) -> Vec<String> {
         let unwell = self.members.iter().filter(|it| it.condition != Condition::Well);
@@ -31,7 +31,7 @@ impl Health {
 }
 
 impl Condition {
-    /// What follows the member's name in a sentence.
+    /// Describes the condition, in words that follow the member's name.
     #[must_use]
     pub fn words(self) -> &'static str {
         match self {
@@ -45,7 +45,7 @@ impl Condition {
     }
 }
 
-/// Such as `n2, n3`.
+/// Formats node ids, as in `n2, n3`.
 pub fn names(ids: impl IntoIterator<Item = NodeId>) -> String {
     ids.into_iter().map(|id| format!("n{id}")).collect::<Vec<_>>().join(", ")
 }

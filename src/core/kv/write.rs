@@ -14,7 +14,7 @@ pub enum WriteOp {
     Put {
         /// The key.
         key: Bytes,
-        /// Its new value.
+        /// The key's new value.
         value: Bytes,
         /// Whether the reply includes the previous entry.
         return_previous: bool,

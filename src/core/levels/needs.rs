@@ -9,7 +9,7 @@ use crate::wire::client::{
     AccessOp, Admin, Compare, Expect, KeyRange, LeaseOp, Op, Relation, Target,
 };
 
-/// The level that all members need before a client may ask for this.
+/// The level that all members need before a client may request this operation.
 #[must_use]
 pub fn of_op(op: &Op) -> u64 {
     match op {
@@ -98,7 +98,7 @@ fn of_step(step: &Step) -> u64 {
 fn of_compare(Compare { key: _, relation, target }: &Compare) -> u64 {
     let (Relation::Equal | Relation::NotEqual | Relation::Less | Relation::Greater) = relation;
     match target {
-        // Version 0.1.0 has no leases, but reads a comparison with one.
+        // Version 0.1.0 has no leases, but can decode a comparison with a lease.
         Target::Value(_)
         | Target::Version(_)
         | Target::CreateRevision(_)
@@ -113,7 +113,7 @@ fn of_range(keys: &KeyRange) -> u64 {
     }
 }
 
-/// A later field that is encoded only when it is set.
+/// The level needed by a field that was added later and is encoded only when set.
 fn of_optional(is_set: bool, level: u64) -> u64 {
     if is_set { level } else { V0_1 }
 }

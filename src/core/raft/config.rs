@@ -107,7 +107,7 @@ impl Config {
 /// The data that a node recovers from its disk at startup.
 #[derive(Clone, Debug, Default)]
 pub struct Boot {
-    /// Its term and vote.
+    /// The node's term and vote.
     pub hard_state: HardState,
     /// The last entry of the compacted prefix; zero when nothing is compacted.
     pub base: Position,

@@ -76,7 +76,7 @@ pub enum Input {
     Checkpoint,
     /// A checkpoint has become durable.
     Captured {
-        /// Its last entry.
+        /// The last entry that the checkpoint covers.
         position: Position,
         /// How long to delay the next checkpoint, unless it becomes urgent.
         rest: Duration,
@@ -117,14 +117,14 @@ pub enum Input {
     },
     /// A complete snapshot has arrived, and its checksums are correct.
     SnapshotReceived {
-        /// Its last entry.
+        /// The last entry that the snapshot covers.
         position: Position,
         /// The membership in effect at that entry.
         membership: Membership,
     },
     /// The accepted snapshot is durable as this node's checkpoint, and the state machine uses it.
     Installed {
-        /// Its last entry.
+        /// The last entry that the snapshot covers.
         position: Position,
         /// How long the next checkpoint may wait.
         rest: Duration,
@@ -203,7 +203,7 @@ pub struct Fetch {
 /// The decision on a received snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Install {
-    /// Its last entry.
+    /// The last entry that the snapshot covers.
     pub position: Position,
     /// If true, save the snapshot as the checkpoint, give it to the state machine, and then send
     /// `Input::Installed`. If false, drop it: this node cannot use it or is installing another.

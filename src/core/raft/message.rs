@@ -41,7 +41,7 @@ pub enum Message {
     RequestVoteReply {
         /// The voter's term.
         term: Term,
-        /// Whether it gave its vote.
+        /// Whether the vote was granted.
         granted: bool,
     },
     /// Entries to store (Raft §5.3); without entries, a probe.

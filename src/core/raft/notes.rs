@@ -119,7 +119,7 @@ pub enum Note {
     },
     /// A snapshot is installed.
     Installed {
-        /// Its last entry.
+        /// The last entry that the snapshot covers.
         position: Position,
         /// Whether the log was replaced, too.
         reset: bool,
@@ -135,7 +135,7 @@ pub enum NoVote {
     LateTerm,
     /// The node's log is newer than the candidate's.
     Lacks {
-        /// Its own last entry.
+        /// This node's last entry.
         own: Position,
         /// The candidate's last entry.
         theirs: Position,
@@ -163,15 +163,15 @@ impl fmt::Display for NoVote {
 /// Why a leader stepped down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StepDownReason {
-    /// It has not heard from a quorum for an election timeout.
+    /// The leader has not heard from a quorum for an election timeout.
     NoQuorum,
-    /// Its own disk has not synced for an election timeout.
+    /// The leader's disk has not synced for an election timeout.
     DiskStalled,
-    /// It was asked to step down.
+    /// The leader was asked to step down.
     Asked,
-    /// It saw a higher term.
+    /// The leader saw a higher term.
     HigherTerm,
-    /// It is no longer a voter.
+    /// The leader is no longer a voter.
     Removed,
 }
 

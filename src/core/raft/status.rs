@@ -11,19 +11,19 @@ use crate::types::{Index, Membership, Moment, NodeId, Term};
 pub struct Status {
     /// The node.
     pub id: NodeId,
-    /// Its role.
+    /// The node's role.
     pub role: RoleKind,
-    /// Its term.
+    /// The current term.
     pub term: Term,
     /// The leader it knows.
     pub leader: Option<NodeId>,
-    /// Its commit index.
+    /// The commit index.
     pub commit: Index,
-    /// Its applied index.
+    /// The applied index.
     pub applied: Index,
     /// The highest commit index that the node has seen. It exceeds `commit` if entries are missing.
     pub known_commit: Index,
-    /// Whether it has applied what it knew to be committed a heartbeat ago.
+    /// Whether the node has applied all entries that it knew to be committed a heartbeat ago.
     pub caught_up: bool,
     /// The first index in its log, on disk.
     pub first_index: Index,
@@ -46,7 +46,7 @@ pub struct Status {
     pub membership_committed: bool,
     /// When the node last heard from the leader or, as the leader, from a quorum.
     pub leader_contact: Option<Moment>,
-    /// Whether it leads and has committed an entry of its term.
+    /// Whether the node leads and has committed an entry of its term.
     pub settled: bool,
     /// The followers; empty unless this node is the leader.
     pub followers: Vec<Follower>,
@@ -62,7 +62,7 @@ pub struct Status {
     pub transfers_to: Option<NodeId>,
     /// The other members to which it has no connection.
     pub disconnected: Vec<NodeId>,
-    /// Its election timeout.
+    /// The node's election timeout.
     pub election_timeout: Duration,
 }
 
@@ -107,7 +107,7 @@ pub struct Follower {
     pub connected: bool,
     /// When the leader last heard from the follower.
     pub last_contact: Moment,
-    /// Whether it is known to store the leader's entries in time.
+    /// Whether the follower is known to store the leader's entries in time.
     pub keeps_up: bool,
 }
 

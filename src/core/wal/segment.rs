@@ -12,9 +12,9 @@ use crate::types::{Index, Position};
 /// The active segment.
 pub(super) struct Segment {
     pub(super) sequence: u64,
-    /// The last entry before it.
+    /// The last entry before this segment.
     pub(super) base: Position,
-    /// The lowest truncation in it.
+    /// The lowest index from which a record in this segment truncates the log.
     pub(super) cuts_from: Option<Index>,
     pub(super) path: String,
     pub(super) file: Box<dyn File>,

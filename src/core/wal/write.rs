@@ -48,7 +48,7 @@ pub struct Wal {
 struct Staged {
     payloads: Vec<u8>,
     records: Vec<(Kind, usize)>,
-    /// Their size on disk.
+    /// The size of the records on disk.
     size: usize,
     /// The log's state before these records, for the header if they start a new segment.
     before: Option<(Position, HardState)>,

@@ -192,7 +192,7 @@ impl std::fmt::Debug for Hello {
 pub struct Put {
     /// The key.
     pub key: Bytes,
-    /// Its new value.
+    /// The key's new value.
     pub value: Bytes,
     /// The lease to attach the key to, or 0 for none.
     pub lease: u64,
@@ -449,6 +449,6 @@ pub struct Welcome {
 pub struct Leader {
     /// The node's id.
     pub id: NodeId,
-    /// Its client address, `host:port`.
+    /// The leader's client address, `host:port`.
     pub address: String,
 }

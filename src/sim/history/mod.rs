@@ -41,9 +41,9 @@ pub mod witness;
 pub struct Operation {
     /// The calling client. A client may have several calls in progress.
     pub client: u64,
-    /// When it was called, in microseconds on the one true clock.
+    /// When the call began, in microseconds of true time.
     pub invoked: u64,
-    /// When it was answered or given up, on the same clock; `None` if the run ended before.
+    /// When the call was answered or abandoned; `None` if the run ended first.
     pub ended: Option<u64>,
     /// The requested operation.
     pub op: Op,

@@ -63,7 +63,7 @@ pub(super) enum Effect {
 }
 
 impl Effect {
-    /// Whether it raises the store's revision.
+    /// Whether the effect raises the store's revision.
     pub(super) fn writes(&self, before: &State) -> bool {
         match self {
             Effect::Keep | Effect::Refuse => false,

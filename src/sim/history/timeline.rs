@@ -78,7 +78,8 @@ impl Columns {
         if count <= WIDTH { rank } else { rank * (WIDTH - 1) / (count - 1) }
     }
 
-    /// `|----|` from call to answer; `|---->` where it may take effect at any later time.
+    /// Draws `|----|` from call to answer, or `|---->` if the operation may take effect at any
+    /// later time.
     fn bar(&self, operation: &Operation) -> String {
         let width = self.moments.len().min(WIDTH) + 1;
         let from = self.column(operation.invoked);

@@ -29,7 +29,7 @@ pub enum Fault {
         node: Target,
         /// Which unsynced data survives.
         power: Power,
-        /// How long it is down.
+        /// How long the node is down.
         down_ms: u64,
     },
     /// A node crashes when it next reaches a crash point.
@@ -40,7 +40,7 @@ pub enum Fault {
         point: Point,
         /// Which unsynced data survives.
         power: Power,
-        /// How long it is down.
+        /// How long the node is down.
         down_ms: u64,
     },
     /// A node crashes repeatedly, each time shortly after starting.
@@ -176,7 +176,7 @@ pub enum Fault {
     LoseCheckpoint {
         /// The affected node.
         node: Target,
-        /// How long it is down.
+        /// How long the node is down.
         down_ms: u64,
     },
     /// An operator wants a checkpoint now.

@@ -46,7 +46,7 @@ impl Disk {
         replace_tail(&mut self.entries, persist);
     }
 
-    /// Whether it holds this very entry.
+    /// Whether the disk holds exactly this entry.
     pub(super) fn holds(&self, entry: &Entry) -> bool {
         self.entries.contains(entry)
     }
@@ -62,17 +62,17 @@ fn replace_tail(entries: &mut Vec<Entry>, persist: &Persist) {
 /// Something that happens to one machine.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event<'a> {
-    /// Its election timeout fires, or check-quorum if it is the leader.
+    /// The node's election timer fires. A leader checks its quorum instead.
     Elapse,
     /// The oldest write reaches the disk.
     Sync,
-    /// It crashes, loses what has not reached the disk, and starts again.
+    /// The node crashes, loses its unsynced writes, and restarts.
     Crash,
     /// A client proposes its command of that number.
     Propose(u8),
     /// A leader announces its new commit index in a heartbeat.
     Beat,
-    /// Its connection to a peer broke and is back.
+    /// The node's connection to a peer broke and has been restored.
     Reconnect(NodeId),
     /// A message comes in.
     Receive(&'a Packet),

@@ -183,8 +183,8 @@ impl World {
         }
     }
 
-    /// The leader that all healed members follow, once no membership change is in progress. Its
-    /// disk may be hung, as long as there is nothing to write.
+    /// The leader that all healed members follow, once no membership change is in progress. A
+    /// leader with a hung disk also counts, as long as it has nothing to write.
     fn common_leader(&self, core: &[NodeId]) -> Option<(&Status, Vec<NodeId>)> {
         let leader = self.machines.values().filter_map(super::machine::Machine::status);
         let leader = leader.filter(|status| status.settled).max_by_key(|status| status.term)?;

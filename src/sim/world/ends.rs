@@ -17,7 +17,7 @@ pub(super) struct End {
     pub(super) conn: Option<u64>,
     chance: Chance,
     wake_at: u64,
-    /// How often it has asked to be woken at a time that has passed.
+    /// How often the client has asked to be woken at a time in the past.
     spins: u64,
 }
 

@@ -17,9 +17,9 @@ use crate::plan::Power;
 enum TurnedAway {
     /// The node was removed.
     Removed,
-    /// Its disk differs from the one first seen with this node id.
+    /// The node's disk differs from the one first seen with its id.
     OtherDisk,
-    /// It has the disk from before it was removed and added again.
+    /// The node still has the disk from before it was removed and added again.
     FormerDisk,
 }
 

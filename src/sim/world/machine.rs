@@ -54,7 +54,7 @@ pub(super) struct Machine {
     pub(super) id: NodeId,
     pub(super) fs: MemoryFs,
     pub(super) clock: Clock,
-    /// Its newest durable checkpoint.
+    /// The node's newest durable checkpoint.
     pub(super) checkpoint: Option<Checkpoint>,
     /// Whether the beginning of its log has ever been removed.
     pub(super) trimmed: bool,
@@ -76,7 +76,7 @@ pub(super) struct Machine {
     /// The peers' incarnations seen so far, by node and by the entry that added it. Survives
     /// restarts.
     pub(super) met: BTreeMap<(NodeId, Index), u64>,
-    /// Its disk is lost: it does not come back.
+    /// Whether the node has lost its disk and will not restart.
     pub(super) gone: bool,
     /// Whether its log is corrupt, which the next start must detect.
     pub(super) rotten: bool,
@@ -103,7 +103,7 @@ pub(super) struct Process {
     pub(super) pacemaker: Pacemaker,
     /// The status that the core last reported.
     pub(super) status: Status,
-    /// When it was started, by its own clock.
+    /// When the process started, by the node's clock.
     pub(super) since: Moment,
     /// A drain is scheduled.
     pub(super) dirty: bool,

@@ -21,7 +21,7 @@ pub(super) enum Event {
     Drain { node: NodeId, epoch: u64 },
     /// A node's log has been written and synced.
     Sync { node: NodeId, epoch: u64 },
-    /// A node has read from its log what a follower lacks.
+    /// A node has finished reading the log entries that a follower lacks.
     Fetched { node: NodeId, epoch: u64, fetch: Fetch },
     /// A node's state machine processes the next batch.
     Apply { node: NodeId, epoch: u64 },
@@ -74,7 +74,7 @@ pub(super) enum Event {
 pub(super) struct Packet {
     pub(super) from: NodeId,
     pub(super) to: NodeId,
-    /// The connection's number; 0 where there is none.
+    /// The connection's number; 0 if there is none.
     pub(super) connection: u64,
     /// The disk incarnations of the sender and the receiver.
     pub(super) disks: (u64, u64),

@@ -90,9 +90,9 @@ fn unchecked<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
 pub(super) struct Extent {
     pub(super) number: u64,
     pub(super) pieces: u32,
-    /// The last entry before it.
+    /// The last entry before this record.
     pub(super) base: Position,
-    /// The lowest truncation in it.
+    /// The lowest index from which this record truncates the log.
     pub(super) cuts_from: Option<Index>,
 }
 
@@ -190,7 +190,7 @@ pub(super) struct Staged {
     pub(super) hard_state: Option<HardState>,
     /// The last entry before these changes; `None` if nothing is staged.
     pub(super) before: Option<Position>,
-    /// The lowest truncation in it.
+    /// The lowest index from which these changes truncate the log.
     pub(super) cuts_from: Option<Index>,
     /// A snapshot was installed, so all earlier records are obsolete.
     pub(super) restarts: bool,

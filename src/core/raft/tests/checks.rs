@@ -17,7 +17,7 @@ pub(super) enum Outcome {
     /// A read that may be answered at that index.
     Read(Index),
     Refused(Refusal),
-    /// Its node crashed.
+    /// The node that held the request crashed.
     Lost,
 }
 

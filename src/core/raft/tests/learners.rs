@@ -5,7 +5,7 @@ use super::solo::Solo;
 use crate::raft::{Config, Effects, Input, Message};
 use crate::types::{Change, Index, NodeId, Ticket};
 
-/// A leader of three with a learner, 4, that holds everything.
+/// The leader of three voters, with a learner (node 4) that has all entries.
 fn leader_with_a_learner() -> Solo {
     let mut solo = settled_leader(3);
     assert_eq!(change(&mut solo, 1, vec![Change::Add(member(4))]), None);

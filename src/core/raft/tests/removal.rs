@@ -284,7 +284,7 @@ fn a_node_that_is_added_gets_a_snapshot_and_not_the_log_from_before() {
     let added = solo.node.status().last_index;
     let applied = solo.sync().apply.expect("it is committed").entries.last().unwrap().index;
     assert_eq!(applied, added);
-    // Its disk is empty: the log would have to begin at its beginning.
+    // The node's disk is empty, so it would need the log from the first entry.
     let outcome = AppendOutcome::Rejected(Position::default());
     let reply = Message::AppendEntriesReply { term: Term(2), prev: added, outcome };
     let effects = solo.hear(2, reply);

@@ -9,7 +9,7 @@ use quorate_core::types::{Entry, HardState, Index, Membership, Moment, Payload, 
 /// The parts of a state that scripts care about: its log position and its members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Snapshot {
-    /// The last entry in it.
+    /// The last entry that the snapshot covers.
     pub(crate) position: Position,
     pub(crate) membership: Membership,
 }
@@ -18,7 +18,7 @@ pub(crate) struct Snapshot {
 #[derive(Clone, Debug)]
 pub(crate) struct Storing {
     pub(crate) snapshot: Snapshot,
-    /// Whether it came from another member and will also replace the state.
+    /// Whether the snapshot came from another member and will also replace the state.
     pub(crate) installs: bool,
 }
 
@@ -87,7 +87,7 @@ pub(crate) struct Machine {
     pub(crate) config: Config,
     /// The running node, or `None` if it is down.
     pub(crate) node: Option<Node>,
-    /// Its own clock, in milliseconds.
+    /// The machine's clock, in milliseconds.
     pub(crate) clock: u64,
     pub(crate) disk: Disk,
     /// Pending disk writes, oldest first.
@@ -129,7 +129,7 @@ impl Machine {
         }
     }
 
-    /// Its clock as the node sees it.
+    /// The machine's clock as the node sees it.
     pub(crate) fn moment(&self) -> Moment {
         Moment(self.clock * 1_000)
     }

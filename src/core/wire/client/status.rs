@@ -136,7 +136,7 @@ pub struct StateHash {
 pub struct PeerStatus {
     /// The node's id.
     pub id: u64,
-    /// Its peer address.
+    /// The follower's peer address.
     pub address: String,
     /// `voter`, `learner`, `standby` or `leaving`.
     pub role: String,
