@@ -157,7 +157,7 @@ fn no_byte_may_follow_a_record() {
             let mut builder = Builder::new();
             all.for_each(|(name, value)| builder.add(&name, &value).unwrap());
             let error = builder.add(&name, &longer).unwrap_err();
-            assert!(error.to_string().contains("behind a record"), "{name:?}, {byte}: {error}");
+            assert!(error.to_string().contains("after a record"), "{name:?}, {byte}: {error}");
         }
     }
 }
