@@ -60,7 +60,8 @@ impl Unfinished {
 }
 
 impl Session {
-    /// Keeps a write that is about to be given up, for [`Session::resolve`].
+    /// Saves a write before the client gives up on it, so that [`Session::resolve`] can settle it
+    /// later.
     pub(super) fn keep_unfinished(&mut self, token: u64, id: u64) {
         let Some(call) = self.book.call(token).filter(|_| self.session != Some(0)) else { return };
         let op = call.op.clone();
