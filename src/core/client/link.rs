@@ -179,6 +179,7 @@ impl Session {
         let Link::Connecting { address } = &self.link else { return };
         self.link = Link::Greeting { address: address.clone() };
         self.heard = self.now;
+        self.resumed_idle = self.session.is_some_and(|number| number != 0) && self.book.is_empty();
         let token = self.config.token.clone();
         let client = self.config.client_name.clone();
         let hello = Op::Hello(Hello { session: self.session, token, client });

@@ -220,6 +220,8 @@ pub struct Session {
     alive: Moment,
     /// Set after `bye` or a rejected `hello`. The client stays disconnected until the next call.
     ended: bool,
+    /// Whether the last `hello` resumed the session while no call was waiting.
+    resumed_idle: bool,
     /// The latest refusal or lost connection, used to explain a timeout.
     trouble: Option<Trouble>,
     /// An earlier failure and its time, which may explain a timeout better than `trouble` does.
@@ -260,6 +262,7 @@ impl Session {
             heard: now,
             alive: now,
             ended: false,
+            resumed_idle: false,
             trouble: None,
             cause: None,
             actions: VecDeque::new(),

@@ -88,6 +88,10 @@ impl Session {
     fn not_greeted(&mut self, failure: Failure) {
         match failure.code {
             ErrorCode::SessionExpired => self.part(None, true),
+            // The refusal may be older than these calls, and tokens may have changed in between.
+            ErrorCode::Unauthenticated if self.resumed_idle && !self.book.is_empty() => {
+                self.depart(None);
+            }
             ErrorCode::Unauthenticated
             | ErrorCode::PermissionDenied
             | ErrorCode::BadRequest

@@ -141,3 +141,23 @@ fn without_a_session_a_write_that_was_refused_is_sent_again() {
     rig.reply(1, &Ok(put_ok()));
     assert_eq!(rig.outcome(write), Outcome::Done(put_ok()));
 }
+
+#[test]
+fn a_call_does_not_fail_because_of_a_hello_that_was_sent_before_it() {
+    let mut rig = Rig::greeted(|_| {});
+    let reconnect = |rig: &mut Rig| {
+        rig.after(1_000);
+        rig.session.connected(rig.now);
+        rig.run();
+    };
+    rig.lose();
+    reconnect(&mut rig);
+    assert_eq!(rig.ids(), [0]);
+    let token = rig.call(put());
+    rig.refuse(0, ErrorCode::Unauthenticated);
+    assert_eq!(rig.completed, []);
+    reconnect(&mut rig);
+    rig.refuse(0, ErrorCode::Unauthenticated);
+    let failure = Failure::new(ErrorCode::Unauthenticated, "no");
+    assert_eq!(rig.outcome(token), Outcome::NotExecuted(failure));
+}
