@@ -349,8 +349,10 @@ impl World {
             .collect();
         let place = usize::try_from(chance.below(files.len() as u64)).unwrap_or(0);
         let Some((path, used)) = files.get(place) else { return };
-        // Avoid the last batch: it may lack its durability mark, so damage looks like a torn tail.
         let offset = usize::try_from(chance.below(*used as u64 / 2)).unwrap_or(0);
+        // Avoid the last batch: it may lack its durability mark, so damage looks like a torn tail.
+        let last_batch = unmarked_records(&machine.fs.contents(path).unwrap_or_default());
+        let offset = if last_batch.contains(&offset) { offset % last_batch.start } else { offset };
         let mask = 1 << chance.below(8);
         machine.rotten = machine.fs.flip(path, offset, mask);
     }
@@ -393,4 +395,23 @@ impl World {
             self.feed(id, Input::ShortOfSpace(false));
         }
     }
+}
+
+/// The offsets of a segment's last records, which no later record marks as synced. A reused segment
+/// has old bytes after them, so only the chain of checksums shows where they are
+/// (see [`quorate_core::wal`] for the format).
+fn unmarked_records(segment: &[u8]) -> std::ops::Range<usize> {
+    const SEGMENT_HEADER: usize = 4_096;
+    const RECORD_HEADER: usize = 32;
+    let word = |at: usize| Some(u64::from_le_bytes(*segment.get(at..)?.first_chunk()?));
+    let low_half = |at: usize| (word(at).unwrap_or(0) & 0xffff_ffff) as usize;
+    let mut unmarked = SEGMENT_HEADER..SEGMENT_HEADER;
+    let mut checksum = word(SEGMENT_HEADER - 8);
+    while checksum.is_some() && word(unmarked.end + 8) == checksum {
+        let record = unmarked.end;
+        checksum = word(record + 24);
+        unmarked.start = unmarked.start.max(low_half(record + 16));
+        unmarked.end += RECORD_HEADER + low_half(record).next_multiple_of(8);
+    }
+    unmarked
 }
