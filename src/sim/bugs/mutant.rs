@@ -34,6 +34,8 @@ mutants! {
     // Members.
     /// Learners count in quorums.
     LearnersCount,
+    /// An empty node forgets at a restart that a listed node has refused it.
+    FirstStartForgetsRefusals,
     /// Non-voting members are counted in the number of failures that the cluster can survive.
     HealthCountsStandbys,
     /// A member that answers heartbeats is reported as healthy even if it stores no entries.
