@@ -400,6 +400,15 @@ async fn a_restored_cluster_asks_for_the_same_tokens_or_for_none() {
 
 #[tokio::test]
 async fn a_node_that_starts_alone_does_not_serve_by_its_outdated_access_rules() {
+    restart_alone_after_auth_init(0).await;
+}
+
+#[tokio::test]
+async fn access_rules_count_in_the_part_of_the_log_that_a_start_leaves_on_disk() {
+    restart_alone_after_auth_init(6).await;
+}
+
+async fn restart_alone_after_auth_init(megabytes_written_since: usize) {
     let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "");
     cluster.client().await.put("a", "1").await.unwrap();
     cluster.settled().await;
@@ -410,6 +419,11 @@ async fn a_node_that_starts_alone_does_not_serve_by_its_outdated_access_rules() 
         run(command(&cluster, &["auth", "init"])).trimmed();
     assert_eq!(code, Some(0), "{said}");
     cluster.show(&secret);
+    let root = Client::builder().endpoints(cluster.endpoints()).token(secret.as_str());
+    let root = root.deadline(Duration::from_secs(30)).connect().await.unwrap();
+    for _ in 0..megabytes_written_since {
+        root.put("large", vec![b'x'; 1_000_000]).await.unwrap();
+    }
     cluster.settled().await;
     cluster.ids().into_iter().for_each(|id| cluster.kill(id));
     cluster.start_node(1);

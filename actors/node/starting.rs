@@ -42,7 +42,8 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
     let settings = Arc::new(start.settings);
     let clock = Clock::start();
     let now = clock.now();
-    let awaited = newest_access(&start.boot.entries, start.state.applied());
+    let awaited = newest_access(&start.boot.entries, start.state.applied())
+        .or(start.boot.unloaded.newest_access());
     let node = raft::Node::new(settings.raft.clone(), start.boot, now);
     let status = node.status();
     let members = status.membership.members.clone();

@@ -12,6 +12,8 @@ pub struct Unloaded {
     term_ends: Vec<Position>,
     /// The memberships among the entries.
     pub(crate) memberships: BTreeMap<Index, Membership>,
+    /// The entries that change tokens or the access mode, in order. Only a start records them.
+    pub(crate) access_changes: Vec<Position>,
     /// The bytes of all entries that were added, including those that were removed since.
     pub(crate) bytes: u64,
 }
@@ -21,6 +23,12 @@ impl Unloaded {
     #[must_use]
     pub fn last(&self) -> Option<Position> {
         self.term_ends.last().copied()
+    }
+
+    /// The newest entry that a start left on disk and that changes tokens or the access mode.
+    #[must_use]
+    pub fn newest_access(&self) -> Option<Position> {
+        self.access_changes.last().copied()
     }
 
     /// The term at an index that is not before the first entry; `None` after the last one.
@@ -45,6 +53,7 @@ impl Unloaded {
         let Some(term) = self.term_at(index) else { return };
         self.term_ends.retain(|end| end.index < index);
         self.memberships.split_off(&from);
+        self.access_changes.retain(|change| change.index < from);
         if index > base.index {
             self.term_ends.push(Position { term, index });
         }
@@ -57,6 +66,7 @@ impl Unloaded {
         let term = self.term_at(index)?;
         self.term_ends.retain(|end| end.index > index);
         self.memberships = self.memberships.split_off(&index.next());
+        self.access_changes.retain(|change| change.index > index);
         Some(Position { term, index })
     }
 }

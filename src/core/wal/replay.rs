@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use super::Terms;
+use crate::kv::newest_access;
 use crate::types::{Entry, Index, Position, Settled, Unloaded};
 
 /// Which entries a start keeps in memory. The others are checked, too, and stay on disk.
@@ -92,6 +93,7 @@ impl Replay {
             {
                 self.bytes -= oldest.weight();
                 self.unloaded.push(&oldest);
+                self.unloaded.access_changes.extend(newest_access(&[oldest], self.keep.after));
             }
             self.entries.push_back(entry);
         }
