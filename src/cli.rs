@@ -120,7 +120,7 @@ fn execute(common: &Common, command: Command) -> Result<(), Failed> {
         Command::Doctor { directory: None } => block_on(doctor::cluster(common)),
         Command::Import(args) => block_on(bulk::import(common, &args)),
         Command::Verify(args) => block_on(bulk::verify(common, &args)),
-        Command::Export(args) => block_on(export::export(common, &args)),
+        Command::Export(args) => export::export(common, &args),
         Command::Bench(args) => block_on(bench::bench(common, &args)),
         Command::Fsync(args) => fsync::fsync(common, &args),
         Command::Config { command } => configuration::config(common, &command),

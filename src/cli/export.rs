@@ -1,31 +1,51 @@
 //! `export`: the keys of a prefix at one revision, as JSON lines that `import` reads.
 
-use quorate_client::{KeyRange, Range};
+use quorate_client::{Client, KeyRange, Range};
 use serde_json::{Map, Value};
 
 use super::args::{Common, ExportArgs};
-use super::connect::{builder, key};
-use super::output::{Failed, insert_bytes, is_read, print_line};
+use super::connect::{builder, key, run};
+use super::output::{Failed, exit, insert_bytes, is_read, print_line};
 use super::range::warn_if_torn;
+
+mod http;
 
 /// Runs `quorate export`.
 ///
 /// # Errors
 /// If no node answers, or standard output cannot be written.
-pub async fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
-    let keys = KeyRange::Prefix(key(&args.prefix, &args.escapes)?);
-    let client = builder(common)?.sessionless(true).connect().await?;
+pub fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
+    let prefix = key(&args.prefix, &args.escapes)?;
+    let mut has_connected = false;
+    let result = run(async {
+        let client = builder(common)?.sessionless(true).connect().await?;
+        has_connected = true;
+        print_range(common, &client, KeyRange::Prefix(prefix.clone())).await
+    });
+    match result {
+        Err(failed) if !has_connected && failed.exit == exit::UNREACHABLE => {
+            http::export(common, &prefix, failed)
+        }
+        result => result,
+    }
+}
+
+async fn print_range(common: &Common, client: &Client, keys: KeyRange) -> Result<(), Failed> {
     let mut pages = client.pages(Range::of(keys)).await?;
     while is_read()
         && let Some(entries) = pages.next().await?
     {
         for entry in entries {
-            let mut line = Map::new();
-            insert_bytes(&mut line, "key", &entry.key);
-            insert_bytes(&mut line, "value", &entry.value);
-            print_line(Value::from(line))?;
+            print_entry(&entry.key, &entry.value)?;
         }
     }
     warn_if_torn(common, &pages);
     Ok(())
+}
+
+fn print_entry(key: &[u8], value: &[u8]) -> Result<(), Failed> {
+    let mut line = Map::new();
+    insert_bytes(&mut line, "key", key);
+    insert_bytes(&mut line, "value", value);
+    print_line(Value::from(line))
 }

@@ -1,6 +1,8 @@
 //! Nodes behind proxies and load balancers, and how refusals are reported to clients and in the
 //! log.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::time::Duration;
 
@@ -90,4 +92,40 @@ async fn sessions_over_http_leave_room_for_other_programs_and_can_be_ended() {
     let put = agent(0).put(format!("http://{address}/v1/kv/a"));
     let put = put.header("idempotency-key", format!("{}/1", sessions[0]));
     assert_eq!(put.send("2").unwrap().status(), 410);
+}
+
+/// Starts a proxy that drops all headers, so that no websocket can be opened through it.
+fn proxy_without_websockets(node: String) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let forward = move |mut client: TcpStream| -> std::io::Result<u64> {
+        let lines = BufReader::new(&client).lines().map_while(Result::ok);
+        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        let Some(request) = head.first() else { return Ok(0) };
+        let mut server = TcpStream::connect(&node)?;
+        write!(server, "{request}\r\nHost: {node}\r\nConnection: close\r\n\r\n")?;
+        std::io::copy(&mut server, &mut client)
+    };
+    std::thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            drop(forward(client));
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn export_works_through_a_proxy_without_websockets() {
+    let cluster = Cluster::start(quorate(), 1, "");
+    cluster.leader().await;
+    let file = cluster.dir.path().join("keys.tsv");
+    let records: Vec<String> = (0..1001).map(|number| format!("key {number}\tvalue\n")).collect();
+    std::fs::write(&file, records.concat()).unwrap();
+    cluster.quorate(&["import", file.to_str().unwrap()]).success();
+    let proxy = proxy_without_websockets(cluster.endpoint(1).to_owned());
+    let mut command = Command::new(quorate());
+    command.args(["--endpoints", &proxy, "--timeout-ms", "3000", "export"]);
+    let exported = quorate_harness::run(command).success();
+    assert_eq!(exported.lines().count(), records.len());
+    assert_eq!(exported, cluster.quorate(&["export"]).success());
 }
