@@ -75,7 +75,7 @@ fn nodes_come_and_go_and_lose_their_disks() {
     for (line, answer) in [
         ("add", "n4 joins"),
         ("wipe n2", "n2 has lost its disk, and joins"),
-        ("remove n3", "n3 is not a member any more"),
+        ("remove n3", "n3 is no member any more"),
         ("kill n3", "there is no n3, only n1, n2, n4"),
         ("cut n1 n1", "not cut off from itself"),
         ("pause n1 100ms", "n1 stands still"),

@@ -59,7 +59,7 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
             boot.base = found.base;
             boot.entries = found.entries;
             findings.note(format_args!(
-                "log         {} entries after {}, to {}; term {}: ok{torn}",
+                "log         {} entries behind {}, to {}; term {}: ok{torn}",
                 boot.entries.len(),
                 boot.base,
                 boot.last(),

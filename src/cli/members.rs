@@ -25,7 +25,7 @@ use super::status::{Answer, Survey, ask_all, leader};
 /// If the request fails. Exit code 1 if the nodes belong to different clusters.
 pub async fn members(common: &Common) -> Result<(), Failed> {
     let members = builder(common)?.sessionless(true).connect().await?.members().await?;
-    let survey = Survey::take(common).await?;
+    let survey = Survey::take_now(common).await?;
     print(common, &members, &survey.health)?;
     survey.one_cluster()
 }
@@ -43,7 +43,11 @@ fn print(common: &Common, members: &[MemberInfo], health: &Health) -> Result<(),
     print_line(table)?;
     let voters = count_voters(members);
     print_line(format_args!("{voters} voters: {}", tolerance(voters, health)))?;
-    health.faults().iter().try_for_each(|fault| print_line(format_args!("! {fault}")))
+    // On standard error, because scripts count the rows and read the last line.
+    for fault in health.faults() {
+        say(format_args!("! {fault}"));
+    }
+    Ok(())
 }
 
 fn count_voters(members: &[MemberInfo]) -> usize {
@@ -95,7 +99,7 @@ async fn changed(common: &Common, members: &[MemberInfo]) -> Result<(), Failed> 
     if common.json() {
         return print_line(json!({ "members": members }));
     }
-    print(common, members, &Survey::take(common).await?.health)
+    print(common, members, &Survey::take_now(common).await?.health)
 }
 
 async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Failed> {
@@ -104,7 +108,7 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
     let peer = peer.clone();
     let address = address.clone();
     let before = count_voters(&client.members().await?);
-    let health = Survey::take(common).await?.health;
+    let health = Survey::take_now(common).await?.health;
     let admin = Admin::AddMember { id, peer, client: address, standby: *standby };
     let members = call(client, admin).await?;
     if common.json() {
@@ -126,7 +130,7 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
     }
     wait_for_vote(client, id).await?;
     printed?;
-    let health = Survey::take(common).await?.health;
+    let health = Survey::take_now(common).await?.health;
     print_line(format_args!("n{id} is a voter: {}", tolerance(before + 1, &health)))?;
     if (before + 1).is_multiple_of(2) {
         print_line(
@@ -234,7 +238,7 @@ async fn preview(common: &Common, id: NodeId) -> Result<(), Failed> {
     if common.json() {
         return Ok(());
     }
-    let health = Survey::take(common).await?.health;
+    let health = Survey::take_now(common).await?.health;
     if let Some(split) = &health.split {
         say(split);
     }

@@ -55,8 +55,23 @@ pub fn admitted(answers: &[Answer]) -> Result<(), Failed> {
 
 /// Requests the status from all addresses concurrently.
 pub async fn ask_all(addresses: &[String], timeout: Duration) -> Vec<Answer> {
-    let asked: Vec<_> =
-        addresses.iter().map(|address| tokio::spawn(ask(address.clone(), timeout))).collect();
+    ask_each(addresses, timeout, ClosedPort::Retry).await
+}
+
+/// What to do if a node refuses the connection.
+#[derive(Clone, Copy)]
+enum ClosedPort {
+    /// Retry until the timeout, because the node may be starting.
+    Retry,
+    /// Report the node as unreachable at once.
+    GiveUp,
+}
+
+async fn ask_each(addresses: &[String], timeout: Duration, closed: ClosedPort) -> Vec<Answer> {
+    let asked: Vec<_> = addresses
+        .iter()
+        .map(|address| tokio::spawn(ask(address.clone(), timeout, closed)))
+        .collect();
     let mut answers = Vec::new();
     for answer in asked {
         if let Ok(answer) = answer.await {
@@ -66,13 +81,16 @@ pub async fn ask_all(addresses: &[String], timeout: Duration) -> Vec<Answer> {
     answers
 }
 
-async fn ask(address: String, timeout: Duration) -> Answer {
+async fn ask(address: String, timeout: Duration, closed: ClosedPort) -> Answer {
     let started = Instant::now();
     let asking = async {
         let client = client().endpoint(&address).pinned(true).sessionless(true);
         // Expire before the outer timeout, so that the error names the actual cause.
         let client = client.deadline(timeout * 3 / 4);
-        let client = client.connect().await?;
+        let client = match closed {
+            ClosedPort::Retry => client.connect().await?,
+            ClosedPort::GiveUp => client.connect_now().await?,
+        };
         let mut answer = client.call(Op::Status, None).await;
         // Older versions do not report the members with the status.
         if let Ok(Success::Status(status)) = &mut answer

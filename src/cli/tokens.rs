@@ -41,7 +41,7 @@ async fn init(
 ) -> Result<(), Failed> {
     let Tokens { mode, tokens } = client.tokens().await?;
     if mode != Mode::Off {
-        let text = "tokens are already enabled: `quorate token create` creates more";
+        let text = "tokens are asked for already: `quorate token create` creates more";
         return Err(Failed::new(exit::NO, "exists", text));
     }
     if tokens.iter().any(|token| token.name == name) {

@@ -67,6 +67,8 @@ async fn standbys_and_nodes_that_are_only_in_the_file_do_not_count() {
     let (_, text) = says(&cluster, "status", "may lose");
     assert!(text.contains("the next failure stops writes"), "{text}");
     says(&cluster, "members", "a quorum is 2 of 3, may lose 0\n! n3 does not answer");
+    let listed = cluster.quorate(&["members"]).success();
+    assert!(listed.lines().last().unwrap().starts_with("3 voters: "), "{listed}");
 }
 
 #[tokio::test]

@@ -61,7 +61,7 @@ impl Play {
         }
         self.cluster.kill(id).await;
         self.cluster.remove(id)?;
-        self.print(format!("n{id} is not a member any more"));
+        self.print(format!("n{id} is no member any more"));
         Ok(())
     }
 

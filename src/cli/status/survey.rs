@@ -7,7 +7,7 @@ use quorate_core::health::{Condition, Health, Verdict, assess, election_timeout,
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::Status;
 
-use super::{Answer, ask_all, leader};
+use super::{Answer, ClosedPort, ask_each, leader};
 use crate::cli::args::Common;
 use crate::cli::connect::endpoints;
 use crate::cli::output::{Failed, exit};
@@ -29,9 +29,21 @@ impl Survey {
     /// # Errors
     /// If the endpoints cannot be read.
     pub async fn take(common: &Common) -> Result<Self, Failed> {
+        Self::collect(common, ClosedPort::Retry).await
+    }
+
+    /// Like [`Survey::take`], but does not wait for a stopped node to start.
+    ///
+    /// # Errors
+    /// If the endpoints cannot be read.
+    pub async fn take_now(common: &Common) -> Result<Self, Failed> {
+        Self::collect(common, ClosedPort::GiveUp).await
+    }
+
+    async fn collect(common: &Common, closed: ClosedPort) -> Result<Self, Failed> {
         let timeout = Duration::from_millis(common.timeout_ms.min(2_000));
         let mut survey = Self { answers: vec![], health: assess(&[]) };
-        survey.ask(endpoints(common)?, timeout).await;
+        survey.ask(endpoints(common)?, timeout, closed).await;
         let started = Instant::now();
         let first = leader(&survey.answers).cloned();
         let election = survey.reports().map(election_timeout).max().unwrap_or_default();
@@ -44,7 +56,7 @@ impl Survey {
                 return Ok(survey);
             }
             tokio::time::sleep(PAUSE).await;
-            survey.ask(survey.answering(), timeout).await;
+            survey.ask(survey.answering(), timeout, closed).await;
         }
     }
 
@@ -97,9 +109,9 @@ impl Survey {
     }
 
     /// Asks these addresses, then the members that have not been asked yet.
-    async fn ask(&mut self, mut addresses: Vec<String>, timeout: Duration) {
+    async fn ask(&mut self, mut addresses: Vec<String>, timeout: Duration, closed: ClosedPort) {
         while !addresses.is_empty() {
-            let new = ask_all(&addresses, timeout).await;
+            let new = ask_each(&addresses, timeout, closed).await;
             // A load balancer may pick a different node each time. Keep the earlier report, which
             // may be the leader's.
             let is_balanced = |old: &Answer| {
