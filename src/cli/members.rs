@@ -24,10 +24,21 @@ use super::status::{Answer, Survey, ask_all, leader};
 /// # Errors
 /// If the request fails. Exit code 1 if the nodes belong to different clusters.
 pub async fn members(common: &Common) -> Result<(), Failed> {
-    let members = builder(common)?.sessionless(true).connect().await?.members().await?;
+    let client = builder(common)?.sessionless(true).connect().await?;
+    let members = member_list(common, &client).await?;
     let survey = Survey::take_now(common).await?;
     print(common, &members, &survey.health)?;
     survey.one_cluster()
+}
+
+/// The members. A node that is still joining knows none, so then the other nodes are asked.
+async fn member_list(common: &Common, client: &Client) -> Result<Vec<MemberInfo>, Failed> {
+    let members = client.members().await?;
+    if !members.is_empty() {
+        return Ok(members);
+    }
+    let health = Survey::take_now(common).await?.health;
+    Ok(health.members.into_iter().map(|it| it.member).collect())
 }
 
 fn print(common: &Common, members: &[MemberInfo], health: &Health) -> Result<(), Failed> {
@@ -107,7 +118,7 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
     let id = NodeId(*id);
     let peer = peer.clone();
     let address = address.clone();
-    let before = count_voters(&client.members().await?);
+    let before = count_voters(&member_list(common, client).await?);
     let health = Survey::take_now(common).await?.health;
     let admin = Admin::AddMember { id, peer, client: address, standby: *standby };
     let members = call(client, admin).await?;
@@ -128,7 +139,7 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
             "start it with an empty data directory and cluster.join (or --join); it becomes a voter once it has caught up"
         ));
     }
-    wait_for_vote(client, id).await?;
+    wait_for_vote(common, client, id).await?;
     printed?;
     let health = Survey::take_now(common).await?.health;
     print_line(format_args!("n{id} is a voter: {}", tolerance(before + 1, &health)))?;
@@ -141,10 +152,10 @@ async fn add(common: &Common, client: &Client, args: &AddArgs) -> Result<(), Fai
 }
 
 /// Waits until a learner has become a voter.
-async fn wait_for_vote(client: &Client, id: NodeId) -> Result<(), Failed> {
+async fn wait_for_vote(common: &Common, client: &Client, id: NodeId) -> Result<(), Failed> {
     let deadline = Instant::now() + Duration::from_secs(600);
     while Instant::now() < deadline {
-        let members = client.members().await?;
+        let members = member_list(common, client).await?;
         match members.iter().find(|member| member.id == id) {
             None => return Err(Failed::new(exit::NO, "not_found", format!("n{id} was removed"))),
             Some(member) if member.role == "voter" => return Ok(()),
@@ -172,7 +183,7 @@ async fn remove(
 /// Removes a node that lost its disk, and adds it back as a new member.
 async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result<(), Failed> {
     let id = NodeId(args.id);
-    let members = client.members().await?;
+    let members = member_list(common, client).await?;
     let old = members.iter().find(|member| member.id == id);
     let old = old.ok_or_else(|| {
         let (peer, client) = addresses_of(common, args);
@@ -186,7 +197,7 @@ async fn replace(common: &Common, client: &Client, args: &ReplaceArgs) -> Result
     let address = args.client.clone().unwrap_or_else(|| old.client.clone());
     preview(common, id).await?;
     confirm(
-        &format!("replace n{id}? Its data directory must be empty when it starts again"),
+        &format!("replace n{id}? Its data directory must be empty when it starts again."),
         args.yes,
     )?;
     call(client, Admin::RemoveMember { id, force: args.force }).await?;

@@ -141,6 +141,19 @@ async fn a_grown_list_makes_no_second_cluster_and_the_named_commands_add_the_nod
 }
 
 #[tokio::test]
+async fn a_wiped_node_that_already_tries_to_join_can_be_replaced() {
+    let mut site = Site::with_data(THREE).await;
+    site.wipe(1);
+    // The remaining nodes must have a leader before the membership can change.
+    site.run(2, "put other 1");
+    let seed = site.clients[2].clone();
+    site.start(1, THREE, &["--join", &seed]);
+    wait_for("node 1", PATIENCE, async || (site.ask(1, "GET /readyz").0 != 0).then_some(())).await;
+    site.run(1, "member replace 1 --yes");
+    site.has_key(1).await;
+}
+
+#[tokio::test]
 async fn two_empty_disks_wait_for_the_node_with_the_data() {
     let mut site = Site::with_data(THREE).await;
     site.kill(1);
