@@ -141,7 +141,7 @@ impl fmt::Display for ChangeRefusal {
             ChangeRefusal::Exists(id) => write!(f, "node {id} is a member already"),
             ChangeRefusal::Unknown(id) => write!(f, "node {id} is not a member"),
             ChangeRefusal::NothingToChange(id) => {
-                write!(f, "node {id} already has the requested role")
+                write!(f, "node {id} is already in the requested role")
             }
             ChangeRefusal::NoVoterLeft => f.write_str("no voter would be left"),
             ChangeRefusal::NotCaughtUp(id) => write!(

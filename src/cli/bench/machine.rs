@@ -53,7 +53,7 @@ impl Machine {
     pub(super) fn line(&self) -> String {
         let Self { directory, cores, wake_micros, .. } = self;
         let syncs = match &self.syncs {
-            Err(why) => format!("nothing is known about syncs: {directory}: {why}"),
+            Err(why) => format!("about syncs, nothing is known: {directory}: {why}"),
             Ok(times) => {
                 let p50 = times.millis(0.5);
                 let p99 = times.millis(0.99);
