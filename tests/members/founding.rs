@@ -149,6 +149,12 @@ async fn a_wiped_node_that_already_tries_to_join_can_be_replaced() {
     let seed = site.clients[2].clone();
     site.start(1, THREE, &["--join", &seed]);
     wait_for("node 1", PATIENCE, async || (site.ask(1, "GET /readyz").0 != 0).then_some(())).await;
+    wait_for("advice from doctor", PATIENCE, async || {
+        let advice = site.command(2).arg("doctor").output().unwrap();
+        let advice = String::from_utf8([advice.stdout, advice.stderr].concat()).unwrap();
+        advice.contains("quorate member replace 1").then_some(())
+    })
+    .await;
     site.run(1, "member replace 1 --yes");
     site.has_key(1).await;
 }

@@ -101,6 +101,11 @@ fn of_member(survey: &Survey, it: &MemberHealth, named: &[String]) -> Option<Str
                 Some(format!("{start}; if its disk is lost: quorate member replace {id}"))
             }
         },
+        // A voter always has a log, so an empty one has lost its disk.
+        Condition::CutOff if it.votes && own?.last_index == 0 => Some(format!(
+            "n{id} is a voter, but its data directory is empty: check its data_dir; if its disk is \
+             lost: quorate member replace {id}"
+        )),
         Condition::CutOff => Some(format!(
             "the leader cannot reach n{id} at {peer}: check that address and its network{}",
             compare_logs(own?, survey.leader()?)
