@@ -310,8 +310,8 @@ async fn a_checkpoint_that_was_moved_aside_can_be_put_back_if_no_other_node_has_
     for size in [1, 3] {
         let mut cluster = stopped(size).await;
         for id in cluster.ids() {
-            let (state, aside) =
-                (cluster.data_dir(id).join("state"), cluster.data_dir(id).join("state.damaged-4"));
+            let state = cluster.data_dir(id).join("state");
+            let aside = cluster.data_dir(id).join("state.damaged-4");
             std::fs::rename(state, &aside).unwrap();
             File::create(aside.join("snap.FFFFFFFFFFFFFFFF.generating")).unwrap();
         }

@@ -58,7 +58,7 @@ class Compacted(NotExecuted):
 class Unknown(QuorateError):  # noqa: N818
     """A write was executed once or not at all. `Client.resolve` finds out which."""
 
-    def __init__(self, session: int, id: int, reason: str) -> None:  # noqa: A002 - the protocol's word
+    def __init__(self, session: int, id: int, reason: str) -> None:  # noqa: A002
         super().__init__(f"outcome unknown (session {session}, id {id}): {reason}")
         self.session = session
         self.id = id

@@ -138,8 +138,8 @@ fn a_failed_transaction_rolls_back_its_lease_attachments() {
     let on_lease = |key: &str, lease| {
         Op::Put(Put { key: bytes(key), value: bytes("x"), lease, ..Put::default() })
     };
-    let (before, keys) =
-        (replica.state.hash(), |replica: &Replica, lease| replica.lease(lease).unwrap().keys);
+    let before = replica.state.hash();
+    let keys = |replica: &Replica, lease| replica.lease(lease).unwrap().keys;
     let all =
         vec![on_lease("a", 8), on_lease("new", 7), set("b", "x"), on_lease("b", 7), add("a", 1)];
     assert_eq!(code(&replica.write(doing(all))), Some(ErrorCode::BadRequest));
