@@ -16,7 +16,6 @@
 //! $ cargo bench --features jemalloc --bench operations -- newcomers 7  # empty new nodes, one after the other
 //! $ cargo bench --features jemalloc --bench operations -- newcomer 600 # one new node; MB of state
 //! $ cargo bench --features jemalloc --bench operations -- boot 1000000
-//! $ cargo bench --features jemalloc --bench operations -- memory 200 10000 # MB of state, bytes of a value
 //! $ cargo bench --features jemalloc --bench operations -- keys 1000000
 //! $ cargo bench --features jemalloc --bench operations -- values       # 16 B to 1 MiB
 //! $ cargo bench --features jemalloc --bench operations -- nodes        # 3, 5 and 7
@@ -38,7 +37,6 @@ mod growth;
 mod hindered;
 mod large;
 mod load;
-mod memory;
 mod picture;
 mod scale;
 
@@ -67,7 +65,6 @@ async fn main() {
         Some("newcomers") => catch_up::newcomers(number(7), outstanding).await,
         Some("newcomer") => catch_up::large(number(600)).await,
         Some("boot") => large::boot(number(1_000_000)).await,
-        Some("memory") => memory::run(number(200), word(2).unwrap_or(10_000)).await,
         Some("keys") => scale::keys(number(1_000_000)).await,
         Some("values") => scale::values().await,
         Some("nodes") => scale::nodes().await,
@@ -77,7 +74,7 @@ async fn main() {
         Some("saturated") => scale::saturated(number(60)).await,
         _ => println!(
             "kills|stops|growth|pause|checkpoints|catchup|absences|replacements|newcomers|newcomer|boot|keys|values|nodes|sessions|\
-             memory|slow|picture|saturated [NUMBER [OUTSTANDING]]"
+             slow|picture|saturated [NUMBER [OUTSTANDING]]"
         ),
     }
 }

@@ -89,10 +89,10 @@ impl Config {
     /// The most entries that a learner may lack and still count as caught up.
     pub const CAUGHT_UP: u64 = 1_000;
 
-    /// The most bytes of its own log that a node reads into memory at a time, at a start.
+    /// How many bytes of its log a starting node keeps in memory, and reads at a time while idle.
     #[must_use]
     pub fn piece_bytes(&self) -> usize {
-        (self.memory_bytes / 4).min(4 << 20)
+        (self.memory_bytes / 4).min(1 << 20)
     }
 
     /// How long a read lease lasts, counted from when its heartbeat round was sent.

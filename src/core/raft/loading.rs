@@ -63,7 +63,9 @@ impl Node {
             self.loading.asked = Some(now);
             let to = to.min(on_disk);
             let peer = self.config.id;
-            let bytes = self.config.piece_bytes();
+            // Pieces grow with the entries that wait in memory, to keep up with a heavy write load.
+            let waiting = self.log.bytes().min(self.config.memory_bytes / 4);
+            let bytes = self.config.piece_bytes().max(waiting);
             self.out.fetches.push(Fetch { peer, after, to, entries: usize::MAX, bytes });
         }
         self.loading.take(room)
