@@ -53,6 +53,12 @@ impl Lab {
     #[must_use]
     pub fn start(program: &Path, size: u64, more: &str) -> Self {
         let cluster = Setup::new(program, size).proxies(size).more(more).start();
+        // A first start waits for all nodes, so the scenario's faults must come after it.
+        let has_begun = |id| {
+            let log = std::fs::read_to_string(cluster.log_of(id)).unwrap_or_default();
+            log.contains("all listed nodes agree") || log.contains("first start: beginning")
+        };
+        crate::wait_until("first start", || size == 1 || (1..=size).all(has_begun));
         Self {
             cluster,
             random: Random::new(size),
