@@ -55,6 +55,7 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
     view.access.wait_for(awaited);
     let has_met = |node| start.incarnations.known(node, Index(0)).is_some();
     view.levels.start(settings.id, &node.status().membership, has_met);
+    view.levels.restore_common(start.incarnations.level());
     view.watch_disk();
     tls::watch_files(&settings.tls);
     if let Some(first_start) = first_start {
@@ -136,6 +137,12 @@ impl Incarnations for GatedIncarnations {
             return Ok(());
         }
         self.0.remember(node, added, incarnation)
+    }
+    fn level(&self) -> u64 {
+        self.0.level()
+    }
+    fn remember_level(&mut self, level: u64) -> io::Result<()> {
+        self.0.remember_level(level)
     }
 }
 

@@ -41,6 +41,7 @@ impl RaftActor {
         self.awaited.forget();
         self.disconnect_former_members();
         self.view.update(self.node.status());
+        levels::follow_members(&self.view, &self.below.peer_factory.dialler.incarnations);
     }
 
     /// Whether an idle node that a heartbeat has woken should tick now, to save a wake-up soon

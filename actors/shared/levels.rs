@@ -3,17 +3,18 @@
 //! Each side of a connection between nodes sends its level in a header of the websocket's upgrade.
 //! Version 0.1.0 neither sends nor reads it, so a node without the header is at level 0.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use quorate_core::kv::{Command, drawn};
+use quorate_core::kv::{Command, WriteOp, drawn};
 use quorate_core::levels::{Levels as Known, V0_1, of_command};
 use quorate_core::types::{Membership, NodeId};
 use quorate_core::wire::client::{Failure, Op};
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, http};
 
+use crate::peer::handshake::Incarnations;
 use crate::shared::view::View;
 
 pub use quorate_core::levels::LEVEL;
@@ -27,12 +28,20 @@ pub struct Levels {
     known: Mutex<Known>,
     /// Lets requests skip the lock when no upgrade is in progress.
     allows_everything: AtomicBool,
+    /// The common level that was last read from the disk or sent to it.
+    saved: AtomicU64,
 }
 
 impl Levels {
     /// Call it before any peer connects; see [`Known::at_start`].
     pub(crate) fn start(&self, own: NodeId, members: &Membership, met: impl Fn(NodeId) -> bool) {
         self.change(|known| *known = Known::at_start(own, members, met));
+    }
+
+    /// See [`Known::restore_common`].
+    pub(crate) fn restore_common(&self, level: u64) {
+        self.saved.store(level, Ordering::Relaxed);
+        self.change(|known| known.restore_common(level));
     }
 
     /// Records the level from an authenticated peer's header.
@@ -73,6 +82,30 @@ impl Levels {
     }
 }
 
+/// Updates the members' common level, and saves a change in the background. Call it at each tick.
+pub(crate) fn follow_members(view: &Arc<View>, disk: &Arc<Mutex<dyn Incarnations>>) {
+    if view.levels.allows_everything() {
+        return;
+    }
+    let status = view.lock();
+    let common = view.levels.change(|known| {
+        known.follow_members(&status);
+        known.common()
+    });
+    if view.levels.saved.swap(common, Ordering::Relaxed) == common {
+        return;
+    }
+    let view = Arc::clone(view);
+    let disk = Arc::clone(disk);
+    tokio::task::spawn_blocking(move || {
+        let mut disk = disk.lock().unwrap_or_else(PoisonError::into_inner);
+        // Read under the lock, so that the newest level wins if two saves overlap.
+        if let Err(error) = disk.remember_level(view.levels.saved.load(Ordering::Relaxed)) {
+            log::warn!("node: cannot save which version the members run: {error}");
+        }
+    });
+}
+
 /// Evaluates `question` for the current members. Returns `None` if all features are allowed.
 fn ask<T>(view: &View, question: impl FnOnce(&Known, &Membership) -> T) -> Option<T> {
     if view.levels.allows_everything() {
@@ -85,6 +118,11 @@ fn ask<T>(view: &View, question: impl FnOnce(&Known, &Membership) -> T) -> Optio
 /// See [`Known::too_new`].
 pub(crate) fn too_new(op: &Op, view: &View) -> Option<Failure> {
     ask(view, |known, members| known.too_new(op, members))?
+}
+
+/// See [`Known::write_too_new`].
+pub fn write_too_new(op: &WriteOp, view: &View) -> Option<Failure> {
+    ask(view, |known, members| known.write_too_new(op, members))?
 }
 
 /// See [`Known::postponed`].

@@ -12,13 +12,18 @@
 //! started counts as the oldest version that can read the store. The exception is a founding member
 //! that this node has never met: a new or restored cluster works before all its nodes have started.
 //!
+//! The store does not show that an upgrade beyond [`V0_2`] is complete, because an entry that said
+//! so would stop old nodes in clusters that use nothing new. Instead each node keeps the members'
+//! [common level](Levels::common) on its own disk, and assumes it of members that are silent.
+//!
 //! A new kind of command, or a new field, raises [`LEVEL`] and gets that level in [`of_command`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::kv::Command;
+use crate::kv::{Command, WriteOp};
+use crate::raft::Status;
 use crate::types::{Index, Membership, NodeId};
 use crate::wire::client::{ErrorCode, Failure, Op};
 
@@ -26,7 +31,7 @@ mod needs;
 #[cfg(test)]
 mod tests;
 
-pub use needs::{of_command, of_op};
+pub use needs::{of_command, of_op, of_write};
 
 /// The level of version 0.1.0.
 pub const V0_1: u64 = 0;
@@ -35,8 +40,12 @@ pub const V0_1: u64 = 0;
 /// `resolve` and tokens.
 pub const V0_2: u64 = 1;
 
+/// The level of the writes that only etcd's API has: updates, comparisons of ranges, comparisons
+/// in advance, and whole ranges in transactions.
+pub const V0_3: u64 = 2;
+
 /// The level of this version.
-pub const LEVEL: u64 = V0_2;
+pub const LEVEL: u64 = V0_3;
 
 /// What one node knows of the members' levels.
 #[derive(Clone, Debug, Default)]
@@ -47,6 +56,8 @@ pub struct Levels {
     never_met: BTreeSet<NodeId>,
     /// The level that the applied entries need. All members had it when they were written.
     store: u64,
+    /// See [`Levels::common`].
+    common: u64,
     /// Whether this node leads and has applied all earlier terms, so that `store` is up to date.
     is_current: bool,
 }
@@ -65,6 +76,7 @@ impl Levels {
 
     /// Records the level that a node reports. Returns whether it has changed.
     pub fn learn(&mut self, node: NodeId, level: u64) -> bool {
+        self.common = self.common.min(level);
         self.reported.insert(node, level) != Some(level)
     }
 
@@ -79,10 +91,36 @@ impl Levels {
         }
     }
 
+    /// The level that all members had when this node last knew all their levels.
+    #[must_use]
+    pub fn common(&self) -> u64 {
+        self.common
+    }
+
+    /// Restores the [common level](Self::common) from the disk, before any member reports.
+    pub fn restore_common(&mut self, level: u64) {
+        self.common = level.min(LEVEL);
+    }
+
+    /// Updates the [common level](Self::common). Call it at each tick.
+    pub fn follow_members(&mut self, status: &Status) {
+        // An uncommitted or outdated membership may lack an old member.
+        if status.membership_committed && status.leader.is_some() {
+            self.settle(&status.membership);
+        }
+    }
+
+    fn settle(&mut self, members: &Membership) {
+        let lowest = members.ids().map(|id| self.level_of(id).min(LEVEL)).min();
+        self.common = lowest.unwrap_or(self.common);
+    }
+
     /// Whether every command is allowed, regardless of the membership.
     #[must_use]
     pub fn allows_everything(&self) -> bool {
-        self.store >= LEVEL && self.reported.values().all(|level| *level >= LEVEL)
+        self.store >= V0_2
+            && self.common >= LEVEL
+            && self.reported.values().all(|level| *level >= LEVEL)
     }
 
     /// Whether all members have at least this level.
@@ -94,13 +132,26 @@ impl Levels {
     /// The error for a request that must be refused until the upgrade is complete, if any.
     #[must_use]
     pub fn too_new(&self, op: &Op, members: &Membership) -> Option<Failure> {
-        let node = self.first_below(of_op(op), members)?;
+        self.refusal(of_op(op), members)
+    }
+
+    /// Like [`Levels::too_new`], for a write. Ask only before it is first sent: a node may not know
+    /// yet that the upgrade is complete, although an earlier leader has executed the write.
+    #[must_use]
+    pub fn write_too_new(&self, op: &WriteOp, members: &Membership) -> Option<Failure> {
+        self.refusal(of_write(op), members)
+    }
+
+    fn refusal(&self, level: u64, members: &Membership) -> Option<Failure> {
+        let node = self.first_below(level, members)?;
+        let version =
+            if self.level_of(node) == V0_1 { "version 0.1.0" } else { "an older version" };
         let text = if self.reported.contains_key(&node) {
-            format!("node {node} is of version 0.1.0, which cannot do that: upgrade it first")
+            format!("node {node} is of {version}, which cannot do that: upgrade it first")
         } else {
             format!(
-                "node {node} does not answer and may still be of version 0.1.0, which cannot do \
-                 that: start it with the new version, or remove it"
+                "node {node} does not answer and may still be of {version}, which cannot \
+                 do that: start it with the new version, or remove it"
             )
         };
         Some(Failure::new(ErrorCode::Unsupported, text))
@@ -138,14 +189,16 @@ impl Levels {
     }
 
     fn level_of(&self, node: NodeId) -> u64 {
-        let assumed = if self.never_met.contains(&node) { LEVEL } else { self.store };
+        let known = self.store.max(self.common);
+        let assumed = if self.never_met.contains(&node) { LEVEL } else { known };
         self.reported.get(&node).copied().unwrap_or(assumed)
     }
 
-    /// Finds a member below the given level. A member that has not reported counts only if the
-    /// state is current, because unapplied entries may show that it was upgraded long ago.
+    /// Finds a member below the given level. For a level that the store shows, a silent member
+    /// counts only if the state is current: unapplied entries may show that it was upgraded.
     fn first_below(&self, level: u64, members: &Membership) -> Option<NodeId> {
-        let counts = |id: &NodeId| self.is_current || self.reported.contains_key(id);
+        let counts =
+            |id: &NodeId| level > V0_2 || self.is_current || self.reported.contains_key(id);
         members.ids().filter(counts).find(|id| self.level_of(*id) < level)
     }
 }

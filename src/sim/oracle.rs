@@ -14,6 +14,7 @@ use quorate_core::wire::client::{
 use crate::history::witness::LoggedWrite;
 use crate::tenant::is_leased;
 
+mod etcd;
 mod history;
 mod leases;
 mod multi_key;
@@ -166,6 +167,9 @@ impl Oracle {
                 let previous = return_previous.then_some(before);
                 Ok(Success::Put { revision, index, previous })
             }
+            WriteOp::Update { key, value, lease, return_previous } => {
+                self.update(key, value, lease, return_previous, index)
+            }
             WriteOp::Append { key, value } => {
                 let mut whole =
                     self.data.get(&key).map(|old| old.value.to_vec()).unwrap_or_default();
@@ -292,6 +296,7 @@ fn op_of(op: &WriteOp) -> Op {
         }
         WriteOp::Increment { key, by } => Op::Increment(Increment { key, by }),
         WriteOp::DeleteRange { .. }
+        | WriteOp::Update { .. }
         | WriteOp::Transaction(_)
         | WriteOp::GrantLease { .. }
         | WriteOp::RevokeLease { .. }

@@ -5,6 +5,7 @@
 //! data/n1/LOCK            held by the process that uses the directory; its pid is inside
 //! data/n1/identity.toml   cluster, node, incarnation: written once
 //! data/n1/peers.toml      the incarnations of the other members
+//! data/n1/level           the level that all members are known to have
 //! data/n1/first-start     only until the node has taken part in a cluster
 //! data/n1/log/            the log: segments, or sled and its watermark
 //! ```
@@ -262,6 +263,22 @@ impl DataDir {
     pub fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()> {
         self.peers.insert(peer_key(node, added), incarnation);
         write(&self.path, "peers.toml", &toml_of(&self.peers))
+    }
+
+    /// The members' [common level](quorate_core::levels::Levels::common). If it cannot be read it
+    /// is 0, which is always safe.
+    #[must_use]
+    pub fn level(&self) -> u64 {
+        let text = std::fs::read_to_string(self.path.join("level")).unwrap_or_default();
+        text.trim().parse().unwrap_or(0)
+    }
+
+    /// Durably records the members' common level.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn remember_level(&self, level: u64) -> io::Result<()> {
+        write(&self.path, "level", &format!("{level}\n"))
     }
 
     /// Locks an existing directory and reads its identity, whichever node it belongs to.

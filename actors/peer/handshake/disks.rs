@@ -21,6 +21,20 @@ pub trait Incarnations: Send {
     /// # Errors
     /// On a disk error, which is fatal.
     fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> std::io::Result<()>;
+
+    /// The members' [common level](quorate_core::levels::Levels::common), as last recorded. A store
+    /// that does not outlive its process need not keep it.
+    fn level(&self) -> u64 {
+        quorate_core::levels::V0_1
+    }
+
+    /// Durably records the members' common level.
+    ///
+    /// # Errors
+    /// On a disk error.
+    fn remember_level(&mut self, _level: u64) -> std::io::Result<()> {
+        Ok(())
+    }
 }
 
 /// The identity of a peer's disk.

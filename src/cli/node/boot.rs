@@ -380,4 +380,12 @@ impl quorate_actors::peer::handshake::Incarnations for StoredIncarnations {
     fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> std::io::Result<()> {
         self.0.remember(node, added, incarnation)
     }
+
+    fn level(&self) -> u64 {
+        self.0.level()
+    }
+
+    fn remember_level(&mut self, level: u64) -> std::io::Result<()> {
+        self.0.remember_level(level)
+    }
 }

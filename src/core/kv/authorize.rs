@@ -5,8 +5,8 @@
 
 use super::command::Command;
 use super::state::StateMachine;
-use super::transaction::{Step, Transaction};
 use super::write::WriteOp;
+use crate::levels::{V0_3, of_write};
 use crate::types::{Entry, Index, Payload, Position};
 use crate::wire::client::{ErrorCode, Failure, Grant, Mode, OpResult, Role};
 
@@ -18,12 +18,12 @@ impl StateMachine {
             let owner = self.sessions.token_of(session).unwrap_or(token);
             may_use(grant, (session, owner), token, command)?;
         }
-        if let Command::Write { op, .. } = command
-            && !grant.is_for_all_keys()
-        {
-            return self.owns_leases(grant, op);
+        let Command::Write { op, .. } = command else { return Ok(()) };
+        // Older versions do not repeat this check, so it covers only what they cannot read.
+        if of_write(op) >= V0_3 {
+            grant.permits_write(&format!("#{token}"), op)?;
         }
-        Ok(())
+        if grant.is_for_all_keys() { Ok(()) } else { self.owns_leases(grant, op) }
     }
 
     /// Checks that `grant` covers all keys of the leases that `op` uses. Otherwise a client could
@@ -31,8 +31,10 @@ impl StateMachine {
     /// attaching a key.
     fn owns_leases(&self, grant: &Grant, op: &WriteOp) -> Result<(), Failure> {
         match op {
-            WriteOp::Put { lease: 0, .. } => Ok(()),
-            WriteOp::Put { lease, .. } | WriteOp::RevokeLease { lease } => {
+            WriteOp::Put { lease: 0, .. } | WriteOp::Update { lease: None | Some(0), .. } => Ok(()),
+            WriteOp::Put { lease, .. }
+            | WriteOp::Update { lease: Some(lease), .. }
+            | WriteOp::RevokeLease { lease } => {
                 if self.data.leases.grant_covers_keys(*lease, grant) {
                     return Ok(());
                 }
@@ -40,13 +42,7 @@ impl StateMachine {
                 Err(Failure::new(ErrorCode::PermissionDenied, text))
             }
             WriteOp::Transaction(transaction) => {
-                let Transaction { success, failure, .. } = &**transaction;
-                let steps = success.iter().chain(failure);
-                let mut writes = steps.filter_map(|step| match step {
-                    Step::Write(op) => Some(op),
-                    Step::Get(_) | Step::Scan(_) => None,
-                });
-                writes.try_for_each(|op| self.owns_leases(grant, op))
+                transaction.writes().try_for_each(|op| self.owns_leases(grant, op))
             }
             WriteOp::Append { .. }
             | WriteOp::Delete { .. }

@@ -20,7 +20,7 @@ use crate::wire::whole::whole;
 /// The format that this version writes, and the only one that it reads.
 const FORMAT: u8 = 1;
 
-/// The maximum nesting depth of a command. The deepest valid transaction needs about half of it.
+/// The maximum nesting depth of a command. Each nested transaction takes up to four levels.
 const MAX_DEPTH: usize = 128;
 
 /// The bytes to reserve for a command in addition to its keys and values.
@@ -165,6 +165,7 @@ impl Command {
             }
             WriteOp::Append { key, value } => ("a", 2, key, value, None),
             WriteOp::Put { .. }
+            | WriteOp::Update { .. }
             | WriteOp::Delete { .. }
             | WriteOp::CompareAndSwap { .. }
             | WriteOp::Increment { .. }

@@ -15,6 +15,7 @@ use super::write::WriteOp;
 use crate::types::Index;
 use crate::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpResult, Success};
 
+mod conditions;
 pub(super) mod multi_key;
 
 /// The most keys to reserve memory for in advance, because a header's key count may be wrong.
@@ -137,6 +138,13 @@ impl Data {
                 self.check_attach(&key, lease)?;
                 Ok(self.put(&key, &value, lease, return_previous, index, changes))
             }
+            WriteOp::Update { key, value, lease, return_previous } => {
+                self.check_attach(&key, lease.unwrap_or(0))?;
+                let item = self.existing(&key)?;
+                let value = value.unwrap_or_else(|| item.value.bytes());
+                let lease = lease.unwrap_or(item.lease);
+                Ok(self.put(&key, &value, lease, return_previous, index, changes))
+            }
             WriteOp::Append { key, value } => {
                 self.append(&key, &value, value_bytes, index, changes)
             }
@@ -172,6 +180,12 @@ impl Data {
                 Ok(Success::Compact { revision: self.revision, index: index.0, oldest })
             }
         }
+    }
+
+    /// The item of a key that must exist.
+    fn existing(&self, key: &[u8]) -> Result<&Item, Failure> {
+        let message = "the key does not exist, so it has no value or lease to keep";
+        self.map.get(key).ok_or_else(|| Failure::new(ErrorCode::BadRequest, message))
     }
 
     /// Checks that `key` can be attached to `lease`. A lease of 0 means none.

@@ -38,6 +38,7 @@ pub fn is_line_key(key: &[u8]) -> bool {
 pub fn require_leases(op: &WriteOp) -> Result<(), Failure> {
     match op {
         WriteOp::Put { key, lease: 0, .. }
+        | WriteOp::Update { key, lease: Some(0), .. }
         | WriteOp::Append { key, .. }
         | WriteOp::Increment { key, .. }
         | WriteOp::CompareAndSwap {
@@ -49,12 +50,13 @@ pub fn require_leases(op: &WriteOp) -> Result<(), Failure> {
             let mut steps = transaction.success.iter().chain(&transaction.failure);
             steps.try_for_each(|step| match step {
                 Step::Write(op) => require_leases(op),
-                Step::Get(_) | Step::Scan(_) => Ok(()),
+                Step::Get(_) | Step::Scan(_) | Step::WholeScan(_) | Step::Abort(_) => Ok(()),
             })
         }
         // A swap of a key that exists keeps its lease.
         WriteOp::CompareAndSwap { .. }
         | WriteOp::Put { .. }
+        | WriteOp::Update { .. }
         | WriteOp::Delete { .. }
         | WriteOp::DeleteRange { .. }
         | WriteOp::GrantLease { .. }

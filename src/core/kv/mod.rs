@@ -25,7 +25,7 @@
 //! | `state.rs`, `authorize.rs` | applies entries; checks each command's token |
 //! | `sessions.rs` | the cluster clock, session expiry, at-most-once execution |
 //! | `past.rs` | reads at an old revision |
-//! | `data.rs`, `data/multi_key.rs` | executes writes, ranges and transactions on the keys |
+//! | `data.rs`, `data/` | executes writes, ranges and transactions on the keys |
 //! | `leases.rs` | leases, their keys and their expiry |
 //! | `changes.rs` | tracks which records changed since the last checkpoint |
 //! | `history.rs` | recent changes to keys, for watches and old revisions |
@@ -33,6 +33,7 @@
 //! | `digest.rs` | the state hash |
 //! | `record.rs` | the stored form of each part of the state |
 //! | `access.rs` | the table of tokens |
+//! | `check.rs` | refuses writes that must not enter the log |
 //! | `lines.rs` | requires a lease on the keys of locks, elections and queue claims |
 //! | `command.rs`, `write.rs`, `transaction.rs` | the commands in the log, and their encoding |
 //! | `pacemaker.rs` | decides when the leader advances the cluster clock |
@@ -79,6 +80,7 @@ mod authorize;
 pub mod backup;
 mod changed;
 mod changes;
+mod check;
 mod checkpoint;
 mod command;
 mod data;
@@ -106,6 +108,7 @@ pub use access::{Access, StoredToken};
 pub use authorize::newest_access;
 pub use changed::{Change, Changed};
 pub use changes::Changes;
+pub use check::{MAX_NESTING, check_write};
 pub use checkpoint::CheckpointStore;
 pub use command::{Command, CommandError, drawn};
 pub use data::multi_key::Page;
@@ -117,7 +120,7 @@ pub use read::{Listing, ReadOp, Summary};
 pub use record::{Record, RecordError};
 pub use snapshot::{Builder, Chunk};
 pub use state::StateMachine;
-pub use transaction::{Scan, Step, Transaction};
+pub use transaction::{RangeCompare, Scan, Step, Transaction};
 pub use write::WriteOp;
 
 /// The former name of [`StoredToken`].

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::write::WriteOp;
-use crate::wire::client::{self, Compare, KeyRange, Op, Range, Target};
+use crate::wire::client::{self, Compare, KeyRange, Op, Range, Relation, Target};
 
 /// Several operations that are executed atomically.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,6 +15,22 @@ pub struct Transaction {
     pub success: Vec<Step>,
     /// The operations to run if any condition fails.
     pub failure: Vec<Step>,
+    /// Further conditions, on ranges. If this is present, even if empty, the conditions of all
+    /// nested transactions are judged before the first operation, as in etcd. Otherwise they see
+    /// the effects of earlier operations.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upfront: Option<Vec<RangeCompare>>,
+}
+
+/// A condition that every key of a range must meet. An empty range counts as one missing key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RangeCompare {
+    /// The keys to compare.
+    pub keys: KeyRange,
+    /// How each key's field must compare with the operand.
+    pub relation: Relation,
+    /// The field to compare, and the operand.
+    pub target: Target,
 }
 
 /// One operation of a transaction.
@@ -26,9 +42,17 @@ pub enum Step {
     /// Reads a key.
     #[serde(rename = "g")]
     Get(Bytes),
-    /// Reads a range.
+    /// Reads one page of a range.
     #[serde(rename = "s")]
     Scan(Scan),
+    /// Reads a range up to its limit, where 0 means all of it, and counts all its keys. The
+    /// transaction fails if the entries do not fit in the reply.
+    #[serde(rename = "a")]
+    WholeScan(Scan),
+    /// Stands for a read at a revision that is unavailable. If its branch runs and nothing else
+    /// fails, the transaction fails with `compacted` and this revision.
+    #[serde(rename = "x")]
+    Abort(u64),
 }
 
 /// The arguments of a range read.
@@ -54,7 +78,15 @@ impl Transaction {
         let steps = |ops: &[Op]| ops.iter().filter_map(Step::from_op).collect();
         let success = steps(&from.success);
         let failure = steps(&from.failure);
-        Self { compare: from.compare.clone(), success, failure }
+        Self { compare: from.compare.clone(), success, failure, upfront: None }
+    }
+
+    /// The writes and nested transactions of both branches.
+    pub fn writes(&self) -> impl Iterator<Item = &WriteOp> {
+        self.success.iter().chain(&self.failure).filter_map(|step| match step {
+            Step::Write(op) => Some(op),
+            Step::Get(_) | Step::Scan(_) | Step::WholeScan(_) | Step::Abort(_) => None,
+        })
     }
 
     /// The keys worth prefetching: those of the comparisons and of the success branch.
@@ -88,7 +120,7 @@ impl Step {
         match self {
             Self::Write(op) => op.key(),
             Self::Get(key) => Some(key),
-            Self::Scan(_) => None,
+            Self::Scan(_) | Self::WholeScan(_) | Self::Abort(_) => None,
         }
     }
 
@@ -96,7 +128,8 @@ impl Step {
         match self {
             Self::Write(op) => op.payload_bytes(),
             Self::Get(key) => key.len(),
-            Self::Scan(scan) => scan.keys.start().len(),
+            Self::Abort(_) => 0,
+            Self::Scan(scan) | Self::WholeScan(scan) => scan.keys.start().len(),
         }
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::transaction::Transaction;
 use crate::wire::client::{AccessOp, Expect, KeyRange, LeaseOp, Op};
 
-/// A write and its arguments, as in the client's protocol.
+/// A write and its arguments.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WriteOp {
     /// Sets a key.
@@ -91,6 +91,18 @@ pub enum WriteOp {
         /// The oldest revision to keep.
         revision: u64,
     },
+    /// Rewrites a key and keeps its value, its lease or both. Fails if the key does not exist.
+    #[serde(rename = "k")]
+    Update {
+        /// The key.
+        key: Bytes,
+        /// The new value; `None` keeps the current one.
+        value: Option<Bytes>,
+        /// The lease to attach the key to, or 0 to detach it; `None` keeps the current one.
+        lease: Option<u64>,
+        /// Whether the reply includes the previous entry.
+        return_previous: bool,
+    },
 }
 
 /// The log's encoding of the protocol's [`Expect`].
@@ -165,6 +177,7 @@ impl WriteOp {
     pub fn key(&self) -> Option<&Bytes> {
         match self {
             WriteOp::Put { key, .. }
+            | WriteOp::Update { key, .. }
             | WriteOp::Append { key, .. }
             | WriteOp::Delete { key, .. }
             | WriteOp::CompareAndSwap { key, .. }
@@ -191,6 +204,7 @@ impl WriteOp {
             WriteOp::Delete { key, .. } | WriteOp::Increment { key, .. } => key.len(),
             WriteOp::GrantLease { .. } | WriteOp::RevokeLease { .. } | WriteOp::Compact { .. } => 0,
             WriteOp::Access(_) => 0,
+            WriteOp::Update { key, value, .. } => key.len() + value.as_ref().map_or(0, Bytes::len),
             WriteOp::CompareAndSwap { key, expect, value } => {
                 let expected = if let Expect::Value(value) = expect { value.len() } else { 0 };
                 key.len() + expected + value.as_ref().map_or(0, Bytes::len)

@@ -3,7 +3,7 @@
 //! Every variant and every field of a command is written out, without `_ =>` and `..`, so that the
 //! compiler asks for the level of a new one.
 
-use super::{V0_1, V0_2};
+use super::{V0_1, V0_2, V0_3};
 use crate::kv::{Command, Scan, Step, Transaction, WriteOp};
 use crate::wire::client::{
     AccessOp, Admin, Compare, Expect, KeyRange, LeaseOp, Op, Relation, Target,
@@ -57,7 +57,9 @@ pub fn of_command(command: &Command) -> u64 {
     }
 }
 
-fn of_write(op: &WriteOp) -> u64 {
+/// The level that a node needs to read this write.
+#[must_use]
+pub fn of_write(op: &WriteOp) -> u64 {
     match op {
         WriteOp::Put { key: _, value: _, return_previous: _, lease } => {
             of_optional(*lease != 0, V0_2)
@@ -73,6 +75,7 @@ fn of_write(op: &WriteOp) -> u64 {
         WriteOp::GrantLease { lease: _, ttl_ms: _ }
         | WriteOp::RevokeLease { lease: _ }
         | WriteOp::Compact { revision: _ } => V0_2,
+        WriteOp::Update { key: _, value: _, lease: _, return_previous: _ } => V0_3,
         WriteOp::Access(access) => match **access {
             AccessOp::Create { token: _, hash: _ } | AccessOp::Revoke(_) | AccessOp::Set(_) => V0_2,
         },
@@ -80,15 +83,17 @@ fn of_write(op: &WriteOp) -> u64 {
 }
 
 /// Both branches count: a node reads the whole entry before it knows which one runs.
-fn of_transaction(Transaction { compare, success, failure }: &Transaction) -> u64 {
+fn of_transaction(Transaction { compare, success, failure, upfront }: &Transaction) -> u64 {
     let steps = success.iter().chain(failure).map(of_step);
-    steps.chain(compare.iter().map(of_compare)).max().unwrap_or(V0_1)
+    let own = of_optional(upfront.is_some(), V0_3);
+    steps.chain(compare.iter().map(of_compare)).fold(own, u64::max)
 }
 
 fn of_step(step: &Step) -> u64 {
     match step {
         Step::Write(op) => of_write(op),
         Step::Get(_) => V0_1,
+        Step::WholeScan(_) | Step::Abort(_) => V0_3,
         Step::Scan(Scan { keys, limit: _, reverse: _, keys_only: _, count_only: _ }) => {
             of_range(keys)
         }

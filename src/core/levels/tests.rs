@@ -67,5 +67,38 @@ fn a_report_from_before_the_upgrade_was_complete_is_dropped() {
     levels.learn(NodeId(2), V0_1);
     assert!(levels.too_new(&put(7), &members()).is_some());
     levels.follow(99, false);
+    assert_eq!(levels.too_new(&put(7), &members()), None);
+    assert!(levels.reach(V0_2, &members()));
+}
+
+fn update() -> WriteOp {
+    WriteOp::Update { key: "k".into(), value: None, lease: None, return_previous: false }
+}
+
+#[test]
+fn a_member_of_version_0_2_0_holds_back_only_what_it_cannot_read() {
+    let mut levels = restarted();
+    levels.follow(99, false);
+    let refusal = |levels: &Levels| levels.write_too_new(&update(), &members()).unwrap().message;
+    assert!(refusal(&levels).starts_with("node 2 does not answer"));
+    levels.learn(NodeId(2), V0_2);
+    levels.settle(&members());
+    assert!(refusal(&levels).starts_with("node 2 is of an older version"));
+    assert_eq!(levels.too_new(&put(7), &members()), None);
+    let command = Command::Write { session: 0, id: 0, acked: 0, value_bytes: 1, op: update() };
+    assert!(levels.postponed(&command.encode(), &members()).is_some());
+    levels.learn(NodeId(2), LEVEL);
+    levels.settle(&members());
     assert!(levels.allows_everything());
+}
+
+#[test]
+fn a_restarted_node_assumes_the_common_level_until_a_member_reports_less() {
+    let mut levels = restarted();
+    levels.restore_common(LEVEL);
+    levels.settle(&members());
+    assert_eq!(levels.write_too_new(&update(), &members()), None);
+    levels.learn(NodeId(2), V0_2);
+    assert_eq!(levels.common(), V0_2);
+    assert!(levels.write_too_new(&update(), &members()).is_some());
 }

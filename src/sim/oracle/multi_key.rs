@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_core::kv::{Scan, Step, Transaction, WriteOp};
 use quorate_core::wire::client::{
-    Compare, KeyRange, KeyValue, OpResult, Relation, Success, Target,
+    Compare, ErrorCode, KeyRange, KeyValue, OpResult, Relation, Success, Target,
 };
 
-use super::Oracle;
+use super::etcd::is_aborted;
+use super::{Oracle, refused};
 
 fn is_in(keys: &KeyRange, key: &Bytes) -> bool {
     match keys {
@@ -100,6 +101,10 @@ impl Oracle {
         let result = self.branch(transaction, value_bytes, index, &mut has_written);
         self.writes = writes;
         match result {
+            Ok(success) if is_aborted(&success) => {
+                self.data = data;
+                refused(ErrorCode::Compacted)
+            }
             Ok(success) => {
                 self.writes += u64::from(has_written);
                 Ok(at_revision(success, self.writes + 1))
@@ -118,6 +123,9 @@ impl Oracle {
         index: u64,
         has_written: &mut bool,
     ) -> OpResult {
+        if transaction.upfront.is_some() {
+            return self.branch(&self.decided(transaction), value_bytes, index, has_written);
+        }
         let succeeded = transaction.compare.iter().all(|compare| self.holds(compare));
         let steps = if succeeded { &transaction.success } else { &transaction.failure };
         let mut results = Vec::new();
@@ -128,11 +136,15 @@ impl Oracle {
                 Step::Write(WriteOp::Transaction(inner)) => {
                     self.branch(inner, value_bytes, index, has_written)?
                 }
+                Step::Write(WriteOp::Update { key, .. }) if !self.data.contains_key(key) => {
+                    return refused(ErrorCode::BadRequest);
+                }
                 Step::Write(op) => self.operate(op.clone(), value_bytes, index)?,
                 Step::Get(key) => {
                     Success::Get { revision: 0, index, entry: self.data.get(key).cloned() }
                 }
-                Step::Scan(asked) => scan(&self.data, asked, index),
+                Step::Abort(_) => Success::Empty,
+                Step::Scan(asked) | Step::WholeScan(asked) => scan(&self.data, asked, index),
             });
             *has_written |= self.writes > writes;
             self.writes = writes;
@@ -140,11 +152,11 @@ impl Oracle {
         Ok(Success::Transaction { revision: 0, index, succeeded, results })
     }
 
-    fn range(&self, keys: &KeyRange) -> Vec<KeyValue> {
+    pub(super) fn range(&self, keys: &KeyRange) -> Vec<KeyValue> {
         in_range(&self.data, keys)
     }
 
-    fn holds(&self, Compare { key, relation, target }: &Compare) -> bool {
+    pub(super) fn holds(&self, Compare { key, relation, target }: &Compare) -> bool {
         let found = self.data.get(key);
         let order = match target {
             Target::Value(given) => match found {

@@ -68,7 +68,9 @@ impl Oracle {
     /// Whether a write, in any branch, revokes or adds to a lease that has another owner's keys.
     pub(super) fn uses_foreign_lease(&self, grant: &Grant, op: &WriteOp) -> bool {
         match op {
-            WriteOp::Put { lease, .. } | WriteOp::RevokeLease { lease } => {
+            WriteOp::Put { lease, .. }
+            | WriteOp::Update { lease: Some(lease), .. }
+            | WriteOp::RevokeLease { lease } => {
                 *lease != 0 && !self.foreign_entries(grant, *lease).is_empty()
             }
             WriteOp::Transaction(all) => {

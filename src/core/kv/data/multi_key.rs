@@ -16,6 +16,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::Data;
+use super::conditions::Verdicts;
 use crate::kv::changes::Changes;
 use crate::kv::digest::Tally;
 use crate::kv::item::Item;
@@ -24,9 +25,7 @@ use crate::kv::small_bytes::SmallBytes;
 use crate::kv::transaction::{Scan, Step, Transaction};
 use crate::kv::write::WriteOp;
 use crate::types::Index;
-use crate::wire::client::{
-    Compare, ErrorCode, Failure, KeyRange, KeyValue, OpResult, Success, Target,
-};
+use crate::wire::client::{ErrorCode, Failure, KeyRange, KeyValue, OpResult, Success};
 
 /// The estimated size of an entry in a reply, apart from its key and value.
 const ENTRY_BYTES: usize = 64;
@@ -76,6 +75,9 @@ struct Run {
     removed: usize,
     /// The undo log: the key and its old item for each write, in order.
     before: Vec<(Bytes, Option<Item>)>,
+    verdicts: Verdicts,
+    /// The revision of the first [`Step::Abort`] that was reached.
+    aborted: Option<u64>,
 }
 
 impl Scanned {
@@ -156,8 +158,23 @@ impl Data {
         Scanned { entries: builder.entries, count, more }
     }
 
+    /// Reads a range up to its limit, with an exact count. Fails if `room` bytes end it earlier.
+    fn whole_scan(&self, scan: &Scan, room: u64) -> Result<Scanned, Failure> {
+        let bytes = usize::try_from(room).unwrap_or(usize::MAX);
+        let found = self.scan(scan, Page { entries: usize::MAX, bytes }, usize::MAX);
+        if !found.more || found.entries.len() as u64 == scan.limit {
+            return Ok(found);
+        }
+        let message = format!(
+            "the range has {} keys, but the answer has room for {room} bytes: set a lower limit, \
+             or read it outside of a transaction",
+            found.count
+        );
+        Err(Failure::new(ErrorCode::TooLarge, message))
+    }
+
     /// The keys of `[start, end)`, in order or backwards.
-    fn between<'a>(
+    pub(super) fn between<'a>(
         &'a self,
         start: &'a [u8],
         end: Option<&'a [u8]>,
@@ -236,17 +253,24 @@ impl Data {
             self.fetch(transaction.keys());
         }
         let revision = self.revision;
-        let tally = self.tally;
-        let room = answer_bytes(value_bytes);
-        let has_written = false;
-        let removed = changes.removed_keys();
-        let before = Vec::new();
-        let mut run =
-            Run { value_bytes, index, revision, tally, has_written, room, removed, before };
+        let mut run = Run {
+            value_bytes,
+            index,
+            revision,
+            tally: self.tally,
+            has_written: false,
+            room: answer_bytes(value_bytes),
+            removed: changes.removed_keys(),
+            before: Vec::new(),
+            verdicts: Verdicts::default(),
+            aborted: None,
+        };
         // Set the history aside, so that watches never see intermediate states.
         let history = std::mem::take(&mut changes.history);
         let result = self.branch(transaction, &mut run, changes);
         changes.history = history;
+        let result =
+            result.and_then(|success| run.aborted.map(unavailable).map_or(Ok(success), Err));
         match result {
             Ok(mut success) => {
                 self.revision = revision + u64::from(run.has_written);
@@ -267,7 +291,7 @@ impl Data {
 
     /// Executes the branch that the comparisons choose.
     fn branch(&mut self, of: Transaction, run: &mut Run, changes: &mut Changes) -> OpResult {
-        let succeeded = of.compare.iter().all(|compare| self.holds(compare));
+        let succeeded = run.verdicts.judge(&of, self);
         let (name, steps) =
             if succeeded { ("success", of.success) } else { ("failure", of.failure) };
         let mut results = Vec::with_capacity(steps.len());
@@ -300,6 +324,14 @@ impl Data {
                 let Scanned { entries, count, more } = self.scan(&scan, page, COUNTED);
                 Success::Range { revision, index, entries, count, more }
             }
+            Step::WholeScan(scan) => {
+                let Scanned { entries, count, more } = self.whole_scan(&scan, run.room)?;
+                Success::Range { revision, index, entries, count, more }
+            }
+            Step::Abort(revision) => {
+                run.aborted.get_or_insert(revision);
+                Success::Empty
+            }
         };
         let bytes = success_bytes(&result);
         let left = run.room.checked_sub(bytes).ok_or_else(|| answer_too_large(bytes, run.room));
@@ -310,6 +342,10 @@ impl Data {
     /// Executes a write of a transaction. Each begins at the revision before the transaction, so
     /// that all of them write at the next one.
     fn write_within(&mut self, op: WriteOp, run: &mut Run, changes: &mut Changes) -> OpResult {
+        if let WriteOp::Update { key, .. } = &op {
+            // Only within a transaction does etcd report a missing key before a missing lease.
+            self.existing(key)?;
+        }
         let known = |key: Bytes| {
             let item = self.map.get(&key).cloned();
             (key, item)
@@ -370,21 +406,6 @@ impl Data {
         self.revision = run.revision;
         self.tally = run.tally;
     }
-
-    fn holds(&self, Compare { key, relation, target }: &Compare) -> bool {
-        let found = self.map.get(key);
-        let number =
-            |of: fn(&Item) -> u64, given: &u64| relation.holds(&found.map_or(0, of), given);
-        match target {
-            Target::Value(given) => {
-                found.is_some_and(|item| relation.holds(&item.value[..], &given[..]))
-            }
-            Target::Version(given) => number(|item| item.version, given),
-            Target::CreateRevision(given) => number(|item| item.create_revision, given),
-            Target::ModRevision(given) => number(|item| item.mod_revision, given),
-            Target::Lease(given) => number(|item| item.lease, given),
-        }
-    }
 }
 
 /// The size limit for the entries in a write's reply. The whole reply is cached for retries.
@@ -421,6 +442,11 @@ pub(in crate::kv) fn success_bytes(success: &Success) -> u64 {
         | Success::Tokens(_)
         | Success::Watch { .. } => 0,
     }
+}
+
+fn unavailable(revision: u64) -> Failure {
+    let message = format!("revision {revision} cannot be read");
+    Failure { revision: Some(revision), ..Failure::new(ErrorCode::Compacted, message) }
 }
 
 fn answer_too_large(bytes: u64, room: u64) -> Failure {

@@ -104,7 +104,7 @@ fn transaction_of(step: &BoxedStrategy<Step>) -> impl Strategy<Value = WriteOp> 
     let steps = || prop::collection::vec(step.clone(), 0..4);
     let compare = prop_oneof![Just(vec![]), prop::collection::vec(any_compare(), 1..3)];
     (compare, steps(), steps()).prop_map(|(compare, success, failure)| {
-        WriteOp::Transaction(Box::new(Transaction { compare, success, failure }))
+        WriteOp::Transaction(Box::new(Transaction { compare, success, failure, upfront: None }))
     })
 }
 

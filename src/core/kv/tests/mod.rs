@@ -4,6 +4,7 @@ mod access;
 mod batches;
 mod command;
 mod data;
+mod etcd;
 mod events;
 mod hash;
 mod history;

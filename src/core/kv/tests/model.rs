@@ -223,6 +223,7 @@ impl Model {
                 Ok(Success::Lease(Lease { lease, ttl_ms, ..Lease::default() }))
             }
             WriteOp::RevokeLease { lease } => self.end_lease(lease),
+            WriteOp::Update { .. } => unreachable!("`etcd.rs` has those"),
             WriteOp::Access(_) => unreachable!("`access.rs` has those"),
             WriteOp::Compact { .. } if !self.keeps_history => Err(ErrorCode::Unsupported),
             WriteOp::Compact { revision } if revision > self.revision => Err(ErrorCode::BadRequest),
@@ -279,6 +280,7 @@ impl Model {
                     Success::Get { revision, index, entry: self.data.get(key).cloned() }
                 }
                 Step::Scan(scan) => self.scan(scan),
+                Step::WholeScan(_) | Step::Abort(_) => unreachable!("`etcd.rs` has those"),
             };
             results.push(result);
         }

@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 use super::{
-    AccessOp, ErrorCode, Failure, Grant, KeyRange, Lease, LeaseOp, Op, Role, Transaction, WatchOp,
-    Watched,
+    AccessOp, ErrorCode, Failure, Grant, KeyRange, Lease, LeaseOp, Op, Role, WatchOp, Watched,
 };
+use crate::kv::{ReadOp, Step, Transaction, WriteOp};
 
 /// How many bytes of a key appear in error messages and logs.
 const SHOWN_BYTES: usize = 64;
@@ -25,13 +25,64 @@ pub enum Need {
 /// as a prefix, because a grant that covers a key also covers all keys that start with it.
 #[must_use]
 pub fn needs(op: &Op) -> Vec<Need> {
-    let mut all = Vec::with_capacity(2);
-    add(op, &mut all);
-    all
+    match op {
+        Op::Hello(_)
+        | Op::Ping
+        | Op::Bye
+        | Op::Status
+        | Op::Members
+        | Op::Watch(WatchOp::End(_)) => vec![],
+        Op::Put(_)
+        | Op::Append(_)
+        | Op::Delete(_)
+        | Op::CompareAndSwap(_)
+        | Op::Increment(_)
+        | Op::DeleteRange(_)
+        | Op::Transaction(_)
+        | Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_))
+        | Op::Compact { .. }
+        | Op::Access(_) => {
+            WriteOp::from_op(op).map_or_else(|| vec![Need::Role(Role::Admin)], |op| op.needs())
+        }
+        Op::Get(get) => vec![Need::Read(single(&get.key))],
+        Op::Range(range) => vec![Need::Read(range.keys.clone())],
+        Op::Watch(WatchOp::Begin(begin)) => vec![Need::Read(watched(&begin.watch.keys))],
+        Op::Lease(LeaseOp::Info(lease)) => ReadOp::Lease(*lease, true).needs(),
+        Op::Lease(LeaseOp::List(after)) => ReadOp::Leases(*after).needs(),
+        Op::Tokens => ReadOp::Tokens.needs(),
+        // Whether the lease or the write is the caller's own is checked later, against the state.
+        Op::Lease(LeaseOp::KeepAlive(_)) | Op::Resolve { .. } => vec![Need::Role(Role::Writer)],
+        Op::Admin(_) => vec![Need::Role(Role::Operator)],
+    }
 }
 
-fn add(op: &Op, all: &mut Vec<Need>) {
-    let key = |key: &bytes::Bytes| KeyRange::Prefix(key.clone());
+impl ReadOp {
+    /// Lists the rights that this read needs.
+    #[must_use]
+    pub fn needs(&self) -> Vec<Need> {
+        let need = match self {
+            Self::Get(get) => Need::Read(single(&get.key)),
+            Self::Range(range, _) => Need::Read(range.keys.clone()),
+            // The reply must also pass `Grant::restrict`.
+            Self::Lease(..) => Need::Role(Role::Reader),
+            Self::Leases(_) => Need::Read(KeyRange::all()),
+            Self::Tokens => Need::Role(Role::Admin),
+        };
+        vec![need]
+    }
+}
+
+impl WriteOp {
+    /// Lists the rights that this write needs, for both branches of each transaction within it.
+    #[must_use]
+    pub fn needs(&self) -> Vec<Need> {
+        let mut all = Vec::with_capacity(2);
+        add_write(self, &mut all);
+        all
+    }
+}
+
+fn add_write(op: &WriteOp, all: &mut Vec<Need>) {
     let mut writes = |keys: KeyRange, also_reads: bool| {
         all.push(Need::Write(keys.clone()));
         if also_reads {
@@ -39,33 +90,41 @@ fn add(op: &Op, all: &mut Vec<Need>) {
         }
     };
     match op {
-        Op::Hello(_) | Op::Ping | Op::Bye | Op::Status | Op::Members => {}
-        Op::Watch(WatchOp::End(_)) => {}
-        Op::Put(put) => writes(key(&put.key), put.return_previous),
-        Op::Append(append) => writes(key(&append.key), false),
-        Op::Delete(delete) => writes(key(&delete.key), delete.return_previous),
-        Op::CompareAndSwap(swap) => writes(key(&swap.key), true),
-        Op::Increment(increment) => writes(key(&increment.key), true),
-        Op::DeleteRange(delete) => writes(delete.keys.clone(), delete.return_previous),
-        Op::Get(get) => all.push(Need::Read(key(&get.key))),
-        Op::Range(range) => all.push(Need::Read(range.keys.clone())),
-        Op::Watch(WatchOp::Begin(begin)) => all.push(Need::Read(watched(&begin.watch.keys))),
-        Op::Transaction(Transaction { compare, success, failure }) => {
-            all.extend(compare.iter().map(|compare| Need::Read(key(&compare.key))));
-            success.iter().chain(failure).for_each(|op| add(op, all));
+        WriteOp::Put { key, return_previous, .. }
+        | WriteOp::Update { key, return_previous, .. }
+        | WriteOp::Delete { key, return_previous } => writes(single(key), *return_previous),
+        WriteOp::Append { key, .. } => writes(single(key), false),
+        WriteOp::CompareAndSwap { key, .. } | WriteOp::Increment { key, .. } => {
+            writes(single(key), true);
         }
+        WriteOp::DeleteRange { keys, return_previous } => writes(keys.clone(), *return_previous),
+        WriteOp::Transaction(transaction) => add_transaction(transaction, all),
         // The token must also cover the lease's keys. That is checked later, against the state.
-        Op::Lease(LeaseOp::Grant { .. } | LeaseOp::KeepAlive(_) | LeaseOp::Revoke(_)) => {
+        WriteOp::GrantLease { .. } | WriteOp::RevokeLease { .. } => {
             all.push(Need::Role(Role::Writer));
         }
-        Op::Lease(LeaseOp::Info(_)) => all.push(Need::Role(Role::Reader)),
-        Op::Lease(LeaseOp::List(_)) => all.push(Need::Read(KeyRange::all())),
-        // Whether the write is the caller's own is checked when the command is applied.
-        Op::Resolve { .. } => all.push(Need::Role(Role::Writer)),
-        Op::Compact { .. } | Op::Admin(_) => all.push(Need::Role(Role::Operator)),
+        WriteOp::Compact { .. } => all.push(Need::Role(Role::Operator)),
         // Which tokens this admin may manage is checked when the command is applied.
-        Op::Tokens | Op::Access(_) => all.push(Need::Role(Role::Admin)),
+        WriteOp::Access(_) => all.push(Need::Role(Role::Admin)),
     }
+}
+
+fn add_transaction(transaction: &Transaction, all: &mut Vec<Need>) {
+    let Transaction { compare, success, failure, upfront } = transaction;
+    all.extend(compare.iter().map(|compare| Need::Read(single(&compare.key))));
+    all.extend(upfront.iter().flatten().map(|compare| Need::Read(compare.keys.clone())));
+    for step in success.iter().chain(failure) {
+        match step {
+            Step::Write(op) => add_write(op, all),
+            Step::Get(key) => all.push(Need::Read(single(key))),
+            Step::Scan(scan) | Step::WholeScan(scan) => all.push(Need::Read(scan.keys.clone())),
+            Step::Abort(_) => {}
+        }
+    }
+}
+
+fn single(key: &bytes::Bytes) -> KeyRange {
+    KeyRange::Prefix(key.clone())
 }
 
 fn watched(keys: &Watched) -> KeyRange {
@@ -92,10 +151,30 @@ impl Grant {
     /// # Errors
     /// `permission_denied`, naming the missing right.
     pub fn permits(&self, name: &str, op: &Op) -> Result<(), Failure> {
+        self.check(name, || needs(op))
+    }
+
+    /// Checks that this grant allows a write.
+    ///
+    /// # Errors
+    /// See [`permits`](Self::permits).
+    pub fn permits_write(&self, name: &str, op: &WriteOp) -> Result<(), Failure> {
+        self.check(name, || op.needs())
+    }
+
+    /// Checks that this grant allows a read.
+    ///
+    /// # Errors
+    /// See [`permits`](Self::permits).
+    pub fn permits_read(&self, name: &str, op: &ReadOp) -> Result<(), Failure> {
+        self.check(name, || op.needs())
+    }
+
+    fn check(&self, name: &str, needs: impl FnOnce() -> Vec<Need>) -> Result<(), Failure> {
         if *self == Self::all() {
             return Ok(());
         }
-        match needs(op).into_iter().find(|need| !self.meets(need)) {
+        match needs().into_iter().find(|need| !self.meets(need)) {
             None => Ok(()),
             Some(need) => Err(self.refusal(name, &need)),
         }

@@ -6,7 +6,7 @@ use super::*;
 use crate::types::NodeId;
 use crate::wire::client::{
     Admin, Append, Begin, Compare, CompareAndSwap, Delete, DeleteRange, Expect, Get, Hello,
-    Increment, Mode, Put, Range, Relation, Target, Token, Watch,
+    Increment, Mode, Put, Range, Relation, Target, Token, Transaction, Watch,
 };
 
 /// An operation and the rights that it should need.

@@ -1,0 +1,65 @@
+//! Judges the conditions of transactions.
+
+use std::collections::VecDeque;
+
+use super::Data;
+use crate::kv::item::Item;
+use crate::kv::transaction::{RangeCompare, Step, Transaction};
+use crate::kv::write::WriteOp;
+use crate::wire::client::{Compare, Relation, Target};
+
+/// The outcomes of nested transactions that were judged in advance, in the order in which they run.
+#[derive(Default)]
+pub(super) struct Verdicts(VecDeque<bool>);
+
+impl Verdicts {
+    /// Whether a transaction takes its success branch. Call it once for each, when it begins.
+    pub(super) fn judge(&mut self, transaction: &Transaction, data: &Data) -> bool {
+        if self.0.is_empty() && transaction.upfront.is_some() {
+            self.judge_path(transaction, data);
+        }
+        self.0.pop_front().unwrap_or_else(|| data.meets(transaction))
+    }
+
+    fn judge_path(&mut self, transaction: &Transaction, data: &Data) {
+        let succeeded = data.meets(transaction);
+        self.0.push_back(succeeded);
+        let steps = if succeeded { &transaction.success } else { &transaction.failure };
+        for step in steps {
+            if let Step::Write(WriteOp::Transaction(inner)) = step {
+                self.judge_path(inner, data);
+            }
+        }
+    }
+}
+
+impl Data {
+    fn meets(&self, transaction: &Transaction) -> bool {
+        transaction.compare.iter().all(|compare| self.key_meets(compare))
+            && transaction.upfront.iter().flatten().all(|compare| self.range_meets(compare))
+    }
+
+    fn key_meets(&self, Compare { key, relation, target }: &Compare) -> bool {
+        holds(self.map.get(key), *relation, target)
+    }
+
+    fn range_meets(&self, RangeCompare { keys, relation, target }: &RangeCompare) -> bool {
+        let end = keys.end();
+        let mut items = self.between(keys.start(), end.as_deref(), false).map(|(_, item)| item);
+        let meets = |item| holds(item, *relation, target);
+        meets(items.next()) && items.map(Some).all(meets)
+    }
+}
+
+fn holds(found: Option<&Item>, relation: Relation, target: &Target) -> bool {
+    let number = |of: fn(&Item) -> u64, given: &u64| relation.holds(&found.map_or(0, of), given);
+    match target {
+        Target::Value(given) => {
+            found.is_some_and(|item| relation.holds(&item.value[..], &given[..]))
+        }
+        Target::Version(given) => number(|item| item.version, given),
+        Target::CreateRevision(given) => number(|item| item.create_revision, given),
+        Target::ModRevision(given) => number(|item| item.mod_revision, given),
+        Target::Lease(given) => number(|item| item.lease, given),
+    }
+}
