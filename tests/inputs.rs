@@ -13,6 +13,8 @@ use tempfile::TempDir;
 mod certificates;
 #[path = "inputs/commands.rs"]
 mod commands;
+#[path = "inputs/etcd.rs"]
+mod etcd;
 #[path = "inputs/secrets.rs"]
 mod secrets;
 

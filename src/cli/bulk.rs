@@ -82,7 +82,9 @@ impl From<CellArgs> for Cells {
 }
 
 fn open(file: &str, cells: CellArgs) -> Result<Records, Failed> {
-    Ok(Records::open(file, cells.into())?.with_header(cells.header))
+    Ok(Records::open(file, cells.into())?
+        .with_header(cells.header)
+        .without_leased(cells.skip_leased))
 }
 
 /// Validates a whole file before anything is written, so that a bad record does not leave a partial

@@ -52,6 +52,12 @@ pub struct Records {
     origin: Origin,
     /// The next line that is not blank names the columns.
     skip_header: bool,
+    /// Whether to leave out keys that had a lease.
+    skip_leased: bool,
+    /// Whether the latest record had a lease.
+    had_lease: bool,
+    /// Whether every record so far is from etcd and has no value; `None` before the first one.
+    only_keys: Option<bool>,
     /// Whether every record so far looks like base64; `None` before the first one.
     all_encoded: Option<bool>,
     /// Bytes read so far.
@@ -110,6 +116,9 @@ impl Records {
             remarks: Vec::new(),
             origin: Origin::default(),
             skip_header: false,
+            skip_leased: false,
+            had_lease: false,
+            only_keys: None,
             all_encoded: None,
             read,
             total,
@@ -120,6 +129,12 @@ impl Records {
     #[must_use]
     pub fn with_header(self, header: bool) -> Self {
         Self { skip_header: header, ..self }
+    }
+
+    /// Skips keys that had a lease, if `skip_leased` is set.
+    #[must_use]
+    pub fn without_leased(self, skip_leased: bool) -> Self {
+        Self { skip_leased, ..self }
     }
 
     /// Turns warnings off.
@@ -150,7 +165,10 @@ impl Records {
     fn validate(&mut self, record: Result<Record, String>) -> Result<Record, Failed> {
         let record = record.map_err(|what| self.wrong(&what))?;
         self.all_encoded = Some(self.all_encoded != Some(false) && origin::looks_encoded(&record));
-        match self.limits.and_then(|limits| limit_violation(&record, &limits)) {
+        let only_key = self.origin.in_etcd_answer && record.value.is_empty();
+        self.only_keys = Some(self.only_keys != Some(false) && only_key);
+        let limits = self.limits.filter(|_| !(self.skip_leased && self.had_lease));
+        match limits.and_then(|limits| limit_violation(&record, &limits)) {
             Some(what) => Err(self.wrong(&what)),
             None => Ok(record),
         }
@@ -158,8 +176,12 @@ impl Records {
 
     fn object(&mut self, text: &[u8]) -> Result<Record, Failed> {
         let read = json::record(text, &mut self.origin);
-        if matches!(read, Ok((_, true))) {
-            self.remark("leases are not imported: such keys stay until they are removed, or written with put --ttl");
+        self.had_lease = matches!(read, Ok((_, true)));
+        if self.had_lease && !self.skip_leased {
+            self.remark(
+                "leases are not imported: such keys never expire, so a lock among them stays \
+                 held. --skip-leased leaves them out",
+            );
         }
         self.validate(read.map(|(record, _)| record))
     }
@@ -254,26 +276,46 @@ impl Iterator for Records {
     type Item = Result<Record, Failed>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let mut next = self.next_record();
-        while matches!(&next, Some(Ok(record)) if is_line_key(&record.key)) {
-            self.remark(
-                "the entries of clients in line for locks, elections and queues are left out: without their \
-                 owners they would block these for ever",
-            );
-            next = self.next_record();
+        while let Some(next) = self.next_record() {
+            match next.as_ref().ok().and_then(|record| self.reason_to_skip(record)) {
+                Some(reason) => self.remark(reason),
+                None => return Some(next),
+            }
         }
-        if next.is_none() && self.all_encoded == Some(true) {
+        self.remark_on_whole_input();
+        None
+    }
+}
+
+impl Records {
+    fn reason_to_skip(&self, record: &Record) -> Option<&'static str> {
+        if self.skip_leased && self.had_lease {
+            return Some("keys that had a lease are left out");
+        }
+        is_line_key(&record.key).then_some(
+            "the entries of clients in line for locks, elections and queues are left out: without \
+             their owners they would block these for ever",
+        )
+    }
+
+    /// Warns about input that is valid, but probably not what the user meant to export.
+    fn remark_on_whole_input(&mut self) {
+        if self.all_encoded == Some(true) {
             self.remark(
                 "all keys and values look like base64, and are taken as text. To decode them, name \
                  the fields key_base64 and value_base64, or import etcd's whole answer",
             );
         }
-        next
+        if self.only_keys == Some(true) {
+            self.remark("all values are empty: was the file exported with --keys-only?");
+        }
+        if matches!(&self.form, Text::Objects(objects) if objects.is_partial()) {
+            self.remark("etcd has more keys than this file: export them without --limit");
+        }
     }
-}
 
-impl Records {
     fn next_record(&mut self) -> Option<Result<Record, Failed>> {
+        self.had_lease = false;
         if let Text::Objects(objects) = &mut self.form {
             let found = objects.next();
             self.origin.in_etcd_answer = objects.in_answer();

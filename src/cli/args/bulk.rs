@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::Escapes;
 
-/// The format of the cells in `KEY<tab>VALUE` lines.
+/// How to read the input: the format of its cells, and the records to skip.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct CellArgs {
     /// In `KEY<tab>VALUE` lines, decode `\t`, `\n`, `\r`, `\\` and `\xNN`, as written by `jq -r
@@ -20,6 +20,10 @@ pub struct CellArgs {
     /// Skip the first line of a table, which names its columns
     #[arg(long)]
     pub header: bool,
+    /// Skip keys that had a lease, such as locks. Otherwise they are imported without it, and never
+    /// expire
+    #[arg(long)]
+    pub skip_leased: bool,
 }
 
 /// The arguments of `import`.

@@ -30,7 +30,7 @@ pub(super) fn record(line: &[u8], cells: Cells) -> Result<Record, String> {
         return quoted(line);
     }
     let tab = line.iter().position(|byte| *byte == b'\t');
-    let tab = tab.ok_or("neither a JSON object nor KEY<tab>VALUE")?;
+    let tab = tab.ok_or("neither a JSON object nor KEY<tab>VALUE (etcdctl needs `-w json`)")?;
     let (key, value) = line.split_at(tab);
     let value = value.get(1..).unwrap_or_default();
     if cells == Cells::Undecided && (is_quoted(key, true) || is_quoted(value, false)) {

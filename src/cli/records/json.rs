@@ -54,6 +54,9 @@ pub(super) fn record(text: &[u8], origin: &mut Origin) -> Result<(Record, bool),
             return Ok((Record { key, value: decoded(object, value)? }, false));
         }
     }
+    if let (Some(Value::Number(_)), Some(message)) = (object.get("code"), object.get("message")) {
+        return Err(format!("the export failed, and this is its error: {message}"));
+    }
     check_fields(object)?;
     Ok((Record { key: field(object, "key")?, value: field(object, "value")? }, has_lease))
 }

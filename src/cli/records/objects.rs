@@ -3,6 +3,8 @@
 
 use std::io::BufRead;
 
+use serde_json::Value;
+
 use super::{LONGEST_BYTES, Source};
 
 /// A streaming reader of JSON objects.
@@ -17,13 +19,15 @@ pub(super) struct Objects {
     open: u32,
     /// Whether the reader is inside an etcd response.
     in_answer: bool,
+    /// Whether a limit cut the latest etcd response short.
+    partial: bool,
 }
 
 const CUT_SHORT: &str = "the JSON ends in the middle: was the file cut short?";
 
 impl Objects {
     pub(super) fn new(source: Source) -> Self {
-        Self { source, lines: 1, line: 1, read: 0, open: 0, in_answer: false }
+        Self { source, lines: 1, line: 1, read: 0, open: 0, in_answer: false, partial: false }
     }
 
     /// The line in which the newest object began.
@@ -34,6 +38,11 @@ impl Objects {
     /// Whether the latest object is in the `kvs` of an etcd response.
     pub(super) fn in_answer(&self) -> bool {
         self.in_answer
+    }
+
+    /// Whether the latest etcd response says that more keys follow it.
+    pub(super) fn is_partial(&self) -> bool {
+        self.partial
     }
 
     /// How many bytes were read.
@@ -112,10 +121,14 @@ impl Objects {
         Ok(Some(text))
     }
 
-    /// Skips the fields after `kvs`, such as `count`.
+    /// Reads the fields after `kvs`, such as `more` and `count`.
     fn end_answer(&mut self) -> Result<(), String> {
         self.in_answer = false;
-        self.rest(&mut Vec::new(), 1)
+        let mut text = br#"{"kvs":[]"#.to_vec();
+        self.rest(&mut text, 1)?;
+        let fields: Value = serde_json::from_slice(&text).unwrap_or_default();
+        self.partial = fields.get("more") == Some(&Value::Bool(true));
+        Ok(())
     }
 
     /// Returns the next field's quoted name, and appends it and its colon to `text`. Returns `None`

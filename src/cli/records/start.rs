@@ -14,6 +14,9 @@ pub(super) enum Form {
     Objects,
 }
 
+/// Follows the first page header in a file of bbolt, etcd's storage engine.
+const BOLT_MAGIC: &[u8] = b"\xed\xda\x0c\xed";
+
 const ZIP: &str = "a ZIP archive";
 
 /// Compressed formats: their magic bytes, their name and the command that unpacks them.
@@ -25,10 +28,10 @@ const PACKED: [(&[u8], &str, &str); 5] = [
     (b"PK\x03\x04", ZIP, "unzip -p"),
 ];
 
-/// Reads the start of the input, at most to the end of its first line.
+/// Reads the start of the input, at most to the end of its first line that is not blank.
 pub(super) fn head(source: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut head = Vec::new();
-    while head.len() < HEAD_BYTES && head.last() != Some(&b'\n') {
+    while head.len() < HEAD_BYTES && (head.last() != Some(&b'\n') || head.trim_ascii().is_empty()) {
         let there = source.fill_buf()?;
         let there = there.get(..HEAD_BYTES - head.len()).unwrap_or(there);
         let line = there.iter().position(|byte| *byte == b'\n').map(|end| end + 1);
@@ -51,6 +54,11 @@ pub(super) fn detect_form(head: &[u8]) -> Result<(Form, usize), String> {
     }
     if head.starts_with(quorate_core::kv::backup::MAGIC) {
         return Err("is a backup: `quorate restore` reads it".to_owned());
+    }
+    if head.get(16..20) == Some(BOLT_MAGIC) {
+        return Err("is an etcd snapshot or database: start etcd from it, and import the output \
+                    of `etcdctl get \"\" --prefix -w json`"
+            .to_owned());
     }
     if let Some((kind, command)) = packer(head) {
         if kind == ZIP {
