@@ -1,1 +1,17 @@
 //! Translates etcd's version 3 API into Quorate's commands and reads, and their results back.
+//!
+//! The crate does no I/O and knows no transport. A call is an `async fn` over a [`Store`], because
+//! some requests take several reads. It needs no runtime: with a store that answers at once, it
+//! finishes at the first poll. The headers of its responses have only a revision; the gateway adds
+//! the rest.
+
+mod errors;
+pub mod json;
+mod keys;
+pub mod lease;
+pub mod messages;
+mod store;
+
+pub use errors::{Code, Error};
+pub use keys::key_range;
+pub use store::Store;

@@ -1,0 +1,173 @@
+//! The JSON form of the messages' fields. The messages name these functions in serde attributes.
+
+use std::fmt;
+
+use base64::engine::{GeneralPurpose, general_purpose};
+use base64::{DecodeError, Engine, alphabet};
+use bytes::Bytes;
+use serde::de::{Error, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// How the error for invalid base64 begins.
+pub(super) const BAD_BASE64: &str = "illegal base64 data";
+
+/// Like Go's decoder, this ignores the unused bits of the last character.
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &alphabet::STANDARD,
+    general_purpose::PAD.with_decode_allow_trailing_bits(true),
+);
+
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// Reads a list, which may be `null`.
+pub(crate) fn list<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Vec<T>, D::Error> {
+    Option::deserialize(from).map(Option::unwrap_or_default)
+}
+
+/// Writes and reads a [`Scalar`] field, which may be `null`.
+pub(crate) mod scalar {
+    use super::{Deserialize, Deserializer, Json, Scalar, Serializer};
+
+    pub(crate) fn serialize<T: Scalar, S: Serializer>(value: &T, to: S) -> Result<S::Ok, S::Error> {
+        value.write(to)
+    }
+
+    pub(crate) fn deserialize<'de, T: Scalar, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<T, D::Error> {
+        Ok(Option::deserialize(from)?.map_or_else(T::default, |Json(value)| value))
+    }
+}
+
+/// A field that contains neither messages nor enums. By default it has serde's usual form.
+pub(crate) trait Scalar: Default + Serialize + for<'de> Deserialize<'de> {
+    fn write<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        self.serialize(to)
+    }
+
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        Self::deserialize(from)
+    }
+}
+
+impl Scalar for bool {}
+impl Scalar for u32 {}
+impl Scalar for String {}
+
+impl Scalar for i64 {
+    fn write<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(self)
+    }
+
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        integer(from)
+    }
+}
+
+impl Scalar for u64 {
+    fn write<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(self)
+    }
+
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        integer(from)
+    }
+}
+
+impl Scalar for Bytes {
+    fn write<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(&base64::display::Base64Display::new(self, &BASE64))
+    }
+
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_str(Base64Visitor)
+    }
+}
+
+impl<T: Scalar> Scalar for Option<T> {
+    fn write<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        self.as_ref().map(Json).serialize(to)
+    }
+
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        T::read(from).map(Some)
+    }
+}
+
+impl<T: Scalar> Scalar for Vec<T> {
+    fn write<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(self.iter().map(Json))
+    }
+
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        Ok(list(from)?.into_iter().map(|Json(value)| value).collect())
+    }
+}
+
+/// Lets serde's containers hold a [`Scalar`].
+struct Json<T>(T);
+
+impl<T: Scalar> Serialize for Json<&T> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        self.0.write(to)
+    }
+}
+
+impl<'de, T: Scalar> Deserialize<'de> for Json<T> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        T::read(from).map(Json)
+    }
+}
+
+fn integer<'de, T: TryFrom<i128>, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
+    let number = from.deserialize_any(IntegerVisitor)?;
+    T::try_from(number).map_err(|_| Error::custom(format_args!("{number} is out of range")))
+}
+
+struct IntegerVisitor;
+
+impl Visitor<'_> for IntegerVisitor {
+    type Value = i128;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a 64-bit integer")
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<i128, E> {
+        Ok(number.into())
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<i128, E> {
+        Ok(number.into())
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<i128, E> {
+        text.trim_ascii().parse().map_err(|_| E::custom("expected a decimal integer"))
+    }
+}
+
+struct Base64Visitor;
+
+impl Visitor<'_> for Base64Visitor {
+    type Value = Bytes;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a base64 string")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Bytes, E> {
+        // Many encoders break their output into lines.
+        let without_breaks = |_| BASE64.decode(text.replace(['\r', '\n'], ""));
+        BASE64.decode(text).or_else(without_breaks).map(Bytes::from).map_err(|error| {
+            let position = match error {
+                DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol(at, _) => at,
+                DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => text.len() / 4 * 4,
+            };
+            E::custom(format_args!("{BAD_BASE64} at input byte {position}"))
+        })
+    }
+}

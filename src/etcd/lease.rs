@@ -1,0 +1,134 @@
+//! The calls of etcd's Lease service.
+
+use quorate_core::kv::{ReadOp, WriteOp, drawn};
+use quorate_core::wire::client::{ErrorCode, Lease, OpResult, Success};
+
+use crate::errors::{Code, Error};
+use crate::messages::{
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesRequest,
+    LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, ResponseHeader,
+};
+use crate::store::{Store, mismatch};
+
+/// etcd raises a shorter time to live to this one.
+const MIN_TTL_SECONDS: i64 = 2;
+
+/// etcd refuses a longer time to live.
+const MAX_TTL_SECONDS: i64 = 9_000_000_000;
+
+/// Creates a lease.
+///
+/// # Errors
+/// If the id is negative or in use, the time is too long, or the store fails.
+pub async fn grant(
+    store: &impl Store,
+    request: LeaseGrantRequest,
+) -> Result<LeaseGrantResponse, Error> {
+    if request.ttl > MAX_TTL_SECONDS {
+        return Err(Error::LEASE_TTL_TOO_LARGE);
+    }
+    let lease = match u64::try_from(request.id) {
+        Ok(0) => drawn(store.random()),
+        Ok(id) => id,
+        Err(_) => return Err(Error::new(Code::InvalidArgument, "a lease ID must not be negative")),
+    };
+    let ttl_ms = request.ttl.max(MIN_TTL_SECONDS).cast_unsigned() * 1000;
+    match store.write(WriteOp::GrantLease { lease, ttl_ms }).await? {
+        Ok(Success::Lease(granted)) => Ok(LeaseGrantResponse {
+            header: Some(ResponseHeader::at(store.revision())),
+            id: granted.lease.cast_signed(),
+            ttl: granted_seconds(&granted),
+            error: String::new(),
+        }),
+        Ok(_) => Err(mismatch()),
+        Err(failure) if failure.code == ErrorCode::BadRequest => Err(Error::LEASE_EXISTS),
+        Err(failure) => Err(failure.into()),
+    }
+}
+
+/// Ends a lease and deletes its keys.
+///
+/// # Errors
+/// If the lease does not exist, or the store fails.
+pub async fn revoke(
+    store: &impl Store,
+    request: LeaseRevokeRequest,
+) -> Result<LeaseRevokeResponse, Error> {
+    let op = WriteOp::RevokeLease { lease: request.id.cast_unsigned() };
+    let Success::Delete { revision, .. } = store.write(op).await?? else { return Err(mismatch()) };
+    Ok(LeaseRevokeResponse { header: Some(ResponseHeader::at(revision)) })
+}
+
+/// Describes a lease. One that does not exist has a time to live of -1.
+///
+/// # Errors
+/// If the store fails.
+pub async fn time_to_live(
+    store: &impl Store,
+    request: LeaseTimeToLiveRequest,
+) -> Result<LeaseTimeToLiveResponse, Error> {
+    let id = request.id;
+    let result = store.read(ReadOp::Lease(id.cast_unsigned(), true)).await?;
+    let header = Some(ResponseHeader::at(store.revision()));
+    let Some(lease) = existing(result)? else {
+        return Ok(LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() });
+    };
+    // A lease's time starts with the clock's next advance. etcd's starts at once and is rounded
+    // down, so its clients never see the full time.
+    let left_ms = lease.left_ms.unwrap_or(0).min(lease.ttl_ms.saturating_sub(1));
+    Ok(LeaseTimeToLiveResponse {
+        header,
+        id,
+        ttl: (left_ms / 1000).cast_signed(),
+        granted_ttl: granted_seconds(&lease),
+        keys: lease.keys.filter(|_| request.keys).unwrap_or_default(),
+    })
+}
+
+/// Lists all leases, in the order in which they would expire.
+///
+/// # Errors
+/// If the store fails.
+pub async fn leases(
+    store: &impl Store,
+    _request: LeaseLeasesRequest,
+) -> Result<LeaseLeasesResponse, Error> {
+    let mut all = Vec::new();
+    loop {
+        let after = all.last().map_or(0, |(_, id)| *id);
+        let Success::Leases(page) = store.read(ReadOp::Leases(after)).await?? else {
+            return Err(mismatch());
+        };
+        if page.is_empty() {
+            break;
+        }
+        all.extend(page.iter().map(|lease| (lease.left_ms, lease.lease)));
+    }
+    all.sort_unstable();
+    let leases = all.into_iter().map(|(_, id)| LeaseStatus { id: id.cast_signed() }).collect();
+    Ok(LeaseLeasesResponse { header: Some(ResponseHeader::at(store.revision())), leases })
+}
+
+/// Translates the result of a renewal. A lease that does not exist has a time to live of 0.
+///
+/// # Errors
+/// If the renewal failed for another reason.
+pub fn renewed(id: i64, revision: u64, result: OpResult) -> Result<LeaseKeepAliveResponse, Error> {
+    let ttl = existing(result)?.as_ref().map_or(0, granted_seconds);
+    Ok(LeaseKeepAliveResponse { header: Some(ResponseHeader::at(revision)), id, ttl })
+}
+
+pub(crate) fn existing(result: OpResult) -> Result<Option<Lease>, Error> {
+    match result {
+        Ok(Success::Lease(lease)) => Ok(Some(lease)),
+        Ok(_) => Err(mismatch()),
+        Err(failure) if failure.code == ErrorCode::NotFound => Ok(None),
+        Err(failure) => Err(failure.into()),
+    }
+}
+
+/// A native client may grant less than a second, but 0 would mean that the lease has ended.
+fn granted_seconds(lease: &Lease) -> i64 {
+    (lease.ttl_ms / 1000).max(1).cast_signed()
+}
