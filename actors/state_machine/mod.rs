@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actix::prelude::*;
-use quorate_core::kv::{ReadOp, StateMachine, Timed};
+use quorate_core::kv::{StateMachine, Timed};
 use quorate_core::types::{Entry, Index, Payload};
-use quorate_core::wire::client::{Consistency, ErrorCode, Failure, OpResult, Success};
+use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success};
 
 use crate::checkpoint::CheckpointActor;
 use crate::messages::reply::{Answers, Outcome, Reply};
@@ -21,8 +21,13 @@ use crate::shared::metrics::Metrics;
 use crate::shared::settings::Queues;
 use crate::shared::trace::trace;
 use crate::shared::view::{View, member_rows};
+use crate::state_machine::compacted::CompactedLog;
+use crate::state_machine::selections::Selections;
 use crate::state_machine::watchers::Watchers;
 
+mod compacted;
+mod reads;
+mod selections;
 mod watchers;
 
 /// How long the actor works on range reads before it yields to other messages.
@@ -39,6 +44,8 @@ pub struct StateMachineActor {
     /// Reads whose index is not applied yet.
     waiting: BTreeMap<Index, Vec<Question>>,
     pub(crate) watchers: Watchers,
+    selections: Selections,
+    compacted: CompactedLog,
 }
 
 /// The recipients of a StateMachineActor's events.
@@ -62,8 +69,17 @@ impl StateMachineActor {
         queues: &Queues,
     ) -> Self {
         let watchers = Watchers::of(&mut state, queues.watches, queues.history_bytes);
-        let waiting = BTreeMap::new();
-        let actor = Self { state, above, checkpoint, view, metrics, waiting, watchers };
+        let actor = Self {
+            state,
+            above,
+            checkpoint,
+            view,
+            metrics,
+            waiting: BTreeMap::new(),
+            watchers,
+            selections: Selections::default(),
+            compacted: CompactedLog::default(),
+        };
         actor.show();
         actor
     }
@@ -83,15 +99,16 @@ impl StateMachineActor {
         self.view.history_bytes.store(history, Ordering::Relaxed);
     }
 
-    fn answer(&self, question: Question, answers: &mut Answers) {
+    fn answer(&mut self, question: Question, answers: &mut Answers) {
         let index = self.state.applied();
         match question {
             Question::Read { op, asked, reply } => {
                 asked.inspect(|asked| self.view.age.complete_as_of(*asked));
-                answers.add(reply, Outcome { index, result: self.read(&op) });
+                self.read(op, reply, answers);
             }
             Question::List { prefix, after, page, revision, reply } => {
-                drop(reply.send(self.state.list_at(&prefix, after.as_deref(), page, revision)));
+                let listing = self.state.list_at(&prefix, after.as_deref(), page, revision);
+                drop(reply.send(listing.inspect_err(|failure| self.compacted.note(failure))));
             }
             Question::State { reply } => drop(reply.send(Ok(self.state.point_in_time()))),
             Question::NextId { session, reply } => {
@@ -109,25 +126,6 @@ impl StateMachineActor {
                 answers.add(reply, Outcome { index, result });
             }
         }
-    }
-
-    fn read(&self, op: &ReadOp) -> OpResult {
-        let behind = op.min_revision() > self.state.revision();
-        if op.consistency() == Consistency::Stale && behind {
-            return Err(self.too_old(op.min_revision()));
-        }
-        self.state.read(op)
-    }
-
-    fn too_old(&self, wanted: u64) -> Failure {
-        let here = self.state.revision();
-        let node = self.view.node();
-        if self.view.leads() {
-            let text = format!("min_revision is {wanted}, and the store is only at {here}");
-            return Failure::new(ErrorCode::BadRequest, text);
-        }
-        let message = format!("node {node} is at revision {here}, before {wanted}: ask the leader");
-        Failure { code: ErrorCode::NotLeader, message, leader: self.view.leader(), revision: None }
     }
 
     /// Answers questions, or queues them until their index is applied. Returns those left when the
@@ -166,7 +164,7 @@ impl StateMachineActor {
     }
 
     /// After the state has advanced, sends these answers, then the waiting reads and watch events.
-    fn publish(&mut self, mut answers: Answers) {
+    fn publish(&mut self, mut answers: Answers, ctx: &mut Context<Self>) {
         self.show();
         let later = self.waiting.split_off(&self.state.applied().next());
         for question in std::mem::replace(&mut self.waiting, later).into_values().flatten() {
@@ -174,6 +172,7 @@ impl StateMachineActor {
         }
         answers.send();
         self.watchers.publish(&mut self.state);
+        self.start_large_read(ctx);
     }
 }
 
@@ -200,14 +199,14 @@ impl Actor for StateMachineActor {
 
 impl Handler<Apply> for StateMachineActor {
     type Result = ();
-    fn handle(&mut self, Apply { entries, waiting }: Apply, _: &mut Self::Context) {
+    fn handle(&mut self, Apply { entries, waiting }: Apply, ctx: &mut Self::Context) {
         let mut answers = Answers::default();
         let clock = self.state.summary().clock_ms;
         self.apply(&entries, waiting, &mut answers);
         let timed = self.timed();
         let clock = self.state.summary().clock_ms != clock;
         self.above.applied.do_send(Applied { index: self.state.applied(), timed, clock });
-        self.publish(answers);
+        self.publish(answers, ctx);
     }
 }
 
@@ -228,7 +227,7 @@ impl Handler<Capture> for StateMachineActor {
 /// Replaces the state with a durable snapshot, and answers the waiting reads that it covers.
 impl Handler<Replace> for StateMachineActor {
     type Result = ();
-    fn handle(&mut self, Replace { mut state, rest }: Replace, _: &mut Self::Context) {
+    fn handle(&mut self, Replace { mut state, rest }: Replace, ctx: &mut Self::Context) {
         let old = self.state.applied();
         let position = state.position();
         assert!(position.index > old, "a snapshot at {position} would move {old} back");
@@ -237,7 +236,7 @@ impl Handler<Replace> for StateMachineActor {
         self.checkpoint.do_send(Discard(std::mem::replace(&mut self.state, state)));
         let installed = Installed { position, timed: self.timed(), rest };
         self.above.installed.iter().for_each(|to| to.do_send(installed.clone()));
-        self.publish(Answers::default());
+        self.publish(Answers::default(), ctx);
     }
 }
 
@@ -246,6 +245,7 @@ impl Handler<Query> for StateMachineActor {
     fn handle(&mut self, Query(questions): Query, ctx: &mut Self::Context) {
         self.state.fetch(questions.iter().filter_map(|(_, question)| question.key()));
         let rest = self.answer_for_a_while(questions);
+        self.start_large_read(ctx);
         if !rest.is_empty() {
             // Pause, so that other messages are handled in between.
             ctx.notify_later(Query(rest), PAUSE);

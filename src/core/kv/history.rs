@@ -33,7 +33,7 @@
 //! is evicted. Until then, for example while a node still runs version 0.1.0, each node keeps a
 //! **local** history of the entries that it has applied since it started.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -41,10 +41,14 @@ use serde::{Deserialize, Serialize};
 
 use super::digest;
 use super::item::{FIRST_REVISION, Item};
-use super::keyed::Keyed;
 use super::record::{HistoryHead, KeyRecord, RecordError};
 use super::small_bytes::SmallBytes;
 use crate::wire::client::{ErrorCode, Event, EventKind, Failure, KeyValue};
+
+mod index;
+mod opening;
+
+use index::{ChangeIndex, Place};
 
 /// The most changes in a chunk. Replicas must agree on this constant and the next three, so they
 /// must never change.
@@ -56,6 +60,8 @@ const CHANGE_BYTES: u64 = 160;
 /// The largest size limit of a shared history, in bytes.
 const LARGEST: u64 = 1 << 40;
 
+/// [`History::trim`] drops this many evicted chunks, and one more for each this many that wait.
+const DROPPED_AT_ONCE: usize = 64;
 /// How many changes of one key [`History::is_complete_for`] follows backwards at most.
 const MOST_STEPS: usize = 1_000;
 /// The estimated size of an entry in an event, apart from its key and value.
@@ -143,9 +149,18 @@ impl KeyChange {
 pub(super) struct Chunk {
     changes: Vec<KeyChange>,
     bytes: u64,
+    last_revision: u64,
 }
 
 impl Chunk {
+    /// Appends and indexes a change. `position` is that of this chunk, as in [`Place`].
+    fn push(&mut self, change: KeyChange, position: usize, index: &mut ChangeIndex) {
+        index.add(&change, Place { chunk: position, change: self.changes.len() });
+        self.bytes += change.bytes();
+        self.last_revision = change.revision;
+        self.changes.push(change);
+    }
+
     /// Encodes the chunk for a checkpoint or snapshot.
     pub(super) fn encode(&self) -> Bytes {
         let change = |change: &KeyChange| {
@@ -169,6 +184,9 @@ pub struct History {
     chunks: VecDeque<Arc<Chunk>>,
     /// How many chunks at the front are evicted. They stay until their events are published.
     evicted: usize,
+    /// How many chunks were dropped since this history was created or loaded.
+    dropped: usize,
+    index: ChangeIndex,
     /// The number of the first retained chunk.
     first: u64,
     /// All changes after this revision are retained.
@@ -289,44 +307,15 @@ impl History {
     pub fn from(&self, revision: u64) -> impl Iterator<Item = &KeyChange> {
         let revision = revision.max(self.oldest_here());
         let is_before = |change: &KeyChange| change.revision < revision;
-        let first =
-            self.chunks.partition_point(|chunk| chunk.changes.last().is_some_and(is_before));
+        let first = self.chunk_with(revision);
         let within =
             self.chunks.get(first).map_or(0, |chunk| chunk.changes.partition_point(is_before));
         self.chunks.range(first..).flat_map(|chunk| &chunk.changes).skip(within)
     }
 
-    /// Fills in the new items of all changes since revision `from`, so that they can be converted
-    /// to events. `state` holds the current items.
-    pub(super) fn open(&mut self, from: u64, state: &Keyed<Item>) {
-        if !std::mem::replace(&mut self.is_open, true) {
-            self.open_from = u64::MAX;
-        }
-        if from >= self.open_from {
-            return;
-        }
-        let mut replaced: BTreeMap<SmallBytes, Option<Item>> = BTreeMap::new();
-        for chunk in self.chunks.iter_mut().rev() {
-            let chunk = Arc::make_mut(chunk);
-            let changes = chunk.changes.iter_mut().rev();
-            for change in changes.take_while(|change| change.revision >= from) {
-                if change.now.is_none() && change.kind == EventKind::Put {
-                    let later = replaced.get(&change.key).cloned();
-                    let now = later.unwrap_or_else(|| state.get(&change.key).cloned());
-                    change.now = now.map(Box::new);
-                }
-                replaced.insert(change.key.clone(), change.before.clone());
-            }
-            if chunk.changes.first().is_some_and(|first| first.revision < from) {
-                break;
-            }
-        }
-        self.open_from = from;
-    }
-
-    /// Stops storing the new item with each change.
-    pub(super) fn close(&mut self) {
-        self.is_open = false;
+    /// The position of the first chunk with a change at or after `revision`.
+    fn chunk_with(&self, revision: u64) -> usize {
+        self.chunks.partition_point(|chunk| chunk.last_revision < revision)
     }
 
     /// Records a write to `key`.
@@ -368,11 +357,10 @@ impl History {
             self.chunks.push_back(Arc::default());
         }
         self.bytes += bytes;
+        let position = self.dropped + self.chunks.len() - 1;
         if let Some(chunk) = self.chunks.back_mut() {
             // This copies the chunk only if a clone of the state shares it.
-            let chunk = Arc::make_mut(chunk);
-            chunk.bytes += bytes;
-            chunk.changes.push(change);
+            Arc::make_mut(chunk).push(change, position, &mut self.index);
         }
         self.shorten();
     }
@@ -393,12 +381,15 @@ impl History {
         self.first += 1;
     }
 
-    /// Drops the evicted chunks. Call this after their events were published.
+    /// Drops evicted chunks. Call this after their events were published. What a large compaction
+    /// evicted is dropped over several calls, so that none of them takes long.
     pub(crate) fn trim(&mut self) {
-        if self.evicted > 0 {
-            self.chunks.drain(..self.evicted);
-            self.evicted = 0;
+        let count = self.evicted.min(DROPPED_AT_ONCE + self.evicted / DROPPED_AT_ONCE);
+        for chunk in self.chunks.drain(..count) {
+            chunk.changes.iter().for_each(|change| self.index.remove(change));
         }
+        self.evicted -= count;
+        self.dropped += count;
         self.here_after = self.complete_after;
     }
 
@@ -471,8 +462,7 @@ impl History {
                 before,
                 now: None,
             };
-            chunk.bytes += change.bytes();
-            chunk.changes.push(change);
+            chunk.push(change, self.chunks.len(), &mut self.index);
         }
         self.bytes += chunk.bytes;
         self.chunks.push_back(Arc::new(chunk));

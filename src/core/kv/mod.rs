@@ -24,11 +24,12 @@
 //! | `read.rs`, `overview.rs` | reads for clients; lists of sessions and leases for operators |
 //! | `state.rs`, `authorize.rs` | applies entries; checks each command's token |
 //! | `sessions.rs` | the cluster clock, session expiry, at-most-once execution |
+//! | `selection.rs`, `counts.rs` | complete ranges, filtered and sorted; their exact counts |
 //! | `past.rs` | reads at an old revision |
 //! | `data.rs`, `data/` | executes writes, ranges and transactions on the keys |
 //! | `leases.rs` | leases, their keys and their expiry |
 //! | `changes.rs` | tracks which records changed since the last checkpoint |
-//! | `history.rs` | recent changes to keys, for watches and old revisions |
+//! | `history.rs`, `history/` | recent changes to keys, for watches and old revisions |
 //! | `item.rs`, `replies.rs` | one key's value and revisions; one session's cached replies |
 //! | `digest.rs` | the state hash |
 //! | `record.rs` | the stored form of each part of the state |
@@ -37,6 +38,7 @@
 //! | `lines.rs` | requires a lease on the keys of locks, elections and queue claims |
 //! | `command.rs`, `write.rs`, `transaction.rs` | the commands in the log, and their encoding |
 //! | `pacemaker.rs` | decides when the leader advances the cluster clock |
+//! | `budget.rs` | bounds the work of a read |
 //! | `keyed.rs`, `slots.rs`, `small_bytes.rs` | containers that are cheap to clone |
 //!
 //! # What it promises
@@ -78,11 +80,13 @@
 mod access;
 mod authorize;
 pub mod backup;
+mod budget;
 mod changed;
 mod changes;
 mod check;
 mod checkpoint;
 mod command;
+mod counts;
 mod data;
 mod digest;
 mod history;
@@ -96,6 +100,7 @@ mod past;
 mod read;
 mod record;
 mod replies;
+mod selection;
 mod sessions;
 mod slots;
 mod small_bytes;
@@ -111,6 +116,7 @@ pub use changes::Changes;
 pub use check::{MAX_NESTING, check_write};
 pub use checkpoint::CheckpointStore;
 pub use command::{Command, CommandError, drawn};
+pub use counts::{Counts, KnownCount};
 pub use data::multi_key::Page;
 pub use history::{History, KeyChange};
 pub use lines::{is_line_key, require_leases};
@@ -118,6 +124,7 @@ pub use overview::Holder;
 pub use pacemaker::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed};
 pub use read::{Listing, ReadOp, Summary};
 pub use record::{Record, RecordError};
+pub use selection::{Order, Selection};
 pub use snapshot::{Builder, Chunk};
 pub use state::StateMachine;
 pub use transaction::{RangeCompare, Scan, Step, Transaction};

@@ -1,78 +1,153 @@
 //! Reads at an old revision. Keys that changed since then come from the history, and all others
-//! from the current data.
+//! from the current data. The cost does not depend on changes outside the range that is read.
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use super::budget::Budget;
 use super::data::Data;
 use super::data::multi_key::{Page, Scanned};
+use super::digest::Tally;
 use super::history::History;
 use super::item::Item;
-use super::small_bytes::SmallBytes;
 use super::transaction::Scan;
 
-/// A view of the data at an old revision, which the history must still cover.
+/// A view of the data at the current revision, or at one that the history still covers.
 pub(super) struct Past<'a> {
     data: &'a Data,
-    history: &'a History,
-    revision: u64,
+    pub(super) history: &'a History,
+    pub(super) revision: u64,
 }
 
 /// A key and its item.
-type Entry<'a> = (&'a [u8], &'a Item);
+pub(super) type Entry<'a> = (&'a [u8], &'a Item);
+
+/// A key that may have existed at the revision, and its current item.
+type Candidate<'a> = (&'a [u8], Option<&'a Item>);
+
+type Boxed<'a, T> = Box<dyn Iterator<Item = T> + 'a>;
 
 impl<'a> Past<'a> {
     pub(super) fn new(data: &'a Data, history: &'a History, revision: u64) -> Self {
         Self { data, history, revision }
     }
 
-    /// The item that `key` had at this revision. If the key changed later, the first such change
-    /// holds that item.
+    /// The item that `key` had at this revision.
     pub(super) fn get(&self, key: &[u8]) -> Option<&'a Item> {
-        let mut since = self.history.from(self.revision + 1);
-        match since.find(|change| change.key() == key) {
-            Some(change) => change.before(),
-            None => self.data.map().get(key),
-        }
+        self.history.item_at(key, self.data.map().get(key), self.revision, &Budget::unlimited())
     }
 
     /// Like [`Data::scan`], at this revision.
     pub(super) fn scan(&self, scan: &Scan, page: Page, counted: usize) -> Scanned {
         let start = scan.keys.start();
         let end = scan.keys.end();
-        let is_within =
-            |key: &[u8]| *key >= start[..] && end.as_ref().is_none_or(|end| *key < end[..]);
-        let mut replaced: BTreeMap<&[u8], Option<&Item>> = BTreeMap::new();
-        for change in self.history.from(self.revision + 1).filter(|change| is_within(change.key()))
-        {
-            replaced.entry(change.key()).or_insert(change.before());
+        let end = end.as_deref();
+        let budget = Budget::unlimited();
+        let count = |most| self.existing(start, end, &budget).take(most).count() as u64;
+        if scan.count_only {
+            return Scanned { count: count(counted), ..Scanned::default() };
         }
-        let unchanged = |key: &SmallBytes| !replaced.contains_key(&key[..]);
-        if scan.reverse {
-            let then = replaced.iter().rev().filter_map(|(key, item)| Some((*key, (*item)?)));
-            let now = self.data.map().backwards(start, end.as_deref());
-            let now = now.filter(|(key, _)| unchanged(key)).map(|(key, item)| (&key[..], item));
-            return Scanned::of(merged(now, then, |a, b| a > b), scan, page, counted);
+        let mut found = Scanned::of(self.entries(start, end, scan.reverse, &budget), scan, page, 0);
+        if found.more {
+            found.count = count(counted.saturating_add(found.entries.len() + 1));
         }
-        let then = replaced.iter().filter_map(|(key, item)| Some((*key, (*item)?)));
-        let now = self.data.from(Bound::Included(start));
-        let now = now.take_while(|(key, _)| end.as_ref().is_none_or(|end| key[..] < end[..]));
-        let now = now.filter(|(key, _)| unchanged(key)).map(|(key, item)| (&key[..], item));
-        Scanned::of(merged(now, then, |a, b| a < b), scan, page, counted)
+        found
+    }
+
+    /// The entries of `[start, end)`, in order or backwards.
+    pub(super) fn entries(
+        &'a self,
+        start: &'a [u8],
+        end: Option<&'a [u8]>,
+        reverse: bool,
+        budget: &'a Budget,
+    ) -> impl Iterator<Item = Entry<'a>> {
+        self.candidates(start, end, reverse, budget).filter_map(|(key, current)| {
+            Some((key, self.history.item_at(key, current, self.revision, budget)?))
+        })
+    }
+
+    /// How many keys `[start, end)` had.
+    pub(super) fn count(&self, start: &[u8], end: Option<&[u8]>, budget: &Budget) -> u64 {
+        if self.is_current() {
+            return budget.limit(self.data.map().keys_between(start, end)).count() as u64;
+        }
+        self.existing(start, end, budget).count() as u64
+    }
+
+    /// Like [`Data::tally`], at this revision.
+    pub(super) fn tally(&self) -> Tally {
+        let mut tally = Tally::default();
+        for (key, item) in self.entries(b"", None, false, &Budget::unlimited()) {
+            tally.add(item.tally(key));
+        }
+        tally
+    }
+
+    /// The keys that existed. This is cheaper than finding their old items.
+    fn existing(
+        &'a self,
+        start: &'a [u8],
+        end: Option<&'a [u8]>,
+        budget: &'a Budget,
+    ) -> impl Iterator<Item = Candidate<'a>> {
+        self.candidates(start, end, false, budget).filter(|(key, current)| {
+            current.is_some_and(|item| item.create_revision <= self.revision)
+                || self.history.item_at(key, *current, self.revision, budget).is_some()
+        })
+    }
+
+    /// The keys that exist now or were removed after the revision, each once.
+    fn candidates(
+        &self,
+        start: &'a [u8],
+        end: Option<&'a [u8]>,
+        reverse: bool,
+        budget: &'a Budget,
+    ) -> Boxed<'a, Candidate<'a>> {
+        let current: Boxed<'a, _> = if reverse {
+            Box::new(self.data.map().backwards(start, end))
+        } else {
+            let found = self.data.from(Bound::Included(start));
+            Box::new(found.take_while(move |(key, _)| end.is_none_or(|end| key[..] < *end)))
+        };
+        let current = budget.limit(current).map(|(key, item)| (&key[..], Some(item)));
+        if self.is_current() {
+            return Box::new(current);
+        }
+        let removals = self.history.removals(start, end);
+        let removals: Boxed<'a, _> =
+            if reverse { Box::new(removals.rev()) } else { Box::new(removals) };
+        Box::new(merged(current, budget.limit(removals), self.revision, reverse))
+    }
+
+    fn is_current(&self) -> bool {
+        self.revision == self.data.revision()
     }
 }
 
-/// Merges two iterators that are sorted by `is_first` and have no key in common.
+/// Adds the keys that were removed after `revision` to the current ones. Both iterators are in the
+/// same order. Neither is read ahead of the other, so a short page reads little of both.
 fn merged<'a>(
-    one: impl Iterator<Item = Entry<'a>>,
-    other: impl Iterator<Item = Entry<'a>>,
-    is_first: impl Fn(&[u8], &[u8]) -> bool,
-) -> impl Iterator<Item = Entry<'a>> {
-    let mut one = one.peekable();
-    let mut other = other.peekable();
-    std::iter::from_fn(move || match (one.peek(), other.peek()) {
-        (Some((a, _)), Some((b, _))) if !is_first(a, b) => other.next(),
-        (Some(_), _) => one.next(),
-        (None, _) => other.next(),
+    current: impl Iterator<Item = Candidate<'a>>,
+    removals: impl Iterator<Item = (&'a [u8], u64)>,
+    revision: u64,
+    reverse: bool,
+) -> impl Iterator<Item = Candidate<'a>> {
+    let mut current = current.peekable();
+    let mut removals = removals.peekable();
+    let mut last = None;
+    std::iter::from_fn(move || {
+        let next = current.peek().map(|(key, _)| *key);
+        let is_first = |(key, _): &(&[u8], u64)| {
+            next.is_none_or(|next| if reverse { *key > next } else { *key < next })
+        };
+        while let Some((key, removed)) = removals.next_if(is_first) {
+            if removed > revision && last != Some(key) {
+                last = Some(key);
+                return Some((key, None));
+            }
+        }
+        last = next;
+        current.next()
     })
 }

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::counts::KnownCount;
 use super::data::multi_key::{COUNTED, Page, Scanned};
 use super::keyed::PREFETCH_MIN_KEYS;
 use super::past::Past;
+use super::selection::Selection;
 use super::state::StateMachine;
 use super::transaction::Scan;
 use crate::types::Index;
@@ -22,6 +24,8 @@ pub enum ReadOp {
     Get(Get),
     /// Reads one page of a range. It is boxed to keep this enum small.
     Range(Box<Range>, Page),
+    /// Reads a complete range, and counts its keys exactly.
+    Select(Box<Selection>),
     /// Reads one lease. The flag adds its keys and its remaining time.
     Lease(u64, bool),
     /// Lists one page of the leases with numbers greater than this one.
@@ -36,7 +40,11 @@ impl ReadOp {
     pub fn key(&self) -> Option<&Bytes> {
         match self {
             Self::Get(get) => Some(&get.key),
-            Self::Range(..) | Self::Lease(..) | Self::Leases(_) | Self::Tokens => None,
+            Self::Range(..)
+            | Self::Select(_)
+            | Self::Lease(..)
+            | Self::Leases(_)
+            | Self::Tokens => None,
         }
     }
 
@@ -46,6 +54,7 @@ impl ReadOp {
         match self {
             Self::Get(get) => get.consistency,
             Self::Range(range, _) => range.consistency,
+            Self::Select(selection) => selection.range.consistency,
             Self::Lease(..) | Self::Leases(_) | Self::Tokens => Consistency::default(),
         }
     }
@@ -56,6 +65,7 @@ impl ReadOp {
         match self {
             Self::Get(get) => get.min_revision,
             Self::Range(range, _) => range.min_revision,
+            Self::Select(selection) => selection.range.min_revision,
             Self::Lease(..) | Self::Leases(_) | Self::Tokens => 0,
         }
     }
@@ -66,6 +76,7 @@ impl ReadOp {
         match self {
             Self::Get(get) => get.max_age_ms,
             Self::Range(range, _) => range.max_age_ms,
+            Self::Select(selection) => selection.range.max_age_ms,
             Self::Lease(..) | Self::Leases(_) | Self::Tokens => None,
         }
     }
@@ -140,6 +151,7 @@ impl StateMachine {
         match op {
             ReadOp::Get(get) => self.get(get),
             ReadOp::Range(range, page) => self.range(range, *page),
+            ReadOp::Select(selection) => self.select(selection, None),
             ReadOp::Tokens => Ok(Success::Tokens(self.access.told())),
             ReadOp::Lease(lease, with_keys) => {
                 let clock_ms = self.sessions.clock_ms();
@@ -165,6 +177,42 @@ impl StateMachine {
         let revision = self.revision();
         let index = self.applied.index.0;
         Ok(Success::Range { revision, index, entries, count, more })
+    }
+
+    /// Reads a selection, however long that takes. `known` is an earlier count of this store.
+    ///
+    /// # Errors
+    /// See [`get`](Self::get).
+    #[expect(clippy::missing_panics_doc, reason = "no read takes 2^64 steps")]
+    pub fn select(&self, selection: &Selection, known: Option<&KnownCount>) -> OpResult {
+        self.select_within(selection, known, u64::MAX).expect("the steps are not limited")
+    }
+
+    /// Like [`select`](Self::select), but gives up if reading or counting would visit more than
+    /// `steps` keys and changes.
+    #[must_use]
+    pub fn select_within(
+        &self,
+        selection: &Selection,
+        known: Option<&KnownCount>,
+        steps: u64,
+    ) -> Option<OpResult> {
+        let revision = self.revision();
+        let past = match self.past(selection.range.revision) {
+            Ok(past) => past.unwrap_or_else(|| Past::new(&self.data, self.history(), revision)),
+            Err(failure) => return Some(Err(failure)),
+        };
+        let Scanned { entries, count, more } = selection.read(&past, known, steps)?;
+        Some(Ok(Success::Range { revision, index: self.applied.index.0, entries, count, more }))
+    }
+
+    /// The hash of all keys at `revision`; 0 means the current one. Unlike [`hash`](Self::hash), it
+    /// is equal on replicas at different indexes. An old revision takes linear time.
+    ///
+    /// # Errors
+    /// See [`get`](Self::get).
+    pub fn keys_hash(&self, revision: u64) -> Result<u64, Failure> {
+        Ok(self.past(revision)?.map_or(self.data.tally(), |past| past.tally()).hash)
     }
 
     /// A view of the data at `revision`, or `None` if `revision` is 0 or the current one.

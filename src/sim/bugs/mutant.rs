@@ -91,6 +91,8 @@ mutants! {
     // Ranges at old revisions.
     /// A range at an old revision includes its end, if that key has changed since.
     PastRangesIncludeTheirEnd,
+    /// After a restart or a snapshot, reads at an old revision miss the keys removed since.
+    LoadedHistoryForgetsRemovals,
     // Idle and distant clients.
     /// A client disconnects from a silent node even when no request is pending.
     IdleClientsLeave,

@@ -14,7 +14,7 @@ fn all(state: &StateMachine, range: &Range) -> OpResult {
     state.range(range, at_most(usize::MAX))
 }
 
-fn entries(result: OpResult) -> Vec<KeyValue> {
+pub(super) fn entries(result: OpResult) -> Vec<KeyValue> {
     match result {
         Ok(Success::Range { entries, .. }) => entries,
         other => panic!("{other:?}"),
@@ -25,20 +25,20 @@ fn everything_at(revision: u64) -> Range {
     Range { revision, ..Range::of(KeyRange::all()) }
 }
 
-fn keeping(bytes: u64) -> Replica {
+pub(super) fn keeping(bytes: u64) -> Replica {
     let mut replica = Replica::default();
     replica.apply(&Command::KeepHistory { bytes }).unwrap();
     replica
 }
 
 /// A node that makes checkpoints and starts from them.
-struct Node {
-    replica: Replica,
+pub(super) struct Node {
+    pub(super) replica: Replica,
     checkpoint: BTreeMap<Bytes, Bytes>,
 }
 
 impl Node {
-    fn of(state: StateMachine) -> Self {
+    pub(super) fn of(state: StateMachine) -> Self {
         let first = Bytes::new();
         let records = state.records(&first).map(|record| (record.name, record.value));
         let checkpoint = records.collect();
@@ -55,6 +55,15 @@ impl Node {
         }
     }
 
+    pub(super) fn restart(&mut self) {
+        self.save();
+        let mut builder = Builder::new();
+        let mut records = self.checkpoint.iter();
+        records.try_for_each(|(name, value)| builder.add(name, value)).unwrap();
+        self.replica.state = builder.finish().unwrap();
+        self.replica.state.keep_history(5_000);
+    }
+
     /// Performs a local action that is not in the log.
     fn live(&mut self, what: u8) {
         let state = &mut self.replica.state;
@@ -64,14 +73,7 @@ impl Node {
             2 => state.close_history(),
             3 | 4 => state.trim_history(),
             5 => self.save(),
-            6 => {
-                self.save();
-                let mut builder = Builder::new();
-                let mut records = self.checkpoint.iter();
-                records.try_for_each(|(name, value)| builder.add(name, value)).unwrap();
-                self.replica.state = builder.finish().unwrap();
-                self.replica.state.keep_history(5_000);
-            }
+            6 => self.restart(),
             _ => {}
         }
     }

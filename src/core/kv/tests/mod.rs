@@ -12,6 +12,7 @@ mod leases;
 mod model;
 mod numbers;
 mod pacemaker;
+mod past;
 mod read;
 mod resolve;
 mod sessions;

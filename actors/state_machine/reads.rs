@@ -1,0 +1,41 @@
+//! Answers a client's read from the applied state.
+
+use quorate_core::kv::ReadOp;
+use quorate_core::wire::client::{Consistency, ErrorCode, Failure};
+
+use crate::messages::reply::{Answers, Outcome, Reply};
+use crate::state_machine::StateMachineActor;
+
+impl StateMachineActor {
+    /// Answers a read, or queues it for [`start_large_read`](Self::start_large_read).
+    pub(super) fn read(&mut self, op: ReadOp, reply: Reply, answers: &mut Answers) {
+        let behind = op.min_revision() > self.state.revision();
+        // No client can read the empty key: the node does so to check whether a revision is kept.
+        let is_probe = op.key().is_some_and(|key| key.is_empty());
+        let result = if op.consistency() == Consistency::Stale && behind {
+            Err(self.too_old(op.min_revision()))
+        } else if let ReadOp::Select(selection) = op {
+            match self.selections.read_small(&self.state, &selection) {
+                Some(result) => result,
+                None => return self.selections.queue(selection, self.view.clock.now(), reply),
+            }
+        } else {
+            self.state.read(&op)
+        };
+        if !is_probe && let Err(failure) = &result {
+            self.compacted.note(failure);
+        }
+        answers.add(reply, Outcome { index: self.state.applied(), result });
+    }
+
+    fn too_old(&self, wanted: u64) -> Failure {
+        let here = self.state.revision();
+        let node = self.view.node();
+        if self.view.leads() {
+            let text = format!("min_revision is {wanted}, and the store is only at {here}");
+            return Failure::new(ErrorCode::BadRequest, text);
+        }
+        let message = format!("node {node} is at revision {here}, before {wanted}: ask the leader");
+        Failure { code: ErrorCode::NotLeader, message, leader: self.view.leader(), revision: None }
+    }
+}
