@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use quorate_core::types::NodeId;
 
 mod check;
+mod defaults;
 mod environment;
 mod hosts;
 pub mod keys;
@@ -112,6 +113,10 @@ section!(
     Http, "http" { enabled: bool, ui: bool, allowed_hosts: list, allowed_origins: list }
 );
 section!(
+    /// The `[etcd]` section.
+    Etcd, "etcd" { enabled: bool, version: text }
+);
+section!(
     /// The `[runtime]` section.
     Runtime, "runtime" { state_machine: text }
 );
@@ -164,6 +169,8 @@ pub struct Config {
     pub tls: Tls,
     /// `[http]`.
     pub http: Http,
+    /// `[etcd]`.
+    pub etcd: Etcd,
     /// `[runtime]`.
     pub runtime: Runtime,
     /// `[log]`.
@@ -224,6 +231,7 @@ impl Config {
         read.environment(env);
         read.node_environment(env, node);
         read.flags(flags);
+        read.adapt_defaults();
         let mut check = Check { source: &source, folder, read: &read, problems: vec![] };
         check.keys();
         let secret = check.secret().map(|(_, secret)| secret);
@@ -255,6 +263,7 @@ impl Config {
             session: Session::of(&values),
             tls: Tls::of(&values),
             http: Http::of(&values),
+            etcd: Etcd::of(&values),
             runtime: Runtime::of(&values),
             log: Log::of(&values),
             metrics: Metrics::of(&values),
@@ -312,7 +321,7 @@ impl Values<'_> {
         match (self.0.get(name).map(|set| &set.value), find(name).map(|key| key.kind)) {
             (Some(Value::Text(text)), _) => text.clone(),
             (_, Some(Kind::Choice(words))) => (*words.first().unwrap_or(&"")).to_owned(),
-            (_, Some(Kind::File(default))) => default.to_owned(),
+            (_, Some(Kind::File(default) | Kind::Version(default))) => default.to_owned(),
             _ => String::new(),
         }
     }

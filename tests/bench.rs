@@ -173,7 +173,7 @@ async fn an_impossible_measurement_is_refused_with_a_reason() {
         "put --seconds 18446744073709551615",
         "put --keys 18446744073709551615",
         "put --value-bytes 18446744073709551615",
-        "put --value-bytes 1048577",
+        "put --value-bytes 1572865",
         "put --key-bytes 18446744073709551615",
     ] {
         let output = cluster.quorate(&split(&format!("bench {words}")));

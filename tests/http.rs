@@ -77,7 +77,7 @@ async fn keys_are_written_and_read_with_their_numbers() {
     assert_eq!(json(delete)["deleted"], 1);
     let wrong = http.put(format!("{base}/a?if_mod_revision=x")).send("").unwrap();
     assert_eq!((wrong.status().as_u16(), json(wrong)["code"].clone()), (400, "bad_request".into()));
-    let large = http.put(format!("{base}/a")).send(&vec![0u8; (1 << 20) + 1][..]).unwrap();
+    let large = http.put(format!("{base}/a")).send(&vec![0u8; (1_536 << 10) + 1][..]).unwrap();
     assert_eq!((large.status().as_u16(), json(large)["code"].clone()), (413, "too_large".into()));
 }
 

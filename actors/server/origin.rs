@@ -118,6 +118,7 @@ mod tests {
             page: true,
             allowed_hosts: vec!["db.example".into()],
             allowed_origins: vec!["https://ui.example".into()],
+            ..Web::default()
         };
         let clients = || vec!["n2.db.internal:7101".to_owned()];
         refusal(&Uri::from_static(uri), &headers, &web, nameless, clients).is_none()

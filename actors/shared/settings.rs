@@ -148,6 +148,10 @@ pub struct Web {
     pub http: bool,
     /// Whether the web UI is served.
     pub page: bool,
+    /// Whether etcd's API is served.
+    pub etcd: bool,
+    /// The version of etcd that the node reports, as three numbers with dots.
+    pub etcd_version: String,
     /// Allowed host names, in addition to loopback names and IP addresses.
     pub allowed_hosts: Vec<String>,
     /// Allowed origins, in addition to the node's own.

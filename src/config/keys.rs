@@ -37,6 +37,8 @@ pub enum Kind {
     /// A file path and its default. `{id}` is replaced by the node's id, so that all nodes can
     /// share one configuration.
     File(&'static str),
+    /// A version number and its default.
+    Version(&'static str),
     /// A string without a default.
     Text {
         /// Whether the key may be omitted.
@@ -55,10 +57,6 @@ const fn key(name: &'static str, kind: Kind, doc: &'static str) -> Key {
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
-
-/// Room for 10,000 puts of 256 bytes, which covers a one-second failover at 10,000 writes a second.
-/// This adds to the 30 MiB that a node uses under load.
-const HISTORY: u64 = 4 * MIB;
 
 /// All keys outside `[[node]]`, in the order of the shipped file.
 pub const KEYS: &[Key] = &[
@@ -195,14 +193,14 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "storage.history_bytes",
-        int(HISTORY, 0, 64 * GIB, "bytes"),
-        "How many bytes of recent changes the store keeps. The leader's setting applies to every node. Within this history, keys can be read at old revisions, and a watch can resume on any node after a lost connection or a restart. The history takes this much memory, twice as much while there are watches, and this much space in each checkpoint. 0 disables the history and watches.",
+        int(64 * MIB, 0, 64 * GIB, "bytes"),
+        "How many bytes of recent changes the store keeps. The leader's setting applies to every node. Within this history, keys can be read at old revisions, and a watch can resume on any node after a lost connection or a restart. The history takes this much memory, twice as much while there are watches, and this much space in each checkpoint. 0 disables the history and watches. With etcd.enabled = false the default is 4 MiB.",
     ),
     key("limits.key_bytes", int(4_096, 1, 64 * KIB, "bytes"), "The longest key."),
     key(
         "limits.value_bytes",
-        int(MIB, 1, 64 * MIB, "bytes"),
-        "The longest value, including the result of an append. The effective limit stays 128 KiB below this key's maximum, so that a value fits into a message.",
+        int(1_536 * KIB, 1, 64 * MIB, "bytes"),
+        "The longest value, including the result of an append. The effective limit stays 128 KiB below this key's maximum, so that a value fits into a message. The default shrinks, down to 1 MiB, if limits.request_bytes has no room for it.",
     ),
     key(
         "limits.request_bytes",
@@ -350,6 +348,16 @@ pub const KEYS: &[Key] = &[
         "Origins, such as \"https://ui.example\", whose web pages may call this node, in addition to the node's own origin.",
     ),
     key(
+        "etcd.enabled",
+        Kind::Bool(true),
+        "Whether the node serves etcd's version 3 API on its client address, whatever http.enabled says.",
+    ),
+    key(
+        "etcd.version",
+        Kind::Version("3.5.21"),
+        "The version that the node reports to etcd's clients. Some of them choose features by it.",
+    ),
+    key(
         "runtime.state_machine",
         Kind::Choice(&["node", "own"]),
         "Whether the state machine runs on the node's thread or on its own. Sharing the thread is faster on machines with few cores.",
@@ -440,6 +448,7 @@ impl Kind {
             }
             Kind::List => "a list of strings".to_owned(),
             Kind::File(_) => "a file".to_owned(),
+            Kind::Version(_) => "three numbers with dots, as a string".to_owned(),
             Kind::Text { .. } => "a string".to_owned(),
         }
     }
@@ -452,7 +461,7 @@ impl Kind {
             Kind::Bool(default) => Some(default.to_string()),
             Kind::Choice(words) => words.first().map(|word| format!("\"{word}\"")),
             Kind::List => Some("[]".to_owned()),
-            Kind::File(default) => Some(format!("\"{default}\"")),
+            Kind::File(default) | Kind::Version(default) => Some(format!("\"{default}\"")),
             Kind::Text { .. } => None,
         }
     }

@@ -333,9 +333,10 @@ fn parse(key: &Key, value: &DeValue<'_>) -> Result<Value, String> {
             Value::Integer(u64::try_from(number).map_err(|_| format!("= {number} is negative"))?)
         }
         (Kind::Bool(_), DeValue::Boolean(flag)) => Value::Bool(*flag),
-        (Kind::Choice(_) | Kind::File(_) | Kind::Text { .. }, DeValue::String(text)) => {
-            Value::Text(text.to_string())
-        }
+        (
+            Kind::Choice(_) | Kind::File(_) | Kind::Version(_) | Kind::Text { .. },
+            DeValue::String(text),
+        ) => Value::Text(text.to_string()),
         (Kind::List, DeValue::Array(items)) => {
             let texts: Option<Vec<String>> =
                 items.iter().map(|item| item.get_ref().as_str().map(str::to_owned)).collect();
@@ -358,7 +359,9 @@ fn parse_word(key: &Key, text: &str) -> Result<Value, String> {
             Value::Integer(number.map_err(|_| "is not an integer".to_owned())?)
         }
         Kind::Bool(_) => Value::Bool(text.parse().map_err(|_| "is not true or false".to_owned())?),
-        Kind::Choice(_) | Kind::File(_) | Kind::Text { .. } => Value::Text(text.to_owned()),
+        Kind::Choice(_) | Kind::File(_) | Kind::Version(_) | Kind::Text { .. } => {
+            Value::Text(text.to_owned())
+        }
         // A list in TOML syntax.
         Kind::List if text.trim_start().starts_with('[') => {
             let written =
@@ -373,6 +376,12 @@ fn parse_word(key: &Key, text: &str) -> Result<Value, String> {
     in_range(key, parsed)
 }
 
+/// Whether `text` is three plain numbers with dots, the only form that all clients can parse.
+fn is_version(text: &str) -> bool {
+    let is_number = |part: &str| part.parse::<u32>().is_ok_and(|number| number.to_string() == part);
+    text.split('.').count() == 3 && text.split('.').all(is_number)
+}
+
 fn in_range(key: &Key, value: Value) -> Result<Value, String> {
     match (&key.kind, &value) {
         (Kind::Integer { min, max, .. }, Value::Integer(number))
@@ -382,6 +391,9 @@ fn in_range(key: &Key, value: Value) -> Result<Value, String> {
         }
         (Kind::Choice(words), Value::Text(text)) if !words.contains(&text.as_str()) => {
             Err(format!("= \"{text}\" is not an allowed value"))
+        }
+        (Kind::Version(_), Value::Text(text)) if !is_version(text) => {
+            Err(format!("= \"{text}\" is not a version"))
         }
         (Kind::File(_), Value::Text(text)) => match quorate_net::secrets::kind_in(text) {
             Some(kind) => Err(format!("holds {kind} in place of a file name")),

@@ -81,6 +81,7 @@ fn every_key_has_a_field_and_every_field_a_key() {
         Limits::FIELDS,
         Session::FIELDS,
         Http::FIELDS,
+        Etcd::FIELDS,
         Tls::FIELDS,
         Runtime::FIELDS,
         Log::FIELDS,
@@ -92,7 +93,7 @@ fn every_key_has_a_field_and_every_field_a_key() {
     let kind = |key: &keys::Key| match key.kind {
         Kind::Integer { .. } => "integer",
         Kind::Bool(_) => "bool",
-        Kind::Choice(_) | Kind::File(_) | Kind::Text { .. } => "text",
+        Kind::Choice(_) | Kind::File(_) | Kind::Version(_) | Kind::Text { .. } => "text",
         Kind::List => "list",
     };
     let keys: BTreeSet<_> = KEYS.iter().map(|key| (key.name, kind(key))).collect();
@@ -102,6 +103,41 @@ fn every_key_has_a_field_and_every_field_a_key() {
         idle.is_empty() && lost.is_empty(),
         "keys without a field: {idle:?}; fields without a key: {lost:?}"
     );
+}
+
+#[test]
+fn the_default_history_is_large_only_for_etcds_clients() {
+    let history = |more: &str| parse(&format!("{GOOD}{more}")).unwrap().0.storage.history_bytes;
+    assert_eq!(history(""), 64 << 20);
+    assert_eq!(history("[etcd]\nenabled = false\n"), 4 << 20);
+    assert_eq!(
+        history("[etcd]\nenabled = false\n[storage]\nhistory_bytes = 67_108_864\n"),
+        64 << 20
+    );
+}
+
+#[test]
+fn a_request_limit_with_room_for_the_released_value_default_stays_valid() {
+    let value_bytes = |limits: &str| {
+        let (config, _) = parse(&format!("{GOOD}[limits]\n{limits}\n")).ok()?;
+        let (printed, _) = parse(&print(&config, true)).unwrap();
+        assert_eq!(printed.limits, config.limits);
+        Some(config.limits.value_bytes)
+    };
+    assert_eq!(value_bytes(""), Some(1_572_864));
+    assert_eq!(value_bytes("request_bytes = 1_118_208"), Some(1_048_576));
+    assert_eq!(value_bytes("request_bytes = 1_500_000\nkey_bytes = 65_536"), Some(1_368_928));
+    assert_eq!(value_bytes("request_bytes = 1_118_207"), None);
+    assert_eq!(value_bytes("request_bytes = 1_500_000\nvalue_bytes = 1_572_864"), None);
+}
+
+#[test]
+fn the_reported_etcd_version_is_three_numbers() {
+    let with = |version: &str| parse(&format!("{GOOD}[etcd]\nversion = \"{version}\"\n"));
+    assert_eq!(with("3.4.0").unwrap().0.etcd.version, "3.4.0");
+    for wrong in ["", "3.5", "v3.5.1", "3.5.1-dev", "3.5.+1", "3.05.1", "3.5.1.1"] {
+        assert!(with(wrong).unwrap_err().to_string().contains("is not a version"), "{wrong}");
+    }
 }
 
 #[test]

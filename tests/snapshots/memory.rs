@@ -6,7 +6,9 @@ use super::quorate;
 
 #[tokio::test]
 async fn a_start_with_a_long_log_needs_no_more_memory_than_the_running_node() {
-    let mut cluster = Cluster::start(quorate(), 1, "[raft]\nsnapshot_bytes = 1_000_000_000\n");
+    // A large history would hide the memory that reading the log takes.
+    let more = "history_bytes = 4_194_304\n[raft]\nsnapshot_bytes = 1_000_000_000\n";
+    let mut cluster = Cluster::start(quorate(), 1, more);
     let client = cluster.client().await;
     let mut revision = 0;
     for number in 0..=u8::MAX {

@@ -204,10 +204,10 @@ mod tests {
     fn what_the_cluster_does_not_take_is_refused_before_it_is_sent() {
         let limits = Limits::default();
         parsed("put").unwrap().fit(&limits).unwrap();
-        let failed = parsed("put --value-bytes 1048577").unwrap().fit(&limits).unwrap_err();
+        let failed = parsed("put --value-bytes 1572865").unwrap().fit(&limits).unwrap_err();
         assert_eq!(
             failed.message,
-            "--value-bytes 1048577 is over the cluster's limits.value_bytes of 1048576"
+            "--value-bytes 1572865 is over the cluster's limits.value_bytes of 1572864"
         );
     }
 

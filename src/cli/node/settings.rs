@@ -69,6 +69,8 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
         web: Web {
             http: config.http.enabled,
             page: config.http.ui,
+            etcd: config.etcd.enabled,
+            etcd_version: config.etcd.version.clone(),
             allowed_hosts: hosts(config),
             allowed_origins: config.http.allowed_origins.clone(),
         },

@@ -195,6 +195,8 @@ pub struct History {
     here_after: u64,
     /// Recording began after this revision.
     begun_after: u64,
+    /// See [`History::compacted`].
+    compacted: Option<u64>,
     /// Whether new changes also hold their new item.
     is_open: bool,
     /// While the history is open, all changes from this revision on hold their new item.
@@ -256,6 +258,7 @@ impl History {
             return Err(Failure::new(ErrorCode::BadRequest, message));
         }
         self.complete_after = self.complete_after.max(revision.saturating_sub(1));
+        self.compacted = self.compacted.max(Some(revision));
         let end = self.complete_after;
         let is_compacted =
             |chunk: &Arc<Chunk>| chunk.changes.last().is_none_or(|last| last.revision <= end);
@@ -263,6 +266,13 @@ impl History {
             self.evict_oldest();
         }
         Ok(self.oldest())
+    }
+
+    /// The highest revision of a compaction since this history was loaded. It is not stored, so
+    /// replicas may differ in it.
+    #[must_use]
+    pub fn compacted(&self) -> Option<u64> {
+        self.compacted
     }
 
     /// The oldest revision whose changes are all retained.

@@ -121,7 +121,7 @@ fn welcome() -> Success {
         leader: Some(Leader { id: NodeId(1), address: "127.0.0.1:7101".into() }),
         cluster: "demo".into(),
         version: "0.2.0".into(),
-        limits: Limits::default(),
+        limits: Limits { value_bytes: 1 << 20, ..Limits::default() },
         store: (1 << 52) + 7,
         next_id: 42,
     })

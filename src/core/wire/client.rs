@@ -91,7 +91,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             key_bytes: 4_096,
-            value_bytes: 1_048_576,
+            value_bytes: 1_572_864,
             request_bytes: 2_097_152,
             window: 1_024,
             session_ttl_ms: 60_000,

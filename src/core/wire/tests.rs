@@ -145,9 +145,9 @@ fn keys_and_values_have_bounds() {
     says(&failure, ErrorCode::TooLarge, "get: key is 5000 bytes, the limit is 4096");
     let failure = refused("append", 2, |out| {
         argument(out, "key", b"a");
-        argument(out, "value", &[1; 1_048_577]);
+        argument(out, "value", &[1; 1_572_865]);
     });
-    says(&failure, ErrorCode::TooLarge, "append: value is 1048577 bytes, the limit is 1048576");
+    says(&failure, ErrorCode::TooLarge, "append: value is 1572865 bytes, the limit is 1572864");
     let failure = refused("put", 2, |out| {
         pack::text(out, "key");
         pack::array(out, 0);

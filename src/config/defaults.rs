@@ -1,0 +1,39 @@
+//! Defaults that depend on other keys.
+
+use super::read::{RawConfig, Setting, Value};
+use super::{Values, default_integer};
+
+/// Room for 10,000 puts of 256 bytes, which covers a one-second failover at 10,000 writes a second.
+const HISTORY_WITHOUT_ETCD: u64 = 4 << 20;
+
+/// The default of `limits.value_bytes` up to version 0.2.0. Files that leave room for only this
+/// much stay valid.
+const LEAST_VALUE_BYTES: u64 = 1 << 20;
+
+/// What a request needs in addition to its key and value.
+const REQUEST_OVERHEAD: u64 = 64 << 10;
+
+impl RawConfig {
+    /// Lowers the defaults that other keys rule out. Call this after all sources were read.
+    pub(super) fn adapt_defaults(&mut self) {
+        let values = Values(&self.values);
+        let beside_value = values.integer("limits.key_bytes") + REQUEST_OVERHEAD;
+        let room = values.integer("limits.request_bytes").saturating_sub(beside_value);
+        if !values.bool("etcd.enabled") {
+            self.lower_default("storage.history_bytes", HISTORY_WITHOUT_ETCD, "etcd.enabled");
+        }
+        self.lower_default(
+            "limits.value_bytes",
+            room.max(LEAST_VALUE_BYTES),
+            "limits.request_bytes",
+        );
+    }
+
+    fn lower_default(&mut self, name: &'static str, to: u64, cause: &str) {
+        if to < default_integer(name) {
+            let origin = format!("default, lowered by {cause}");
+            let setting = Setting { value: Value::Integer(to), origin, span: None };
+            self.values.entry(name).or_insert(setting);
+        }
+    }
+}
