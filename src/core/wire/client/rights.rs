@@ -63,6 +63,7 @@ impl ReadOp {
         let need = match self {
             Self::Get(get) => Need::Read(single(&get.key)),
             Self::Range(range, _) => Need::Read(range.keys.clone()),
+            Self::Select(selection) => Need::Read(selection.range.keys.clone()),
             // The reply must also pass `Grant::restrict`.
             Self::Lease(..) => Need::Role(Role::Reader),
             Self::Leases(_) => Need::Read(KeyRange::all()),
