@@ -126,6 +126,9 @@ pub struct Knobs {
     /// Whether leaders use read leases. If so, clock drift stays within the read lease's margin.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lease_reads: bool,
+    /// Whether leaders announce commits between heartbeats. Older versions do not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub announce_commits: bool,
 }
 
 /// The clients' workload.

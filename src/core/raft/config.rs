@@ -49,6 +49,9 @@ pub struct Config {
     /// The pause between appends to a non-voting member, unless a full batch is ready. Fewer,
     /// larger appends put less load on the voters.
     pub learner_pause: Duration,
+    /// The shortest pause between two messages that only announce a commit to a follower. With
+    /// `None`, followers wait for the next append or heartbeat.
+    pub announce_pause: Option<Duration>,
     /// Whether the leader may use a read lease (dissertation §6.4.1) for reads that allow it. Such
     /// reads skip the heartbeat round while a quorum has promised not to elect another leader. This
     /// setting and the election timeout must be the same on all nodes.
@@ -81,10 +84,14 @@ impl Config {
             promote_learners: true,
             promote_after: Duration::from_secs(5),
             learner_pause: Duration::from_millis(10),
+            announce_pause: None,
             lease_reads: false,
             lease_margin_percent: 20,
         }
     }
+
+    /// A server's [`Config::announce_pause`]. It keeps announcements rare under load.
+    pub const ANNOUNCE_PAUSE: Duration = Duration::from_millis(10);
 
     /// The most entries that a learner may lack and still count as caught up.
     pub const CAUGHT_UP: u64 = 1_000;

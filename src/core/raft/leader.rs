@@ -161,6 +161,7 @@ impl Node {
         for peer in self.others() {
             self.replicate_to(now, peer);
         }
+        self.announce_commit(now);
         self.check_follower_pace(now);
     }
 

@@ -129,6 +129,7 @@
 //! | read lease | dissertation §6.4.1 | optional, off by default | relies on clocks running at similar speeds |
 //! | follower reads | dissertation §6.4 | the follower asks for the index | one more message each way |
 
+mod announce;
 mod caught_up;
 mod compaction;
 mod config;

@@ -86,6 +86,10 @@ pub(crate) struct Progress {
     pub(super) acked_sent: Moment,
     /// When an append last went out.
     appended_at: Moment,
+    /// The commit index that was last announced.
+    pub(super) announced: Index,
+    /// The earliest time of the next announcement.
+    pub(super) announce_from: Moment,
     pub(super) keeping_up: KeepingUp,
 }
 
@@ -110,6 +114,8 @@ impl Progress {
             caught_up: None,
             acked_sent: Moment(0),
             appended_at: Moment(0),
+            announced: Index(0),
+            announce_from: Moment(0),
             keeping_up: KeepingUp::default(),
         }
     }

@@ -44,6 +44,7 @@ impl Node {
             || self.membership.is_joint()
             || !self.membership.votes(self.config.id)
             || self.membership.members.iter().any(|member| learns(member.role))
+            || leader.progress.values().any(|progress| self.owes_announcement(progress))
             || !leader.progress.values().all(|progress| rests(progress, last));
         let alone = self.contact().map(|heard| heard + self.config.election_timeout);
         let due = alone.map_or(leader.heartbeat_due, |alone| alone.min(leader.heartbeat_due));

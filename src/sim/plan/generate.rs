@@ -67,6 +67,7 @@ impl Plan {
         plan.upkeep.history_bytes = chance.pick(&[2_000, 20_000, 1 << 20]);
         plan.upkeep.lag_events = chance.pick(&[1, 5, 1_000]);
         plan.upkeep.part_events = chance.pick(&[1, 3, 20, 2_048]);
+        plan.knobs.announce_commits = Chance::stream(seed, "announce", 0, 0).percent(50);
         if Chance::stream(seed, "leases", 0, 0).percent(25) {
             plan.lease_reads();
         }
@@ -139,6 +140,7 @@ fn knobs(chance: &mut Chance) -> Knobs {
         value_bytes: chance.pick(&[1 << 20, 1 << 20, 400, 100]),
         lying_disks: false,
         lease_reads: false,
+        announce_commits: false,
     }
 }
 

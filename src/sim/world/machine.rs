@@ -424,6 +424,7 @@ impl Machine {
             promote_learners: plan.members.promote,
             promote_after: Duration::from_millis(plan.members.promote_after_ms),
             lease_reads: knobs.lease_reads,
+            announce_pause: knobs.announce_commits.then_some(Config::ANNOUNCE_PAUSE),
             ..Config::new(self.id, seed)
         }
     }

@@ -48,3 +48,20 @@ fn a_leader_sleeps_beside_a_follower_that_is_away_and_not_beside_one_that_lacks_
     cluster.run(20);
     assert!(sleeps(&cluster, leader).is_some());
 }
+
+#[test]
+fn followers_learn_the_last_commit_before_the_next_heartbeat() {
+    let pause = Some(crate::raft::Config::ANNOUNCE_PAUSE);
+    let mut cluster = Cluster::with(3, 1, |config| config.announce_pause = pause);
+    let leader = cluster.elect();
+    cluster.settle();
+    for _ in 0..10 {
+        cluster.propose(leader);
+        let last = cluster.node(leader).log.last().index;
+        cluster.run_until(30, "all know the commit", |cluster| {
+            cluster.ids().into_iter().all(|id| cluster.node(id).commit == last)
+        });
+    }
+    cluster.settle();
+    assert!(sleeps(&cluster, leader).is_some());
+}
