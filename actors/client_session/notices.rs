@@ -78,6 +78,7 @@ impl ClientSessionActor {
                         encode_watch_answer(&mut message, id, &result, store);
                     }
                     Notice::End(failure) => encode_answer(&mut message, id, &Err(failure)),
+                    Notice::Stream(_) => {}
                 }
             }
             self.unsent += message.len();

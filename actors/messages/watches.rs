@@ -1,8 +1,9 @@
 //! Messages about watches.
 
 use actix::{Message, Recipient};
-use quorate_core::watch::Notice;
+use quorate_core::watch::{Notice, StreamOp};
 use quorate_core::wire::client::WatchOp;
+use tokio::sync::mpsc::UnboundedSender;
 
 /// A message from a connection about its watches.
 #[derive(Message)]
@@ -24,6 +25,15 @@ pub enum Attention {
         op: WatchOp,
         /// Receives the answer and the watch's events.
         to: Recipient<Noticed>,
+    },
+    /// A request from a stream of etcd's API.
+    Streamed {
+        /// The request.
+        op: StreamOp,
+        /// The highest revision that this node has reported to clients.
+        seen: u64,
+        /// Receives the answer and the events. The watches bound what waits in it.
+        to: UnboundedSender<Noticed>,
     },
     /// Events have been handed to the socket.
     Taken {

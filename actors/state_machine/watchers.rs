@@ -7,6 +7,7 @@ use actix::prelude::*;
 use quorate_core::kv::StateMachine;
 use quorate_core::types::Moment;
 use quorate_core::watch::{Bounds, Notices, Publisher};
+use tokio::sync::mpsc::UnboundedSender;
 
 use crate::messages::{Attention, CatchUp, Noticed, SendProgress, Watching};
 use crate::state_machine::StateMachineActor;
@@ -14,10 +15,16 @@ use crate::state_machine::StateMachineActor;
 /// How often to check whether progress notices are due.
 const PROGRESS: Duration = Duration::from_millis(100);
 
+/// Where a connection's notices go.
+enum Listener {
+    Session(Recipient<Noticed>),
+    Stream(UnboundedSender<Noticed>),
+}
+
 /// The watches, and the recipient for each connection that has any.
 pub(crate) struct Watchers {
     publisher: Publisher,
-    listeners: BTreeMap<u64, Recipient<Noticed>>,
+    listeners: BTreeMap<u64, Listener>,
     /// Whether a `CatchUp` is scheduled.
     catching_up: bool,
     /// Whether the periodic check is scheduled.
@@ -67,8 +74,13 @@ impl Watchers {
                 self.publisher.end(connection);
                 self.listeners.remove(&connection);
             }
+            Attention::Streamed { op, seen, to } => {
+                self.listeners.entry(connection).or_insert(Listener::Stream(to));
+                let notices = self.publisher.stream_request(connection, op, seen, now, state);
+                self.send(notices);
+            }
             Attention::Asked { id, op, to } => {
-                self.listeners.entry(connection).or_insert(to);
+                self.listeners.entry(connection).or_insert(Listener::Session(to));
                 let notices = self.publisher.request(connection, id, &op, now, state);
                 self.send(notices);
             }
@@ -77,8 +89,10 @@ impl Watchers {
 
     fn send(&self, notices: Notices) {
         for (connection, notices) in notices {
-            if let Some(to) = self.listeners.get(&connection) {
-                to.do_send(Noticed(notices));
+            match self.listeners.get(&connection) {
+                Some(Listener::Session(to)) => to.do_send(Noticed(notices)),
+                Some(Listener::Stream(to)) => drop(to.send(Noticed(notices))),
+                None => {}
             }
         }
     }

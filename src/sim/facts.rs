@@ -10,6 +10,7 @@ use bytes::Bytes;
 use quorate_core::client::Outcome;
 use quorate_core::raft::{Message, Persist, Refusal, Status};
 use quorate_core::types::{Entry, HardState, Index, Membership, Moment, NodeId, Position, Ticket};
+use quorate_core::watch::Notice;
 use quorate_core::wire::client::{Events, Failure, Op, OpResult, Watch};
 
 /// The timing of a read that may use the read lease.
@@ -243,6 +244,17 @@ pub enum Fact<'a> {
         call: u64,
         /// The call's outcome.
         outcome: &'a Outcome,
+    },
+    /// A node's watches send something to a connection.
+    Noticed {
+        /// The node.
+        node: NodeId,
+        /// The connection.
+        connection: u64,
+        /// The id of the request or watch.
+        id: u64,
+        /// What is sent.
+        notice: &'a Notice,
     },
     /// A client requests a watch.
     Watched {

@@ -340,6 +340,7 @@ impl Known {
             | Fact::Posted { .. }
             | Fact::AskedAgain { .. }
             | Fact::Completed { .. }
+            | Fact::Noticed { .. }
             | Fact::Watched { .. }
             | Fact::WatchBegan { .. }
             | Fact::WatchDelivered { .. }

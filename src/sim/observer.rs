@@ -206,6 +206,7 @@ impl Observer {
             | Fact::Posted { .. }
             | Fact::AskedAgain { .. }
             | Fact::Completed { .. }
+            | Fact::Noticed { .. }
             | Fact::Watched { .. }
             | Fact::WatchBegan { .. }
             | Fact::WatchDelivered { .. }
@@ -400,6 +401,7 @@ fn mark(fact: &Fact<'_>) -> u64 {
         }
         Fact::Completed { client, call, .. } => join(13, *client, *call),
         Fact::AskedAgain { client, call } => join(26, *client, *call),
+        Fact::Noticed { connection, id, .. } => join(41, *connection, *id),
         Fact::Watched { client, token, .. } => join(21, *client, *token),
         Fact::WatchBegan { client, token, revision } => join(22, *client, token ^ (revision << 8)),
         Fact::WatchDelivered { client, token, events } => {

@@ -6,6 +6,7 @@ use std::fmt::Write;
 use quorate_core::client::Outcome;
 use quorate_core::raft::{Message, Note, Persist, Status};
 use quorate_core::types::{Entry, Member, Membership, NodeId, Payload};
+use quorate_core::watch::Notice;
 use quorate_core::wire::client::Op;
 
 use crate::facts::Fact;
@@ -78,6 +79,7 @@ fn subject(fact: &Fact<'_>) -> String {
         | Fact::Applied { node, .. }
         | Fact::Released { node, .. }
         | Fact::Refused { node, .. }
+        | Fact::Noticed { node, .. }
         | Fact::Replaced { node } => format!("n{node}          "),
         Fact::Staged { node, .. }
         | Fact::Durable { node, .. }
@@ -155,6 +157,10 @@ fn fact_words(fact: &Fact<'_>) -> String {
         Fact::Completed { call, outcome, .. } => {
             format!("call {call} ends: {}", outcome_words(outcome))
         }
+        Fact::Noticed { connection, id, notice, .. } => match notice {
+            Notice::Event(_) => format!("sends events to watch {id} of connection {connection}"),
+            other => format!("sends to connection {connection}: {other:?}"),
+        },
         Fact::Watched { token, watch, .. } => format!("watch {token}: {watch:?}"),
         Fact::WatchBegan { token, revision, .. } => {
             format!("watch {token} begins at revision {revision}")

@@ -43,15 +43,18 @@ use refusals::{compacted, no_watch, too_long};
 mod index;
 mod listed;
 mod notices;
+mod on_demand;
 mod progress;
 mod publisher;
 mod ranges;
 mod refusals;
+mod streams;
 #[cfg(test)]
 mod tests;
 
 pub use notices::{Notice, Notices};
 pub use publisher::Publisher;
+pub use streams::{SharedEvents, StreamNotice, StreamOp};
 
 /// Identifies a watch: its connection number, and its id within that connection.
 type WatchId = (u64, u64);
@@ -141,6 +144,8 @@ struct Connection {
     bytes: usize,
     /// The ids of its paused ([`Delivery::Full`]) watches.
     full: BTreeSet<u64>,
+    /// Whether it belongs to etcd's API (`streams.rs`).
+    is_stream: bool,
 }
 
 /// All watches of a node.
@@ -160,6 +165,8 @@ pub struct Watches {
     sweep: u64,
     /// When each watch's next progress report is due.
     due: BTreeSet<(Moment, WatchId)>,
+    /// The connections that wait for a progress report on all their watches.
+    demands: BTreeMap<u64, on_demand::Demand>,
     /// The number of the store, once it has one.
     store: u64,
 }
@@ -178,6 +185,7 @@ impl Watches {
             queue: BTreeSet::new(),
             sweep: 0,
             due: BTreeSet::new(),
+            demands: BTreeMap::new(),
             store: 0,
         }
     }
@@ -229,8 +237,9 @@ impl Watches {
         }
         let progress = Duration::from_millis(watch.progress_ms).max(LEAST_PROGRESS);
         // Send the first report soon: until then the client cannot know how far an idle watch has
-        // got.
-        let progress = (watch.progress_ms > 0).then_some((progress, now + LEAST_PROGRESS));
+        // got. etcd's clients expect no early report.
+        let first = if self.is_stream(name.0) { progress } else { LEAST_PROGRESS };
+        let progress = (watch.progress_ms > 0).then_some((progress, now + first));
         if let Some((_, at)) = progress {
             self.due.insert((at, name));
         }
@@ -259,7 +268,7 @@ impl Watches {
                 format!("watch: request {} has begun a watch already: take a new id", name.1);
             return Some(Failure::new(ErrorCode::BadRequest, text));
         }
-        if there >= watches_per_session {
+        if there >= watches_per_session && !self.is_stream(name.0) {
             let text = format!(
                 "watch: this connection has {there} watches, the limit is {watches_per_session}: \
                  end one, or open another connection"
@@ -281,6 +290,7 @@ impl Watches {
             self.remove(name);
         }
         self.connections.remove(&connection);
+        self.demands.remove(&connection);
     }
 
     fn remove(&mut self, name: WatchId) -> Option<Watch> {
@@ -405,6 +415,9 @@ impl Watches {
                 watch.next = to + 1;
             }
             self.resume(name);
+            if self.is_stream(name.0) && out.has_any_for(name.0) {
+                out.add(name.0, name.1, Notice::Stream(StreamNotice::ReplayedTo(to)));
+            }
         }
         !self.queue.is_empty()
     }
@@ -429,6 +442,11 @@ impl Watches {
             }
             if self.is_full(name.0) {
                 self.pass_over(name, revision);
+                continue;
+            }
+            if self.is_stream(name.0) {
+                let events = encoder.shared(&places, watch.previous);
+                self.send_shared(name, events, behind.is_some(), out);
                 continue;
             }
             match encoder.event(&places, watch.previous) {
@@ -456,11 +474,16 @@ impl Watches {
     }
 
     fn send(&mut self, name: WatchId, event: Bytes, out: &mut Notices) {
+        let bytes = event.len();
+        self.queue_notice(name, Notice::Event(event), bytes, out);
+    }
+
+    fn queue_notice(&mut self, name: WatchId, notice: Notice, bytes: usize, out: &mut Notices) {
         if let Some(waiting) = self.connections.get_mut(&name.0) {
             waiting.events += 1;
-            waiting.bytes += event.len();
+            waiting.bytes += bytes;
         }
-        out.add(name.0, name.1, Notice::Event(event));
+        out.add(name.0, name.1, notice);
     }
 }
 

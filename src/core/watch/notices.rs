@@ -1,10 +1,11 @@
 //! Outgoing messages for watches. Each event is encoded once, however many watches receive it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::Previous;
+use super::{Previous, SharedEvents, StreamNotice};
 use crate::kv::KeyChange;
 use crate::wire::client::{Events, Failure, OpResult, encode_event};
 
@@ -17,6 +18,8 @@ pub enum Notice {
     Event(Bytes),
     /// The failure that ends a watch.
     End(Failure),
+    /// A message that native clients never get.
+    Stream(StreamNotice),
 }
 
 /// Notices by connection, each with its id, in the order in which they are to be sent.
@@ -24,6 +27,10 @@ pub enum Notice {
 pub struct Notices(BTreeMap<u64, Vec<(u64, Notice)>>);
 
 impl Notices {
+    pub(super) fn has_any_for(&self, connection: u64) -> bool {
+        self.0.contains_key(&connection)
+    }
+
     pub(super) fn add(&mut self, connection: u64, id: u64, notice: Notice) {
         self.0.entry(connection).or_default().push((id, notice));
     }
@@ -47,11 +54,23 @@ pub(super) struct EventEncoder<'a> {
     changes: &'a [&'a KeyChange],
     /// The encodings of each selection of changes: first without, then with the previous entries.
     encoded: BTreeMap<Vec<usize>, [Option<Bytes>; 2]>,
+    /// The same selections for streams.
+    shared: BTreeMap<(Vec<usize>, bool), Arc<SharedEvents>>,
 }
 
 impl<'a> EventEncoder<'a> {
     pub(super) fn of(changes: &'a [&'a KeyChange]) -> Self {
-        Self { changes, encoded: BTreeMap::new() }
+        Self { changes, encoded: BTreeMap::new(), shared: BTreeMap::new() }
+    }
+
+    /// The changes at the positions `places`, for a stream to encode.
+    pub(super) fn shared(&mut self, places: &[usize], previous: Previous) -> Arc<SharedEvents> {
+        let with_previous = previous != Previous::Never;
+        let shared = self.shared.entry((places.to_vec(), with_previous)).or_insert_with(|| {
+            let changes = places.iter().filter_map(|place| self.changes.get(*place).copied());
+            Arc::new(SharedEvents::of(&changes.collect::<Vec<_>>(), with_previous))
+        });
+        Arc::clone(shared)
     }
 
     /// Encodes the changes at the positions `places`. Returns `None` if the result would be too

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Delivery, Notices, WatchId, Watches};
+use super::{Delivery, Notice, Notices, StreamNotice, WatchId, Watches};
 use crate::types::Moment;
 use crate::wire::client::encode_progress;
 
@@ -45,6 +45,10 @@ impl Watches {
         // then look like a step backwards.
         let is_reached = watch.next <= self.published + 1;
         if watch.delivery == Delivery::Live && is_reached && !self.is_full(name.0) {
+            if self.is_stream(name.0) {
+                let notice = Notice::Stream(StreamNotice::Progress(self.published));
+                return self.queue_notice(name, notice, 0, out);
+            }
             let progress = || encode_progress(self.published, self.store);
             let event = encoded.get_or_insert_with(progress).clone();
             self.send(name, event, out);

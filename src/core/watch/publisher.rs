@@ -1,6 +1,6 @@
 //! Connects the watches to the state machine, and keeps its history open only while watches exist.
 
-use super::{Bounds, Notices, Watches};
+use super::{Bounds, Notices, StreamOp, Watches};
 use crate::kv::StateMachine;
 use crate::types::Moment;
 use crate::wire::client::{Begin, WatchOp, Watched};
@@ -49,6 +49,7 @@ impl Publisher {
         let mut out = Notices::default();
         self.watches.store = state.store();
         self.watches.publish(state.history(), state.revision(), &mut out);
+        self.watches.answer_demands(&mut out);
         state.trim_history();
         out
     }
@@ -90,6 +91,7 @@ impl Publisher {
     pub fn catch_up(&mut self, state: &StateMachine) -> (Notices, bool) {
         let mut out = Notices::default();
         let more = self.watches.catch_up(state.history(), &mut out);
+        self.watches.answer_demands(&mut out);
         (out, more)
     }
 
@@ -109,13 +111,46 @@ impl Publisher {
             if let Watched::Key(key) = &watch.keys {
                 watch.from_revision = state.first_event_of(key, watch.from_revision);
             }
-            let from = watch.from_revision;
-            state.open_history(if from == 0 { u64::MAX } else { from });
-            self.idle = 0;
+            self.open_history(watch.from_revision, state);
         }
         let mut out = Notices::default();
         self.watches.request(connection, id, &op, now, state.history(), &mut out);
         out
+    }
+
+    /// Like [`request`](Self::request), for a stream. `seen` is the highest revision that this node
+    /// has reported to clients. A follower that forwards writes may not have applied it yet, but a
+    /// watch "from now" must start after it.
+    #[must_use]
+    pub fn stream_request(
+        &mut self,
+        connection: u64,
+        op: StreamOp,
+        seen: u64,
+        now: Moment,
+        state: &mut StateMachine,
+    ) -> Notices {
+        if let StreamOp::Begin(_, watch) = &op {
+            // Opening the whole history takes long, and a watch from before it will be refused.
+            let is_kept = watch.from_revision >= state.history().oldest();
+            self.open_history(if is_kept { watch.from_revision } else { 0 }, state);
+        }
+        let mut out = Notices::default();
+        self.watches.stream_request(connection, op, seen, now, state.history(), &mut out);
+        out
+    }
+
+    /// Like [`StreamOp::Progress`], for any connection.
+    #[must_use]
+    pub fn ask_progress(&mut self, connection: u64) -> Notices {
+        let mut out = Notices::default();
+        self.watches.ask_progress(connection, 0, &mut out);
+        out
+    }
+
+    fn open_history(&mut self, from: u64, state: &mut StateMachine) {
+        state.open_history(if from == 0 { u64::MAX } else { from });
+        self.idle = 0;
     }
 
     /// Records that `events` replies of `bytes` bytes in total were passed to a connection's

@@ -129,7 +129,7 @@ impl Rig {
                 let asked = self.asked.get_mut(&(connection, id)).expect("a watch that began");
                 assert!(!asked.ended, "told after its end");
                 match notice {
-                    Notice::Answer(answer) => panic!("{answer:?}"),
+                    Notice::Answer(_) | Notice::Stream(_) => panic!("{notice:?}"),
                     Notice::Event(event) => {
                         let (events, bytes) = self.waiting.entry(connection).or_default();
                         assert!(*events < BOUNDS.lag_events && *bytes < BOUNDS.lag_bytes);

@@ -166,6 +166,8 @@ mutants! {
     NextPartBeginsLate,
     /// A watch that moves to another node gets a progress report for an older revision.
     ProgressGoesBack,
+    /// A requested progress report is sent while a watch of the connection is still behind.
+    ProgressOvertakesEvents,
     /// After reconnecting, a client asks again for the last revision that it received.
     WatchIsToldTheLastAgain,
     /// An isolated node with old events keeps serving a watch that all other nodes refuse.

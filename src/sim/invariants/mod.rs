@@ -41,6 +41,7 @@ mod i32_old_members_read_the_log;
 mod i33_token_prefixes;
 mod i34_no_id_is_used_twice;
 mod i35_time_is_counted_once;
+mod i36_progress_on_demand;
 mod rounds;
 #[cfg(test)]
 mod tests;
@@ -187,5 +188,6 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i33_token_prefixes::TokenPrefixes::default()),
         Box::new(i34_no_id_is_used_twice::NoIdIsUsedTwice::default()),
         Box::new(i35_time_is_counted_once::TimeIsCountedOnce::default()),
+        Box::new(i36_progress_on_demand::ProgressOnDemand::default()),
     ]
 }

@@ -9,6 +9,7 @@ use quorate_core::wire::client::{WatchOp, encode_answer, encode_reply, encode_wa
 use super::World;
 use super::queue::Event;
 use crate::coverage::Sometimes;
+use crate::facts::Fact;
 
 impl World {
     /// A connection asks for a watch, or ends one.
@@ -18,7 +19,10 @@ impl World {
         let local = machine.clock.at(now);
         let Some(process) = &mut machine.process else { return };
         let notices = process.publisher.request(conn, id, op, local, &mut process.state);
+        // Only etcd's clients ask for progress. Ask for them whenever a watch may be behind.
+        let progress = process.publisher.ask_progress(conn);
         self.give(notices);
+        self.give(progress);
         self.begin_to_catch_up(node);
     }
 
@@ -75,7 +79,10 @@ impl World {
             let mut events = 0;
             let mut bytes = 0;
             for (id, notice) in notices {
+                self.observer
+                    .tell(self.now, &Fact::Noticed { node, connection: conn, id, notice: &notice });
                 match notice {
+                    Notice::Stream(_) => {}
                     Notice::Answer(result) => {
                         encode_watch_answer(&mut frame, id, &result, store);
                     }
@@ -87,7 +94,9 @@ impl World {
                     }
                 }
             }
-            self.send_down(conn, frame.freeze());
+            if !frame.is_empty() {
+                self.send_down(conn, frame.freeze());
+            }
             if events > 0
                 && let Some(known) = self.conns.get(&conn)
             {
@@ -108,6 +117,8 @@ impl World {
             && machine.epoch == epoch
         {
             process.publisher.taken(conn, events, bytes);
+            let progress = process.publisher.ask_progress(conn);
+            self.give(progress);
             self.begin_to_catch_up(node);
         }
     }

@@ -1,8 +1,9 @@
-//! Delivery of watch events: I23.
+//! Delivery of watch events: I23 and I36.
 
 use super::*;
+use quorate_core::watch::{Notice, StreamNotice};
 use quorate_core::wire::client::{
-    ErrorCode, Event, EventKind, Events, Failure, KeyValue, Watch, Watched,
+    ErrorCode, Event, EventKind, Events, Failure, KeyValue, Watch, Watched, encode_event,
 };
 
 /// Key `k` is written three times, at revisions 2 to 4.
@@ -98,5 +99,22 @@ fn i23_only_what_is_not_kept_any_more_ends_a_watch() {
         let ended = feed.tell(&Fact::WatchEnded { client: 1, token: 1, failure: &failure });
         assert_eq!(ended.is_ok(), is_fine);
         deliver(&mut feed, 3, vec![event(3, "two")]).unwrap_err();
+    }
+}
+
+#[test]
+fn i36_only_later_events_may_follow_a_requested_progress_report() {
+    let events = |revision| {
+        Notice::Event(encode_event(&Events { revision, events: vec![event(revision, "v")] }))
+    };
+    let progress = |revision| Notice::Stream(StreamNotice::AllProgress(revision));
+    for (last, is_fine) in [(events(5), true), (events(4), false), (progress(3), false)] {
+        let mut feed = Feed::of("I36");
+        let mut send = |notice: &Notice| {
+            feed.tell(&Fact::Noticed { node: NodeId(1), connection: 1, id: 1, notice })
+        };
+        send(&events(2)).unwrap();
+        send(&progress(4)).unwrap();
+        assert_eq!(send(&last).is_ok(), is_fine, "{last:?}");
     }
 }

@@ -1,0 +1,119 @@
+//! Streams are the connections of etcd's API. They differ from native connections in three ways:
+//! they encode their events themselves, every answer has the node's revision, and one stream may
+//! hold all watches of the node.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+
+use super::{Notice, Notices, WatchId, Watches};
+use crate::kv::{History, KeyChange};
+use crate::types::Moment;
+use crate::wire::client::{Event, Failure, Watch};
+
+/// A request of a stream. Each gets exactly one [`StreamNotice::Answer`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StreamOp {
+    /// Starts a watch with this id.
+    Begin(u64, Watch),
+    /// Ends the watch with this id, if it exists.
+    End(u64),
+    /// Asks for a [`StreamNotice::AllProgress`].
+    Progress,
+    /// Only asks for the revision.
+    Revision,
+}
+
+/// A message for a stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StreamNotice {
+    /// The answer to a [`StreamOp`].
+    Answer {
+        /// The node's revision.
+        revision: u64,
+        /// Why the watch did not start.
+        refusal: Option<Failure>,
+    },
+    /// A watch's events of a new revision.
+    Live(Arc<SharedEvents>),
+    /// A watch's events of a revision from the history.
+    Replayed(Arc<SharedEvents>),
+    /// The history has been replayed to a watch up to this revision.
+    ReplayedTo(u64),
+    /// A watch's periodic progress report. It counts as a queued event of no bytes.
+    Progress(u64),
+    /// Every watch of the connection has been sent all its events up to this revision.
+    AllProgress(u64),
+}
+
+/// Events of one revision, shared by all watches that want exactly these.
+#[derive(Debug, PartialEq, Eq)]
+pub struct SharedEvents {
+    /// The revision.
+    pub revision: u64,
+    /// The events, in the order in which they happened.
+    pub events: Vec<Event>,
+    /// Their estimated size, which counts towards [`Bounds::lag_bytes`](super::Bounds).
+    pub bytes: usize,
+    /// The events as JSON. The first stream that needs them encodes them for all others.
+    pub json: OnceLock<Bytes>,
+    /// The same for protocol buffers.
+    pub protobuf: OnceLock<Bytes>,
+}
+
+impl SharedEvents {
+    pub(super) fn of(changes: &[&KeyChange], with_previous: bool) -> Self {
+        Self {
+            revision: super::revision_of(changes),
+            events: changes.iter().map(|change| change.event(with_previous)).collect(),
+            bytes: changes.iter().map(|change| change.told_bytes(with_previous)).sum(),
+            json: OnceLock::new(),
+            protobuf: OnceLock::new(),
+        }
+    }
+}
+
+impl Watches {
+    /// See [`Publisher::stream_request`](super::Publisher::stream_request).
+    pub(super) fn stream_request(
+        &mut self,
+        connection: u64,
+        op: StreamOp,
+        seen: u64,
+        now: Moment,
+        history: &History,
+        out: &mut Notices,
+    ) {
+        self.connections.entry(connection).or_default().is_stream = true;
+        let revision = self.published.max(seen);
+        let mut refusal = None;
+        match op {
+            StreamOp::Begin(id, mut watch) => {
+                if watch.from_revision == 0 {
+                    watch.from_revision = revision + 1;
+                }
+                refusal = self.begin((connection, id), &watch.into(), now, history).err();
+            }
+            StreamOp::End(id) => drop(self.remove((connection, id))),
+            StreamOp::Progress => self.ask_progress(connection, revision, out),
+            StreamOp::Revision => {}
+        }
+        out.add(connection, 0, Notice::Stream(StreamNotice::Answer { revision, refusal }));
+    }
+
+    pub(super) fn is_stream(&self, connection: u64) -> bool {
+        self.connections.get(&connection).is_some_and(|connection| connection.is_stream)
+    }
+
+    pub(super) fn send_shared(
+        &mut self,
+        name: WatchId,
+        events: Arc<SharedEvents>,
+        is_replayed: bool,
+        out: &mut Notices,
+    ) {
+        let bytes = events.bytes;
+        let notice = if is_replayed { StreamNotice::Replayed } else { StreamNotice::Live };
+        self.queue_notice(name, Notice::Stream(notice(events)), bytes, out);
+    }
+}
