@@ -154,6 +154,7 @@ fn raft(config: &Config, id: NodeId) -> raft::Config {
         memory_bytes: size(raft.memory_bytes),
         catch_up_bytes: raft.catch_up_bytes,
         promote_learners: raft.promote_learners,
+        announce_pause: Some(raft::Config::ANNOUNCE_PAUSE),
         lease_reads: raft.lease_reads,
         lease_margin_percent: u32::try_from(raft.lease_margin_percent).unwrap_or(50),
         ..raft::Config::new(id, 0)
