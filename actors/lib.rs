@@ -23,6 +23,7 @@
 
 pub mod checkpoint;
 pub mod client_session;
+pub mod forward;
 pub mod http;
 pub mod log_store;
 pub mod messages;

@@ -7,6 +7,7 @@ use quorate_core::kv::{Command, Page};
 use quorate_core::watch::Bounds;
 use quorate_core::wire::client::Limits;
 
+use crate::forward::ForwardActor;
 use crate::raft::RaftActor;
 use crate::shared::levels::{draw, numbers_sessions};
 use crate::shared::metrics::Metrics;
@@ -21,6 +22,8 @@ pub struct Shared {
     pub raft: Addr<RaftActor>,
     /// Handles stale reads and status requests.
     pub state_machine: Addr<StateMachineActor>,
+    /// Executes calls through the leader, whichever node that is.
+    pub forward: Addr<ForwardActor>,
     /// The node's newest state.
     pub view: Arc<View>,
     /// The counters.

@@ -3,8 +3,11 @@
 //! | message | from → to |
 //! |---|---|
 //! | [`Tick`] | clock → raft |
-//! | [`Propose`], [`Read`], [`LeaseRead`] | client session, HTTP → raft |
-//! | [`Renew`] | client session → raft |
+//! | [`Propose`], [`Read`], [`LeaseRead`] | client session, HTTP, forward → raft |
+//! | [`Renew`] | client session, forward → raft |
+//! | [`Submit`] | etcd's API → forward |
+//! | [`Returned`] | connection to the leader → forward |
+//! | [`Committed`] | forward → raft |
 //! | [`Received`], [`Silenced`] | accepted peer connection → raft |
 //! | [`Connected`], [`Disconnected`] | peer → raft |
 //! | [`Persist`], [`Fetch`] | raft → log store |
@@ -13,13 +16,13 @@
 //! | [`LinkUp`], [`LinkDown`] | dialling task → peer |
 //! | [`Apply`], [`Query`] | raft → state machine (stale queries: client session, HTTP) |
 //! | [`Applied`] | state machine → raft |
-//! | [`Answered`] | raft, state machine → client session |
+//! | [`Answered`] | raft, state machine → client session, forward |
 //! | [`Frame`], [`SocketClosed`], [`Written`] | socket tasks → client session |
 //! | [`Close`] | node → client session |
 //! | [`Stop`], [`CountWaiting`], [`HandOver`] | node → raft |
 //! | [`Flush`] | node → log store |
 //! | [`SendProgress`] | node → state machine |
-//! | [`Command`] | client session, HTTP → raft |
+//! | [`Command`] | client session, HTTP, forward → raft |
 //! | [`Introduced`] | accepted peer connection → raft |
 //! | [`Peers`], [`Trim`] | raft → log store |
 //! | [`Retire`] | raft → peer |
@@ -52,12 +55,14 @@ use tokio::sync::mpsc;
 use crate::messages::reply::{Outcome, Reply};
 
 mod compaction;
+mod forwards;
 mod members;
 mod questions;
 pub mod reply;
 mod watches;
 
 pub use compaction::*;
+pub use forwards::*;
 pub use members::*;
 pub use questions::*;
 pub use watches::*;

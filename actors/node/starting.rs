@@ -14,6 +14,7 @@ use quorate_core::types::{Index, NodeId};
 use super::{Running, Start};
 use crate::checkpoint::{self, CheckpointActor};
 use crate::client_session::Shared;
+use crate::forward::ForwardActor;
 use crate::log_store::{self, LogStoreActor};
 use crate::messages::Tick;
 use crate::peer::PeerActor;
@@ -71,7 +72,6 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
         incarnations: Arc::clone(&incarnations),
         view: Arc::clone(&view),
     };
-    let for_collector = dialler.clone();
     let queue_bytes = settings.queues.peer_queue_bytes;
     let peer_factory = PeerFactory { dialler: dialler.clone(), raft: raft.clone(), queue_bytes };
     let others = members.into_iter().filter(|member| member.id != settings.id);
@@ -80,7 +80,7 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
     let log_store = start_log(start.log_store, &settings, &raft, &peers, &view, &metrics);
     let states = States { store: start.checkpoints, state: start.state };
     let (state_machine, snapshots) =
-        start_states(states, &settings, &raft, dialler, &view, &metrics);
+        start_states(states, &settings, &raft, dialler.clone(), &view, &metrics);
     let below = Below {
         log_store: log_store.clone(),
         state_machine: state_machine.clone(),
@@ -92,7 +92,9 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
     let paced = Arc::clone(&pace);
     context.run(RaftActor::new(node, below, Arc::clone(&view), metrics.clone(), queues, paced));
     start_clock(raft.clone(), clock, pace);
+    let forward = Context::<ForwardActor>::new();
     let shared = Shared {
+        forward: forward.address(),
         strangers: Strangers::default(),
         raft: raft.clone(),
         state_machine,
@@ -104,8 +106,9 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
         reply_bytes: settings.queues.reply_bytes,
         watches: settings.queues.watches,
     };
+    forward.run(ForwardActor::new(shared.clone(), dialler.clone()));
     let reporter = Reporter { shared: shared.clone(), process: settings.process };
-    let collector = Collector::new(reporter.clone(), for_collector);
+    let collector = Collector::new(reporter.clone(), dialler);
     let acceptor = Acceptor {
         reporter,
         settings: Arc::clone(&settings),

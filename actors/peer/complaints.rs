@@ -16,7 +16,7 @@ pub(crate) struct NoConnection {
     /// How the failure counts during a first start.
     pub(super) answer: Answer,
     /// Whether the attempt timed out, so that a longer timeout might help.
-    pub(super) is_late: bool,
+    pub(crate) is_late: bool,
 }
 
 impl NoConnection {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate_core::founding::{Answer, FIRST_TERM};
 use quorate_core::types::NodeId;
+use quorate_core::wire::forward::FORWARD_PATH;
 use quorate_core::wire::peer::{PICTURE_PATH, RAFT_PATH, SNAPSHOT_PATH};
 
 use crate::peer::handshake::{Disk, Incarnations, judge_member};
@@ -40,6 +41,12 @@ impl Dialler {
     #[must_use]
     pub fn picture(&self, peer: NodeId, address: String) -> Dial {
         self.dial(peer, address, PICTURE_PATH)
+    }
+
+    /// Prepares a connection for requests that are forwarded to the leader.
+    #[must_use]
+    pub fn forward(&self, peer: NodeId, address: String) -> Dial {
+        self.dial(peer, address, FORWARD_PATH)
     }
 
     fn dial(&self, peer: NodeId, address: String, path: &'static str) -> Dial {

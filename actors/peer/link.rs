@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt, StreamExt};
 use quorate_core::founding::Answer;
 use quorate_core::raft::Random;
+use quorate_core::wire::forward::{ANSWERS_BYTES, FORWARD_PATH};
 use quorate_core::wire::peer::HANDSHAKE_BYTES;
 use quorate_net::Stream;
 use quorate_net::tls::certificate::judge_member;
@@ -32,6 +33,8 @@ pub(crate) type Socket = WebSocketStream<BufWriter<Stream>>;
 /// The size of the read buffer. It is small because replies are short, and because the whole buffer
 /// is zeroed before each poll, which happens after every sent frame.
 const READ_BYTES: usize = 1 << 10;
+/// The size of the read buffer for the answers to forwarded requests, which can contain values.
+const ANSWERS_READ_BYTES: usize = 8 << 10;
 /// The size of the write buffer, which accepts most frames in one piece. After each partial write
 /// the websocket library moves the rest of the frame, which is slow for large frames.
 const WRITE_BYTES: usize = 2 << 20;
@@ -118,11 +121,12 @@ async fn connect_now(dial: &mut Dial) -> Result<Socket, NoConnection> {
     }
     // Acknowledgements of snapshot pieces contain a key, which may have the maximum length.
     let keys = usize::try_from(dial.settings.limits.key_bytes).unwrap_or(usize::MAX / 2);
-    let most = 4 * HANDSHAKE_BYTES + keys;
+    let has_answers = dial.path == FORWARD_PATH;
+    let most = if has_answers { ANSWERS_BYTES } else { 4 * HANDSHAKE_BYTES + keys };
     let config = WebSocketConfig::default()
         .max_message_size(Some(most))
         .max_frame_size(Some(most))
-        .read_buffer_size(READ_BYTES)
+        .read_buffer_size(if has_answers { ANSWERS_READ_BYTES } else { READ_BYTES })
         .write_buffer_size(0)
         .max_write_buffer_size(usize::MAX);
     let no_peer = not_upgraded;

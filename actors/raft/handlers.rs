@@ -7,8 +7,8 @@ use quorate_core::raft::Input;
 use super::{RaftActor, Waiting};
 use crate::messages::reply::Reply;
 use crate::messages::{
-    Applied, Captured, Command, Connected, CountWaiting, Disconnected, Drain, Fetched, HandOver,
-    Installed, Introduced, LeaseRead, Operation, Persisted, Read, Received, Silenced,
+    Applied, Captured, Command, Committed, Connected, CountWaiting, Disconnected, Drain, Fetched,
+    HandOver, Installed, Introduced, LeaseRead, Operation, Persisted, Read, Received, Silenced,
     SnapshotComes, SnapshotFailed, SnapshotReceived, SnapshotSent, SnapshotStarted, Stop, Tick,
 };
 use crate::shared::event_kind::EventKind;
@@ -62,6 +62,13 @@ impl Handler<Received> for RaftActor {
         for message in messages {
             self.absorb(Input::Received { from, message }, ctx);
         }
+    }
+}
+
+impl Handler<Committed> for RaftActor {
+    type Result = ();
+    fn handle(&mut self, Committed(position): Committed, ctx: &mut Self::Context) {
+        self.absorb(Input::Committed(position), ctx);
     }
 }
 

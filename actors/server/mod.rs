@@ -8,6 +8,7 @@ use actix_web::dev::{AppService, HttpServiceFactory, ServiceRequest, ServiceResp
 use actix_web::http::header::{ORIGIN, RETRY_AFTER};
 use actix_web::middleware::{Next, from_fn};
 use actix_web::{Error, HttpResponse, web};
+use quorate_core::wire::forward::FORWARD_PATH;
 use quorate_core::wire::peer::{PICTURE_PATH, RAFT_PATH, SNAPSHOT_PATH};
 
 use crate::client_session::Shared;
@@ -71,6 +72,7 @@ impl HttpServiceFactory for Routes {
                 .route(RAFT_PATH, peers::lane(Lane::Raft))
                 .route(SNAPSHOT_PATH, peers::lane(Lane::Snapshot))
                 .route(PICTURE_PATH, peers::lane(Lane::Picture))
+                .route(FORWARD_PATH, peers::lane(Lane::Forward))
                 .default_service(web::to(not_for_clients));
             return peers.wrap(from_fn(no_pages)).register(config);
         }

@@ -13,6 +13,7 @@ use quorate_core::wire::peer::{
     HANDSHAKE_BYTES, Handshake, PeerHello, decode_messages, encode_handshake,
 };
 
+use crate::forward;
 use crate::messages::{Introduced, Received, Silenced};
 use crate::peer::complaints::plain_end;
 use crate::peer::handshake::Incarnations;
@@ -60,6 +61,7 @@ pub(super) enum Lane {
     Raft,
     Snapshot,
     Picture,
+    Forward,
 }
 
 /// The websocket route for one kind of peer traffic.
@@ -137,6 +139,11 @@ async fn serve(
         }
         Lane::Snapshot => {
             snapshots::receive(peer, &acceptor.snapshots, &mut session, &mut stream).await
+        }
+        Lane::Forward => {
+            let is_member = || acceptor.judge_disk(&hello).is_ok();
+            forward::lane::serve(&acceptor.reporter.shared, &mut session, &mut stream, is_member)
+                .await
         }
         Lane::Picture => acceptor.reporter.answer_peer(&mut session, &mut stream).await,
     };

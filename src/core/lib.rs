@@ -11,6 +11,7 @@
 //! * [`wire`]: the MessagePack protocols for clients and between nodes.
 //! * [`wal`]: the write-ahead log's format and recovery, over the [`fs::Fs`] trait.
 //! * [`client`]: a client's session without I/O: ids, retries, failover.
+//! * [`forward`]: how any node executes a write exactly once, through the leader.
 //! * [`levels`]: which commands may enter the log while members run different versions.
 //! * [`order`]: keeps a connection's writes in order when some are refused.
 //!
@@ -51,6 +52,7 @@
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing))]
 
 pub mod client;
+pub mod forward;
 pub mod founding;
 pub mod fs;
 pub mod health;

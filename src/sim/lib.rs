@@ -20,6 +20,7 @@
 //! | Check linearizability | [`history`] |
 //! | Explain a failure | [`story`], [`shrink`] |
 //! | Test the simulator itself | [`canary`], [`coverage`], `bugs/` |
+//! | Forward writes through followers | [`forwarding`] |
 //! | Try every interleaving of a small cluster | [`search`] |
 //! | Run campaigns and record their results | `bin/sim/`, [`ledger`] |
 //!
@@ -55,6 +56,7 @@ pub mod chance;
 pub mod coverage;
 pub mod explorer;
 pub mod facts;
+pub mod forwarding;
 pub mod habits;
 pub mod history;
 pub mod invariants;

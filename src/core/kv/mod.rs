@@ -124,6 +124,7 @@ pub use overview::Holder;
 pub use pacemaker::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed};
 pub use read::{Listing, ReadOp, Summary};
 pub use record::{Record, RecordError};
+pub(crate) use record::{decode_reply, encode_reply};
 pub use selection::{Order, Selection};
 pub use snapshot::{Builder, Chunk};
 pub use state::StateMachine;

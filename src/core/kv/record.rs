@@ -285,7 +285,7 @@ pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Recor
 }
 
 /// Encodes a cached reply for storage.
-pub(super) fn encode_reply(reply: &OpResult) -> Bytes {
+pub(crate) fn encode_reply(reply: &OpResult) -> Bytes {
     let item = |entry: &KeyValue| EntryRecord::from(entry);
     encode(&match reply {
         Ok(Success::Empty) => ReplyRecord::Empty,
@@ -368,7 +368,7 @@ pub(super) fn encode_reply(reply: &OpResult) -> Bytes {
 }
 
 /// Decodes the output of [`encode_reply`].
-pub(super) fn decode_reply(bytes: &[u8]) -> Result<OpResult, RecordError> {
+pub(crate) fn decode_reply(bytes: &[u8]) -> Result<OpResult, RecordError> {
     let asked = |asked: bool, item: Option<EntryRecord>| asked.then(|| item.map(KeyValue::from));
     Ok(match decode::<ReplyRecord>(bytes)? {
         ReplyRecord::Empty => Ok(Success::Empty),

@@ -191,7 +191,7 @@ impl WriteOp {
         }
     }
 
-    pub(super) fn payload_bytes(&self) -> usize {
+    pub(crate) fn payload_bytes(&self) -> usize {
         match self {
             WriteOp::DeleteRange { keys: KeyRange::Prefix(prefix), .. } => prefix.len(),
             WriteOp::DeleteRange { keys: KeyRange::Between { start, end }, .. } => {

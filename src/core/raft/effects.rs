@@ -94,6 +94,9 @@ pub enum Input {
     },
     /// Whether the disk is short of space. If so, no entries are kept for lagging members.
     ShortOfSpace(bool),
+    /// Another node reports that this index was committed in this term or an earlier one. This
+    /// node can then apply it without waiting for the leader's next message.
+    Committed(Position),
     /// This node has started to send a snapshot to a follower.
     SnapshotStarted {
         /// The follower.

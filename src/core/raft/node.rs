@@ -36,6 +36,8 @@ pub struct Node {
     pub(super) membership: Membership,
     /// The commit index. The local disk may not have all of these entries yet.
     pub(super) commit: Index,
+    /// The latest [`Input::Committed`], whose entry may not have arrived yet.
+    reported_commit: Position,
     pub(super) caught_up: CaughtUp,
     pub(super) role: Role,
     pub(super) leader: Option<NodeId>,
@@ -174,6 +176,7 @@ impl Node {
             hard_state: boot.hard_state,
             membership: log.membership(),
             commit: boot.base.index.max(state),
+            reported_commit: Position::default(),
             caught_up: CaughtUp::default(),
             role: Role::Follower,
             leader: None,
@@ -245,6 +248,7 @@ impl Node {
             }
             Input::Fetched { peer, after, found } => self.fetched(now, peer, after, found),
             Input::ShortOfSpace(short) => self.short_of_space(now, short),
+            Input::Committed(position) => self.reported_commit = self.reported_commit.max(position),
             Input::SnapshotStarted { peer, index } => self.snapshot_started(peer, index),
             Input::SnapshotSent { peer, index } => self.snapshot_sent(peer, index),
             Input::SnapshotComes => self.compaction.last_chunk_at = Some(now),
@@ -264,6 +268,7 @@ impl Node {
         self.check_deadlines(now);
         self.lead(now);
         self.check_successor(now);
+        self.adopt_reported_commit();
         self.caught_up.sample(now, self.config.heartbeat, self.commit);
         self.ask_read_index(now);
         let messages_wait = self.disk.handed != self.disk.durable || self.hard_state_changed();
@@ -377,6 +382,16 @@ impl Node {
     pub(super) fn set_commit(&mut self, commit: Index) {
         assert!(commit <= self.log.last().index, "commit {commit} is beyond the log");
         self.commit = self.commit.max(commit);
+    }
+
+    /// Commits a reported index if this log's entry there is of the reported term. That term's
+    /// leader created the entry, and its log has all that was committed by then (Raft §5.4).
+    fn adopt_reported_commit(&mut self) {
+        let Position { term, index } = self.reported_commit;
+        let is_news = index > self.commit && matches!(self.role, Role::Follower);
+        if is_news && self.log.term_at(index) == Some(term) {
+            self.set_commit(index);
+        }
     }
 
     /// Since when the disk has had pending writes without completing one.

@@ -2,6 +2,7 @@
 
 mod append;
 pub mod client;
+pub mod forward;
 pub mod pack;
 pub mod peer;
 pub mod scan;

@@ -25,6 +25,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use quorate_core::types::NodeId;
 
+use crate::forwarding;
 use crate::history::Operation;
 use crate::invariants::Violation;
 use crate::observer::Observer;
@@ -65,6 +66,9 @@ mod versions;
 mod watchers;
 mod watches;
 mod workload;
+
+/// One in this many seeds also runs the [`forwarding`] simulation.
+const FORWARDING_EVERY: u64 = 4;
 
 /// The result of a run.
 pub struct Run {
@@ -174,6 +178,11 @@ impl World {
         if self.plan.made_anew && self.observer.violation.is_none() {
             self.make_anew();
             self.end();
+        }
+        if self.plan.seed % FORWARDING_EVERY == 1
+            && let Err(what) = forwarding::run(self.plan.seed)
+        {
+            self.observer.violated(forwarding::ID, what);
         }
     }
 

@@ -1,0 +1,174 @@
+//! The connections on which this node forwards requests. They are dialled when first needed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use actix::Addr;
+use actix_rt::task::JoinHandle;
+use futures_util::{SinkExt, StreamExt};
+use quorate_core::forward::{Route, TIMEOUT};
+use quorate_core::types::{Moment, NodeId};
+use quorate_core::wire::forward::{Decoder, Encoder, Request};
+use tokio::sync::mpsc;
+use tokio_tungstenite::tungstenite::Message;
+
+use super::ForwardActor;
+use crate::messages::{Drain, Returned};
+use crate::peer::dial::{Dial, Dialler};
+use crate::peer::link::{LONGEST_HANDSHAKE, Socket, connect};
+
+/// The connection number in the route of a node that leads.
+pub(super) const LOCAL: u64 = 0;
+
+/// The pause after a failed attempt to connect.
+const REDIAL: Duration = Duration::from_millis(100);
+/// The timeout of the first handshake, which leaves a call time for another.
+const FIRST_HANDSHAKE: Duration = Duration::from_secs(1);
+
+type Requests = Vec<(u64, Request)>;
+
+/// The connections to the leader and to recent leaders. Those may still answer, for example the
+/// request to hand leadership over.
+pub(super) struct Links {
+    dialler: Dialler,
+    actor: Addr<ForwardActor>,
+    open: BTreeMap<NodeId, Link>,
+    last_number: u64,
+}
+
+struct Link {
+    number: u64,
+    is_up: Arc<AtomicBool>,
+    requests: mpsc::UnboundedSender<Requests>,
+    /// When the peer was last known as the leader.
+    led: Moment,
+    task: JoinHandle<()>,
+}
+
+impl Drop for Link {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl Links {
+    pub(super) fn new(dialler: Dialler, actor: Addr<ForwardActor>) -> Self {
+        Self { dialler, actor, open: BTreeMap::new(), last_number: LOCAL }
+    }
+
+    /// The way to the current leader, if there is one. Starts dialling if a way is needed.
+    pub(super) fn route(&mut self, now: Moment, is_needed: impl FnOnce() -> bool) -> Option<Route> {
+        let status = self.dialler.view.lock();
+        let leader = status.leader;
+        let term = status.term;
+        drop(status);
+        self.open.retain(|peer, link| {
+            !link.requests.is_closed() && (leader == Some(*peer) || now.since(link.led) < TIMEOUT)
+        });
+        let leader = leader?;
+        if leader == self.dialler.settings.id {
+            return Some(Route { leader, term, connection: LOCAL });
+        }
+        if !self.open.contains_key(&leader) && is_needed() {
+            self.dial(now, leader);
+        }
+        let link = self.open.get_mut(&leader)?;
+        link.led = now;
+        let route = Route { leader, term, connection: link.number };
+        link.is_up.load(Ordering::Relaxed).then_some(route)
+    }
+
+    /// Queues requests. If the connection breaks, the next route differs and they are resent.
+    pub(super) fn send(&self, leader: NodeId, requests: Requests) {
+        if let Some(link) = self.open.get(&leader) {
+            drop(link.requests.send(requests));
+        }
+    }
+
+    fn dial(&mut self, now: Moment, leader: NodeId) {
+        let (_, membership) = self.dialler.view.membership();
+        let Some(member) = membership.member(leader) else { return };
+        let dial = self.dialler.forward(leader, member.peer.clone());
+        let (requests, queue) = mpsc::unbounded_channel();
+        let is_up = Arc::default();
+        let task = actix_rt::spawn(run(dial, queue, Arc::clone(&is_up), self.actor.clone()));
+        self.last_number += 1;
+        self.open
+            .insert(leader, Link { number: self.last_number, is_up, requests, led: now, task });
+    }
+}
+
+/// Makes one connection and uses it until it breaks.
+async fn run(
+    mut dial: Dial,
+    queue: mpsc::UnboundedReceiver<Requests>,
+    is_up: Arc<AtomicBool>,
+    actor: Addr<ForwardActor>,
+) {
+    let mut patience = FIRST_HANDSHAKE;
+    let socket = loop {
+        match connect(&mut dial, patience).await {
+            Ok(socket) => break socket,
+            Err(error) if dial.since.elapsed() >= TIMEOUT => {
+                if dial.view.lock().leader == Some(dial.peer) {
+                    log::warn!(
+                        "forward: cannot pass requests to the leader, node {} (versions up to \
+                         0.2.0 do not accept them): {}",
+                        dial.peer,
+                        error.why
+                    );
+                }
+                return;
+            }
+            Err(error) if error.is_late => patience = LONGEST_HANDSHAKE,
+            Err(_) => tokio::time::sleep(REDIAL).await,
+        }
+    };
+    is_up.store(true, Ordering::Relaxed);
+    actor.do_send(Drain);
+    if let Err(why) = carry(socket, queue, &actor).await {
+        log::debug!("forward: lost the connection to node {}: {why}", dial.peer);
+    }
+}
+
+/// Writes and reads at the same time: the leader stops reading while its answers are not taken.
+async fn carry(
+    socket: Socket,
+    mut queue: mpsc::UnboundedReceiver<Requests>,
+    actor: &Addr<ForwardActor>,
+) -> Result<(), String> {
+    let (mut sink, mut stream) = socket.split();
+    let writing = async {
+        let mut encoder = Encoder::default();
+        let mut batches = Vec::new();
+        while queue.recv_many(&mut batches, usize::MAX).await > 0 {
+            let requests: Requests = batches.drain(..).flatten().collect();
+            let messages = encoder.requests(&requests).into_iter().map(Message::Binary);
+            let mut messages = futures_util::stream::iter(messages.map(Ok));
+            // This bounds the queue: it holds only what was sent during one such wait.
+            let sent = tokio::time::timeout(TIMEOUT, sink.send_all(&mut messages)).await;
+            sent.map_err(|_| "it reads too slowly")?.map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    };
+    let reading = async {
+        let mut decoder = Decoder::default();
+        while let Some(message) = stream.next().await {
+            match message.map_err(|error| error.to_string())? {
+                Message::Binary(bytes) => {
+                    let (term, answers) = decoder.answers(&bytes)?;
+                    actor.do_send(Returned { term, answers });
+                }
+                Message::Close(_) => break,
+                _ => {}
+            }
+        }
+        Err("closed".to_owned())
+    };
+    tokio::select! {
+        ended = writing => ended,
+        ended = reading => ended,
+    }
+}

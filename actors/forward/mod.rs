@@ -1,0 +1,207 @@
+//! ForwardActor wraps a [`Forwarder`], by which any node executes calls that need the leader.
+//!
+//! `link` is the connection to another node that leads, and `lane` is its accepting side. `leader`
+//! hands requests to Raft, whether they come from this node or another.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use actix::prelude::*;
+use quorate_core::forward::{Config, Finished, Forwarder, Route};
+use quorate_core::kv::ReadOp;
+use quorate_core::types::{Index, Moment, Position};
+use quorate_core::wire::client::{ErrorCode, Failure};
+use quorate_core::wire::forward::Answer;
+use tokio::sync::oneshot;
+
+use crate::client_session::Shared;
+use crate::messages::reply::{Answers, Connection, Outcome, Reply};
+use crate::messages::{Answered, Committed, Drain, Query, Question, Read, Returned, Submit};
+use crate::peer::dial::Dialler;
+use crate::shared::levels::{draw, numbers_sessions};
+use crate::shared::refusals::leaving;
+
+pub(crate) mod lane;
+mod leader;
+mod link;
+
+use link::Links;
+pub use quorate_core::forward::{Call, is_out_of_space};
+
+/// How many calls may wait in addition to `limits.http_requests`, for streams and locks.
+const STREAM_CALLS: usize = 16_384;
+/// How many replies one of the node's sessions may cache.
+const WINDOW: u64 = 8_192;
+/// How long the sessions of a node outlive it. Clients' sessions may be set shorter than a call.
+const SESSION_TTL_MS: u64 = 60_000;
+/// The tag of the query that reports the applied index. The forwarder's tags start at 1.
+const APPLIED: u64 = 0;
+
+impl Shared {
+    /// Executes a call. It is answered by its deadline, so the caller needs no timer.
+    pub async fn execute(&self, call: Call) -> Outcome {
+        let (reply, outcome) = oneshot::channel();
+        self.submit(vec![(call, Reply::once(reply))]);
+        outcome.await.unwrap_or_else(|_| {
+            let failure = Failure::new(ErrorCode::UnknownOutcome, "the node dropped the request");
+            Outcome { index: Index(0), result: Err(failure) }
+        })
+    }
+
+    /// Like [`execute`](Self::execute), for calls that have their own reply handles.
+    pub fn submit(&self, calls: Vec<(Call, Reply)>) {
+        self.forward.do_send(Submit(calls));
+    }
+}
+
+/// The actor that executes calls through the current leader.
+pub struct ForwardActor {
+    forwarder: Forwarder<Reply>,
+    shared: Shared,
+    links: Links,
+    /// Receives the answers from this node's own actors.
+    connection: Arc<Connection>,
+    is_drain_due: bool,
+    /// The one timer for all calls, and the pause that it was set for.
+    timer: Option<(SpawnHandle, Duration)>,
+}
+
+impl ForwardActor {
+    /// Creates the actor whose address is `shared.forward`.
+    #[must_use]
+    pub fn new(shared: Shared, dialler: Dialler) -> Self {
+        let queues = dialler.settings.queues;
+        let config = Config {
+            calls: queues.http_requests.saturating_add(STREAM_CALLS),
+            bytes: usize::try_from(queues.arriving_bytes).unwrap_or(usize::MAX),
+            window: WINDOW,
+            session_ttl_ms: SESSION_TTL_MS,
+            max_sessions: shared.max_sessions,
+            value_bytes: shared.limits.value_bytes,
+        };
+        Self {
+            forwarder: Forwarder::new(config),
+            links: Links::new(dialler, shared.forward.clone()),
+            connection: leader::return_address(shared.forward.clone().recipient()),
+            shared,
+            is_drain_due: false,
+            timer: None,
+        }
+    }
+
+    /// Schedules one drain for all input that arrives together. Returns the time.
+    fn wake(&mut self, ctx: &mut Context<Self>) -> Moment {
+        if !std::mem::replace(&mut self.is_drain_due, true) {
+            ctx.notify(Drain);
+        }
+        self.shared.view.clock.now()
+    }
+
+    fn act(&mut self, ctx: &mut Context<Self>) {
+        let now = self.shared.view.clock.now();
+        let route = self.links.route(now, || self.forwarder.needs_leader());
+        let session_number = || if numbers_sessions(&self.shared.view) { draw() } else { 0 };
+        let effects = self.forwarder.drain(now, route, session_number);
+        match route.filter(|_| !effects.requests.is_empty()) {
+            Some(Route { connection: link::LOCAL, .. }) => {
+                leader::execute(&self.shared, &self.connection, effects.requests);
+            }
+            Some(route) => self.links.send(route.leader, effects.requests),
+            None => {}
+        }
+        self.read(now, effects.reads);
+        if let Some(position) = effects.committed {
+            self.catch_up(position);
+        }
+        let mut answers = Answers::default();
+        for Finished { waiter, index, result } in effects.finished {
+            answers.add(waiter, Outcome { index, result });
+        }
+        answers.send();
+        self.set_timer(ctx);
+    }
+
+    fn read(&self, now: Moment, reads: Vec<(u64, ReadOp)>) {
+        if reads.is_empty() {
+            return;
+        }
+        let questions = reads.into_iter().map(|(tag, op)| {
+            let reply = Reply::session(&self.connection, tag);
+            Question::Read { op, asked: Some(now), reply }
+        });
+        self.shared.raft.do_send(Read(questions.collect()));
+    }
+
+    /// Has this node apply its log up to a committed position, and report back.
+    fn catch_up(&self, position: Position) {
+        self.shared.raft.do_send(Committed(position));
+        // Any read's outcome has the applied index, and this one finds nothing to copy.
+        let op = ReadOp::Lease(0, false);
+        let reply = Reply::session(&self.connection, APPLIED);
+        let question = Question::Read { op, asked: None, reply };
+        self.shared.state_machine.do_send(Query(vec![(position.index, question)]));
+    }
+
+    fn set_timer(&mut self, ctx: &mut Context<Self>) {
+        let Some(pause) = self.forwarder.pause() else { return };
+        if let Some((slower, _)) = self.timer.take_if(|(_, set)| *set > pause) {
+            ctx.cancel_future(slower);
+        }
+        if self.timer.is_none() {
+            let timer = ctx.run_later(pause, |actor, ctx| {
+                actor.timer = None;
+                actor.act(ctx);
+            });
+            self.timer = Some((timer, pause));
+        }
+    }
+}
+
+impl Actor for ForwardActor {
+    type Context = Context<Self>;
+}
+
+impl Handler<Submit> for ForwardActor {
+    type Result = ();
+    fn handle(&mut self, Submit(calls): Submit, ctx: &mut Self::Context) {
+        if self.shared.view.stopping.load(Ordering::Relaxed) {
+            return calls.into_iter().for_each(|(_, reply)| reply.fail(leaving()));
+        }
+        let now = self.wake(ctx);
+        for (call, reply) in calls {
+            self.forwarder.submit(now, call, reply);
+        }
+    }
+}
+
+impl Handler<Answered> for ForwardActor {
+    type Result = ();
+    fn handle(&mut self, Answered(outcomes): Answered, ctx: &mut Self::Context) {
+        let now = self.wake(ctx);
+        for (tag, Outcome { index, result }) in outcomes {
+            match tag {
+                APPLIED => self.forwarder.applied(index),
+                tag => self.forwarder.answered(now, Answer { tag, index, result }, None),
+            }
+        }
+    }
+}
+
+impl Handler<Returned> for ForwardActor {
+    type Result = ();
+    fn handle(&mut self, Returned { term, answers }: Returned, ctx: &mut Self::Context) {
+        let now = self.wake(ctx);
+        for answer in answers {
+            self.forwarder.answered(now, answer, Some(term));
+        }
+    }
+}
+
+impl Handler<Drain> for ForwardActor {
+    type Result = ();
+    fn handle(&mut self, _: Drain, ctx: &mut Self::Context) {
+        self.is_drain_due = false;
+        self.act(ctx);
+    }
+}

@@ -1,0 +1,28 @@
+//! Messages about calls that a node passes to its leader.
+
+use actix::Message;
+use quorate_core::forward::Call;
+use quorate_core::types::{Position, Term};
+use quorate_core::wire::forward::Answer;
+
+use crate::messages::reply::Reply;
+
+/// Execute these calls, whichever node leads.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Submit(pub Vec<(Call, Reply)>);
+
+/// Another node has answered forwarded requests.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Returned {
+    /// That node's term.
+    pub term: Term,
+    /// Its answers.
+    pub answers: Vec<Answer>,
+}
+
+/// The leader has answered the write at this position, so it is committed.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Committed(pub Position);

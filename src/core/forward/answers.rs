@@ -1,0 +1,119 @@
+//! Decides what follows from an answer: a result, another attempt, or another session.
+
+use super::call::Verdict;
+use super::{Call, Finished, Forwarder, Opening, PAUSE};
+use crate::types::{Index, Moment, Position, Term};
+use crate::wire::client::{ErrorCode, Failure};
+use crate::wire::forward::Answer;
+
+impl<W> Forwarder<W> {
+    /// Takes the answer to one attempt. `remote` is the term of the node that answered, or `None`
+    /// if this node did. Answers from former leaders are as valid as any.
+    pub fn answered(&mut self, now: Moment, answer: Answer, remote: Option<Term>) {
+        let tag = answer.tag;
+        if let Some(opening) = self.openings.remove(&tag) {
+            return self.opened(now, &opening, answer);
+        }
+        let Some(pending) = self.calls.get_mut(&tag) else { return };
+        let Err(failure) = &answer.result else { return self.finish(now, answer, remote) };
+        match Verdict::of(failure) {
+            Verdict::Final => self.finish(now, answer, remote),
+            Verdict::Unknown if pending.may_send() => pending.due = now + PAUSE,
+            Verdict::Unknown => self.fail(now, tag, failure.clone()),
+            Verdict::Refused => {
+                pending.unsettled = pending.unsettled.saturating_sub(1);
+                pending.due = now + PAUSE;
+                let is_overload = failure.code == ErrorCode::Overloaded;
+                pending.overload = is_overload.then(|| Box::new(failure.clone()));
+            }
+            Verdict::Denied => self.denied(now, tag, failure.clone()),
+        }
+    }
+
+    fn finish(&mut self, now: Moment, answer: Answer, remote: Option<Term>) {
+        let Answer { tag, index, result } = answer;
+        let Some(pending) = self.remove(now, tag) else { return };
+        let deadline = pending.deadline();
+        // A node may never apply an operator's command, such as its own removal.
+        let is_write = matches!(pending.call, Call::Write { .. } | Call::SessionWrite { .. });
+        let finished = Finished { waiter: pending.waiter, index, result };
+        match remote.filter(|_| is_write && index > Index(0)) {
+            Some(term) => {
+                if self.out.committed.is_none_or(|known| known.index < index) {
+                    self.out.committed = Some(Position { term, index });
+                }
+                self.held.push((deadline, finished));
+            }
+            None => self.out.finished.push(finished),
+        }
+    }
+
+    /// Ends a call that cannot be repeated as it is. If only this node's session was the problem,
+    /// and no attempt can have been executed, the write starts over in a new session.
+    fn denied(&mut self, now: Moment, tag: u64, failure: Failure) {
+        let Some(pending) = self.calls.get_mut(&tag) else { return };
+        pending.unsettled = pending.unsettled.saturating_sub(1);
+        let is_in_doubt = pending.unsettled > 0;
+        if let (Call::Write { token, .. }, Some((session, _))) = (&pending.call, pending.identity)
+            && failure.code == ErrorCode::SessionExpired
+        {
+            // The session still exists if its token was revoked.
+            self.closing.extend(self.sessions.remove(*token, session).then_some(session));
+            if !is_in_doubt {
+                pending.identity = None;
+                pending.due = now;
+                return;
+            }
+        }
+        if is_in_doubt {
+            let text =
+                format!("the request may have taken effect, and its retry failed: {failure}");
+            return self.fail(now, tag, Failure::new(ErrorCode::UnknownOutcome, text));
+        }
+        self.fail(now, tag, failure);
+    }
+
+    fn opened(&mut self, now: Moment, opening: &Opening, answer: Answer) {
+        let Opening { token, number, .. } = *opening;
+        let Err(failure) = answer.result else {
+            let session = if number == 0 { answer.index.0 } else { number };
+            if self.sessions.has(token) {
+                return self.closing.push(session);
+            }
+            self.sessions.add(now, token, session);
+            self.next_check = now;
+            return;
+        };
+        match Verdict::of(&failure) {
+            Verdict::Refused if answer.index > Index(0) => self.go_without_session(now, token),
+            Verdict::Refused => {}
+            Verdict::Unknown => self.closing.push(number),
+            Verdict::Denied | Verdict::Final => {
+                for tag in self.waiting_for_session(token) {
+                    self.fail(now, tag, failure.clone());
+                }
+            }
+        }
+    }
+
+    /// The state has no room for another session. The waiting writes are still executed at most
+    /// once, but a failover leaves their outcome unknown.
+    fn go_without_session(&mut self, now: Moment, token: u64) {
+        for tag in self.waiting_for_session(token) {
+            if let Some(pending) = self.calls.get_mut(&tag)
+                && let Call::Write { op, .. } = pending.call.clone()
+            {
+                pending.call = Call::SessionWrite { token, session: 0, id: 0, acked: 0, op };
+            }
+        }
+        self.next_check = now;
+    }
+
+    fn waiting_for_session(&self, of: u64) -> Vec<u64> {
+        let waiting = self.calls.iter().filter(|(_, pending)| {
+            pending.identity.is_none()
+                && matches!(pending.call, Call::Write { token, .. } if token == of)
+        });
+        waiting.map(|(tag, _)| *tag).collect()
+    }
+}

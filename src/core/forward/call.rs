@@ -1,0 +1,157 @@
+//! The calls that a node executes for its clients, and what an answer means for each kind.
+
+use std::time::Duration;
+
+use crate::kv::{ReadOp, Step, WriteOp};
+use crate::types::Moment;
+use crate::wire::client::{Admin, ErrorCode, Failure};
+
+/// How long a call is tried.
+pub const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long the leader may work on an operator's command.
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Starts the message of a refusal for lack of disk space. It is part of the peer protocol.
+const OUT_OF_SPACE: &str = "out of space: ";
+
+/// What a client asks of any node. Its rights and sizes must already be checked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Call {
+    /// A write that gets an id in one of this node's sessions.
+    Write {
+        /// The number of the client's token; 0 for none.
+        token: u64,
+        /// What to write.
+        op: WriteOp,
+    },
+    /// A write that has an id in the client's own session.
+    SessionWrite {
+        /// The number of the client's token; 0 for none.
+        token: u64,
+        /// The session. With 0, the write is resent only after a refusal.
+        session: u64,
+        /// The id within the session.
+        id: u64,
+        /// The client has the answers to all ids up to this one.
+        acked: u64,
+        /// What to write.
+        op: WriteOp,
+    },
+    /// Renews a lease.
+    Renew {
+        /// The lease's number.
+        lease: u64,
+    },
+    /// An operator's command. It is resent only after a refusal.
+    Admin(Admin),
+    /// Asks for the leader's status.
+    Status,
+    /// A linearizable read of this node's state.
+    Read(ReadOp),
+}
+
+/// A call that has no result yet.
+#[derive(Debug)]
+pub(super) struct Pending<W> {
+    pub(super) call: Call,
+    pub(super) waiter: W,
+    /// The size of its keys and values.
+    pub(super) bytes: usize,
+    pub(super) arrived: Moment,
+    /// When to make the next attempt.
+    pub(super) due: Moment,
+    /// The number of attempts that were not refused. Each may have been executed, or still may be.
+    pub(super) unsettled: u32,
+    /// Its session and id, once it has them from this node.
+    pub(super) identity: Option<(u64, u64)>,
+    /// The latest refusal, if it was for overload.
+    pub(super) overload: Option<Box<Failure>>,
+}
+
+impl<W> Pending<W> {
+    /// Whether another attempt cannot execute the call twice, or a repetition is harmless.
+    pub(super) fn may_send(&self) -> bool {
+        let has_no_id = matches!(self.call, Call::Admin(_) | Call::SessionWrite { session: 0, .. });
+        !has_no_id || self.unsettled == 0
+    }
+
+    pub(super) fn deadline(&self) -> Moment {
+        let is_running = matches!(self.call, Call::Admin(_)) && self.unsettled > 0;
+        self.arrived + if is_running { ADMIN_TIMEOUT } else { TIMEOUT }
+    }
+
+    /// The failure to report at the deadline.
+    pub(super) fn timed_out(&self) -> Failure {
+        if self.unsettled > 0 {
+            let text = "no leader answered in time: the request may or may not take effect";
+            return Failure::new(ErrorCode::Timeout, text);
+        }
+        let text = "no leader could be reached in time: nothing was done";
+        self.overload.as_deref().cloned().unwrap_or_else(|| Failure::new(ErrorCode::NoLeader, text))
+    }
+}
+
+/// What a failure says about the attempt that it answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// Not executed, and another attempt may succeed.
+    Refused,
+    /// Not executed, for a lasting reason. The session's cached replies were not consulted, so it
+    /// says nothing about other attempts.
+    Denied,
+    /// Perhaps executed.
+    Unknown,
+    /// The failure is the call's result.
+    Final,
+}
+
+impl Verdict {
+    pub(super) fn of(failure: &Failure) -> Self {
+        match failure.code {
+            ErrorCode::Overloaded if is_out_of_space(failure) => Self::Denied,
+            ErrorCode::NotLeader | ErrorCode::NoLeader | ErrorCode::Overloaded => Self::Refused,
+            ErrorCode::UnknownOutcome | ErrorCode::Timeout => Self::Unknown,
+            ErrorCode::SessionExpired
+            | ErrorCode::Unauthenticated
+            | ErrorCode::PermissionDenied
+            | ErrorCode::Unsupported => Self::Denied,
+            ErrorCode::StaleRequest
+            | ErrorCode::BadRequest
+            | ErrorCode::TooLarge
+            | ErrorCode::Compacted
+            | ErrorCode::NotFound
+            | ErrorCode::Internal => Self::Final,
+        }
+    }
+}
+
+/// The leader's refusal of a write for which its disk has no space.
+#[must_use]
+pub fn out_of_space(reason: &str) -> Failure {
+    Failure::new(ErrorCode::Overloaded, format!("{OUT_OF_SPACE}{reason}"))
+}
+
+/// Whether the failure was made by [`out_of_space`].
+#[must_use]
+pub fn is_out_of_space(failure: &Failure) -> bool {
+    failure.code == ErrorCode::Overloaded && failure.message.starts_with(OUT_OF_SPACE)
+}
+
+/// Whether a write can make the state larger. Other writes are accepted while the disk is short of
+/// space, because they are the way to free some.
+#[must_use]
+pub fn adds_data(op: &WriteOp) -> bool {
+    if let WriteOp::Transaction(transaction) = op {
+        let mut steps = transaction.success.iter().chain(&transaction.failure);
+        return steps.any(|step| matches!(step, Step::Write(op) if adds_data(op)));
+    }
+    !matches!(
+        op,
+        WriteOp::Delete { .. }
+            | WriteOp::DeleteRange { .. }
+            | WriteOp::CompareAndSwap { value: None, .. }
+            | WriteOp::RevokeLease { .. }
+            | WriteOp::Compact { .. }
+    )
+}

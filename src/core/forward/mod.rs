@@ -1,0 +1,271 @@
+//! Lets any node execute a call, whichever node leads.
+//!
+//! The node gives each write an id in a session of its own, and sends it to the leader. If the
+//! leader changes, the connection breaks or no answer comes, it sends the write again under the
+//! same id. So a failover delays the answer, and the write is still executed once. A leader treats
+//! its own calls the same way, because it may be replaced while they wait.
+//!
+//! Every call gets one of three answers:
+//!
+//! | answer | when |
+//! |---|---|
+//! | its result | any attempt brought it |
+//! | not executed (`no_leader`, `overloaded`, ..) | every attempt was refused, or none was made |
+//! | unknown (`timeout`, `unknown_outcome`) | otherwise |
+//!
+//! A write's result is held back until this node has applied the write. The client's next stale
+//! read or new watch on this node then comes after its write.
+//!
+//! Give the [`Forwarder`] any number of inputs, then call [`Forwarder::drain`]. Links may lose,
+//! delay and reorder requests and answers, but must not duplicate them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::kv::ReadOp;
+use crate::types::{Index, Moment, NodeId, Position, Term};
+use crate::wire::client::{ErrorCode, Failure, OpResult};
+use crate::wire::forward::Request;
+
+mod answers;
+mod call;
+mod sending;
+mod sessions;
+#[cfg(test)]
+mod tests;
+
+use call::Pending;
+pub use call::{Call, TIMEOUT, adds_data, is_out_of_space, out_of_space};
+use sessions::Sessions;
+
+/// How often waiting calls are checked, and the pause after a refusal.
+const PAUSE: Duration = Duration::from_millis(20);
+/// How long an attempt may go unanswered before the same leader gets another.
+const SILENCE: Duration = Duration::from_secs(2);
+/// How often idle sessions are checked.
+const REST: Duration = Duration::from_secs(1);
+
+/// A forwarder's limits.
+#[derive(Clone, Copy, Debug)]
+pub struct Config {
+    /// The most calls that may wait.
+    pub calls: usize,
+    /// New writes are refused while the waiting ones have this many bytes of keys and values.
+    pub bytes: usize,
+    /// How many replies a session caches.
+    pub window: u64,
+    /// When a session expires if this node cannot close it, in milliseconds.
+    pub session_ttl_ms: u64,
+    /// How many sessions the state may have.
+    pub max_sessions: u64,
+    /// The longest value.
+    pub value_bytes: u64,
+}
+
+/// A way to the leader. When any part of it changes, unanswered calls are sent again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Route {
+    /// The leader, which may be this node.
+    pub leader: NodeId,
+    /// The leader's term.
+    pub term: Term,
+    /// Distinguishes the connections to the leader.
+    pub connection: u64,
+}
+
+/// The answer to a call.
+#[derive(Debug)]
+pub struct Finished<W> {
+    /// What was submitted with the call.
+    pub waiter: W,
+    /// The index at which the result was produced; 0 for none.
+    pub index: Index,
+    /// The result.
+    pub result: OpResult,
+}
+
+/// What the node must do. Requests and reads have a tag, which their answers repeat.
+#[derive(Debug)]
+pub struct Effects<W> {
+    /// Requests to send along the route.
+    pub requests: Vec<(u64, Request)>,
+    /// Linearizable reads to make on this node.
+    pub reads: Vec<(u64, ReadOp)>,
+    /// Pass this to Raft as [`Input::Committed`](crate::raft::Input::Committed), and call
+    /// [`Forwarder::applied`] once its index is applied.
+    pub committed: Option<Position>,
+    /// Answers to hand to the clients.
+    pub finished: Vec<Finished<W>>,
+}
+
+impl<W> Default for Effects<W> {
+    fn default() -> Self {
+        Self { requests: Vec::new(), reads: Vec::new(), committed: None, finished: Vec::new() }
+    }
+}
+
+/// An attempt to open a session. It is never repeated with the same number: a late copy could
+/// reopen a closed session, which would no longer recognize the writes that it has executed.
+#[derive(Debug)]
+struct Opening {
+    token: u64,
+    number: u64,
+    sent: Moment,
+    route: Option<Route>,
+}
+
+/// The calls of one node. `W` identifies the client that waits for a call.
+#[derive(Debug)]
+pub struct Forwarder<W> {
+    config: Config,
+    route: Option<Route>,
+    last_tag: u64,
+    calls: BTreeMap<u64, Box<Pending<W>>>,
+    bytes: usize,
+    /// The tags of the calls to attempt at the next drain.
+    ready: Vec<u64>,
+    /// Results that wait for this node to apply their entry, each with its deadline.
+    held: Vec<(Moment, Finished<W>)>,
+    sessions: Sessions,
+    openings: BTreeMap<u64, Opening>,
+    /// Sessions to close. A session expires if that request is lost.
+    closing: Vec<u64>,
+    next_check: Moment,
+    out: Effects<W>,
+}
+
+impl<W> Forwarder<W> {
+    /// Creates a forwarder without calls or sessions.
+    #[must_use]
+    pub fn new(config: Config) -> Self {
+        Self {
+            config,
+            route: None,
+            last_tag: 0,
+            calls: BTreeMap::new(),
+            bytes: 0,
+            ready: Vec::new(),
+            held: Vec::new(),
+            sessions: Sessions::default(),
+            openings: BTreeMap::new(),
+            closing: Vec::new(),
+            next_check: Moment(0),
+            out: Effects::default(),
+        }
+    }
+
+    /// Accepts a call. Some later drain answers it, exactly once.
+    pub fn submit(&mut self, now: Moment, call: Call, waiter: W) {
+        let bytes = match &call {
+            Call::Write { op, .. } | Call::SessionWrite { op, .. } => op.payload_bytes(),
+            Call::Renew { .. } | Call::Admin(_) | Call::Status | Call::Read(_) => 0,
+        };
+        let is_full = self.calls.len() + self.held.len() >= self.config.calls;
+        if is_full || (bytes > 0 && self.bytes >= self.config.bytes) {
+            let text = "too many requests wait on this node: nothing was done, retry after a pause";
+            let result = Err(Failure::new(ErrorCode::Overloaded, text));
+            return self.out.finished.push(Finished { waiter, index: Index(0), result });
+        }
+        let tag = self.next_tag();
+        let pending = Pending {
+            call,
+            waiter,
+            bytes,
+            arrived: now,
+            due: now,
+            unsettled: 0,
+            identity: None,
+            overload: None,
+        };
+        self.bytes += bytes;
+        self.calls.insert(tag, Box::new(pending));
+        self.ready.push(tag);
+    }
+
+    /// Notes that this node has applied the log up to `index`.
+    pub fn applied(&mut self, index: Index) {
+        let released = self.held.extract_if(.., |(_, finished)| finished.index <= index);
+        self.out.finished.extend(released.map(|(_, finished)| finished));
+    }
+
+    /// Acts on the inputs and the time. `route` is `None` while no leader can be reached.
+    /// `session_number` draws a new session's number, or returns 0 to name it by its log index.
+    pub fn drain(
+        &mut self,
+        now: Moment,
+        route: Option<Route>,
+        mut session_number: impl FnMut() -> u64,
+    ) -> Effects<W> {
+        if std::mem::replace(&mut self.route, route) != route {
+            self.calls.values_mut().for_each(|pending| pending.due = now);
+            self.next_check = now;
+        }
+        if now >= self.next_check {
+            self.next_check = now + PAUSE;
+            self.check(now);
+        }
+        self.close_sessions();
+        for tag in std::mem::take(&mut self.ready) {
+            self.attempt(now, tag, &mut session_number);
+        }
+        std::mem::take(&mut self.out)
+    }
+
+    /// How soon to drain again if no input arrives; `None` if there is no need.
+    #[must_use]
+    pub fn pause(&self) -> Option<Duration> {
+        if !self.calls.is_empty() || !self.held.is_empty() {
+            return Some(PAUSE);
+        }
+        self.needs_leader().then_some(REST)
+    }
+
+    /// Whether there is, or will be, something to send to the leader.
+    #[must_use]
+    pub fn needs_leader(&self) -> bool {
+        !self.sessions.is_empty()
+            || !self.openings.is_empty()
+            || !self.closing.is_empty()
+            || self.calls.values().any(|pending| !matches!(pending.call, Call::Read(_)))
+    }
+
+    /// Ends what has waited too long, and collects the calls that are due for an attempt.
+    fn check(&mut self, now: Moment) {
+        let late = self.calls.iter().filter(|(_, pending)| now >= pending.deadline());
+        let late: Vec<_> = late.map(|(tag, pending)| (*tag, pending.timed_out())).collect();
+        for (tag, failure) in late {
+            self.fail(now, tag, failure);
+        }
+        // The result is certain, even though this node lags.
+        let released = self.held.extract_if(.., |(deadline, _)| now >= *deadline);
+        self.out.finished.extend(released.map(|(_, finished)| finished));
+        self.openings.retain(|_, opening| {
+            let is_lost = now.since(opening.sent) >= TIMEOUT;
+            self.closing.extend(is_lost.then_some(opening.number));
+            !is_lost
+        });
+        self.sessions.remove_idle(now, &mut self.closing);
+        let due = self.calls.iter().filter(|(_, pending)| now >= pending.due);
+        self.ready = due.map(|(tag, _)| *tag).collect();
+    }
+
+    fn next_tag(&mut self) -> u64 {
+        self.last_tag += 1;
+        self.last_tag
+    }
+
+    fn remove(&mut self, now: Moment, tag: u64) -> Option<Box<Pending<W>>> {
+        let pending = self.calls.remove(&tag)?;
+        self.bytes -= pending.bytes;
+        if let (Call::Write { token, .. }, Some(identity)) = (&pending.call, pending.identity) {
+            self.sessions.release(now, *token, identity);
+        }
+        Some(pending)
+    }
+
+    fn fail(&mut self, now: Moment, tag: u64, failure: Failure) {
+        let Some(pending) = self.remove(now, tag) else { return };
+        let waiter = pending.waiter;
+        self.out.finished.push(Finished { waiter, index: Index(0), result: Err(failure) });
+    }
+}

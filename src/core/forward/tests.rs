@@ -1,0 +1,94 @@
+//! The cases that the simulator, which forwards only writes, does not cover.
+
+use bytes::Bytes;
+
+use super::*;
+use crate::kv::WriteOp;
+use crate::wire::client::{Admin, Success};
+use crate::wire::forward::{Answer, Decoder, Encoder};
+
+fn forwarder() -> Forwarder<u64> {
+    Forwarder::new(Config {
+        calls: 3,
+        bytes: 100,
+        window: 8,
+        session_ttl_ms: 60_000,
+        max_sessions: 10,
+        value_bytes: 100,
+    })
+}
+
+/// Drains at a time in seconds, while the given node leads.
+fn drain(forwarder: &mut Forwarder<u64>, seconds: u64, leader: u64) -> Effects<u64> {
+    let route = Route { leader: NodeId(leader), term: Term(leader), connection: 1 };
+    forwarder.drain(Moment(seconds * 1_000_000), Some(route), || 77)
+}
+
+fn answer(tag: u64, result: Result<Success, ErrorCode>) -> Answer {
+    Answer { tag, index: Index(0), result: result.map_err(|code| Failure::new(code, "")) }
+}
+
+fn codes(effects: Effects<u64>) -> Vec<(u64, Option<ErrorCode>)> {
+    let code = |it: Finished<u64>| (it.waiter, it.result.err().map(|failure| failure.code));
+    effects.finished.into_iter().map(code).collect()
+}
+
+fn append(bytes: usize) -> WriteOp {
+    WriteOp::Append { key: "key".into(), value: vec![0; bytes].into() }
+}
+
+#[test]
+fn an_operators_command_is_resent_only_after_a_refusal() {
+    let mut forwarder = forwarder();
+    forwarder.submit(Moment(0), Call::Admin(Admin::TransferLeadership { to: NodeId(0) }), 1);
+    let first = drain(&mut forwarder, 0, 1).requests;
+    let tag = first[0].0;
+    forwarder.answered(Moment(0), answer(tag, Err(ErrorCode::NotLeader)), Some(Term(1)));
+    assert_eq!(drain(&mut forwarder, 1, 2).requests, first);
+    assert_eq!(drain(&mut forwarder, 9, 3).requests, []);
+    forwarder.answered(Moment(9_000_000), answer(tag, Ok(Success::Empty)), Some(Term(3)));
+    assert_eq!(codes(drain(&mut forwarder, 9, 3)), [(1, None)]);
+}
+
+#[test]
+fn a_write_in_the_clients_session_is_resent_unchanged_and_never_moves_to_another() {
+    let mut forwarder = forwarder();
+    let call = Call::SessionWrite { token: 0, session: 5, id: 6, acked: 0, op: append(1) };
+    forwarder.submit(Moment(0), call.clone(), 1);
+    let first = drain(&mut forwarder, 0, 1).requests;
+    forwarder.submit(Moment(0), call, 2);
+    let second = drain(&mut forwarder, 0, 2).requests;
+    assert_eq!(second[..1], first);
+    for (tag, _) in second {
+        forwarder.answered(Moment(0), answer(tag, Err(ErrorCode::SessionExpired)), None);
+    }
+    let expected = [(1, Some(ErrorCode::UnknownOutcome)), (2, Some(ErrorCode::SessionExpired))];
+    assert_eq!(codes(drain(&mut forwarder, 0, 2)), expected);
+}
+
+#[test]
+fn waiting_calls_are_bounded_in_number_and_bytes() {
+    let mut forwarder = forwarder();
+    let write = Call::Write { token: 0, op: append(100) };
+    (1..=2).for_each(|waiter| forwarder.submit(Moment(0), write.clone(), waiter));
+    (3..=5).for_each(|waiter| forwarder.submit(Moment(0), Call::Renew { lease: 1 }, waiter));
+    let overloaded = Some(ErrorCode::Overloaded);
+    assert_eq!(codes(drain(&mut forwarder, 0, 1)), [(2, overloaded), (5, overloaded)]);
+    assert_eq!(codes(drain(&mut forwarder, 5, 1)).len(), 3);
+    forwarder.submit(Moment(5_000_000), write, 6);
+    assert_eq!(codes(drain(&mut forwarder, 5, 1)), []);
+}
+
+#[test]
+fn large_batches_are_split_and_a_repeated_message_is_refused() {
+    let large = Request::Propose(Bytes::from(vec![7; 100_000]));
+    let admin = Request::Admin(Admin::RemoveMember { id: NodeId(2), force: true });
+    let all = [Request::Renew(4), large.clone(), large.clone(), large, Request::Status, admin];
+    let requests: Vec<_> = (1..).zip(all).collect();
+    let messages = Encoder::default().requests(&requests);
+    assert_eq!(messages.len(), 2);
+    let mut decoder = Decoder::default();
+    let decoded: Vec<_> = messages.iter().flat_map(|it| decoder.requests(it).unwrap()).collect();
+    assert_eq!(decoded, requests);
+    assert!(decoder.requests(&messages[1]).is_err());
+}

@@ -1,0 +1,181 @@
+//! The protocol by which a node passes calls to its leader ([`forward`](crate::forward)).
+//!
+//! After the peers' handshake, each websocket message is `[number, term, items]`: requests in one
+//! direction, answers in the other. Messages are numbered from 1, so a duplicate is never accepted.
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::client::{Admin, ErrorCode, Failure, MemberInfo, OpResult, Success};
+use super::whole::whole;
+use crate::kv::{decode_reply, encode_reply};
+use crate::types::{Index, NodeId, Term};
+
+/// The path for forwarded calls, on a node's peer address.
+pub const FORWARD_PATH: &str = "/v1/forward";
+
+/// The size limit of a message with answers.
+pub const ANSWERS_BYTES: usize = 256 << 20;
+
+/// No further item is added to a message of this size.
+const PACK_BYTES: usize = 128 << 10;
+
+/// An item's size apart from its command or result.
+const ITEM_BYTES: usize = 32;
+
+const MAX_DEPTH: usize = 16;
+
+/// What a node asks of its leader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Request {
+    /// Append this encoded command to the log.
+    #[serde(rename = "p")]
+    Propose(Bytes),
+    /// Renew this lease.
+    #[serde(rename = "r")]
+    Renew(u64),
+    /// Carry out an operator's command.
+    #[serde(rename = "a", with = "AdminCode")]
+    Admin(Admin),
+    /// Report your status.
+    #[serde(rename = "s")]
+    Status,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Admin")]
+enum AdminCode {
+    AddMember { id: NodeId, peer: String, client: String, standby: bool },
+    PromoteMember { id: NodeId, force: bool },
+    RemoveMember { id: NodeId, force: bool },
+    MoveMember { id: NodeId, peer: Option<String>, client: Option<String> },
+    TransferLeadership { to: NodeId },
+    Snapshot,
+}
+
+/// The answer to one request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Answer {
+    /// The request's tag.
+    pub tag: u64,
+    /// The index at which the result was produced; 0 if the request did not reach the state.
+    pub index: Index,
+    /// The result.
+    pub result: OpResult,
+}
+
+#[derive(Serialize, Deserialize)]
+enum ResultCode {
+    /// In the form in which sessions store their replies.
+    #[serde(rename = "r")]
+    Reply(Bytes),
+    #[serde(rename = "m")]
+    Members(Vec<MemberInfo>),
+    /// A map with named fields, so that later versions can add some.
+    #[serde(rename = "s")]
+    Status(Bytes),
+}
+
+impl ResultCode {
+    fn of(result: OpResult) -> Self {
+        let reply = match result {
+            Ok(Success::Members(members)) => return Self::Members(members),
+            Ok(Success::Status(status)) => {
+                let status = rmp_serde::to_vec_named(&status);
+                return Self::Status(status.expect("writes into memory cannot fail").into());
+            }
+            result => encode_reply(&result),
+        };
+        if reply.len() > ANSWERS_BYTES - 2 * PACK_BYTES {
+            let text = "the request was executed, but its result is too large to pass on";
+            return Self::of(Err(Failure::new(ErrorCode::Internal, text)));
+        }
+        Self::Reply(reply)
+    }
+}
+
+/// Encodes the messages of one direction of a connection.
+#[derive(Debug, Default)]
+pub struct Encoder {
+    number: u64,
+}
+
+impl Encoder {
+    /// Packs tagged requests into messages.
+    pub fn requests(&mut self, requests: &[(u64, Request)]) -> Vec<Bytes> {
+        self.pack(Term(0), requests, |(_, request)| match request {
+            Request::Propose(command) => command.len(),
+            Request::Renew(_) | Request::Status => 0,
+            Request::Admin(_) => PACK_BYTES,
+        })
+    }
+
+    /// Packs answers into messages. `term` is the sender's current term.
+    pub fn answers(&mut self, term: Term, answers: impl Iterator<Item = Answer>) -> Vec<Bytes> {
+        let items: Vec<_> =
+            answers.map(|it| (it.tag, it.index, ResultCode::of(it.result))).collect();
+        self.pack(term, &items, |(_, _, result)| match result {
+            ResultCode::Reply(bytes) | ResultCode::Status(bytes) => bytes.len(),
+            ResultCode::Members(_) => PACK_BYTES,
+        })
+    }
+
+    fn pack<T: Serialize>(&mut self, term: Term, items: &[T], size: fn(&T) -> usize) -> Vec<Bytes> {
+        let mut bytes = 0;
+        let groups = items.split_inclusive(|item| {
+            bytes = if bytes >= PACK_BYTES { 0 } else { bytes } + ITEM_BYTES + size(item);
+            bytes >= PACK_BYTES
+        });
+        let encode = |group: &[T]| {
+            self.number += 1;
+            let message = rmp_serde::to_vec(&(self.number, term, group));
+            Bytes::from(message.expect("writes into memory cannot fail"))
+        };
+        groups.map(encode).collect()
+    }
+}
+
+/// Decodes the messages of one direction of a connection.
+#[derive(Debug, Default)]
+pub struct Decoder {
+    number: u64,
+}
+
+impl Decoder {
+    /// Decodes tagged requests.
+    ///
+    /// # Errors
+    /// If the message is malformed or out of sequence. The connection must then be closed.
+    pub fn requests(&mut self, message: &[u8]) -> Result<Vec<(u64, Request)>, String> {
+        self.unpack(message).map(|(_, requests)| requests)
+    }
+
+    /// Decodes the sender's term and its answers.
+    ///
+    /// # Errors
+    /// See [`requests`](Self::requests).
+    pub fn answers(&mut self, message: &[u8]) -> Result<(Term, Vec<Answer>), String> {
+        let (term, items) = self.unpack(message)?;
+        let answers = items.into_iter().map(|(tag, index, result)| {
+            let result = match result {
+                ResultCode::Reply(reply) => decode_reply(&reply).map_err(|it| it.to_string())?,
+                ResultCode::Status(status) => {
+                    Ok(Success::Status(whole(&status, MAX_DEPTH, "a status")?))
+                }
+                ResultCode::Members(members) => Ok(Success::Members(members)),
+            };
+            Ok(Answer { tag, index, result })
+        });
+        Ok((term, answers.collect::<Result<_, String>>()?))
+    }
+
+    fn unpack<T: DeserializeOwned>(&mut self, message: &[u8]) -> Result<(Term, Vec<T>), String> {
+        let (number, term, items): (u64, _, _) = whole(message, MAX_DEPTH, "a message")?;
+        self.number += 1;
+        if number != self.number {
+            return Err(format!("message {number} arrived in place of {}", self.number));
+        }
+        Ok((term, items))
+    }
+}
