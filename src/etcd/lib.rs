@@ -8,6 +8,7 @@
 mod errors;
 pub mod json;
 mod keys;
+pub mod kv;
 pub mod lease;
 pub mod messages;
 mod store;

@@ -18,6 +18,10 @@ use serde_json::json;
 
 use crate::errors::{Code, Error};
 
+/// The most objects and arrays in a request. This bounds the memory for decoding, in which the two
+/// bytes of an empty operation become several hundred.
+const MOST_BRACKETS: usize = 1 << 16;
+
 /// Decodes the body of a call. An empty body counts as `{}`. Like etcd, this ignores what follows
 /// the first value.
 ///
@@ -41,6 +45,16 @@ pub fn decode_next<T: DeserializeOwned>(input: &[u8]) -> Result<Option<(T, usize
     if input.trim_ascii_start().first().is_some_and(|first| *first != b'{') {
         return Err(Error::new(Code::InvalidArgument, "a request must be a JSON object"));
     }
+    // Most messages are too short to have too many brackets, and need no count.
+    if let Some(found) = first_message(&input[..input.len().min(MOST_BRACKETS)])? {
+        return Ok(Some(found));
+    }
+    let mut brackets = (0..).zip(input).filter(|(_, byte)| matches!(byte, b'{' | b'['));
+    let Some((end, _)) = brackets.nth(MOST_BRACKETS) else { return first_message(input) };
+    first_message(&input[..end])?.ok_or(Error::TOO_MANY_OPS).map(Some)
+}
+
+fn first_message<T: DeserializeOwned>(input: &[u8]) -> Result<Option<(T, usize)>, Error> {
     let mut messages = serde_json::Deserializer::from_slice(input).into_iter();
     match messages.next() {
         Some(Ok(message)) => Ok(Some((message, messages.byte_offset()))),

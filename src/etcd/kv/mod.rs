@@ -1,0 +1,115 @@
+//! The calls of etcd's KV service.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `checks.rs`, `duplicates.rs` | what is refused before anything runs |
+//! | `ranges.rs` | reads, filters, order and limits |
+//! | `writes.rs` | puts and deletes |
+//! | `compare.rs` | the comparisons of a transaction |
+//! | `steps.rs` | converts a transaction to its form in the log |
+//! | `write_txn.rs` | runs a transaction through the log |
+//! | `read_txn.rs` | runs a transaction without writes as reads at one revision |
+//!
+//! Forms that need [level](quorate_core::levels) 2 are used only where no older form has the same
+//! meaning, so most requests work during an upgrade.
+
+mod checks;
+mod compare;
+mod duplicates;
+mod ranges;
+mod read_txn;
+mod steps;
+mod write_txn;
+mod writes;
+
+use quorate_core::kv::{History, WriteOp};
+use quorate_core::wire::client::Success;
+
+use crate::errors::Error;
+use crate::messages::{
+    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
+    PutResponse, RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse,
+};
+use crate::store::{Store, mismatch};
+
+/// Reads a key or a range.
+///
+/// # Errors
+/// If the request is invalid, its revision is not available, or the store fails.
+pub async fn range(store: &impl Store, request: RangeRequest) -> Result<RangeResponse, Error> {
+    checks::range(&request)?;
+    ranges::read(store, &request).await
+}
+
+/// Sets a key.
+///
+/// # Errors
+/// If the request is invalid, the lease or the key to update is missing, or the store fails.
+pub async fn put(store: &impl Store, request: PutRequest) -> Result<PutResponse, Error> {
+    checks::put(&request, &store.limits())?;
+    let result = writes::execute(store, writes::put(&request)).await??;
+    writes::put_response(result)
+}
+
+/// Deletes a key or a range.
+///
+/// # Errors
+/// If the request is invalid, the range is too large, or the store fails.
+pub async fn delete_range(
+    store: &impl Store,
+    request: DeleteRangeRequest,
+) -> Result<DeleteRangeResponse, Error> {
+    checks::delete(&request, &store.limits())?;
+    let result = writes::execute(store, writes::delete(&request)).await??;
+    writes::delete_response(result)
+}
+
+/// Executes a transaction.
+///
+/// # Errors
+/// If either branch is invalid, an operation of the chosen branch fails, or the store fails.
+pub async fn txn(store: &impl Store, request: TxnRequest) -> Result<TxnResponse, Error> {
+    checks::txn(&request, &store.limits())?;
+    duplicates::check(&request)?;
+    match read_txn::try_execute(store, &request).await? {
+        Some(response) => Ok(response),
+        None => write_txn::execute(store, &request).await,
+    }
+}
+
+/// Discards the history before a revision.
+///
+/// # Errors
+/// If the revision is compacted already or does not exist yet, or the store fails.
+pub async fn compact(
+    store: &impl Store,
+    request: CompactionRequest,
+) -> Result<CompactionResponse, Error> {
+    let revision = u64::try_from(request.revision).map_err(|_| Error::COMPACTED)?;
+    let op = WriteOp::Compact { revision };
+    store.permit(&op)?;
+    let state = store.state().await?;
+    if revision > state.revision() {
+        return Err(Error::FUTURE_REVISION);
+    }
+    if !state.history().is_kept() {
+        return Ok(CompactionResponse { header: Some(ResponseHeader::at(state.revision())) });
+    }
+    if was_compacted(state.history(), revision) {
+        return Err(Error::COMPACTED);
+    }
+    // Writes copy memory for as long as a point in time exists.
+    drop(state);
+    let Success::Compact { revision, .. } = store.write(op).await?? else { return Err(mismatch()) };
+    Ok(CompactionResponse { header: Some(ResponseHeader::at(revision)) })
+}
+
+/// Whether a client has compacted `revision` already. Revisions that the size limit dropped do not
+/// count: a client that compacts at intervals cannot know about them.
+fn was_compacted(history: &History, revision: u64) -> bool {
+    match history.compacted() {
+        Some(compacted) => revision <= compacted,
+        // After a restart, only the start of the history shows the last compaction.
+        None => revision > 1 && revision == history.oldest(),
+    }
+}
