@@ -23,6 +23,7 @@
 
 pub mod checkpoint;
 pub mod client_session;
+mod etcd;
 pub mod forward;
 pub mod http;
 pub mod log_store;

@@ -40,8 +40,8 @@ pub(crate) use answers::respond;
 use conditions::unconditional;
 use guests::{Guest, Permit};
 pub use middleware::middleware;
-pub(crate) use params::no_params;
 use params::{bad_request, nothing};
+pub(crate) use params::{idempotency, no_params};
 
 /// The context shared by all HTTP handlers.
 #[derive(Clone)]

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use actix_web::http::header::HeaderMap;
 use actix_web::{HttpRequest, web};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -115,8 +116,8 @@ pub(super) fn key_of(request: &HttpRequest) -> Result<Bytes, Failure> {
 const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
 /// Parses `Idempotency-Key: SESSION/ID`. Without the header, the write has no session.
-pub(super) fn idempotency(request: &HttpRequest) -> Result<(u64, u64), Failure> {
-    let mut headers = request.headers().get_all(IDEMPOTENCY_KEY);
+pub(crate) fn idempotency(headers: &HeaderMap) -> Result<(u64, u64), Failure> {
+    let mut headers = headers.get_all(IDEMPOTENCY_KEY);
     let Some(header) = headers.next() else { return Ok((0, 0)) };
     let only = headers.next().is_none().then_some(header);
     let parsed = only.and_then(|header| header.to_str().ok()).and_then(|text| {

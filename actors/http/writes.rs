@@ -114,7 +114,7 @@ async fn delete_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Ans
 /// request had already used its `Idempotency-Key`.
 fn refused(request: &HttpRequest, outcome: &Guarded) -> Answer {
     let Guarded::Refused { revision, index, found } = outcome else {
-        let (session, id) = idempotency(request)?;
+        let (session, id) = idempotency(request.headers())?;
         return Err(bad_request(format!(
             "`Idempotency-Key` {session}/{id} was another request's: this one was not executed, \
              and needs a new ID"
@@ -153,7 +153,7 @@ impl Web {
         let revisions = self.revisions(request, params)?;
         self.shared.view.write_refusal().map_or(Ok(()), Err)?;
         levels::too_new(&op, &self.shared.view).map_or(Ok(()), Err)?;
-        let (session, id) = idempotency(request)?;
+        let (session, id) = idempotency(request.headers())?;
         let Some(op) = WriteOp::from_op(&revisions.guard(key, op)) else {
             return Err(Failure::new(ErrorCode::Internal, "not a write"));
         };

@@ -3,23 +3,30 @@
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
+use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
-use actix_http::HttpService;
 use actix_http::error::DispatchError;
+use actix_http::{HttpService, Request, Response};
 use actix_rt::net::TcpStream;
 use actix_server::{GracefulShutdownSignal, Server, ServerBuilder};
 use actix_service::{
-    IntoServiceFactory, ServiceFactory, ServiceFactoryExt, fn_service, map_config,
+    IntoServiceFactory, Service, ServiceFactory, ServiceFactoryExt, apply_fn_factory, fn_service,
+    map_config,
 };
+use actix_web::body::BoxBody;
 use actix_web::dev::AppConfig;
 use actix_web::middleware::from_fn;
 use actix_web::{App, Error};
+use futures_util::{FutureExt, TryFutureExt};
 use quorate_net::Stream;
 
 use super::door::Door;
 use super::{Parts, Routes, configure};
-use crate::http::middleware;
+use crate::etcd::Api;
+use crate::etcd::json::Shortcut;
+use crate::http::{Web, middleware};
 use crate::server::connections::Connections;
 use crate::shared::settings::Settings;
 
@@ -91,13 +98,24 @@ fn http(
     InitError = (),
 > + use<> {
     let web = &parts.settings.web;
-    let routes = Routes { for_peers, keys: web.http, page: web.page };
+    let routes = Routes { for_peers, keys: web.http, page: web.page, etcd: web.etcd };
+    let web = Web::new(parts.shared.clone(), &parts.settings, parts.collector.clone());
+    let settings = Arc::clone(&parts.settings);
+    let slots = Arc::clone(&web.permits);
+    let api = Rc::new(Api::new(parts.shared.clone(), settings, parts.arriving.clone(), slots));
+    let shortcut = (routes.etcd && !for_peers).then(|| Shortcut(Rc::clone(&api)));
     let app = App::new()
         .wrap(from_fn(middleware))
-        .configure(|config| configure(config, parts))
+        .configure(|config| configure(config, parts, web, api))
         .service(routes)
         .into_factory()
         .map_err(|error: Error| error.error_response());
+    let app = apply_fn_factory(app, move |mut request: Request, app| {
+        match shortcut.as_ref().and_then(|shortcut| shortcut.serve(&mut request)) {
+            Some(response) => response.map(Ok).left_future(),
+            None => Service::call(app, request).map_ok(Response::<BoxBody>::from).right_future(),
+        }
+    });
     HttpService::build()
         .graceful_shutdown_signal(move || {
             let stops = stops.clone();

@@ -1,6 +1,7 @@
 //! The web server for the client and peer addresses, on the node thread. Client websockets go to
 //! `clients`, peer websockets to `peers`, and plain requests to [`http`].
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use actix_web::body::BoxBody;
@@ -12,6 +13,7 @@ use quorate_core::wire::forward::FORWARD_PATH;
 use quorate_core::wire::peer::{PICTURE_PATH, RAFT_PATH, SNAPSHOT_PATH};
 
 use crate::client_session::Shared;
+use crate::etcd::{Api, json};
 use crate::http::{self, Web};
 use crate::server::clients::Clients;
 use crate::server::connections::Counted;
@@ -56,6 +58,8 @@ pub struct Routes {
     pub keys: bool,
     /// Whether the web UI is served.
     pub page: bool,
+    /// Whether etcd's API is served.
+    pub etcd: bool,
 }
 
 /// The answer to a client that was given a node's peer address.
@@ -79,15 +83,22 @@ impl HttpServiceFactory for Routes {
         for resource in http::health() {
             resource.wrap(from_fn(health)).register(config);
         }
+        if self.etcd {
+            for resource in json::probes() {
+                resource.wrap(from_fn(by_any_name)).register(config);
+            }
+            json::calls().wrap(from_fn(by_any_name)).wrap(from_fn(within_limit)).register(config);
+            json::other_versions().wrap(from_fn(admitted)).register(config);
+        }
         let others = http::others(self.keys, self.page, web::get().to(clients::upgrade));
         others.wrap(from_fn(admitted)).register(config);
     }
 }
 
 /// Registers the handlers' shared state.
-pub fn configure(config: &mut web::ServiceConfig, parts: &Parts) {
-    let web = Web::new(parts.shared.clone(), &parts.settings, parts.collector.clone());
+fn configure(config: &mut web::ServiceConfig, parts: &Parts, web: Web, api: Rc<Api>) {
     config
+        .app_data(web::Data::new(api))
         .app_data(web::Data::new(parts.acceptor.clone()))
         .app_data(web::Data::new(web))
         .app_data(web::Data::new(parts.clone()));
@@ -119,14 +130,46 @@ async fn admitted(
     request: ServiceRequest,
     next: Next<BoxBody>,
 ) -> Result<ServiceResponse, Error> {
-    let surplus = request.conn_data::<Counted>().and_then(Counted::surplus);
-    let surplus = surplus.inspect(|why| parts.clients.log_refusal(request.request(), why));
+    let surplus = surplus(&parts, &request);
     let refused =
         surplus.map(|why| overloaded(&why)).or_else(|| origin_refusal(&parts, &request, false));
     match refused {
         Some(refused) => Ok(request.into_response(refused)),
         None => cors::answered(request, next).await,
     }
+}
+
+/// Middleware for etcd's paths, whose clients come by the names of services. A browser sends
+/// `Origin` with every POST and websocket, so a request without it may name any host.
+async fn by_any_name(
+    parts: web::Data<Parts>,
+    request: ServiceRequest,
+    next: Next<BoxBody>,
+) -> Result<ServiceResponse, Error> {
+    if request.headers().contains_key(ORIGIN)
+        && let Some(refused) = origin_refusal(&parts, &request, false)
+    {
+        return Ok(request.into_response(refused));
+    }
+    cors::answered(request, next).await
+}
+
+/// Middleware for etcd's calls: enforces the connection limit.
+async fn within_limit(
+    parts: web::Data<Parts>,
+    request: ServiceRequest,
+    next: Next<BoxBody>,
+) -> Result<ServiceResponse, Error> {
+    match surplus(&parts, &request) {
+        Some(why) => Ok(request.into_response(json::overloaded(&why))),
+        None => next.call(request).await,
+    }
+}
+
+/// Logs and returns the reason if the request's connection is over the limit.
+fn surplus(parts: &Parts, request: &ServiceRequest) -> Option<String> {
+    let surplus = request.conn_data::<Counted>().and_then(Counted::surplus);
+    surplus.inspect(|why| parts.clients.log_refusal(request.request(), why))
 }
 
 fn origin_refusal(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<HttpResponse> {

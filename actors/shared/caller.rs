@@ -2,6 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use quorate_core::kv::{ReadOp, WriteOp};
 use quorate_core::wire::client::{ErrorCode, Failure, Grant, Lease, Mode, Op, TokenHash};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
@@ -14,7 +15,7 @@ const ANYBODY: &str = "anybody";
 /// A client, with the token that it presented, if any.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    shown: Option<TokenHash>,
+    shown: Option<Proof>,
     /// The token's number; 0 without a valid token.
     token: u64,
     name: String,
@@ -25,10 +26,26 @@ pub(crate) struct Caller {
     seen: Option<u64>,
 }
 
+/// What a caller presented.
+#[derive(Clone, Debug)]
+enum Proof {
+    Token(TokenHash),
+    /// The name in a verified certificate.
+    Certificate(String),
+}
+
 impl Caller {
     /// Creates a caller whose token is not checked yet.
     pub(crate) fn with_token(token: Option<&str>) -> Self {
-        let shown = token.map(|token| Sha256::digest(token.as_bytes()).into());
+        Self::with(token.map(|token| Proof::Token(Sha256::digest(token.as_bytes()).into())))
+    }
+
+    /// Creates a caller whose verified certificate stands for the token with this name.
+    pub(crate) fn with_certificate(name: &str) -> Self {
+        Self::with(Some(Proof::Certificate(name.to_owned())))
+    }
+
+    fn with(shown: Option<Proof>) -> Self {
         let name = ANYBODY.to_owned();
         let grant = None;
         Self { shown, token: 0, name, grant, ends_at: 0, seen: None }
@@ -57,11 +74,14 @@ impl Caller {
         let Some((access, changes)) = view.access.get() else {
             return Err(unknown("this node has not loaded the tokens yet"));
         };
-        let shown = self.shown.filter(|_| access.mode() != Mode::Off);
+        let shown = self.shown.as_ref().filter(|_| access.mode() != Mode::Off);
         // Compare with every token in constant time, so that the timing reveals nothing.
         let found = shown.and_then(|shown| {
             access.tokens().fold(None, |found, (number, known)| {
-                let is_it = bool::from(known.hash[..].ct_eq(&shown[..]));
+                let is_it = match shown {
+                    Proof::Token(hash) => bool::from(known.hash[..].ct_eq(&hash[..])),
+                    Proof::Certificate(name) => known.token.name == *name,
+                };
                 if is_it { Some((number, &known.token)) } else { found }
             })
         });
@@ -94,10 +114,21 @@ impl Caller {
     /// # Errors
     /// A failure that names the missing right.
     pub(crate) fn may(&self, op: &Op) -> Result<(), Failure> {
-        match &self.grant {
-            Some(grant) => grant.permits(&self.name, op),
-            None => Err(unknown("the token has not been checked")),
-        }
+        self.grant()?.permits(&self.name, op)
+    }
+
+    /// Like [`Self::may`], for a read.
+    pub(crate) fn may_read(&self, op: &ReadOp) -> Result<(), Failure> {
+        self.grant()?.permits_read(&self.name, op)
+    }
+
+    /// Like [`Self::may`], for a write.
+    pub(crate) fn may_write(&self, op: &WriteOp) -> Result<(), Failure> {
+        self.grant()?.permits_write(&self.name, op)
+    }
+
+    fn grant(&self) -> Result<&Grant, Failure> {
+        self.grant.as_ref().ok_or_else(|| unknown("the token has not been checked"))
     }
 
     /// Whether the caller's rights cover only some keys.

@@ -114,12 +114,24 @@ struct Guarded {
 
 /// One connection's share of the [`Arriving`] limit.
 #[derive(Debug, Default)]
-struct Reservation {
+pub(crate) struct Reservation {
     arriving: Option<Arriving>,
     bytes: u64,
 }
 
 impl Reservation {
+    /// An empty share of `arriving`.
+    pub(crate) fn among(arriving: &Arriving) -> Self {
+        Self { arriving: Some(arriving.clone()), bytes: 0 }
+    }
+
+    /// Reserves the next piece of a body. Returns whether the body still fits.
+    pub(crate) fn grow(&mut self, bytes: u64) -> bool {
+        let whole = self.bytes + bytes;
+        self.release();
+        self.reserve(whole)
+    }
+
     /// Reserves a frame's bytes. Returns whether they fit.
     fn reserve(&mut self, bytes: u64) -> bool {
         let Some(arriving) = &self.arriving else { return true };

@@ -1,10 +1,16 @@
-//! Reads the parts of a certificate that rustls does not expose: its expiry, and the cluster member
-//! that it names.
+//! Reads the parts of a certificate that rustls does not expose: its expiry, its common name, and
+//! the cluster member that it names.
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, UnixTime};
 
 const SEQUENCE: u8 = 0x30;
+const SET: u8 = 0x31;
+const OBJECT_ID: u8 = 0x06;
+/// The object identifier 2.5.4.3.
+const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
+/// The tags of UTF8String, PrintableString and IA5String.
+const TEXTS: [u8; 3] = [0x0c, 0x13, 0x16];
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 /// The tag of the optional version field, which precedes the serial number.
@@ -24,6 +30,25 @@ pub fn end(certificate: &CertificateDer<'_>) -> Option<u64> {
     let mut validity = within(&mut fields, SEQUENCE)?;
     element(&mut validity)?;
     seconds(element(&mut validity)?)
+}
+
+/// The common name of a certificate's subject, if it has exactly one.
+#[must_use]
+pub fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
+    let parsed = webpki::EndEntityCert::try_from(certificate).ok()?;
+    let mut subject = parsed.subject();
+    let mut names = Vec::new();
+    while !subject.is_empty() {
+        let mut attributes = within(&mut subject, SET)?;
+        while !attributes.is_empty() {
+            let mut attribute = within(&mut attributes, SEQUENCE)?;
+            if within(&mut attribute, OBJECT_ID)? == COMMON_NAME {
+                names.push(element(&mut attribute)?);
+            }
+        }
+    }
+    let [(tag, name)] = names[..] else { return None };
+    String::from_utf8(name.to_vec()).ok().filter(|_| TEXTS.contains(&tag))
 }
 
 /// The URI that identifies a member in its certificate.

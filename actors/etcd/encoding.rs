@@ -1,0 +1,52 @@
+//! Turns bytes into requests and responses into bytes, for any transport.
+
+use bytes::Bytes;
+use prost::Message;
+use quorate_etcd::{Code, Error, json};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::Call;
+use super::unsent::SMALL_BYTES;
+
+/// How a transport writes its messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Encoding {
+    Json,
+    #[expect(dead_code, reason = "no transport uses it yet")]
+    Protobuf,
+}
+
+impl Encoding {
+    pub(super) fn decode<T>(self, bytes: Bytes) -> Result<T, Error>
+    where
+        T: Message + DeserializeOwned + Default,
+    {
+        match self {
+            Self::Json => json::decode(&bytes),
+            Self::Protobuf => T::decode(bytes)
+                .map_err(|error| Error::new(Code::InvalidArgument, error.to_string())),
+        }
+    }
+
+    pub(super) fn encode<T: Message + Serialize>(self, message: &T) -> Bytes {
+        match self {
+            Self::Json => json::encode(message),
+            Self::Protobuf => message.encode_to_vec().into(),
+        }
+    }
+
+    /// Encodes a response. A large one would delay heartbeats, so another thread encodes it.
+    pub(super) async fn respond<T>(self, call: &Call, response: T) -> Result<Bytes, Error>
+    where
+        T: Message + Serialize + 'static,
+    {
+        let size = response.encoded_len();
+        if size <= SMALL_BYTES {
+            return Ok(self.encode(&response));
+        }
+        let share = call.api.unsent.share(size);
+        let encode = move || share.attach(self.encode(&response));
+        tokio::task::spawn_blocking(encode).await.map_err(|_| Error::STOPPED)
+    }
+}

@@ -1,0 +1,44 @@
+//! The header of every response, and the ids in it.
+
+use std::sync::atomic::Ordering;
+
+use quorate_core::types::NodeId;
+use quorate_etcd::messages::{Response, ResponseHeader};
+
+use super::{Api, Call};
+
+/// Gives a member's id the sixteen hexadecimal digits that scripts expect from etcd.
+const MEMBER_BIT: u64 = 1 << 60;
+
+impl Api {
+    /// The id by which etcd's clients know a node.
+    pub(super) fn member_id(node: NodeId) -> u64 {
+        node.0 ^ MEMBER_BIT
+    }
+}
+
+impl Call {
+    /// The header of a response at this revision.
+    pub(super) fn header(&self, revision: u64) -> ResponseHeader {
+        let view = &self.shared().view;
+        // The store's number changes with a restore, which makes clients drop their caches.
+        let cluster_id = match view.store.load(Ordering::Relaxed) {
+            0 => view.cluster_id(),
+            store => store,
+        };
+        let raft = view.lock();
+        ResponseHeader {
+            cluster_id,
+            member_id: Api::member_id(raft.id),
+            raft_term: raft.term.0,
+            ..ResponseHeader::at(revision)
+        }
+    }
+
+    /// Completes the header of a response that has only its revision.
+    pub(super) fn with_header<T: Response>(&self, mut response: T) -> T {
+        let header = response.header_mut();
+        *header = self.header(header.revision.cast_unsigned());
+        response
+    }
+}

@@ -1,0 +1,67 @@
+//! The calls on leases.
+
+use quorate_core::kv::ReadOp;
+use quorate_core::wire::client::{ErrorCode, Failure, LeaseOp, Op, OpResult, Success};
+use quorate_etcd::messages::{
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
+    LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+};
+use quorate_etcd::{Error, lease};
+
+use super::Call;
+use crate::forward;
+
+pub(super) async fn grant(
+    call: &Call,
+    request: LeaseGrantRequest,
+) -> Result<LeaseGrantResponse, Error> {
+    Ok(call.with_header(lease::grant(call, request).await?))
+}
+
+pub(super) async fn revoke(
+    call: &Call,
+    request: LeaseRevokeRequest,
+) -> Result<LeaseRevokeResponse, Error> {
+    Ok(call.with_header(lease::revoke(call, request).await?))
+}
+
+pub(super) async fn time_to_live(
+    call: &Call,
+    request: LeaseTimeToLiveRequest,
+) -> Result<LeaseTimeToLiveResponse, Error> {
+    Ok(call.with_header(lease::time_to_live(call, request).await?))
+}
+
+pub(super) async fn list(
+    call: &Call,
+    request: LeaseLeasesRequest,
+) -> Result<LeaseLeasesResponse, Error> {
+    Ok(call.with_header(lease::leases(call, request).await?))
+}
+
+/// Answers one message of a keep-alive stream.
+pub(super) async fn keep_alive(
+    call: &Call,
+    request: LeaseKeepAliveRequest,
+) -> Result<LeaseKeepAliveResponse, Error> {
+    let result = renew(call, request.id.cast_unsigned()).await;
+    let revision = call.revision().await?;
+    Ok(call.with_header(lease::renewed(request.id, revision, result)?))
+}
+
+/// Renews a lease, unless it has keys outside the caller's rights.
+async fn renew(call: &Call, lease: u64) -> OpResult {
+    let op = Op::Lease(LeaseOp::KeepAlive(lease));
+    call.shared().metrics.requested(op.name());
+    call.may(&op)?;
+    let is_limited = call.rights()?.is_limited();
+    if is_limited
+        && let Success::Lease(mut found) = call.api.read(ReadOp::Lease(lease, true)).await?
+        && !call.rights()?.restrict(&mut found)
+    {
+        let text = format!("lease {lease} has keys that are not your token's");
+        return Err(Failure::new(ErrorCode::PermissionDenied, text));
+    }
+    call.shared().execute(forward::Call::Renew { lease }).await.result
+}

@@ -1,0 +1,174 @@
+//! The table of all calls, which every transport uses.
+
+use std::future::ready;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
+use futures_util::stream::LocalBoxStream;
+use quorate_core::wire::client::ErrorCode;
+use quorate_etcd::{Code, Error};
+
+use super::{Api, Call, Credentials, Encoding, auth, kv, leases};
+
+/// A row for `async fn(&Call, Request) -> Result<Response, Error>`.
+macro_rules! unary {
+    ($path:literal, $grpc_path:literal, $handler:path) => {
+        Method::new(
+            $path,
+            $grpc_path,
+            Handler::Unary(|call, encoding, request| {
+                Box::pin(async move {
+                    let response = $handler(&call, encoding.decode(request)?).await?;
+                    encoding.respond(&call, response).await
+                })
+            }),
+        )
+    };
+}
+
+/// A row for a call that manages users, with the command to use instead.
+macro_rules! refused {
+    ($path:literal, $grpc_path:literal, $command:path) => {
+        Method::new(
+            $path,
+            $grpc_path,
+            Handler::Unary(|call, _, _| {
+                Box::pin(ready(Err(auth::refusal(&call, $path, $command))))
+            }),
+        )
+    };
+}
+
+/// The most frequent calls come first, because the search is linear.
+static METHODS: &[Method] = &[
+    unary!("/kv/range", "/etcdserverpb.KV/Range", kv::range).counted("range"),
+    unary!("/kv/put", "/etcdserverpb.KV/Put", kv::put).counted("put"),
+    unary!("/kv/txn", "/etcdserverpb.KV/Txn", kv::txn).counted("transaction"),
+    unary!("/kv/deleterange", "/etcdserverpb.KV/DeleteRange", kv::delete_range)
+        .counted("delete_range"),
+    unary!("/kv/compaction", "/etcdserverpb.KV/Compact", kv::compact).counted("compact"),
+    unary!("/lease/grant", "/etcdserverpb.Lease/LeaseGrant", leases::grant).counted("lease_grant"),
+    unary!("/lease/revoke", "/etcdserverpb.Lease/LeaseRevoke", leases::revoke)
+        .counted("lease_revoke"),
+    unary!("/lease/timetolive", "/etcdserverpb.Lease/LeaseTimeToLive", leases::time_to_live)
+        .counted("lease_info"),
+    unary!("/lease/leases", "/etcdserverpb.Lease/LeaseLeases", leases::list).counted("leases"),
+    unary!("/auth/authenticate", "/etcdserverpb.Auth/Authenticate", auth::authenticate)
+        .counted("hello")
+        .open(),
+    unary!("/auth/status", "/etcdserverpb.Auth/AuthStatus", auth::status).counted("status"),
+    unary!("/auth/user/list", "/etcdserverpb.Auth/UserList", auth::users).counted("tokens"),
+    unary!("/auth/user/get", "/etcdserverpb.Auth/UserGet", auth::user).counted("tokens"),
+    unary!("/auth/role/list", "/etcdserverpb.Auth/RoleList", auth::roles).counted("tokens"),
+    unary!("/auth/role/get", "/etcdserverpb.Auth/RoleGet", auth::role).counted("tokens"),
+    refused!("/auth/enable", "/etcdserverpb.Auth/AuthEnable", auth::ENABLE),
+    refused!("/auth/disable", "/etcdserverpb.Auth/AuthDisable", auth::DISABLE),
+    refused!("/auth/user/add", "/etcdserverpb.Auth/UserAdd", auth::CREATE),
+    refused!("/auth/user/changepw", "/etcdserverpb.Auth/UserChangePassword", auth::CREATE),
+    refused!("/auth/user/grant", "/etcdserverpb.Auth/UserGrantRole", auth::CREATE),
+    refused!("/auth/user/revoke", "/etcdserverpb.Auth/UserRevokeRole", auth::REVOKE),
+    refused!("/auth/user/delete", "/etcdserverpb.Auth/UserDelete", auth::REVOKE),
+    refused!("/auth/role/add", "/etcdserverpb.Auth/RoleAdd", auth::CREATE),
+    refused!("/auth/role/grant", "/etcdserverpb.Auth/RoleGrantPermission", auth::CREATE),
+    refused!("/auth/role/revoke", "/etcdserverpb.Auth/RoleRevokePermission", auth::REVOKE),
+    refused!("/auth/role/delete", "/etcdserverpb.Auth/RoleDelete", auth::REVOKE),
+];
+
+/// The encoded messages of a stream, in either direction.
+pub(super) type Messages = LocalBoxStream<'static, Result<Bytes, Error>>;
+
+/// Answers an encoded request with an encoded response.
+pub(super) type Unary = fn(Call, Encoding, Bytes) -> LocalBoxFuture<'static, Result<Bytes, Error>>;
+
+/// The code that serves a call.
+#[derive(Clone, Copy)]
+pub(super) enum Handler {
+    Unary(Unary),
+    Stream(fn(Call, Encoding, Messages) -> Messages),
+}
+
+/// One call of the API.
+pub(super) struct Method {
+    /// The path below `/v3`; empty if the JSON gateway does not have the call.
+    path: &'static str,
+    grpc_path: &'static str,
+    pub(super) handler: Handler,
+    /// The operation under which the metrics count the call.
+    operation: Option<&'static str>,
+    /// Whether the call needs no token.
+    pub(super) is_open: bool,
+    /// Whether the call may wait without end, so that the transport must notice a lost client.
+    pub(super) waits: bool,
+}
+
+impl Method {
+    const fn new(path: &'static str, grpc_path: &'static str, handler: Handler) -> Self {
+        Self { path, grpc_path, handler, operation: None, is_open: false, waits: false }
+    }
+
+    const fn counted(self, operation: &'static str) -> Self {
+        Self { operation: Some(operation), ..self }
+    }
+
+    const fn open(self) -> Self {
+        Self { is_open: true, ..self }
+    }
+
+    const fn waiting(self) -> Self {
+        Self { waits: true, ..self }
+    }
+
+    /// The call at a path of the JSON gateway.
+    pub(super) fn at(path: &str) -> Option<&'static Self> {
+        let path = match path.strip_prefix("/v3beta").or_else(|| path.strip_prefix("/v3"))? {
+            "" => return None,
+            "/kv/lease/revoke" => "/lease/revoke",
+            "/kv/lease/timetolive" => "/lease/timetolive",
+            "/kv/lease/leases" => "/lease/leases",
+            path => path,
+        };
+        METHODS.iter().find(|method| method.path == path)
+    }
+
+    /// Counts a call, takes a slot for it and authenticates it.
+    pub(super) async fn admit(
+        &self,
+        api: &Rc<Api>,
+        credentials: Credentials,
+    ) -> Result<Call, Error> {
+        log::trace!("request {} came in from {:?}", self.grpc_path, credentials.from);
+        if let Some(operation) = self.operation {
+            api.shared.metrics.requested(operation);
+        }
+        if credentials.idempotency.is_some() && !self.grpc_path.starts_with("/etcdserverpb.") {
+            let text =
+                "quorate: `Idempotency-Key` names one write, and locks and elections make several";
+            return Err(Error::new(Code::InvalidArgument, text));
+        }
+        if self.is_open { api.unchecked_call(&credentials) } else { api.call(credentials).await }
+    }
+}
+
+impl Api {
+    /// Counts a failed call under the nearest of the node's own error codes.
+    pub(super) fn count_error(&self, error: &Error) {
+        let is = |other: Error| *error == other;
+        let code = match error.code {
+            _ if is(Error::USER_EMPTY) || is(Error::AUTH_FAILED) => ErrorCode::Unauthenticated,
+            _ if is(Error::COMPACTED) => ErrorCode::Compacted,
+            _ if is(Error::REQUEST_TOO_LARGE) => ErrorCode::TooLarge,
+            _ if is(Error::TIMEOUT) => ErrorCode::Timeout,
+            Code::Unauthenticated => ErrorCode::Unauthenticated,
+            Code::PermissionDenied => ErrorCode::PermissionDenied,
+            Code::NotFound => ErrorCode::NotFound,
+            Code::ResourceExhausted => ErrorCode::Overloaded,
+            Code::Unavailable => ErrorCode::NoLeader,
+            Code::DeadlineExceeded => ErrorCode::Timeout,
+            Code::Unimplemented => ErrorCode::Unsupported,
+            Code::Internal | Code::DataLoss => ErrorCode::Internal,
+            _ => ErrorCode::BadRequest,
+        };
+        self.shared.metrics.failed(code.as_str());
+    }
+}

@@ -1,0 +1,64 @@
+//! etcd's API, version 3, on the client address.
+//!
+//! `methods` lists the calls. Each runs with a `Call`, which checks the caller's rights and is the
+//! way to the log and the state. [`quorate_etcd`] translates requests and results. Only `json`
+//! knows HTTP, and only `encoding` knows how a message is written.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+
+use crate::client_session::Shared;
+use crate::shared::guard::Arriving;
+use crate::shared::settings::Settings;
+
+mod auth;
+mod call;
+mod credentials;
+mod encoding;
+mod header;
+mod health;
+pub(crate) mod json;
+mod kv;
+mod leases;
+mod methods;
+mod reads;
+mod unsent;
+
+use call::Call;
+use credentials::Credentials;
+use encoding::Encoding;
+use unsent::Unsent;
+
+/// What all calls on a node share. It lives on the node's thread.
+pub(crate) struct Api {
+    shared: Shared,
+    settings: Arc<Settings>,
+    /// The limit on partly received requests.
+    arriving: Arriving,
+    /// The limit on large responses that their clients have not read yet.
+    unsent: Unsent,
+    /// The slots of `limits.http_requests`.
+    slots: Arc<Semaphore>,
+    /// The newest revision in any result.
+    newest_revision: Cell<u64>,
+}
+
+impl Api {
+    pub(crate) fn new(
+        shared: Shared,
+        settings: Arc<Settings>,
+        arriving: Arriving,
+        slots: Arc<Semaphore>,
+    ) -> Self {
+        Self {
+            unsent: Unsent::new(settings.queues.arriving_bytes),
+            newest_revision: Cell::new(1),
+            shared,
+            settings,
+            arriving,
+            slots,
+        }
+    }
+}

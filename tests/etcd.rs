@@ -1,0 +1,31 @@
+//! etcd's API as its clients see it.
+
+#![expect(clippy::unwrap_used, reason = "tests")]
+
+use std::path::Path;
+
+use quorate_harness::Cluster;
+
+#[path = "etcd/calls.rs"]
+mod calls;
+#[path = "etcd/gateway.rs"]
+mod gateway;
+#[path = "etcd/limits.rs"]
+mod limits;
+#[path = "etcd/probes.rs"]
+mod probes;
+#[path = "etcd/rights.rs"]
+mod rights;
+
+use gateway::{Gateway, b64};
+
+fn quorate() -> &'static Path {
+    Path::new(env!("CARGO_BIN_EXE_quorate"))
+}
+
+/// Starts a cluster with `more` in its configuration, and waits until every node is healthy.
+fn start(size: u64, more: &str) -> Cluster {
+    let cluster = Cluster::start(quorate(), size, more);
+    cluster.endpoints().iter().for_each(|address| Gateway::at(address).wait_until_healthy());
+    cluster
+}

@@ -1,0 +1,98 @@
+//! The limits on bodies, waiting calls, connections and unread responses.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use quorate_harness::{Cluster, wait_until};
+use serde_json::{Value, json};
+
+use crate::{Gateway, b64, start};
+
+/// With the default size of a request, this is the lowest limit that takes effect.
+const ARRIVING: &str = "[limits]\narriving_bytes = 8_388_608\n";
+
+/// Sends a call whose body lacks its last `missing` bytes, and reads nothing.
+fn begin(cluster: &Cluster, path: &str, body: &str, missing: usize) -> TcpStream {
+    let mut socket = TcpStream::connect(cluster.endpoint(1)).unwrap();
+    let length = body.len() + missing;
+    let head = format!("POST /v3{path} HTTP/1.1\r\nhost: etcd\r\ncontent-length: {length}\r\n\r\n");
+    socket.write_all((head + body).as_bytes()).unwrap();
+    socket
+}
+
+fn entry(key: &str, bytes: usize) -> Value {
+    json!({"key": b64(key), "value": b64(vec![7; bytes])})
+}
+
+#[test]
+fn a_body_over_the_limit_is_refused_with_the_limit() {
+    let cluster = start(1, "");
+    let node = Gateway::at(cluster.endpoint(1));
+    for (path, limit) in [("/v3/kv/put", 4 << 20), ("/v3/auth/authenticate", 64 << 10)] {
+        let (status, refusal) = node.send("POST", path, &" ".repeat(2 * limit)).unwrap();
+        assert!(status == 400 && refusal.to_string().contains(&limit.to_string()), "{refusal}");
+    }
+    let large = entry("a", 1_500_000);
+    node.ok("/kv/put", &large);
+    assert!(node.ok("/kv/range", &entry("a", 0))["kvs"][0]["value"] == large["value"]);
+}
+
+#[test]
+fn waiting_calls_share_the_limit_of_http_requests() {
+    let cluster = start(1, "[limits]\nhttp_requests = 2\n");
+    let node = Gateway::at(cluster.endpoint(1));
+    let mut waiting = Vec::new();
+    wait_until("a refusal", || {
+        waiting.push(begin(&cluster, "/kv/put", "{", 1));
+        node.post("/kv/put", &entry("a", 1)).0 == 429
+    });
+    assert_eq!(node.get("/v1/kv/a").0, 503);
+    assert_eq!(node.get("/health").0, 200);
+    drop(waiting);
+    wait_until("a free slot", || node.post("/kv/put", &entry("a", 1)).0 == 200);
+}
+
+#[test]
+fn unfinished_bodies_hold_back_large_requests_only() {
+    let cluster = start(1, ARRIVING);
+    let node = Gateway::at(cluster.endpoint(1));
+    let large = entry("a", 600_000);
+    let mut unfinished = Vec::new();
+    wait_until("a refusal", || {
+        unfinished.push(begin(&cluster, "/kv/put", &" ".repeat(4_000_000), 1));
+        node.post("/kv/put", &large).0 == 429
+    });
+    node.ok("/kv/put", &entry("a", 1));
+    drop(unfinished);
+    wait_until("free memory", || node.post("/kv/put", &large).0 == 200);
+}
+
+#[test]
+fn unread_responses_hold_back_large_ranges_only() {
+    let cluster = start(1, ARRIVING);
+    let node = Gateway::at(cluster.endpoint(1));
+    for key in 0..10 {
+        node.ok("/kv/put", &entry(&key.to_string(), 1 << 20));
+    }
+    let all = json!({"key": b64("\0"), "range_end": b64("\0")});
+    let mut unread = begin(&cluster, "/kv/range", &all.to_string(), 0);
+    unread.read_exact(&mut [0]).unwrap();
+    let two = json!({"key": b64("0"), "range_end": b64("2")});
+    assert_eq!(node.post("/kv/range", &two).0, 429);
+    node.ok("/kv/range", &json!({"key": b64("0"), "range_end": b64("2"), "keys_only": true}));
+    drop(unread);
+    wait_until("free memory", || node.post("/kv/range", &two).0 == 200);
+}
+
+#[test]
+fn a_connection_over_the_limit_gets_the_probes_but_no_calls() {
+    let cluster = start(1, "[limits]\nconnections = 4\nconnections_per_address = 4\n");
+    let node = Gateway::at(cluster.endpoint(1));
+    let _open: Vec<_> = (0..6).map(|_| begin(&cluster, "/kv/put", "{", 1)).collect();
+    let (_, refusal) = node.post("/kv/put", &entry("a", 1));
+    assert!(
+        refusal["code"] == 14 && refusal.to_string().contains("limits.connections"),
+        "{refusal}"
+    );
+    assert_eq!(node.get("/health").0, 200);
+}

@@ -1,0 +1,51 @@
+//! `/version` and `/health`.
+
+use quorate_harness::{Cluster, wait_until};
+use serde_json::json;
+
+use crate::{Gateway, b64, start};
+
+#[test]
+fn the_version_is_the_configured_one() {
+    let cluster = start(1, "[etcd]\nversion = \"3.4.30\"\n");
+    let wanted = json!({"etcdserver": "3.4.30", "etcdcluster": "3.4.0"});
+    assert_eq!(Gateway::at(cluster.endpoint(1)).get("/version"), (200, wanted));
+}
+
+#[tokio::test]
+async fn a_leader_that_has_just_lost_its_quorum_is_not_healthy() {
+    let mut cluster = start(3, "");
+    let leader = cluster.leader().await;
+    followers(&cluster, leader).into_iter().for_each(|id| cluster.kill(id));
+    let node = Gateway::at(cluster.endpoint(leader));
+    let (status, body) = node.get("/health");
+    assert!(status == 503 && body["health"] == "false", "{body}");
+    assert_eq!(node.get("/health?serializable=true").0, 200);
+    node.ok("/kv/range", &json!({"key": b64("a"), "serializable": true}));
+}
+
+#[test]
+fn a_follower_is_not_healthy_while_its_leader_is_short_of_space() {
+    let mut cluster = start(3, "");
+    let node = Gateway::at(cluster.endpoint(2));
+    let key = json!({"key": b64("a")});
+    node.ok("/kv/put", &key);
+    cluster.kill(1);
+    let config = std::fs::read_to_string(&cluster.config).unwrap();
+    let config = format!("{config}\n[storage]\nmin_free_bytes = {}\n", 1_u64 << 60);
+    std::fs::write(&cluster.config, config).unwrap();
+    cluster.start_node(1);
+    wait_until("a refused write", || {
+        cluster.quorate(&["leader", "transfer", "--to", "1"]);
+        node.post("/kv/put", &key).0 == 429
+    });
+    assert_eq!(node.get("/health"), (503, json!({"health": "false", "reason": "ALARM NOSPACE"})));
+    assert_eq!(node.get("/health?exclude=NOSPACE").0, 200);
+    assert_eq!(node.ok("/kv/deleterange", &key)["deleted"], "1");
+    cluster.kill(1);
+    node.wait_until_healthy();
+}
+
+fn followers(cluster: &Cluster, leader: u64) -> Vec<u64> {
+    cluster.ids().into_iter().filter(|id| *id != leader).collect()
+}
