@@ -368,6 +368,26 @@ mutants! {
     /// New writes are sent before pending retries.
     NewWritesGoFirst,
 
+    // Forwarding.
+    /// A node resends a forwarded write under a new id.
+    ForwardsUnderANewId,
+    /// A forwarded write that may have been executed starts over when its session expires.
+    ForwardsMoveToANewSession,
+    /// A follower answers a forwarded write before it has applied it.
+    ForwardsAnswerBeforeApplying,
+    /// A forwarded write without a session is resent although it may have been executed.
+    ForwardsRepeatWithoutASession,
+    /// A forwarded write that got no answer is reported as not executed.
+    ForwardsForgetTheirDoubt,
+    /// A node acknowledges a forwarded write whose answer it still needs.
+    ForwardsAcknowledgeEarly,
+    /// A node abandons its idle sessions without closing them.
+    ForwardsLeakSessions,
+    /// A node does not resend its forwarded writes when it learns of a new leader.
+    ForwardsWaitForTheOldLeader,
+    /// A follower commits the index of a forwarded write although it has another entry there.
+    ForwardsCommitAnyTerm,
+
     // Liveness: no answer is wrong, but something that should happen does not.
     /// A leader keeps leading without contact to a quorum.
     NoCheckQuorum,

@@ -20,6 +20,7 @@ mod memory;
 mod partitions;
 mod removal;
 mod replication;
+mod reported;
 mod rest;
 mod solo;
 mod view;
