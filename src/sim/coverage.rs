@@ -259,6 +259,10 @@ sometimes! {
     PastRangeRead,
     /// an upgraded node refused a request that an old member cannot read
     RefusedDuringUpgrade,
+    /// a write that only etcd's API has was refused during an upgrade
+    EtcdWriteHeldBack,
+    /// a write that only etcd's API has was accepted after an upgrade
+    EtcdWriteAfterUpgrade,
     /// a session was resumed at a node of version 0.1.0
     ResumedAtAnOldNode,
     /// an idle client kept its connection for longer than a session's time to live

@@ -14,6 +14,8 @@ use quorate_core::wire::client::{
 use crate::chance::Chance;
 use crate::warden::hash;
 
+pub mod etcd;
+
 /// The prefix of all explorer keys. They may belong to leases: see [`crate::tenant::is_leased`].
 const PREFIX: &str = "lease/";
 

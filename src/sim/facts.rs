@@ -199,8 +199,8 @@ pub enum Fact<'a> {
     Version {
         /// The node.
         node: NodeId,
-        /// Whether the node runs version 0.1.0.
-        is_old: bool,
+        /// The version's level.
+        level: u64,
     },
     /// All nodes restart with empty disks at the same addresses. Clients keep running.
     StoreRecreated,

@@ -409,7 +409,7 @@ fn mark(fact: &Fact<'_>) -> u64 {
         }
         Fact::WatchEnded { client, token, .. } => join(24, *client, *token),
         Fact::Replaced { node } => join(20, node.0, 0),
-        Fact::Version { node, is_old } => join(32, node.0, u64::from(*is_old)),
+        Fact::Version { node, level } => join(32, node.0, *level),
         Fact::TooNew { session, id } => join(33, 0, session ^ id),
         Fact::StoreRecreated => join(25, 0, 0),
         Fact::Clock { node, rate, jumped_us } => join(26, node.0, rate ^ (jumped_us << 24)),

@@ -1,4 +1,5 @@
-//! Checks whether version 0.1.0 can read a command, by decoding it with that release's types.
+//! Checks whether a released version can read a command, by decoding it with that release's types.
+//! The types in this file are those of version 0.1.0.
 //!
 //! This module tests [`quorate_core::levels`], so it shares no code with it and must never change.
 //! As in that release, an unknown name or an extra array field is an error.
@@ -8,13 +9,20 @@
 use bytes::Bytes;
 use serde::Deserialize;
 
-/// Decodes a command as version 0.1.0 does.
+mod v0_2;
+
+/// Decodes a command as the version with this level does. The current version reads everything.
 ///
 /// # Errors
 /// The error that would stop a node of that version.
-pub fn read(command: &[u8]) -> Result<(), String> {
+pub fn read(level: u64, command: &[u8]) -> Result<(), String> {
     let [1, body @ ..] = command else { return Err("it is not of format 1".to_owned()) };
-    rmp_serde::from_slice::<Command>(body).map(drop).map_err(|error| error.to_string())
+    let decoded = match level {
+        0 => rmp_serde::from_slice::<Command>(body).map(drop),
+        1 => rmp_serde::from_slice::<v0_2::Command>(body).map(drop),
+        _ => Ok(()),
+    };
+    decoded.map_err(|error| error.to_string())
 }
 
 #[derive(Deserialize)]

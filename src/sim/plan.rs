@@ -48,10 +48,15 @@ pub struct Plan {
     /// running.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub made_anew: bool,
-    /// When each initial member is upgraded from version 0.1.0. Empty if all start with the current
-    /// version.
+    /// When each initial member is upgraded. Empty if all start with the current version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub upgrade_ms: Vec<u64>,
+    /// The level that members have before their upgrade.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub old_level: u64,
+    /// The percentage of explorers' writes that come through etcd's API.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub etcd_percent: u64,
     /// How long clients stay idle after healing.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub idle_ms: u64,

@@ -110,6 +110,7 @@ const PLAINER: &[fn(&mut Plan)] = &[
     |plan| plan.ending = Ending::All,
     |plan| plan.clock_rates.clear(),
     |plan| plan.upgrade_ms.clear(),
+    |plan| plan.etcd_percent = 0,
     |plan| plan.idle_ms = 0,
     |plan| plan.workload.explorer_percent = 0,
     |plan| plan.disks = DiskPlan { sync_us: 200, jitter_us: 0, slow_millionths: 0 },

@@ -111,8 +111,7 @@ fn fact_words(fact: &Fact<'_>) -> String {
         ),
         Fact::Stopped { for_good: true, .. } => "stops permanently".to_owned(),
         Fact::Stopped { for_good: false, .. } => "stops".to_owned(),
-        Fact::Version { is_old: true, .. } => "runs version 0.1.0".to_owned(),
-        Fact::Version { is_old: false, .. } => "is upgraded".to_owned(),
+        Fact::Version { level, .. } => format!("runs a version of level {level}"),
         Fact::TooNew { session, id } => format!("request {session}:{id} is refused as too new"),
         Fact::StoreRecreated => {
             "== the store is recreated, and its clients keep running".to_owned()

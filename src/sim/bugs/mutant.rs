@@ -338,6 +338,24 @@ mutants! {
     /// A write that `resolve` has barred is answered as if it had been executed.
     BarredWritesSeemDone,
 
+    // The writes of etcd's API.
+    /// A put that should keep the key's lease detaches the key.
+    UpdatesDropTheLease,
+    /// Nested comparisons see earlier writes although they should be judged in advance.
+    NestedComparisonsComeLate,
+    /// A comparison of a range looks only at its first key.
+    RangeComparisonsStopAtOneKey,
+    /// The count of a whole range in a transaction ends at its limit.
+    WholeRangesCountToTheLimit,
+    /// A transaction that fails for an unavailable revision keeps its writes.
+    AbortedTransactionsKeepTheirWrites,
+    /// A comparison of a range needs no right to read it.
+    RangeComparisonsNeedNoRights,
+    /// A put that keeps the value can attach a key to another owner's lease.
+    UpdatesUseForeignLeases,
+    /// A comparison of a range enters the log while a member runs version 0.2.0.
+    RangeComparisonsNeedNoUpgrade,
+
     // The client.
     /// A write is tried again under a new id.
     RetryTakesANewId,

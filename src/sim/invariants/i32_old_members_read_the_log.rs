@@ -1,9 +1,9 @@
-//! I32: while a member runs version 0.1.0, no log gets an entry that this version cannot read.
+//! I32: while a member runs an old version, no log gets an entry that this version cannot read.
 //!
 //! This catches an operation with too low a level (even inside a transaction), entries that a
 //! leader proposes on its own, and a leader that assumes a silent member has been upgraded.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use quorate_core::types::{NodeId, Payload};
 
@@ -15,7 +15,7 @@ use crate::old_reader;
 /// Every member can read every entry.
 #[derive(Debug, Default)]
 pub(super) struct OldMembersReadTheLog {
-    old: BTreeSet<NodeId>,
+    levels: BTreeMap<NodeId, u64>,
 }
 
 impl Invariant for OldMembersReadTheLog {
@@ -29,14 +29,14 @@ impl Invariant for OldMembersReadTheLog {
 
     fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
         match fact {
-            Fact::Version { node, is_old: true } => drop(self.old.insert(*node)),
-            Fact::Version { node, is_old: false } => drop(self.old.remove(node)),
+            Fact::Version { node, level } => drop(self.levels.insert(*node, *level)),
             Fact::Staged { node, persist } => {
-                let Some(old) = self.old.first() else { return Ok(()) };
+                let oldest = self.levels.iter().min_by_key(|(_, level)| **level);
+                let Some((old, level)) = oldest else { return Ok(()) };
                 for entry in &persist.entries {
                     let Payload::Command(command) = &entry.payload else { continue };
                     let index = entry.index;
-                    old_reader::read(command).map_err(|why| {
+                    old_reader::read(*level, command).map_err(|why| {
                         format!("node {node} has entry {index}, which stops node {old}: {why}")
                     })?;
                 }

@@ -18,7 +18,7 @@ fn owns_range(grant: &Grant, keys: &KeyRange) -> bool {
     let is_within = |prefix: &Bytes| {
         let mut next = prefix.to_vec();
         next.last_mut().into_iter().for_each(|last| *last += 1);
-        start.starts_with(prefix) && (end.starts_with(prefix) || *end == next)
+        start.starts_with(prefix) && !end.is_empty() && *end <= next
     };
     grant.prefixes.is_empty() || grant.prefixes.iter().any(is_within)
 }
@@ -46,6 +46,15 @@ pub fn allows(grant: &Grant, op: &Op) -> bool {
         Op::Tokens | Op::Access(_) => grant.role == Role::Admin,
         Op::Hello(_) | Op::Ping | Op::Bye | Op::Status | Op::Members => true,
     }
+}
+
+/// Whether a write, in any branch, compares a range that the grant does not cover.
+pub(super) fn compares_foreign_range(grant: &Grant, op: &WriteOp) -> bool {
+    let WriteOp::Transaction(all) = op else { return false };
+    let is_foreign =
+        |step: &Step| matches!(step, Step::Write(op) if compares_foreign_range(grant, op));
+    all.upfront.iter().flatten().any(|compare| !owns_range(grant, &compare.keys))
+        || all.success.iter().chain(&all.failure).any(is_foreign)
 }
 
 /// An admin creates and revokes tokens for its own keys only.

@@ -4,7 +4,7 @@
 use quorate_core::kv::Command;
 use quorate_core::wire::client::{AccessOp, ErrorCode, Grant, OpResult, Success};
 
-use super::rights::administers;
+use super::rights::{administers, compares_foreign_range};
 use super::{Execution, Oracle, refused};
 
 /// The session that a command is about.
@@ -43,7 +43,7 @@ impl Oracle {
             return refused(ErrorCode::PermissionDenied);
         }
         if let Command::Write { session, id, op, .. } = &command
-            && self.uses_foreign_lease(grant, op)
+            && (self.uses_foreign_lease(grant, op) || compares_foreign_range(grant, op))
         {
             execution.session = *session;
             execution.id = *id;

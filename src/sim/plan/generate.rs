@@ -49,6 +49,8 @@ impl Plan {
             faults: faults(&mut Chance::stream(seed, "faults", 0, 0), machines, run_ms),
             knobs,
             upgrade_ms: Vec::new(),
+            old_level: 0,
+            etcd_percent: 0,
             idle_ms: 0,
         };
         plan.faults.extend(orders);

@@ -43,8 +43,14 @@ impl Plan {
         ];
         let upgrade =
             (!self.upgrade_ms.is_empty()).then(|| ("upgrade_ms", inline(&self.upgrade_ms)));
-        let idle = (self.idle_ms > 0).then(|| ("idle_ms", inline(&self.idle_ms)));
-        for (key, value) in lines.into_iter().chain(upgrade).chain(idle) {
+        let numbers = [
+            ("old_level", self.old_level),
+            ("etcd_percent", self.etcd_percent),
+            ("idle_ms", self.idle_ms),
+        ];
+        let numbers = numbers.iter().filter(|(_, number)| *number > 0);
+        let numbers = numbers.map(|(key, number)| (*key, inline(number)));
+        for (key, value) in lines.into_iter().chain(upgrade).chain(numbers) {
             writeln!(text, "{key} = {value}").expect("writes into memory cannot fail");
         }
         if self.made_anew {

@@ -1,12 +1,14 @@
 //! Themes: settings that belong together, for situations that independent draws almost never reach.
 
+use quorate_core::levels::{V0_1, V0_2};
+
 use super::{Fault, Plan, Shape, Target, Timed};
 use crate::chance::Chance;
 
 /// A group of related settings. About a third of all seeds have a theme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Theme {
-    /// Members of version 0.1.0 are upgraded one by one.
+    /// Members of a released version are upgraded one by one.
     Upgrade,
     /// Clients with tokens for some keys share keys and leases.
     Tokens,
@@ -41,10 +43,12 @@ impl Plan {
             Some(Theme::Idle) => self.idle_clients(chance),
             None => {}
         }
+        if self.workload.explorer_percent > 0 {
+            self.etcd_percent = chance.pick(&[0, 50, 100]);
+        }
     }
 
-    /// The initial members start with version 0.1.0, and clients use every operation from the
-    /// start.
+    /// The initial members start with an old version, and clients use every operation at once.
     fn rolling_upgrade(&mut self, chance: &mut Chance) {
         let late = chance.below(self.nodes);
         let third = self.run_ms / 3;
@@ -53,6 +57,7 @@ impl Plan {
         self.upgrade_ms = (0..self.nodes).map(|place| 1 + time(place == late)).collect();
         self.workload.explorer_percent = 40;
         self.workload.heirs_per_mille = chance.pick(&[0, 50]);
+        self.old_level = chance.pick(&[V0_1, V0_2]);
         // Version 0.1.0 has no tokens, and cannot tell one store from another.
         self.workload.wardens = 0;
         self.made_anew = false;

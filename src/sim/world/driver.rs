@@ -54,6 +54,7 @@ impl World {
         let next = self.now + self.plan.knobs.tick_ms * 1_000;
         self.queue.push(next, Event::Tick { node: id, epoch });
         if !self.silent {
+            self.follow_members(id);
             self.found_store(id);
             self.propose_clock(id);
         }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::kv::{Command, Page, ReadOp, WriteOp, drawn, require_leases};
+use quorate_core::kv::{Command, Page, ReadOp, WriteOp, drawn};
 use quorate_core::order::Place;
 use quorate_core::raft::{Input, Refusal};
 use quorate_core::types::{ChangeRefusal, Index, NodeId, Ticket};
@@ -113,17 +113,11 @@ impl World {
                 return self.answer(conn, id, &Err(failure));
             }
         };
-        if let Some(failure) = self.too_new(node, &op) {
-            self.observer.tell(now, &Fact::TooNew { session, id });
-            return self.answer(conn, id, &Err(failure));
-        }
-        if let Some(failure) = self.denied(conn, &op) {
-            return self.answer(conn, id, &Err(failure));
-        }
-        if let Some(op) = WriteOp::from_op(&op) {
-            if let Err(failure) = require_leases(&op) {
-                return self.answer(conn, id, &Err(failure));
-            }
+        let write = match self.admit_request(conn, node, (session, id), &op) {
+            Ok(write) => write,
+            Err(failure) => return self.answer(conn, id, &Err(failure)),
+        };
+        if let Some(op) = write {
             self.conns.entry(conn).and_modify(|known| known.kept_alive = now);
             let op = numbered(op, Chance::stream(self.plan.seed, "lease", conn, id));
             let value_bytes = self.plan.knobs.value_bytes;

@@ -12,7 +12,7 @@
 //! | `proposals.rs` | entries that a leader proposes on its own |
 //! | `upkeep.rs`, `checkpoint.rs` | checkpoints, log trimming, installing snapshots |
 //! | `network.rs`, `handshake.rs`, `snapshots.rs` | links and transfers between nodes |
-//! | `gateway.rs`, `order.rs`, `tokens.rs`, `watches.rs` | the node's side of clients |
+//! | `gateway.rs`, `admission.rs`, `order.rs`, `tokens.rs`, `watches.rs` | the node's side of clients |
 //! | `ends.rs` | the client's side of connections |
 //! | `clients.rs`, `workload.rs`, `puzzles.rs` | clients that make and resolve calls |
 //! | `watchers.rs` | clients that watch |
@@ -40,6 +40,7 @@ use queue::{Event, Queue};
 use versions::Versions;
 use watchers::Watching;
 
+mod admission;
 mod checkpoint;
 mod clients;
 mod driver;

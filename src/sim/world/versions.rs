@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_core::kv::{Command, WriteOp};
-use quorate_core::levels::{LEVEL, Levels, V0_1, of_command};
+use quorate_core::levels::{LEVEL, Levels, V0_1, V0_2, of_command};
 use quorate_core::types::{Index, Membership, NodeId};
 use quorate_core::wire::client::{ErrorCode, Failure, Op};
 
@@ -22,10 +22,12 @@ const RESTART_US: u64 = 50_000;
 /// The versions of the nodes. Empty in runs without an upgrade.
 #[derive(Default)]
 pub(super) struct Versions {
-    /// The nodes that run version 0.1.0.
+    /// The nodes that are not upgraded yet.
     old: BTreeSet<NodeId>,
     /// What each node knows about the members' levels.
     levels: BTreeMap<NodeId, Levels>,
+    /// The writes of etcd's API that have passed the check of levels, by session and id.
+    admitted: BTreeSet<(u64, u64)>,
 }
 
 impl World {
@@ -34,18 +36,23 @@ impl World {
     pub(super) fn plan_upgrades(&mut self) {
         for (node, at_ms) in (1..=self.plan.nodes).map(NodeId).zip(&self.plan.upgrade_ms) {
             self.versions.old.insert(node);
-            self.observer.tell(self.now, &Fact::Version { node, is_old: true });
+            self.observer.tell(self.now, &Fact::Version { node, level: self.plan.old_level });
             self.queue.push(at_ms * 1_000, Event::Upgrade { node });
         }
     }
 
+    /// Whether a node runs version 0.1.0.
     pub(super) fn is_old(&self, node: NodeId) -> bool {
-        self.versions.old.contains(&node)
+        self.level(node) == V0_1
+    }
+
+    fn level(&self, node: NodeId) -> u64 {
+        if self.versions.old.contains(&node) { self.plan.old_level } else { LEVEL }
     }
 
     /// Restarts a node with the new version. Nodes that are still old when the faults end stay old.
     pub(super) fn upgrade(&mut self, node: NodeId) {
-        if !self.calm && self.is_old(node) {
+        if !self.calm && self.level(node) < LEVEL {
             self.crash(node, Power::Process, RESTART_US);
             self.install_new_version(node);
         }
@@ -58,7 +65,8 @@ impl World {
 
     fn install_new_version(&mut self, node: NodeId) {
         if self.versions.old.remove(&node) {
-            self.observer.tell(self.now, &Fact::Version { node, is_old: false });
+            self.observer.tell(self.now, &Fact::Version { node, level: LEVEL });
+            self.exchange_levels(node, node);
         }
     }
 
@@ -69,7 +77,10 @@ impl World {
             && let Some(status) = machine.status()
         {
             let has_met = |other| machine.met.contains_key(&(other, Index(0)));
-            let levels = Levels::at_start(node, &status.membership, has_met);
+            let mut levels = Levels::at_start(node, &status.membership, has_met);
+            let saved = self.versions.levels.get(&node).filter(|_| !machine.met.is_empty());
+            levels.restore_common(saved.map_or(V0_1, Levels::common));
+            levels.learn(node, self.level(node));
             self.versions.levels.insert(node, levels);
         }
     }
@@ -77,10 +88,19 @@ impl World {
     /// Both ends of a new connection report their level.
     pub(super) fn exchange_levels(&mut self, one: NodeId, other: NodeId) {
         for (from, to) in [(one, other), (other, one)] {
-            let level = if self.is_old(from) { V0_1 } else { LEVEL };
+            let level = self.level(from);
             if let Some(levels) = self.versions.levels.get_mut(&to) {
                 levels.learn(from, level);
             }
+        }
+    }
+
+    /// Updates the members' common level, as a node does at each tick.
+    pub(super) fn follow_members(&mut self, node: NodeId) {
+        if let Some(levels) = self.versions.levels.get_mut(&node)
+            && let Some(process) = self.machines.get(&node).and_then(|it| it.process.as_ref())
+        {
+            levels.follow_members(&process.status);
         }
     }
 
@@ -105,10 +125,36 @@ impl World {
         Some(failure)
     }
 
+    /// Like [`Self::too_new`], for a write of etcd's API. The gateway does not ask again when it
+    /// resends a write.
+    pub(super) fn write_too_new(
+        &mut self,
+        node: NodeId,
+        request: (u64, u64),
+        op: &WriteOp,
+    ) -> Option<Failure> {
+        if self.level(node) < LEVEL {
+            return Some(Failure::new(ErrorCode::Unsupported, "not in this version"));
+        }
+        let (levels, members) = self.levels(node)?;
+        let failure = levels.write_too_new(op, members);
+        if failure.is_some() && !self.versions.admitted.contains(&request) {
+            self.observer.sometimes(Sometimes::EtcdWriteHeldBack);
+            return failure;
+        }
+        self.observer.sometimes(Sometimes::EtcdWriteAfterUpgrade);
+        self.versions.admitted.insert(request);
+        None
+    }
+
     /// Why a leader holds back a command.
     pub(super) fn postponed(&mut self, node: NodeId, command: &Bytes) -> Option<Failure> {
         let (levels, members) = self.levels(node)?;
         let failure = levels.postponed(command, members)?;
+        // A resent write of etcd's API waits until this leader, too, has heard from all members.
+        if old_reader::read(V0_2, command).is_err() {
+            return self.machine(node).leads().then_some(failure);
+        }
         self.postpones(node).then_some(failure)
     }
 
@@ -146,7 +192,7 @@ fn is_in_old_version(op: &Op) -> bool {
     match WriteOp::from_op(op) {
         Some(op) => {
             let command = Command::Write { session: 1, id: 1, acked: 0, value_bytes: 1, op };
-            old_reader::read(&command.encode()).is_ok()
+            old_reader::read(V0_1, &command.encode()).is_ok()
         }
         None => !matches!(op, Op::Lease(_) | Op::Resolve { .. }),
     }

@@ -19,19 +19,24 @@ fn i32_a_new_command_or_field_is_noticed_until_the_last_member_is_upgraded() {
     };
     let clock = |renewed| Command::Clock { advance_ms: 1, renewed };
     let open = |number| Command::OpenSession { ttl_ms: 1, window: 1, max_sessions: 1, number };
-    let holds = |command: &Command, is_old| {
+    let holds = |command: &Command, level| {
         let mut feed = Feed::of("I32");
-        feed.tell(&Fact::Version { node: NodeId(3), is_old: true }).unwrap();
-        feed.tell(&Fact::Version { node: NodeId(3), is_old }).unwrap();
+        feed.tell(&Fact::Version { node: NodeId(3), level: 0 }).unwrap();
+        feed.tell(&Fact::Version { node: NodeId(3), level }).unwrap();
         feed.stage(1, &entries(vec![write(2, 1, &command.encode())])).is_ok()
     };
     for old in [nested(0), clock(vec![]), open(0), Command::CloseSession { session: 1 }] {
-        assert!(holds(&old, true), "{old:?}");
+        assert!(holds(&old, 0), "{old:?}");
     }
     for new in [nested(7), clock(vec![7]), open(7), Command::NameStore { number: 7 }] {
-        assert!(!holds(&new, true), "{new:?}");
-        assert!(holds(&new, false), "{new:?}");
+        assert!(!holds(&new, 0), "{new:?}");
+        assert!(holds(&new, 1), "{new:?}");
     }
+    let upfront = quorate_core::kv::Transaction { upfront: Some(vec![]), ..Default::default() };
+    let op = WriteOp::Transaction(Box::new(upfront));
+    let newest = Command::Write { session: 1, id: 1, acked: 0, value_bytes: 1, op };
+    assert!(!holds(&newest, 1));
+    assert!(holds(&newest, 2));
 }
 
 #[test]

@@ -1,0 +1,62 @@
+//! Turns explorers' writes into those that only etcd's API has.
+//!
+//! The client protocol cannot express them, so the simulated node translates a request, as the
+//! real gateway does. The result keeps the shape that the client expects.
+
+use quorate_core::kv::{RangeCompare, Step, Transaction, WriteOp};
+use quorate_core::wire::client::{Compare, KeyRange, Op};
+
+use super::{AREAS, PREFIX, is_its_transaction};
+use crate::chance::Chance;
+
+/// The write that `op` stands for in etcd's API; `None` if it stays as it is.
+#[must_use]
+pub fn translate(op: &Op, chance: &mut Chance) -> Option<WriteOp> {
+    let is_in = |area: &&str| op.key().is_some_and(|key| key.starts_with(area.as_bytes()));
+    if !is_its_transaction(op) && !AREAS.iter().any(is_in) {
+        return None;
+    }
+    let plain = WriteOp::from_op(op)?;
+    Some(write(plain.clone(), chance)).filter(|translated| *translated != plain)
+}
+
+fn write(op: WriteOp, chance: &mut Chance) -> WriteOp {
+    match op {
+        WriteOp::Put { key, value, return_previous, lease } if chance.percent(30) => {
+            let value = chance.percent(50).then_some(value);
+            let lease = chance.percent(50).then_some(lease);
+            WriteOp::Update { key, value, lease, return_previous }
+        }
+        WriteOp::Transaction(all) => WriteOp::Transaction(Box::new(transaction(*all, chance))),
+        op => op,
+    }
+}
+
+fn transaction(mut all: Transaction, chance: &mut Chance) -> Transaction {
+    if chance.percent(60) {
+        let widened = all.compare.pop_if(|_| chance.percent(60));
+        all.upfront = Some(widened.into_iter().map(|compare| widen(compare, chance)).collect());
+    }
+    for steps in [&mut all.success, &mut all.failure] {
+        *steps = steps.drain(..).map(|one| step(one, chance)).collect();
+    }
+    all
+}
+
+fn widen(Compare { key, relation, target }: Compare, chance: &mut Chance) -> RangeCompare {
+    let keys = match chance.below(6) {
+        0 => KeyRange::prefix(PREFIX),
+        1 | 2 => KeyRange::between(chance.pick(&AREAS), key),
+        _ => KeyRange::prefix(key),
+    };
+    RangeCompare { keys, relation, target }
+}
+
+fn step(step: Step, chance: &mut Chance) -> Step {
+    match step {
+        Step::Write(op) => Step::Write(write(op, chance)),
+        Step::Scan(scan) => Step::WholeScan(scan),
+        Step::Get(_) if chance.percent(50) => Step::Abort(1),
+        step => step,
+    }
+}
