@@ -3,8 +3,8 @@
 //! The client protocol cannot express them, so the simulated node translates a request, as the
 //! real gateway does. The result keeps the shape that the client expects.
 
-use quorate_core::kv::{RangeCompare, Step, Transaction, WriteOp};
-use quorate_core::wire::client::{Compare, KeyRange, Op};
+use quorate_core::kv::{RangeCompare, Scan, Step, Transaction, WriteOp};
+use quorate_core::wire::client::{Compare, KeyRange, Op, Relation, Target};
 
 use super::{AREAS, PREFIX, is_its_transaction};
 use crate::chance::Chance;
@@ -38,9 +38,20 @@ fn transaction(mut all: Transaction, chance: &mut Chance) -> Transaction {
         all.upfront = Some(widened.into_iter().map(|compare| widen(compare, chance)).collect());
     }
     for steps in [&mut all.success, &mut all.failure] {
+        compare_written_key(steps);
         *steps = steps.drain(..).map(|one| step(one, chance)).collect();
     }
     all
+}
+
+/// Makes a nested transaction depend on the write before it, which random keys rarely do.
+fn compare_written_key(steps: &mut [Step]) {
+    if let [Step::Write(first), Step::Write(WriteOp::Transaction(nested))] = steps
+        && let Some(key) = first.key().cloned()
+    {
+        nested.compare =
+            vec![Compare { key, relation: Relation::Equal, target: Target::Version(0) }];
+    }
 }
 
 fn widen(Compare { key, relation, target }: Compare, chance: &mut Chance) -> RangeCompare {
@@ -55,7 +66,7 @@ fn widen(Compare { key, relation, target }: Compare, chance: &mut Chance) -> Ran
 fn step(step: Step, chance: &mut Chance) -> Step {
     match step {
         Step::Write(op) => Step::Write(write(op, chance)),
-        Step::Scan(scan) => Step::WholeScan(scan),
+        Step::Scan(scan) => Step::WholeScan(Scan { limit: scan.limit.min(1), ..scan }),
         Step::Get(_) if chance.percent(50) => Step::Abort(1),
         step => step,
     }
