@@ -8,14 +8,22 @@ use quorate_harness::Cluster;
 
 #[path = "etcd/calls.rs"]
 mod calls;
+#[path = "etcd/chunks.rs"]
+mod chunks;
 #[path = "etcd/gateway.rs"]
 mod gateway;
 #[path = "etcd/limits.rs"]
 mod limits;
+#[path = "etcd/locks.rs"]
+mod locks;
 #[path = "etcd/probes.rs"]
 mod probes;
 #[path = "etcd/rights.rs"]
 mod rights;
+#[path = "etcd/streams.rs"]
+mod streams;
+#[path = "etcd/watches.rs"]
+mod watches;
 
 use gateway::{Gateway, b64};
 

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use quorate_core::kv::{ReadOp, WriteOp, check_write};
 use quorate_core::types::Index;
 use quorate_core::wire::client::{Admin, Failure, Op, OpResult, Status, Success};
+use quorate_etcd::Error;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Api, Credentials};
@@ -28,6 +29,9 @@ struct Client {
     caller: RefCell<Caller>,
     from: Option<IpAddr>,
     idempotency: Option<(u64, u64)>,
+    requires_leader: bool,
+    /// The error for a token that is missing or not valid.
+    refusal: Error,
     slot: Cell<Option<OwnedSemaphorePermit>>,
 }
 
@@ -42,6 +46,8 @@ impl Call {
             caller: RefCell::new(caller),
             from: credentials.from,
             idempotency: credentials.idempotency,
+            requires_leader: credentials.requires_leader,
+            refusal: credentials.refusal(),
             slot: Cell::new(Some(slot)),
         };
         Self { api, client: Rc::new(client) }
@@ -62,6 +68,15 @@ impl Call {
     /// Gives the slot back. A call that waits without end needs a limit of its own.
     pub(super) fn release(&self) {
         self.client.slot.set(None);
+    }
+
+    pub(super) fn requires_leader(&self) -> bool {
+        self.client.requires_leader
+    }
+
+    /// Like [`Self::check_token`], with the error that a new call would get.
+    pub(super) fn authenticate(&self) -> Result<(), Error> {
+        self.check_token().map_err(|_| self.client.refusal.clone())
     }
 
     /// Checks that the token is valid now.

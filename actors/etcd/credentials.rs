@@ -20,6 +20,8 @@ pub(super) struct Credentials {
     pub(super) from: Option<IpAddr>,
     /// The session and request id of `Idempotency-Key`.
     pub(super) idempotency: Option<(u64, u64)>,
+    /// Whether a stream must end when the node has no leader: the metadata `hasleader`.
+    pub(super) requires_leader: bool,
 }
 
 impl Credentials {
@@ -39,7 +41,8 @@ impl Credentials {
         }
     }
 
-    fn refusal(&self) -> Error {
+    /// The error if these credentials are not accepted.
+    pub(super) fn refusal(&self) -> Error {
         match (&self.token, &self.certificate_name) {
             (Some(_), _) => Error::INVALID_TOKEN,
             (None, Some(_)) => Error::PERMISSION_DENIED,

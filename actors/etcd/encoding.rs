@@ -13,7 +13,6 @@ use super::unsent::SMALL_BYTES;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Encoding {
     Json,
-    #[expect(dead_code, reason = "no transport uses it yet")]
     Protobuf,
 }
 

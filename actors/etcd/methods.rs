@@ -9,7 +9,8 @@ use futures_util::stream::LocalBoxStream;
 use quorate_core::wire::client::ErrorCode;
 use quorate_etcd::{Code, Error};
 
-use super::{Api, Call, Credentials, Encoding, auth, kv, leases};
+use super::locks::{self, elections};
+use super::{Api, Call, Credentials, Encoding, auth, kv, leases, streams};
 
 /// A row for `async fn(&Call, Request) -> Result<Response, Error>`.
 macro_rules! unary {
@@ -54,6 +55,19 @@ static METHODS: &[Method] = &[
     unary!("/lease/timetolive", "/etcdserverpb.Lease/LeaseTimeToLive", leases::time_to_live)
         .counted("lease_info"),
     unary!("/lease/leases", "/etcdserverpb.Lease/LeaseLeases", leases::list).counted("leases"),
+    Method::stream("/lease/keepalive", "/etcdserverpb.Lease/LeaseKeepAlive", streams::keep_alive),
+    Method::stream("/watch", "/etcdserverpb.Watch/Watch", streams::watch)
+        .counted("watch")
+        .waiting()
+        .refusing_inside(),
+    unary!("/lock/lock", "/v3lockpb.Lock/Lock", locks::lock).waiting(),
+    unary!("/lock/unlock", "/v3lockpb.Lock/Unlock", locks::unlock),
+    unary!("/election/campaign", "/v3electionpb.Election/Campaign", elections::campaign).waiting(),
+    unary!("/election/proclaim", "/v3electionpb.Election/Proclaim", elections::proclaim),
+    unary!("/election/leader", "/v3electionpb.Election/Leader", elections::leader),
+    unary!("/election/resign", "/v3electionpb.Election/Resign", elections::resign),
+    Method::stream("/election/observe", "/v3electionpb.Election/Observe", elections::observe)
+        .waiting(),
     unary!("/auth/authenticate", "/etcdserverpb.Auth/Authenticate", auth::authenticate)
         .counted("hello")
         .open(),
@@ -81,11 +95,14 @@ pub(super) type Messages = LocalBoxStream<'static, Result<Bytes, Error>>;
 /// Answers an encoded request with an encoded response.
 pub(super) type Unary = fn(Call, Encoding, Bytes) -> LocalBoxFuture<'static, Result<Bytes, Error>>;
 
+/// Answers a stream of requests with a stream of responses, which ends at its first error.
+pub(super) type Streaming = fn(Call, Encoding, Messages) -> Messages;
+
 /// The code that serves a call.
 #[derive(Clone, Copy)]
 pub(super) enum Handler {
     Unary(Unary),
-    Stream(fn(Call, Encoding, Messages) -> Messages),
+    Stream(Streaming),
 }
 
 /// One call of the API.
@@ -100,11 +117,29 @@ pub(super) struct Method {
     pub(super) is_open: bool,
     /// Whether the call may wait without end, so that the transport must notice a lost client.
     pub(super) waits: bool,
+    /// Whether a caller without a valid token gets its refusal as a response of the stream.
+    refuses_inside: bool,
 }
 
 impl Method {
     const fn new(path: &'static str, grpc_path: &'static str, handler: Handler) -> Self {
-        Self { path, grpc_path, handler, operation: None, is_open: false, waits: false }
+        Self {
+            path,
+            grpc_path,
+            handler,
+            operation: None,
+            is_open: false,
+            waits: false,
+            refuses_inside: false,
+        }
+    }
+
+    const fn stream(path: &'static str, grpc_path: &'static str, handler: Streaming) -> Self {
+        Self::new(path, grpc_path, Handler::Stream(handler))
+    }
+
+    const fn refusing_inside(self) -> Self {
+        Self { refuses_inside: true, ..self }
     }
 
     const fn counted(self, operation: &'static str) -> Self {
@@ -145,6 +180,12 @@ impl Method {
             let text =
                 "quorate: `Idempotency-Key` names one write, and locks and elections make several";
             return Err(Error::new(Code::InvalidArgument, text));
+        }
+        if self.refuses_inside {
+            return match api.call(credentials.clone()).await {
+                Err(error) if error == credentials.refusal() => api.unchecked_call(&credentials),
+                admitted => admitted,
+            };
         }
         if self.is_open { api.unchecked_call(&credentials) } else { api.call(credentials).await }
     }

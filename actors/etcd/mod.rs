@@ -22,8 +22,10 @@ mod health;
 pub(crate) mod json;
 mod kv;
 mod leases;
+mod locks;
 mod methods;
 mod reads;
+mod streams;
 mod unsent;
 
 use call::Call;
@@ -43,6 +45,7 @@ pub(crate) struct Api {
     slots: Arc<Semaphore>,
     /// The newest revision in any result.
     newest_revision: Cell<u64>,
+    streams: streams::Streams,
 }
 
 impl Api {
@@ -55,6 +58,7 @@ impl Api {
         Self {
             unsent: Unsent::new(settings.queues.arriving_bytes),
             newest_revision: Cell::new(1),
+            streams: streams::Streams::default(),
             shared,
             settings,
             arriving,

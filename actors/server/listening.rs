@@ -20,9 +20,9 @@ use actix_web::dev::AppConfig;
 use actix_web::middleware::from_fn;
 use actix_web::{App, Error};
 use futures_util::{FutureExt, TryFutureExt};
-use quorate_net::Stream;
 
 use super::door::Door;
+use super::hangup::Observed;
 use super::{Parts, Routes, configure};
 use crate::etcd::Api;
 use crate::etcd::json::Shortcut;
@@ -77,7 +77,7 @@ fn listen(
             let opened = door.clone().open(tcp);
             async move {
                 let (stream, from) = opened.await.map_err(DispatchError::Io)?;
-                Ok::<_, DispatchError>((stream, actix_http::Protocol::Http1, from))
+                Ok::<_, DispatchError>((Observed::new(stream), actix_http::Protocol::Http1, from))
             }
         });
         opening.and_then(http(&parts, for_peers, address, connections.clone(), stops.clone()))
@@ -91,7 +91,7 @@ fn http(
     connections: Connections,
     stops: GracefulShutdownSignal,
 ) -> impl ServiceFactory<
-    (Stream, actix_http::Protocol, Option<SocketAddr>),
+    (Observed, actix_http::Protocol, Option<SocketAddr>),
     Config = (),
     Response = (),
     Error = DispatchError,
@@ -125,6 +125,9 @@ fn http(
         .client_disconnect_timeout(DISCONNECT)
         .h1_allow_half_closed(true)
         .local_addr(address)
-        .on_connect_ext(move |stream: &Stream, kept| connections.accepted(stream, kept))
+        .on_connect_ext(move |observed: &Observed, kept| {
+            kept.insert(observed.hangup());
+            connections.accepted(&observed.stream, kept);
+        })
         .finish(map_config(app, |()| AppConfig::default()))
 }

@@ -27,6 +27,7 @@ pub mod connections;
 mod cors;
 mod door;
 mod handshake;
+pub(crate) mod hangup;
 pub mod listening;
 pub mod origin;
 pub mod peers;

@@ -12,6 +12,7 @@ pub mod kv;
 pub mod lease;
 pub mod messages;
 mod store;
+pub mod watch;
 
 pub use errors::{Code, Error};
 pub use keys::key_range;

@@ -10,13 +10,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::{Gateway, b64, quorate, start};
 
 /// Makes the cluster require tokens. Returns the first one.
-fn require_tokens(cluster: &Cluster) -> String {
+pub(crate) fn require_tokens(cluster: &Cluster) -> String {
     let root = cluster.quorate(&["auth", "init"]).trimmed().success();
     std::fs::write(cluster.dir.path().join("root.token"), &root).unwrap();
     root
 }
 
-fn as_root(cluster: &Cluster, words: &[&str]) -> String {
+pub(crate) fn as_root(cluster: &Cluster, words: &[&str]) -> String {
     let file = cluster.dir.path().join("root.token");
     cluster
         .quorate(&[&["--token-file", file.to_str().unwrap()], words].concat())
@@ -25,7 +25,7 @@ fn as_root(cluster: &Cluster, words: &[&str]) -> String {
 }
 
 /// Creates a token for the keys in `app/`, named after its role.
-fn create(cluster: &Cluster, role: &str) -> String {
+pub(crate) fn create(cluster: &Cluster, role: &str) -> String {
     as_root(cluster, &["token", "create", role, "--role", role, "--prefix", "app/"])
 }
 

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::etcd::Api;
 use crate::shared::guard::Reservation;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 /// The longest body of a call that needs no token.
 pub(super) const OPEN_BYTES: usize = 64 << 10;
 
@@ -49,7 +49,7 @@ async fn collect(api: &Api, mut payload: Payload, limit: usize) -> Result<Bytes,
     Ok(body.freeze())
 }
 
-fn too_large(limit: usize) -> Error {
+pub(super) fn too_large(limit: usize) -> Error {
     let Error { code, message } = Error::REQUEST_TOO_LARGE;
     Error::new(code, format!("{message}: the limit for its JSON is {limit} bytes"))
 }

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use actix_http::{RequestHead, Response};
 use actix_web::body::{BoxBody, SizedStream};
-use actix_web::http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use actix_web::http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue};
 use actix_web::http::{ConnectionType, StatusCode};
 use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
@@ -20,11 +20,16 @@ use crate::server::connections::PeerCertificate;
 mod body;
 mod probes;
 mod routes;
+mod split;
+mod streams;
 mod unary;
+mod websocket;
 
 pub(crate) use probes::probes;
 pub(crate) use routes::{calls, other_versions};
 pub(crate) use unary::Shortcut;
+
+const HAS_LEADER: HeaderName = HeaderName::from_static("grpc-metadata-hasleader");
 
 /// Reads a request's token, certificate and `Idempotency-Key`.
 fn credentials(request: &HttpRequest) -> Result<Credentials, Error> {
@@ -41,6 +46,7 @@ fn credentials_of(
     Ok(Credentials {
         token: header.and_then(|header| Credentials::token_of(&String::from_utf8_lossy(header))),
         certificate_name: certificate.and_then(|certificate| common_name(&certificate.0)),
+        requires_leader: head.headers.get(HAS_LEADER).is_some_and(|value| value == "true"),
         from: head.peer_addr.map(|address| address.ip()),
         idempotency: Some(key).filter(|(session, _)| *session != 0),
     })

@@ -6,7 +6,7 @@ use actix_web::http::header::{ALLOW, HeaderValue};
 use actix_web::http::{self, StatusCode};
 use actix_web::{HttpRequest, HttpResponse, Resource, web};
 
-use super::{credentials, plain, unary};
+use super::{credentials, plain, refusal, streams, unary, websocket};
 use crate::etcd::Api;
 use crate::etcd::methods::{Handler, Method};
 
@@ -26,16 +26,20 @@ async fn serve(request: HttpRequest, body: web::Payload, api: web::Data<Rc<Api>>
     let Some(method) = Method::at(request.path()) else {
         return plain(StatusCode::NOT_FOUND, "Not Found\n");
     };
+    if websocket::is_requested(&request) {
+        let upgraded = websocket::serve(api, method, &request, body).await;
+        return upgraded.unwrap_or_else(|error| refusal(&error));
+    }
     if request.method() != http::Method::POST {
         return wrong_method("POST");
     }
     match method.handler {
         Handler::Unary(handler) => {
-            unary::serve(api, method, handler, credentials(&request), body.into_inner())
-                .await
-                .into()
+            let call = unary::serve(api, method, handler, credentials(&request), body.into_inner());
+            let call = async { call.await.into() };
+            if method.waits { streams::while_connected(&request, call).await } else { call.await }
         }
-        Handler::Stream(_) => plain(StatusCode::NOT_FOUND, "Not Found\n"),
+        Handler::Stream(handler) => streams::serve(api, method, handler, &request, body).await,
     }
 }
 

@@ -1,0 +1,47 @@
+//! A watch that the node holds for a lock or an election.
+
+use std::collections::VecDeque;
+
+use quorate_core::watch::{Notice, StreamNotice, StreamOp};
+use quorate_core::wire::client::{ErrorCode, Event, Watch, Watched};
+use quorate_etcd::Error;
+
+use crate::etcd::call::Call;
+use crate::etcd::streams::{Subscription, may_watch};
+
+pub(super) struct Changes {
+    call: Call,
+    watch: Watch,
+    subscription: Subscription,
+    events: VecDeque<Event>,
+}
+
+impl Changes {
+    pub(super) fn after(call: &Call, keys: Watched, revision: i64) -> Self {
+        let watch = Watch { from_revision: revision.cast_unsigned() + 1, ..Watch::of(keys) };
+        let subscription = Subscription::new(&call.api);
+        subscription.ask(StreamOp::Begin(0, watch.clone()));
+        Self { call: call.clone(), watch, subscription, events: VecDeque::new() }
+    }
+
+    /// The next event, or `None` if it was compacted and the keys must be read again.
+    pub(super) async fn next(&mut self) -> Result<Option<Event>, Error> {
+        while self.events.is_empty() {
+            for (_, notice) in self.subscription.next().await {
+                match notice {
+                    Notice::Stream(StreamNotice::Live(new) | StreamNotice::Replayed(new)) => {
+                        self.events.extend(new.events.iter().cloned());
+                    }
+                    Notice::End(failure)
+                    | Notice::Stream(StreamNotice::Answer { refusal: Some(failure), .. }) => {
+                        let is_compacted = failure.code == ErrorCode::Compacted;
+                        return if is_compacted { Ok(None) } else { Err(failure.into()) };
+                    }
+                    _ => {}
+                }
+            }
+        }
+        may_watch(&self.call, &self.watch)?;
+        Ok(self.events.pop_front())
+    }
+}

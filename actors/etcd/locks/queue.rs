@@ -1,0 +1,140 @@
+//! Waiting in the queue of a lock or an election.
+
+use bytes::Bytes;
+use quorate_core::wire::client::Watched;
+use quorate_etcd::messages::{
+    CampaignResponse, LeaderKey, LeaseGrantRequest, LeaseRevokeRequest, ResponseHeader,
+};
+use quorate_etcd::{Code, Error};
+use tokio::sync::oneshot;
+
+use super::changes::Changes;
+use super::requests;
+use crate::etcd::call::Call;
+use crate::etcd::streams::OpenStream;
+use crate::etcd::{kv, leases};
+
+/// The lifetime of the lease that a request without one gets, as in etcd.
+const LEASE_SECONDS: i64 = 60;
+
+type Reply = oneshot::Sender<Result<CampaignResponse, Error>>;
+
+/// Joins the queue, and waits to be its first. A candidate has a `value`.
+pub(super) async fn wait(
+    call: &Call,
+    name: Bytes,
+    lease: i64,
+    value: Option<Bytes>,
+) -> Result<CampaignResponse, Error> {
+    let open = OpenStream::new(call.clone())?;
+    let place = LeaderKey { name, lease, ..LeaderKey::default() };
+    let waiter = Waiter { call: call.clone(), place, owns_lease: false, written: None };
+    let (reply, answer) = oneshot::channel();
+    // The task outlives a caller that goes away, in order to remove its key.
+    actix_rt::spawn(waiter.run(open, value, reply));
+    answer.await.unwrap_or(Err(Error::STOPPED))
+}
+
+struct Waiter {
+    call: Call,
+    place: LeaderKey,
+    owns_lease: bool,
+    /// The revision at which this call wrote the key, if it must remove the key when it gives up.
+    written: Option<i64>,
+}
+
+impl Waiter {
+    async fn run(mut self, mut open: OpenStream, value: Option<Bytes>, mut reply: Reply) {
+        let result = match self.join(value).await {
+            Ok(()) => tokio::select! {
+                result = open.run(self.wait_for_turn()) => result,
+                () = reply.closed() => return self.leave().await,
+            },
+            Err(error) => Err(error),
+        };
+        if result.is_err() {
+            // Leave first, so that an immediate retry does not find the key.
+            self.leave().await;
+        }
+        if let Err(Ok(_)) = reply.send(result) {
+            self.leave().await;
+        }
+    }
+
+    async fn join(&mut self, value: Option<Bytes>) -> Result<(), Error> {
+        if self.place.lease == 0 {
+            let grant = LeaseGrantRequest { ttl: LEASE_SECONDS, id: 0 };
+            self.place.lease = leases::grant(&self.call, grant).await?.id;
+            self.owns_lease = true;
+        }
+        self.place.key = requests::key(&self.place.name, self.place.lease);
+        let put = requests::put(&self.place, value.clone().unwrap_or_default());
+        let mut create = requests::if_created(&self.place, put);
+        create.failure.push(requests::get(&self.place));
+        let mut response = kv::txn(&self.call, create).await?;
+        let existing = response.responses.pop().and_then(|part| part.response_range?.kvs.pop());
+        let Some(existing) = existing else {
+            self.place.rev = requests::revision(response.header);
+            self.written = Some(self.place.rev);
+            return Ok(());
+        };
+        self.place.rev = existing.create_revision;
+        let value = value.unwrap_or_else(|| existing.value.clone());
+        self.take_over(value != existing.value, value).await
+    }
+
+    /// Continues with the key of an earlier call. If it still waits, it is written again, so that
+    /// the earlier call does not remove it when its node notices that the client has left.
+    async fn take_over(&mut self, is_new_value: bool, value: Bytes) -> Result<(), Error> {
+        let (_, predecessor) = self.predecessor().await?;
+        if predecessor.is_some() || is_new_value {
+            let put = requests::if_created(&self.place, requests::put(&self.place, value));
+            let response = kv::txn(&self.call, put).await?;
+            let waits = response.succeeded && predecessor.is_some();
+            self.written = waits.then(|| requests::revision(response.header));
+        }
+        Ok(())
+    }
+
+    /// Reads the key before this one. Fails if this one is gone, as when its lease has ended.
+    async fn predecessor(&self) -> Result<(Option<ResponseHeader>, Option<Bytes>), Error> {
+        let response = kv::range(&self.call, requests::with_predecessor(&self.place)).await?;
+        let mut keys = response.kvs.into_iter().map(|entry| entry.key);
+        if keys.next().as_ref() != Some(&self.place.key) {
+            return Err(Error::new(Code::Unknown, "mutex: session is expired"));
+        }
+        Ok((response.header, keys.next()))
+    }
+
+    /// Watches only the predecessor and the own key, so a release wakes one waiter.
+    async fn wait_for_turn(&self) -> Result<CampaignResponse, Error> {
+        loop {
+            let (header, predecessor) = self.predecessor().await?;
+            let Some(predecessor) = predecessor else {
+                return Ok(CampaignResponse { header, leader: Some(self.place.clone()) });
+            };
+            let watch =
+                |key| Changes::after(&self.call, Watched::Key(key), requests::revision(header));
+            let mut before = watch(predecessor);
+            let mut own = watch(self.place.key.clone());
+            tokio::select! {
+                change = before.next() => change?,
+                change = own.next() => change?,
+            };
+        }
+    }
+
+    async fn leave(&self) {
+        let left = if self.owns_lease {
+            leases::revoke(&self.call, LeaseRevokeRequest { id: self.place.lease }).await.map(drop)
+        } else if let Some(written) = self.written {
+            let delete = requests::if_written(&self.place, written, requests::delete(&self.place));
+            kv::txn(&self.call, delete).await.map(drop)
+        } else {
+            Ok(())
+        };
+        if let Err(error) = left {
+            log::debug!("etcd: a waiter's key stays until its lease ends: {}", error.message);
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! The reads and writes that locks and elections consist of.
+
+use bytes::Bytes;
+use quorate_etcd::messages::{
+    Compare, CompareTarget, DeleteRangeRequest, LeaderKey, PutRequest, RangeRequest, RequestOp,
+    ResponseHeader, SortOrder, SortTarget, TxnRequest,
+};
+
+/// The prefix of all contenders' keys.
+pub(super) fn prefix(name: &[u8]) -> Bytes {
+    [name, b"/"].concat().into()
+}
+
+pub(super) fn key(name: &[u8], lease: i64) -> Bytes {
+    [name, format!("/{lease:x}").as_bytes()].concat().into()
+}
+
+/// Reads the oldest contender.
+pub(super) fn oldest(name: &[u8]) -> RangeRequest {
+    RangeRequest {
+        key: prefix(name),
+        // `0` is the byte after `/`.
+        range_end: [name, b"0"].concat().into(),
+        sort_target: SortTarget::Create as i32,
+        sort_order: SortOrder::Ascend as i32,
+        limit: 1,
+        ..RangeRequest::default()
+    }
+}
+
+/// Reads a contender and the one before it, in that order.
+pub(super) fn with_predecessor(place: &LeaderKey) -> RangeRequest {
+    RangeRequest {
+        sort_order: SortOrder::Descend as i32,
+        max_create_revision: place.rev,
+        limit: 2,
+        keys_only: true,
+        ..oldest(&place.name)
+    }
+}
+
+/// Runs `then` if the key was created at `place.rev`. With 0, the key must not exist.
+pub(super) fn if_created(place: &LeaderKey, then: RequestOp) -> TxnRequest {
+    let compare = Compare {
+        key: place.key.clone(),
+        target: CompareTarget::Create as i32,
+        create_revision: Some(place.rev),
+        ..Compare::default()
+    };
+    TxnRequest { compare: vec![compare], success: vec![then], failure: Vec::new() }
+}
+
+/// Runs `then` if the key was last written at `revision`.
+pub(super) fn if_written(place: &LeaderKey, revision: i64, then: RequestOp) -> TxnRequest {
+    let compare = Compare {
+        key: place.key.clone(),
+        target: CompareTarget::Mod as i32,
+        mod_revision: Some(revision),
+        ..Compare::default()
+    };
+    TxnRequest { compare: vec![compare], success: vec![then], failure: Vec::new() }
+}
+
+pub(super) fn get(place: &LeaderKey) -> RequestOp {
+    let get = RangeRequest { key: place.key.clone(), ..RangeRequest::default() };
+    RequestOp { request_range: Some(get), ..RequestOp::default() }
+}
+
+pub(super) fn put(place: &LeaderKey, value: Bytes) -> RequestOp {
+    let put =
+        PutRequest { key: place.key.clone(), value, lease: place.lease, ..PutRequest::default() };
+    RequestOp { request_put: Some(put), ..RequestOp::default() }
+}
+
+pub(super) fn delete(place: &LeaderKey) -> RequestOp {
+    let delete = DeleteRangeRequest { key: place.key.clone(), ..DeleteRangeRequest::default() };
+    RequestOp { request_delete_range: Some(delete), ..RequestOp::default() }
+}
+
+pub(super) fn revision(header: Option<ResponseHeader>) -> i64 {
+    header.map_or(0, |header| header.revision)
+}
