@@ -10,6 +10,8 @@ use quorate_harness::Cluster;
 mod calls;
 #[path = "etcd/chunks.rs"]
 mod chunks;
+#[path = "etcd/forwarding.rs"]
+mod forwarding;
 #[path = "etcd/gateway.rs"]
 mod gateway;
 #[path = "etcd/limits.rs"]

@@ -80,7 +80,7 @@ fn waiting_calls_are_bounded_in_number_and_bytes() {
 }
 
 #[test]
-fn large_batches_are_split_and_a_repeated_message_is_refused() {
+fn large_batches_are_split_and_a_repeated_or_damaged_message_is_refused() {
     let large = Request::Propose(Bytes::from(vec![7; 100_000]));
     let admin = Request::Admin(Admin::RemoveMember { id: NodeId(2), force: true });
     let all = [Request::Renew(4), large.clone(), large.clone(), large, Request::Status, admin];
@@ -91,4 +91,7 @@ fn large_batches_are_split_and_a_repeated_message_is_refused() {
     let decoded: Vec<_> = messages.iter().flat_map(|it| decoder.requests(it).unwrap()).collect();
     assert_eq!(decoded, requests);
     assert!(decoder.requests(&messages[1]).is_err());
+    let mut damaged = messages[0].to_vec();
+    damaged[500] ^= 1;
+    assert!(Decoder::default().requests(&damaged).is_err());
 }

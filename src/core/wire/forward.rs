@@ -2,12 +2,14 @@
 //!
 //! After the peers' handshake, each websocket message is `[number, term, items]`: requests in one
 //! direction, answers in the other. Messages are numbered from 1, so a duplicate is never accepted.
+//! Each has a length and a checksum, as in [`peer`](super::peer).
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::client::{Admin, ErrorCode, Failure, MemberInfo, OpResult, Success};
+use super::peer::{only, seal_value};
 use super::whole::whole;
 use crate::kv::{decode_reply, encode_reply};
 use crate::types::{Index, NodeId, Term};
@@ -129,8 +131,10 @@ impl Encoder {
         });
         let encode = |group: &[T]| {
             self.number += 1;
-            let message = rmp_serde::to_vec(&(self.number, term, group));
-            Bytes::from(message.expect("writes into memory cannot fail"))
+            let mut message =
+                BytesMut::with_capacity(group.iter().map(|it| ITEM_BYTES + size(it)).sum());
+            seal_value(&mut message, &(self.number, term, group));
+            message.freeze()
         };
         groups.map(encode).collect()
     }
@@ -146,7 +150,7 @@ impl Decoder {
     /// Decodes tagged requests.
     ///
     /// # Errors
-    /// If the message is malformed or out of sequence. The connection must then be closed.
+    /// If the message is damaged or out of sequence. The connection must then be closed.
     pub fn requests(&mut self, message: &[u8]) -> Result<Vec<(u64, Request)>, String> {
         self.unpack(message).map(|(_, requests)| requests)
     }
@@ -171,7 +175,7 @@ impl Decoder {
     }
 
     fn unpack<T: DeserializeOwned>(&mut self, message: &[u8]) -> Result<(Term, Vec<T>), String> {
-        let (number, term, items): (u64, _, _) = whole(message, MAX_DEPTH, "a message")?;
+        let (number, term, items): (u64, _, _) = only(message)?;
         self.number += 1;
         if number != self.number {
             return Err(format!("message {number} arrived in place of {}", self.number));

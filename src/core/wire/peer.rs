@@ -254,7 +254,7 @@ pub fn transcript(prover: Prover, hello: &PeerHello, challenge: &Challenge) -> V
 pub(crate) const SEAL_BYTES: usize = 8;
 
 /// Adds a value and its seal.
-fn seal_value<T: Serialize>(out: &mut BytesMut, value: &T) {
+pub(super) fn seal_value<T: Serialize>(out: &mut BytesMut, value: &T) {
     seal(out, |out| {
         let mut writer = out.writer();
         rmp_serde::encode::write(&mut writer, value).expect("writing to memory cannot fail");
@@ -298,7 +298,7 @@ fn value<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
 }
 
 /// Decodes a websocket message that must hold exactly one sealed value.
-fn only<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+pub(super) fn only<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     match unseal(bytes)? {
         (body, []) => value(body),
         (_, _) => Err("extra bytes after a message".to_owned()),

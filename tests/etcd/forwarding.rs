@@ -1,0 +1,208 @@
+//! Calls through followers: a failover only delays them, and each write is executed once.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use quorate_harness::disk::Shim;
+use quorate_harness::proxy::{Rules, Way};
+use quorate_harness::{Cluster, Setup, wait_for, wait_until};
+use serde_json::{Value, json};
+
+use crate::gateway::{Gateway, b64};
+use crate::quorate;
+
+const SOON: Duration = Duration::from_secs(30);
+
+fn gateway(cluster: &Cluster, node: u64) -> Gateway {
+    Gateway::at(cluster.endpoint(node))
+}
+
+fn others(cluster: &Cluster, node: u64) -> Vec<u64> {
+    cluster.ids().into_iter().filter(|id| *id != node).collect()
+}
+
+async fn follower(cluster: &Cluster) -> Gateway {
+    gateway(cluster, others(cluster, cluster.leader().await)[0])
+}
+
+fn put(key: &str) -> Value {
+    json!({"key": b64(key), "value": b64("value"), "prev_kv": true})
+}
+
+/// The key's version on that node, without asking the leader.
+fn local_version(gateway: &Gateway, key: &str) -> u64 {
+    let range = gateway.ok("/kv/range", &json!({"key": b64(key), "serializable": true}));
+    range["kvs"][0]["version"].as_str().map_or(0, |version| version.parse().unwrap())
+}
+
+/// A thread that counts by the version of a key. It panics at an error or a wrong count.
+struct Counter {
+    count: Arc<AtomicU64>,
+    stop: Arc<AtomicBool>,
+    thread: JoinHandle<()>,
+}
+
+impl Counter {
+    fn start(gateway: Gateway, key: String) -> Self {
+        let count = Arc::new(AtomicU64::new(0));
+        let stop = Arc::new(AtomicBool::new(false));
+        let counted = Arc::clone(&count);
+        let stopped = Arc::clone(&stop);
+        let thread = std::thread::spawn(move || {
+            while !stopped.load(Ordering::SeqCst) {
+                gateway.ok("/kv/put", &put(&key));
+                let expected = counted.fetch_add(1, Ordering::SeqCst) + 1;
+                assert_eq!(local_version(&gateway, &key), expected, "{key}");
+            }
+        });
+        Self { count, stop, thread }
+    }
+
+    fn wait_for_progress(&self) {
+        let goal = self.count.load(Ordering::SeqCst) + 3;
+        let is_done = || self.count.load(Ordering::SeqCst) >= goal || self.thread.is_finished();
+        wait_until("three more writes", is_done);
+    }
+
+    fn finish(self) -> u64 {
+        self.stop.store(true, Ordering::SeqCst);
+        self.thread.join().unwrap();
+        self.count.load(Ordering::SeqCst)
+    }
+}
+
+/// Counts through both followers while the leader fails and comes back, twice.
+async fn count_through(setup: Setup, fail: fn(&mut Cluster, u64), recover: fn(&mut Cluster, u64)) {
+    let mut cluster = setup.start();
+    let mut writes = 0;
+    for round in 0..2 {
+        let leader = cluster.leader().await;
+        let nodes = others(&cluster, leader).repeat(4).into_iter().enumerate();
+        let start = |(n, node)| Counter::start(gateway(&cluster, node), format!("{round}/{n}"));
+        let counters: Vec<Counter> = nodes.map(start).collect();
+        counters.iter().for_each(Counter::wait_for_progress);
+        fail(&mut cluster, leader);
+        counters.iter().for_each(Counter::wait_for_progress);
+        recover(&mut cluster, leader);
+        gateway(&cluster, leader).wait_until_healthy();
+        writes += counters.into_iter().map(Counter::finish).sum::<u64>();
+    }
+    let range = gateway(&cluster, 1).ok("/kv/range", &json!({"key": b64("none")}));
+    assert_eq!(range["header"]["revision"], (1 + writes).to_string());
+}
+
+#[tokio::test]
+async fn counters_are_exact_and_see_no_error_when_the_leader_is_killed() {
+    count_through(Setup::new(quorate(), 3), Cluster::kill, Cluster::start_node).await;
+}
+
+#[tokio::test]
+async fn counters_are_exact_and_see_no_error_when_the_leader_is_frozen() {
+    let setup = Setup::new(quorate(), 3);
+    count_through(setup, |cluster, id| cluster.pause(id), |cluster, id| cluster.resume(id)).await;
+}
+
+#[tokio::test]
+async fn counters_are_exact_and_see_no_error_when_the_leaders_disk_hangs() {
+    let setup = Setup::new(quorate(), 3).disk_faults(Shim::compile().unwrap());
+    count_through(setup, |it, id| it.disk(id).stall(true), |it, id| it.disk(id).heal()).await;
+}
+
+#[tokio::test]
+async fn a_counter_is_exact_over_a_link_that_repeats_damages_and_breaks() {
+    let cluster = Setup::new(quorate(), 3).proxies(1).start();
+    let leader = cluster.leader().await;
+    let node = others(&cluster, leader)[0];
+    let counter = Counter::start(gateway(&cluster, node), "key".to_owned());
+    counter.wait_for_progress();
+    let rules = Rules {
+        double_millionths: 30_000,
+        corrupt_millionths: 30_000,
+        reset_millionths: 30_000,
+        ..Rules::default()
+    };
+    cluster.net().set(Way::nodes(node, leader), rules.clone());
+    cluster.net().set(Way::nodes(node, leader).back(), rules);
+    (0..15).for_each(|_| counter.wait_for_progress());
+    let count = counter.finish();
+    assert_eq!(local_version(&gateway(&cluster, leader), "key"), count);
+}
+
+#[tokio::test]
+async fn a_lease_is_renewed_although_the_leader_is_frozen() {
+    let cluster = Cluster::start(quorate(), 3, "");
+    let leader = cluster.leader().await;
+    let follower = gateway(&cluster, others(&cluster, leader)[0]);
+    follower.ok("/lease/grant", &json!({"ID": 7, "TTL": 60}));
+    cluster.pause(leader);
+    assert_eq!(follower.ok("/lease/keepalive", &json!({"ID": 7}))["result"]["TTL"], "60");
+}
+
+#[tokio::test]
+async fn without_a_quorum_a_write_gets_code_14_in_time_and_no_leader_means_not_executed() {
+    let mut cluster = Cluster::start(quorate(), 3, "");
+    let node = others(&cluster, cluster.leader().await)[0];
+    let survivor = gateway(&cluster, node);
+    others(&cluster, node).into_iter().for_each(|id| cluster.kill(id));
+    let started = Instant::now();
+    let (status, error) = survivor.post("/kv/put", &put("refused"));
+    assert!(started.elapsed() < Duration::from_secs(10));
+    assert_eq!((status, &error["code"]), (503, &json!(14)));
+    assert_eq!(error["message"], "etcdserver: no leader");
+    others(&cluster, node).into_iter().for_each(|id| cluster.start_node(id));
+    cluster.leader().await;
+    survivor.ok("/kv/put", &put("later"));
+    assert_eq!(local_version(&survivor, "refused"), 0);
+}
+
+#[tokio::test]
+async fn large_values_pass_both_ways_and_the_idle_session_is_closed() {
+    let cluster = Cluster::start(quorate(), 3, "");
+    let follower = follower(&cluster).await;
+    let large = b64(vec![7; 1 << 20]);
+    follower.ok("/kv/put", &json!({"key": b64("key"), "value": large}));
+    assert!(follower.ok("/kv/put", &put("key"))["prev_kv"]["value"] == large);
+    for count in [1, 0] {
+        let has_count = async || cluster.status(1).await.filter(|it| it.sessions == count);
+        wait_for("the number of sessions", SOON, has_count).await;
+    }
+}
+
+#[tokio::test]
+async fn an_idempotency_key_gives_the_same_result_on_every_node() {
+    let cluster = Cluster::start(quorate(), 3, "");
+    let leader = gateway(&cluster, cluster.leader().await);
+    let (_, opened) = leader.send("POST", "/v1/session", "").unwrap();
+    let key = format!("{}/1", opened["session"]);
+    for node in cluster.ids() {
+        let gateway = gateway(&cluster, node).with("Idempotency-Key", &key);
+        assert_eq!(gateway.ok("/kv/put", &put("key"))["header"]["revision"], "2");
+    }
+}
+
+#[tokio::test]
+async fn writes_go_on_when_clients_have_taken_all_sessions() {
+    let cluster = Cluster::start(quorate(), 3, "[limits]\nsessions = 1\n");
+    let follower = follower(&cluster).await;
+    let _client = cluster.client().await;
+    follower.ok("/kv/put", &put("key"));
+    assert_eq!(local_version(&follower, "key"), 1);
+}
+
+#[tokio::test]
+async fn a_leader_that_is_short_of_space_takes_only_what_frees_some() {
+    let cluster = Cluster::start(quorate(), 3, "min_free_bytes = 1000000000000000\n");
+    cluster.leader().await;
+    for node in cluster.ids() {
+        let gateway = gateway(&cluster, node);
+        let (_, error) = gateway.post("/kv/put", &put("key"));
+        assert_eq!(error["message"], "etcdserver: mvcc: database space exceeded");
+        let delete = json!({"key": b64("key")});
+        gateway.ok("/kv/deleterange", &delete);
+        gateway.ok("/kv/txn", &json!({"success": [{"request_delete_range": delete}]}));
+        let (_, error) = gateway.post("/lease/revoke", &json!({"ID": 7}));
+        assert_eq!(error["message"], "etcdserver: requested lease not found");
+    }
+}
