@@ -26,13 +26,13 @@ async fn a_leader_that_has_just_lost_its_quorum_is_not_healthy() {
 
 #[test]
 fn a_follower_is_not_healthy_while_its_leader_is_short_of_space() {
-    let mut cluster = start(3, "");
+    let mut cluster = start(3, "min_free_bytes = 0\n");
     let node = Gateway::at(cluster.endpoint(2));
     let key = json!({"key": b64("a")});
     node.ok("/kv/put", &key);
     cluster.kill(1);
     let config = std::fs::read_to_string(&cluster.config).unwrap();
-    let config = format!("{config}\n[storage]\nmin_free_bytes = {}\n", 1_u64 << 60);
+    let config = config.replace("min_free_bytes = 0", "min_free_bytes = 1_000_000_000_000_000");
     std::fs::write(&cluster.config, config).unwrap();
     cluster.start_node(1);
     wait_until("a refused write", || {

@@ -60,8 +60,8 @@ fn calls_on(keys: &Value) -> Vec<(&'static str, Value, bool)> {
 #[tokio::test]
 async fn every_call_on_keys_needs_its_right_on_a_follower_too() {
     let cluster = start(3, "");
-    require_tokens(&cluster);
     let node = Gateway::at(cluster.endpoint(cluster.leader().await % 3 + 1));
+    require_tokens(&cluster);
     let ranges = [
         (json!({"key": b64("app/a")}), true),
         (json!({"key": b64("app/"), "range_end": b64("app0")}), true),
