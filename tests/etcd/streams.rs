@@ -13,7 +13,7 @@ use crate::rights;
 use crate::watches::{event_revisions, put, start, stream};
 
 pub(crate) fn wait_for_watches(gateway: &Gateway, count: u64) {
-    let line = format!("\nquorate_watches {count}\n");
+    let line = format!("\nquorate_client_watches {count}\n");
     wait_until(&line, || gateway.get("/metrics").1.as_str().unwrap().contains(&line));
 }
 
