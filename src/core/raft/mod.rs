@@ -42,6 +42,7 @@
 //! | `follower` | the term check for all incoming messages; storing the leader's entries |
 //! | `election` | requesting and granting pre-votes and votes; becoming a follower |
 //! | `leader` | proposals, appends, commits, heartbeats, stepping down |
+//! | `announce` | sending the last commit to followers before the next heartbeat |
 //! | `progress` | the leader's view of one follower, and flow control |
 //! | `reads` | ReadIndex on leaders and followers; the read lease |
 //! | `rest` | how long an idle node can go without a tick |
