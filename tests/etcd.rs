@@ -14,16 +14,22 @@ mod chunks;
 mod forwarding;
 #[path = "etcd/gateway.rs"]
 mod gateway;
+#[path = "etcd/in_memory.rs"]
+mod in_memory;
 #[path = "etcd/limits.rs"]
 mod limits;
 #[path = "etcd/locks.rs"]
 mod locks;
 #[path = "etcd/probes.rs"]
 mod probes;
+#[path = "etcd/recorded/mod.rs"]
+mod recorded;
 #[path = "etcd/rights.rs"]
 mod rights;
 #[path = "etcd/streams.rs"]
 mod streams;
+#[path = "etcd/translation.rs"]
+mod translation;
 #[path = "etcd/watches.rs"]
 mod watches;
 
