@@ -29,11 +29,11 @@ mod secrets;
 mod tests;
 
 use check::Check;
-pub use check::address_of;
 pub use environment::environment;
 pub use hosts::host_fault;
 use keys::{Kind, find};
 pub use print::{explain, print, shipped};
+pub use quorate_net::address_of;
 use read::{RawConfig, Setting, Value};
 use report::Source;
 pub use report::{ConfigErrors, Warning};

@@ -20,6 +20,10 @@ mod in_memory;
 mod limits;
 #[path = "etcd/locks.rs"]
 mod locks;
+#[path = "etcd/maintenance.rs"]
+mod maintenance;
+#[path = "etcd/members.rs"]
+mod members;
 #[path = "etcd/probes.rs"]
 mod probes;
 #[path = "etcd/recorded/mod.rs"]

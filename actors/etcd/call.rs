@@ -28,6 +28,7 @@ pub(super) struct Call {
 struct Client {
     caller: RefCell<Caller>,
     from: Option<IpAddr>,
+    is_encrypted: bool,
     idempotency: Option<(u64, u64)>,
     requires_leader: bool,
     /// The error for a token that is missing or not valid.
@@ -45,6 +46,7 @@ impl Call {
         let client = Client {
             caller: RefCell::new(caller),
             from: credentials.from,
+            is_encrypted: credentials.is_encrypted,
             idempotency: credentials.idempotency,
             requires_leader: credentials.requires_leader,
             refusal: credentials.refusal(),
@@ -59,6 +61,10 @@ impl Call {
 
     pub(super) fn caller(&self) -> Caller {
         self.client.caller.borrow().clone()
+    }
+
+    pub(super) fn is_encrypted(&self) -> bool {
+        self.client.is_encrypted
     }
 
     pub(super) fn address(&self) -> Option<IpAddr> {
@@ -146,6 +152,7 @@ impl Call {
         let caller = self.rights()?;
         caller.may_write(&op)?;
         check_write(&op)?;
+        self.api.check_alarm(&op)?;
         levels::write_too_new(&op, &self.shared().view).map_or(Ok(()), Err)?;
         let token = caller.token();
         Ok(match self.client.idempotency {

@@ -18,6 +18,8 @@ pub(super) struct Credentials {
     pub(super) certificate_name: Option<String>,
     /// The client's address.
     pub(super) from: Option<IpAddr>,
+    /// Whether the connection uses TLS.
+    pub(super) is_encrypted: bool,
     /// The session and request id of `Idempotency-Key`.
     pub(super) idempotency: Option<(u64, u64)>,
     /// Whether a stream must end when the node has no leader: the metadata `hasleader`.

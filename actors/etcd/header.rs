@@ -15,6 +15,12 @@ impl Api {
     pub(super) fn member_id(node: NodeId) -> u64 {
         node.0 ^ MEMBER_BIT
     }
+
+    /// The node that has this member id, if any node can.
+    pub(super) fn node_id(member_id: u64) -> Option<NodeId> {
+        let id = u16::try_from(member_id ^ MEMBER_BIT).ok()?;
+        (id > 0).then_some(NodeId(id.into()))
+    }
 }
 
 impl Call {

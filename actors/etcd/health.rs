@@ -10,7 +10,6 @@ use tokio::time::timeout;
 use super::Api;
 use super::reads::unexpected;
 use crate::forward;
-use crate::shared::space::LOW_SPACE;
 
 /// How long the check may take. A probe should get the reason before its own timeout.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -38,7 +37,7 @@ impl Check {
             return Err("the node is stopping".to_owned());
         }
         let own = api.status().await.map_err(failed)?;
-        self.alarms(&own)?;
+        self.alarms(api, &own)?;
         if self.serializable {
             return view.first_start.why_waiting().map_or(Ok(()), Err);
         }
@@ -48,7 +47,7 @@ impl Check {
         api.confirm().await.map_err(failed)?;
         // Reads go on while the leader's disk is full, or the disks of its followers hang.
         let leader = api.leader_status().await.map_err(failed)?;
-        self.alarms(&leader)?;
+        self.alarms(api, &leader)?;
         match assess(&[&leader]).verdict {
             Verdict::Healthy | Verdict::Degraded => Ok(()),
             Verdict::Stalled => Err("too few voters store the leader's entries".to_owned()),
@@ -59,9 +58,11 @@ impl Check {
         }
     }
 
-    fn alarms(self, status: &Status) -> Result<(), String> {
+    fn alarms(self, api: &Api, status: &Status) -> Result<(), String> {
+        if !self.ignores_space && api.has_space_alarm(status) {
+            return Err("ALARM NOSPACE".to_owned());
+        }
         status.alarms.iter().try_for_each(|alarm| match alarm.as_str() {
-            LOW_SPACE if !self.ignores_space => Err("ALARM NOSPACE".to_owned()),
             DISK_HANGS | LACKS_STATE => Err(format!("ALARM {alarm}")),
             _ => Ok(()),
         })

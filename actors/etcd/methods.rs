@@ -10,7 +10,9 @@ use quorate_core::wire::client::ErrorCode;
 use quorate_etcd::{Code, Error};
 
 use super::locks::{self, elections};
-use super::{Api, Call, Credentials, Encoding, auth, kv, leases, streams};
+use super::{
+    Api, Call, Credentials, Encoding, alarms, auth, kv, leases, maintenance, members, streams,
+};
 
 /// A row for `async fn(&Call, Request) -> Result<Response, Error>`.
 macro_rules! unary {
@@ -68,6 +70,39 @@ static METHODS: &[Method] = &[
     unary!("/election/resign", "/v3electionpb.Election/Resign", elections::resign),
     Method::stream("/election/observe", "/v3electionpb.Election/Observe", elections::observe)
         .waiting(),
+    unary!("/cluster/member/list", "/etcdserverpb.Cluster/MemberList", members::list)
+        .counted("members")
+        .open(),
+    unary!("/cluster/member/add", "/etcdserverpb.Cluster/MemberAdd", members::add)
+        .counted("add_member"),
+    unary!("/cluster/member/remove", "/etcdserverpb.Cluster/MemberRemove", members::remove)
+        .counted("remove_member"),
+    unary!("/cluster/member/update", "/etcdserverpb.Cluster/MemberUpdate", members::update)
+        .counted("move_member"),
+    unary!("/cluster/member/promote", "/etcdserverpb.Cluster/MemberPromote", members::promote)
+        .counted("promote_member"),
+    unary!("/maintenance/status", "/etcdserverpb.Maintenance/Status", maintenance::status)
+        .counted("status")
+        .open(),
+    unary!("/maintenance/alarm", "/etcdserverpb.Maintenance/Alarm", alarms::alarm),
+    unary!("/maintenance/hash", "/etcdserverpb.Maintenance/Hash", maintenance::hash),
+    unary!("", "/etcdserverpb.Maintenance/HashKV", maintenance::hash_kv),
+    unary!(
+        "/maintenance/defragment",
+        "/etcdserverpb.Maintenance/Defragment",
+        maintenance::defragment
+    ),
+    unary!(
+        "/maintenance/transfer-leadership",
+        "/etcdserverpb.Maintenance/MoveLeader",
+        members::move_leader
+    )
+    .counted("transfer_leadership"),
+    Method::new(
+        "/maintenance/snapshot",
+        "/etcdserverpb.Maintenance/Snapshot",
+        Handler::Stream(maintenance::snapshot),
+    ),
     unary!("/auth/authenticate", "/etcdserverpb.Auth/Authenticate", auth::authenticate)
         .counted("hello")
         .open(),

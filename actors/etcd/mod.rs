@@ -13,6 +13,7 @@ use crate::client_session::Shared;
 use crate::shared::guard::Arriving;
 use crate::shared::settings::Settings;
 
+mod alarms;
 mod auth;
 mod call;
 mod credentials;
@@ -23,6 +24,8 @@ pub(crate) mod json;
 mod kv;
 mod leases;
 mod locks;
+mod maintenance;
+mod members;
 mod methods;
 mod reads;
 mod streams;
@@ -41,6 +44,10 @@ pub(crate) struct Api {
     arriving: Arriving,
     /// The limit on large responses that their clients have not read yet.
     unsent: Unsent,
+    /// Whether an operator has raised the NOSPACE alarm on this node.
+    is_alarm_raised: Cell<bool>,
+    /// Lets one hash be computed at a time, because each holds a copy of the state.
+    hashing: Arc<Semaphore>,
     /// The slots of `limits.http_requests`.
     slots: Arc<Semaphore>,
     /// The newest revision in any result.
@@ -59,6 +66,8 @@ impl Api {
             unsent: Unsent::new(settings.queues.arriving_bytes),
             newest_revision: Cell::new(1),
             streams: streams::Streams::default(),
+            is_alarm_raised: Cell::new(false),
+            hashing: Arc::new(Semaphore::new(1)),
             shared,
             settings,
             arriving,

@@ -41,7 +41,7 @@ pub(crate) fn failure(refusal: Refusal, view: &View) -> Failure {
                 "node {own} is handing leadership over to node {to}: nothing was done, retry in a moment"
             ),
         ),
-        Refusal::Change(why) => (change_code(why), format!("nothing was changed: {why}")),
+        Refusal::Change(why) => (change_code(why), change_message(why)),
         Refusal::NoTarget => (
             ErrorCode::BadRequest,
             "there is no voter to hand leadership to that is connected and up to date: see status"
@@ -54,6 +54,15 @@ pub(crate) fn failure(refusal: Refusal, view: &View) -> Failure {
     };
     let leader = view.leader();
     Failure { code, message, leader, revision: None }
+}
+
+fn change_message(why: ChangeRefusal) -> String {
+    format!("nothing was changed: {why}")
+}
+
+/// Whether `failure` was made from `why`. The protocol has one code for most of these refusals.
+pub(crate) fn is_change_refusal(failure: &Failure, why: ChangeRefusal) -> bool {
+    failure.message == change_message(why)
 }
 
 /// Clients retry `Overloaded`, which suits a newly elected leader. Other refusals need the

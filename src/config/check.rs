@@ -7,6 +7,7 @@ use std::path::{Component, Path, PathBuf};
 
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::Limits;
+use quorate_net::address_of;
 
 use super::hosts::{host_fault, origin_fault};
 use super::read::{RawConfig, RawNode, Value};
@@ -455,33 +456,4 @@ fn is_zero(host: &str) -> bool {
         !digits.is_empty() && digits.bytes().all(|digit| digit == b'0')
     };
     host.split('.').count() <= 4 && host.split('.').all(zero)
-}
-
-/// Checks that `address` has the form `host:port`.
-///
-/// # Errors
-/// A phrase that says what is wrong with the address.
-pub fn address_of(address: &str) -> Result<(), &'static str> {
-    let (host, port) = address.rsplit_once(':').ok_or("has no port")?;
-    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-    let host_is_fine = match bare {
-        Some(inner) => inner.parse::<IpAddr>().is_ok(),
-        None => {
-            !host.is_empty()
-                && host
-                    .chars()
-                    .all(|c| c.is_ascii_alphanumeric() || c == '.' || c == '-' || c == '_')
-        }
-    };
-    if host.parse::<std::net::Ipv6Addr>().is_ok() {
-        return Err("has an IPv6 address without its brackets");
-    }
-    if !host_is_fine {
-        return Err("has no host, or an invalid one");
-    }
-    match port.parse::<u16>() {
-        Ok(0) => Err("has port 0, which cannot be connected to"),
-        Ok(_) => Ok(()),
-        Err(_) => Err("has no port from 1 to 65535"),
-    }
 }

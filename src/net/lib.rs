@@ -15,10 +15,12 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::sleep;
 
+mod address;
 pub mod secrets;
 mod stream;
 pub mod tls;
 
+pub use address::address_of;
 pub use stream::Stream;
 
 /// How long to wait for one address before also trying the next (RFC 8305 §5).

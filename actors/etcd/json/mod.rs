@@ -15,7 +15,7 @@ use quorate_net::tls::certificate::common_name;
 use super::Credentials;
 use super::unsent::SMALL_BYTES;
 use crate::http::idempotency;
-use crate::server::connections::PeerCertificate;
+use crate::server::connections::{PeerCertificate, Scheme};
 
 mod body;
 mod probes;
@@ -33,12 +33,13 @@ const HAS_LEADER: HeaderName = HeaderName::from_static("grpc-metadata-hasleader"
 
 /// Reads a request's token, certificate and `Idempotency-Key`.
 fn credentials(request: &HttpRequest) -> Result<Credentials, Error> {
-    credentials_of(request.head(), request.conn_data())
+    credentials_of(request.head(), request.conn_data(), request.conn_data())
 }
 
 fn credentials_of(
     head: &RequestHead,
     certificate: Option<&PeerCertificate>,
+    scheme: Option<&Scheme>,
 ) -> Result<Credentials, Error> {
     let header = head.headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
     let key = idempotency(&head.headers)
@@ -48,6 +49,7 @@ fn credentials_of(
         certificate_name: certificate.and_then(|certificate| common_name(&certificate.0)),
         requires_leader: head.headers.get(HAS_LEADER).is_some_and(|value| value == "true"),
         from: head.peer_addr.map(|address| address.ip()),
+        is_encrypted: matches!(scheme, Some(Scheme("https"))),
         idempotency: Some(key).filter(|(session, _)| *session != 0),
     })
 }

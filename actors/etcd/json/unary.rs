@@ -33,7 +33,7 @@ impl Shortcut {
         {
             return None;
         }
-        let credentials = credentials_of(request.head(), request.conn_data());
+        let credentials = credentials_of(request.head(), request.conn_data(), request.conn_data());
         let api = Rc::clone(&self.0);
         Some(Box::pin(serve(api, method, handler, credentials, request.take_payload())))
     }
