@@ -14,6 +14,8 @@ mod chunks;
 mod forwarding;
 #[path = "etcd/gateway.rs"]
 mod gateway;
+#[path = "etcd/history.rs"]
+mod history;
 #[path = "etcd/in_memory.rs"]
 mod in_memory;
 #[path = "etcd/limits.rs"]

@@ -1,21 +1,18 @@
 //! The calls for operators that concern one node. They need no leader.
 
-use std::future::ready;
 use std::sync::Arc;
 
-use futures_util::{StreamExt, stream};
 use quorate_core::kv::StateMachine;
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{DISK_HANGS, ErrorCode, LACKS_STATE, Status};
+use quorate_etcd::Error;
 use quorate_etcd::messages::{
     DefragmentRequest, DefragmentResponse, HashKvRequest, HashKvResponse, HashRequest,
     HashResponse, StatusRequest, StatusResponse,
 };
-use quorate_etcd::{Code, Error};
 
 use super::members::is_learner;
-use super::methods::Messages;
-use super::{Api, Call, Encoding};
+use super::{Api, Call};
 
 pub(super) async fn status(call: &Call, _: StatusRequest) -> Result<StatusResponse, Error> {
     let status = call.api.status().await?;
@@ -92,12 +89,6 @@ pub(super) async fn defragment(
 ) -> Result<DefragmentResponse, Error> {
     call.may_operate("defragment")?;
     Ok(DefragmentResponse::default())
-}
-
-/// Always fails, because etcd's tools could not restore what they saved.
-pub(super) fn snapshot(_: Call, _: Encoding, _: Messages) -> Messages {
-    let text = "quorate: etcd's snapshot files are not supported: run `quorate backup save FILE`";
-    stream::once(ready(Err(Error::new(Code::Unimplemented, text)))).boxed_local()
 }
 
 #[cfg(test)]

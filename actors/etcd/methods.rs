@@ -11,7 +11,8 @@ use quorate_etcd::{Code, Error};
 
 use super::locks::{self, elections};
 use super::{
-    Api, Call, Credentials, Encoding, alarms, auth, kv, leases, maintenance, members, streams,
+    Api, Call, Credentials, Encoding, alarms, auth, kv, leases, maintenance, members, snapshot,
+    streams,
 };
 
 /// A row for `async fn(&Call, Request) -> Result<Response, Error>`.
@@ -101,7 +102,7 @@ static METHODS: &[Method] = &[
     Method::new(
         "/maintenance/snapshot",
         "/etcdserverpb.Maintenance/Snapshot",
-        Handler::Stream(maintenance::snapshot),
+        Handler::Stream(snapshot::snapshot),
     ),
     unary!("/auth/authenticate", "/etcdserverpb.Auth/Authenticate", auth::authenticate)
         .counted("hello")

@@ -28,6 +28,7 @@ mod maintenance;
 mod members;
 mod methods;
 mod reads;
+mod snapshot;
 mod streams;
 mod unsent;
 
@@ -48,6 +49,8 @@ pub(crate) struct Api {
     is_alarm_raised: Cell<bool>,
     /// Lets one hash be computed at a time, because each holds a copy of the state.
     hashing: Arc<Semaphore>,
+    /// The slots for downloads of the whole state.
+    backups: Arc<Semaphore>,
     /// The slots of `limits.http_requests`.
     slots: Arc<Semaphore>,
     /// The newest revision in any result.
@@ -61,6 +64,7 @@ impl Api {
         settings: Arc<Settings>,
         arriving: Arriving,
         slots: Arc<Semaphore>,
+        backups: Arc<Semaphore>,
     ) -> Self {
         Self {
             unsent: Unsent::new(settings.queues.arriving_bytes),
@@ -72,6 +76,7 @@ impl Api {
             settings,
             arriving,
             slots,
+            backups,
         }
     }
 }

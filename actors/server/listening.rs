@@ -102,7 +102,9 @@ fn http(
     let web = Web::new(parts.shared.clone(), &parts.settings, parts.collector.clone());
     let settings = Arc::clone(&parts.settings);
     let slots = Arc::clone(&web.permits);
-    let api = Rc::new(Api::new(parts.shared.clone(), settings, parts.arriving.clone(), slots));
+    let backups = Arc::clone(&web.backups);
+    let api =
+        Rc::new(Api::new(parts.shared.clone(), settings, parts.arriving.clone(), slots, backups));
     let shortcut = (routes.etcd && !for_peers).then(|| Shortcut(Rc::clone(&api)));
     let app = App::new()
         .wrap(from_fn(middleware))

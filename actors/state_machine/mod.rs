@@ -21,7 +21,6 @@ use crate::shared::metrics::Metrics;
 use crate::shared::settings::Queues;
 use crate::shared::trace::trace;
 use crate::shared::view::{View, member_rows};
-use crate::state_machine::compacted::CompactedLog;
 use crate::state_machine::selections::Selections;
 use crate::state_machine::watchers::Watchers;
 
@@ -45,7 +44,6 @@ pub struct StateMachineActor {
     waiting: BTreeMap<Index, Vec<Question>>,
     pub(crate) watchers: Watchers,
     selections: Selections,
-    compacted: CompactedLog,
 }
 
 /// The recipients of a StateMachineActor's events.
@@ -78,7 +76,6 @@ impl StateMachineActor {
             waiting: BTreeMap::new(),
             watchers,
             selections: Selections::default(),
-            compacted: CompactedLog::default(),
         };
         actor.show();
         actor
@@ -108,7 +105,10 @@ impl StateMachineActor {
             }
             Question::List { prefix, after, page, revision, reply } => {
                 let listing = self.state.list_at(&prefix, after.as_deref(), page, revision);
-                drop(reply.send(listing.inspect_err(|failure| self.compacted.note(failure))));
+                drop(
+                    reply
+                        .send(listing.inspect_err(|failure| self.watchers.compacted.note(failure))),
+                );
             }
             Question::State { reply } => drop(reply.send(Ok(self.state.point_in_time()))),
             Question::NextId { session, reply } => {

@@ -10,8 +10,6 @@ impl StateMachineActor {
     /// Answers a read, or queues it for [`start_large_read`](Self::start_large_read).
     pub(super) fn read(&mut self, op: ReadOp, reply: Reply, answers: &mut Answers) {
         let behind = op.min_revision() > self.state.revision();
-        // No client can read the empty key: the node does so to check whether a revision is kept.
-        let is_probe = op.key().is_some_and(|key| key.is_empty());
         let result = if op.consistency() == Consistency::Stale && behind {
             Err(self.too_old(op.min_revision()))
         } else if let ReadOp::Select(selection) = op {
@@ -22,8 +20,8 @@ impl StateMachineActor {
         } else {
             self.state.read(&op)
         };
-        if !is_probe && let Err(failure) = &result {
-            self.compacted.note(failure);
+        if let Err(failure) = &result {
+            self.watchers.compacted.note(failure);
         }
         answers.add(reply, Outcome { index: self.state.applied(), result });
     }

@@ -6,11 +6,12 @@ use std::time::Duration;
 use actix::prelude::*;
 use quorate_core::kv::StateMachine;
 use quorate_core::types::Moment;
-use quorate_core::watch::{Bounds, Notices, Publisher};
+use quorate_core::watch::{Bounds, Notice, Notices, Publisher};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::messages::{Attention, CatchUp, Noticed, SendProgress, Watching};
 use crate::state_machine::StateMachineActor;
+use crate::state_machine::compacted::CompactedLog;
 
 /// How often to check whether progress notices are due.
 const PROGRESS: Duration = Duration::from_millis(100);
@@ -29,13 +30,21 @@ pub(crate) struct Watchers {
     catching_up: bool,
     /// Whether the periodic check is scheduled.
     tended: bool,
+    /// Reads use it too, so that there is one line a minute in all.
+    pub(super) compacted: CompactedLog,
 }
 
 impl Watchers {
     /// Starts without watches, and makes the state keep `history_bytes` of recent events.
     pub(crate) fn of(state: &mut StateMachine, bounds: Bounds, history_bytes: usize) -> Self {
         let publisher = Publisher::of(state, bounds, history_bytes);
-        Self { publisher, listeners: BTreeMap::new(), catching_up: false, tended: false }
+        Self {
+            publisher,
+            listeners: BTreeMap::new(),
+            catching_up: false,
+            tended: false,
+            compacted: CompactedLog::default(),
+        }
     }
 
     /// Prepares a state that replaces the current one.
@@ -87,8 +96,13 @@ impl Watchers {
         }
     }
 
-    fn send(&self, notices: Notices) {
+    fn send(&mut self, notices: Notices) {
         for (connection, notices) in notices {
+            for (_, notice) in &notices {
+                if let Notice::End(failure) | Notice::Answer(Err(failure)) = notice {
+                    self.compacted.note(failure);
+                }
+            }
             match self.listeners.get(&connection) {
                 Some(Listener::Session(to)) => to.do_send(Noticed(notices)),
                 Some(Listener::Stream(to)) => drop(to.send(Noticed(notices))),

@@ -1,11 +1,13 @@
 //! Status, alarms, hashes and the other calls for operators.
 
-use quorate_harness::wait_until;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use quorate_harness::{Setup, wait_until};
 use serde_json::{Value, json};
 
 use crate::members::{assert_refused, member};
 use crate::rights::{as_root, require_tokens};
-use crate::{Gateway, b64, start};
+use crate::{Gateway, b64, quorate, start};
 
 const ALARM: &str = "/maintenance/alarm";
 
@@ -99,7 +101,27 @@ fn hashes_follow_the_keys_and_a_node_without_a_leader_still_reports() {
     assert_eq!(status["version"], node.get("/version").1["etcdserver"]);
     assert_eq!(member(&node, 3)["name"], "n3");
     assert_eq!(ask(&node, "defragment"), json!({}));
-    assert_refused(&node, "/maintenance/snapshot", &json!({}), "quorate backup save");
+}
+
+#[test]
+fn a_snapshot_is_a_backup_that_can_be_restored() {
+    let cluster = start(1, "");
+    let node = Gateway::at(cluster.endpoint(1));
+    let put = json!({"key": b64("a"), "value": b64(vec![7; 1_500_000])});
+    node.ok("/kv/put", &put);
+    let mut bytes = Vec::new();
+    for line in ask(&node, "snapshot").as_str().unwrap().lines() {
+        let response: Value = serde_json::from_str(line).unwrap();
+        bytes.extend(STANDARD.decode(response["result"]["blob"].as_str().unwrap()).unwrap());
+    }
+    let file = cluster.dir.path().join("saved.backup");
+    std::fs::write(&file, bytes).unwrap();
+    let mut restored = Setup::new(quorate(), 1).prepare();
+    restored.quorate(&["restore", file.to_str().unwrap()]).success();
+    restored.start_node(1);
+    let node = Gateway::at(restored.endpoint(1));
+    node.wait_until_healthy();
+    assert!(node.ok("/kv/range", &json!({"key": b64("a")}))["kvs"][0]["value"] == put["value"]);
 }
 
 #[test]
@@ -124,6 +146,7 @@ fn any_token_may_look_and_only_an_operator_may_act() {
         ("/cluster/member/update", &own),
         ("/cluster/member/promote", &own),
         ("/maintenance/transfer-leadership", &json!({"targetID": own["ID"]})),
+        ("/maintenance/snapshot", &json!({})),
         ("/maintenance/hash", &json!({})),
         ("/maintenance/defragment", &json!({})),
         (ALARM, &json!({"action": "ACTIVATE", "alarm": "NOSPACE"})),

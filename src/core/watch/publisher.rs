@@ -131,9 +131,7 @@ impl Publisher {
         state: &mut StateMachine,
     ) -> Notices {
         if let StreamOp::Begin(_, watch) = &op {
-            // Opening the whole history takes long, and a watch from before it will be refused.
-            let is_kept = watch.from_revision >= state.history().oldest();
-            self.open_history(if is_kept { watch.from_revision } else { 0 }, state);
+            self.open_history(watch.from_revision, state);
         }
         let mut out = Notices::default();
         self.watches.stream_request(connection, op, seen, now, state.history(), &mut out);
@@ -149,7 +147,9 @@ impl Publisher {
     }
 
     fn open_history(&mut self, from: u64, state: &mut StateMachine) {
-        state.open_history(if from == 0 { u64::MAX } else { from });
+        // Opening the whole history takes long, and a watch from before it will be refused.
+        let is_kept = from >= state.history().oldest();
+        state.open_history(if is_kept { from } else { u64::MAX });
         self.idle = 0;
     }
 
