@@ -23,6 +23,9 @@ from machine import (
 # How long the primary's lock lasts without a renewal. Patroni accepts nothing shorter.
 TTL_SECONDS = 20
 
+# pg_rewind needs checksums. Patroni with psycopg 3 fails on the C locale's default encoding.
+INITDB_OPTIONS = ["data-checksums", {"encoding": "UTF8"}]
+
 CLUSTER_SETTINGS = {
     "ttl": TTL_SECONDS,
     "loop_wait": 2,
@@ -56,7 +59,7 @@ class Server:
             # This is the only line that concerns Quorate.
             "etcd3": {"hosts": store_addresses},
             "restapi": {"listen": api, "connect_address": api, "authentication": superuser},
-            "bootstrap": {"dcs": CLUSTER_SETTINGS, "initdb": ["data-checksums"]},
+            "bootstrap": {"dcs": CLUSTER_SETTINGS, "initdb": INITDB_OPTIONS},
             "watchdog": {"mode": "off"},
             "postgresql": {
                 "listen": address,
