@@ -18,6 +18,8 @@ mod gateway;
 mod history;
 #[path = "etcd/in_memory.rs"]
 mod in_memory;
+#[path = "etcd/levels.rs"]
+mod levels;
 #[path = "etcd/limits.rs"]
 mod limits;
 #[path = "etcd/locks.rs"]
@@ -32,6 +34,8 @@ mod probes;
 mod recorded;
 #[path = "etcd/rights.rs"]
 mod rights;
+#[path = "etcd/rights_table.rs"]
+mod rights_table;
 #[path = "etcd/streams.rs"]
 mod streams;
 #[path = "etcd/translation.rs"]
