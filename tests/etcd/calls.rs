@@ -1,5 +1,9 @@
 //! The calls on keys and leases, and the ways by which they reach a node.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use crate::{Gateway, b64, start};
@@ -89,4 +93,35 @@ fn calls_and_their_errors_are_counted() {
     for line in ["requests_total{operation=\"put\"} 2\n", "errors_total{code=\"not_found\"} 1\n"] {
         assert!(metrics.as_str().unwrap().contains(line), "{line}: {metrics}");
     }
+}
+
+/// Renews a lease. Returns the response's head, and its body up to the last chunk or the end.
+fn renew_raw(socket: &mut BufReader<TcpStream>, version: &str, lease: u64) -> (String, String) {
+    let body = json!({"ID": lease}).to_string();
+    let head = format!("POST /v3/lease/keepalive HTTP/{version}\r\nhost: etcd");
+    let request = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    socket.get_mut().write_all(request.as_bytes()).unwrap();
+    let mut text = String::new();
+    while !text.ends_with("\r\n0\r\n\r\n") && socket.read_line(&mut text).unwrap() > 0 {}
+    let (head, body) = text.split_once("\r\n\r\n").unwrap();
+    (head.to_owned(), body.to_owned())
+}
+
+#[test]
+fn streams_are_framed_like_those_of_etcd_and_keep_their_connection() {
+    let cluster = start(1, "");
+    let socket = TcpStream::connect(cluster.endpoint(1)).unwrap();
+    socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    let mut socket = BufReader::new(socket);
+    // Ids of sixteen lengths give sizes with every hexadecimal digit.
+    for lease in (0..16).map(|digits| 10_u64.pow(digits)) {
+        let (head, body) = renew_raw(&mut socket, "1.1", lease);
+        let (before, _) = head.split_once("transfer-encoding: chunked").unwrap();
+        assert!(before.contains("content-type: application/json"), "{head}");
+        let line = body.split("\r\n").nth(1).unwrap();
+        assert_eq!(body, format!("{:x}\r\n{line}\r\n0\r\n\r\n", line.len()));
+    }
+    let (head, body) = renew_raw(&mut socket, "1.0", 7);
+    assert!(!head.contains("transfer-encoding"), "{head}");
+    assert_eq!(serde_json::from_str::<Value>(&body).unwrap()["result"]["ID"], "7");
 }

@@ -18,6 +18,7 @@ use crate::http::idempotency;
 use crate::server::connections::{PeerCertificate, Scheme};
 
 mod body;
+mod chunked;
 mod probes;
 mod routes;
 mod split;

@@ -1,7 +1,6 @@
 //! Serves streams over plain HTTP. Each response is one chunk that ends with a newline, because
 //! Patroni, APISIX and etcd3gw decode chunk by chunk.
 
-use std::convert::Infallible;
 use std::rc::Rc;
 
 use actix_web::{HttpRequest, HttpResponse, web};
@@ -9,7 +8,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_etcd::{Code, Error, json};
 
-use super::{credentials, refusal, split};
+use super::{chunked, credentials, refusal, split};
 use crate::etcd::methods::{Method, Streaming};
 use crate::etcd::{Api, Encoding};
 use crate::server::hangup::hangup;
@@ -38,8 +37,8 @@ pub(super) async fn serve(
     };
     match started.await {
         Ok(responses) => {
-            let chunks = responses.map(move |response| Ok::<_, Infallible>(line(&api, response)));
-            HttpResponse::Ok().content_type("application/json").streaming(chunks)
+            let lines = responses.map(move |response| line(&api, response));
+            chunked::response(request.version(), lines)
         }
         Err(error) => {
             api.count_error(&error);
