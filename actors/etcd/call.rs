@@ -59,10 +59,6 @@ impl Call {
         &self.api.shared
     }
 
-    pub(super) fn caller(&self) -> Caller {
-        self.client.caller.borrow().clone()
-    }
-
     pub(super) fn is_encrypted(&self) -> bool {
         self.client.is_encrypted
     }
