@@ -37,6 +37,7 @@ pub mod restore;
 pub mod say;
 pub mod status;
 mod table;
+mod this_machine;
 mod token_file;
 pub mod tokens;
 pub mod txn;
@@ -75,7 +76,7 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
     if !handles_signals {
         crate::signals::end_as_first_process();
     }
-    let writes_config = matches!(command, Command::Config { command: ConfigCommand::Init });
+    let writes_config = matches!(command, Command::Config { command: ConfigCommand::Init(_) });
     if !writes_config {
         connect::require_named_config(&common)?;
     }

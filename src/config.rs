@@ -11,7 +11,7 @@
 //!    unused field.
 //! 3. Run `QUORATE_REWRITE=1 cargo test -p quorate --lib config` to update config.toml.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use quorate_core::types::NodeId;
@@ -21,6 +21,7 @@ mod defaults;
 mod environment;
 mod hosts;
 pub mod keys;
+pub mod machines;
 mod print;
 mod read;
 mod report;
@@ -286,6 +287,13 @@ impl Config {
         self.folder.join(written.replace("{id}", &node.to_string()))
     }
 
+    /// Whether two nodes have the same `data_dir`, so that they cannot run on one machine.
+    #[must_use]
+    pub fn needs_several_machines(&self) -> bool {
+        let dirs: BTreeSet<&PathBuf> = self.nodes.iter().map(|node| &node.data_dir).collect();
+        dirs.len() < self.nodes.len()
+    }
+
     /// Returns the node with this id.
     ///
     /// # Errors
@@ -364,7 +372,7 @@ fn unreadable(name: &str, error: &std::io::Error) -> ConfigErrors {
         place: name.to_owned(),
         what: format!("cannot be read: {error}"),
         excerpt: None,
-        help: Some("run where config.toml is, or name another file with --config FILE".to_owned()),
+        help: Some("run where config.toml is, put it in /etc/quorate, or name another file with --config FILE".to_owned()),
     };
     ConfigErrors { file: name.to_owned(), problems: vec![problem] }
 }

@@ -101,6 +101,16 @@ pub(super) fn prepare_node(config: &Config, trust: &Trust) -> Result<(), Failed>
     Ok(())
 }
 
+/// Loads `join.token` from the configuration's directory, unless a token was given. A service can
+/// then join a cluster without a change to its command line.
+pub(super) fn prepare_join(config: &Config, node: NodeId) -> Result<(), Failed> {
+    let file = config.file("join.token", node);
+    if token().is_none() && file.exists() {
+        let _ = TOKEN.set(super::token_file::read(&file)?);
+    }
+    Ok(())
+}
+
 /// Returns the configuration if it enables TLS and describes the nodes to connect to. `--endpoints`
 /// may point to a different cluster.
 fn configured(common: &Common) -> Option<Config> {

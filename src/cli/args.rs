@@ -22,8 +22,8 @@ pub struct Cli {
 /// The options that every command accepts.
 #[derive(Clone, Debug, Args)]
 pub struct Common {
-    /// The configuration file that lists the nodes [default: config.toml, if it exists]
-    #[arg(long, global = true, value_name = "FILE")]
+    /// The configuration file that lists the nodes [default: config.toml here or in /etc/quorate]
+    #[arg(long, global = true, env = "QUORATE_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Override a configuration key, as in `--set raft.heartbeat_ms=50`
     #[arg(long, global = true, value_name = "KEY=VALUE", value_parser = key_value)]
@@ -78,10 +78,10 @@ pub enum Format {
 }
 
 impl Common {
-    /// The file given with `--config`, or `config.toml` in the current directory.
+    /// The file given with `--config`, or else the default one, which may not exist.
     #[must_use]
     pub fn config_file(&self) -> &Path {
-        self.config.as_deref().unwrap_or(Path::new("config.toml"))
+        self.config.as_deref().unwrap_or_else(|| super::connect::default_config())
     }
 
     /// Whether results and errors are JSON.
@@ -109,7 +109,7 @@ pub use playground::{Chaos, MAX_NODES, PlaygroundArgs};
 #[cfg(test)]
 pub(crate) use range::TXN_FORMS;
 pub use range::{ListArgs, RangeArgs, TxnArgs};
-pub use setup::{CertsCommand, ConfigCommand, Trust, Validity};
+pub use setup::{CertsCommand, ConfigCommand, InitArgs, Trust, Validity};
 pub use time::{ElectArgs, HistoryArgs, LeaseCommand, LockArgs, SessionCommand};
 pub use tokens::{AuthCommand, CreateArgs, TokenCommand};
 
@@ -261,9 +261,9 @@ pub enum Command {
 /// The arguments of `node`.
 #[derive(Debug, Args)]
 pub struct NodeArgs {
-    /// The node's id in the configuration
+    /// The node's id in the configuration [default: the node with this machine's name or address]
     #[arg(long, env = "QUORATE_NODE_ID", value_parser = node_id)]
-    pub id: u64,
+    pub id: Option<u64>,
     /// If the data directory is empty, join the cluster at these client addresses. Overrides
     /// `cluster.join`
     #[arg(long, value_delimiter = ',')]

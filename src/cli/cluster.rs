@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use super::access;
 use super::args::Common;
-use super::connect::{BUILT_IN_DATA, is_built_in, load};
+use super::connect::{BUILT_IN_DATA, LOCAL_CONFIG, is_built_in, load};
 use super::output::{Failed, exit, print_line};
 use super::say::{Lines, say};
 use super::status::{admitted, ask_all, leader};
@@ -49,8 +49,7 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
 
 /// Loads the configuration. Without a file, sets up the built-in one in the current directory.
 fn configuration(common: &Common) -> Result<Config, Failed> {
-    let file = common.config_file();
-    if common.config.is_none() && file.symlink_metadata().is_err() {
+    if common.config.is_none() && std::fs::symlink_metadata(LOCAL_CONFIG).is_err() {
         let made = std::fs::create_dir_all(BUILT_IN_DATA);
         made.map_err(|error| Failed::file(BUILT_IN_DATA, &error))?;
         let data = std::path::absolute(BUILT_IN_DATA).unwrap_or_default();
@@ -60,7 +59,13 @@ fn configuration(common: &Common) -> Result<Config, Failed> {
             data.display()
         ));
     }
-    load(common)
+    let config = load(common)?;
+    if config.needs_several_machines() {
+        let name = config.name();
+        let text = format!("{name} describes several machines: run `quorate node` on each of them");
+        return Err(Failed::new(exit::CONFIG, "config", text));
+    }
+    Ok(config)
 }
 
 /// The command for running this program: its name if it is on `PATH`, otherwise its full path.

@@ -1,17 +1,19 @@
 //! `config`: writes, checks, prints and explains the configuration.
 
+use std::collections::BTreeMap;
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 
 use quorate_net::secrets::redact;
 use serde_json::json;
 
-use super::args::{Common, ConfigCommand};
-use super::connect::{self, BUILT_IN_DATA};
+use super::args::{Common, ConfigCommand, InitArgs};
+use super::connect::{self, BUILT_IN_DATA, LOCAL_CONFIG};
 use super::node::tls::check_certificates;
 use super::output::{Failed, exit, print_line};
 use super::say::say;
-use crate::config::shipped;
+use crate::config::machines::{for_machines, is_local, normal_host};
+use crate::config::{Config, host_fault, shipped};
 
 /// Runs `quorate config`.
 ///
@@ -19,7 +21,7 @@ use crate::config::shipped;
 /// If the configuration is invalid, or `init` finds an existing file.
 pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
     match command {
-        ConfigCommand::Init => init(common),
+        ConfigCommand::Init(args) => init(common, args),
         ConfigCommand::Explain { key } => match crate::config::explain(key) {
             Some(text) if common.json() => {
                 print_line(json!({"key": key, "explanation": text.trim_end()}))
@@ -66,12 +68,16 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
     }
 }
 
-/// Writes the default configuration, without overwriting an existing file. If nodes have already
+/// Writes a configuration, without overwriting an existing file. If nodes have already
 /// run here on the built-in configuration, the new file points to their data.
-fn init(common: &Common) -> Result<(), Failed> {
-    let file = common.config_file();
+fn init(common: &Common, args: &InitArgs) -> Result<(), Failed> {
+    let file = common.config.as_deref().unwrap_or(Path::new(LOCAL_CONFIG));
     let beside = file.parent().unwrap_or(Path::new("")).join(BUILT_IN_DATA);
-    let text = shipped(if beside.is_dir() { BUILT_IN_DATA } else { "data" });
+    let text = if args.nodes.is_empty() {
+        shipped(if beside.is_dir() { BUILT_IN_DATA } else { "data" })
+    } else {
+        machines_file(common, args)?
+    };
     let name = file.display().to_string();
     let made = std::fs::OpenOptions::new().write(true).create_new(true).open(file);
     let mut made = made.map_err(|error| match error.kind() {
@@ -86,9 +92,47 @@ fn init(common: &Common) -> Result<(), Failed> {
     if common.json() {
         return print_line(json!({"files": [name]}));
     }
-    print_line(format_args!(
-        "{name} is written: three nodes on this machine. Begin with `quorate cluster`"
-    ))
+    let next = if args.nodes.is_empty() {
+        "three nodes on this machine. Begin with `quorate cluster`"
+    } else if args.tls {
+        "it is the same for every machine. Next: quorate certs init"
+    } else {
+        "copy it to /etc/quorate on every machine, and run `quorate node` there. TLS is off"
+    };
+    print_line(format_args!("{name} is written: {next}"))
+}
+
+/// Generates the file for `--nodes`, and checks it as a node would.
+fn machines_file(common: &Common, args: &InitArgs) -> Result<String, Failed> {
+    if !common.set.is_empty() {
+        return Err(Failed::usage("`config init` does not store --set: edit the file afterwards"));
+    }
+    let text = for_machines(&args.name, &hosts(&args.nodes)?, args.tls);
+    let checked = Config::parse("the new file", &text, Path::new(""), &BTreeMap::new(), &[], None);
+    let (_, warnings) = checked.map_err(|errors| Failed::usage(errors.to_string()))?;
+    for warning in warnings {
+        super::output::warn(common.json(), warning.to_string().trim());
+    }
+    Ok(text)
+}
+
+/// Validates the values of `--nodes`.
+fn hosts(words: &[String]) -> Result<Vec<String>, Failed> {
+    let mut hosts = Vec::new();
+    for word in words {
+        let host = normal_host(word.trim());
+        let is_unreachable = words.len() > 1 && is_local(&host);
+        let fault = host_fault(&host)
+            .or(hosts.contains(&host).then_some("appears twice"))
+            .or(is_unreachable.then_some("cannot be reached from another machine"));
+        if let Some(fault) = fault {
+            return Err(Failed::usage(format!(
+                "--nodes: \"{word}\" {fault}: write one name or IP address for each machine, as in db1,db2,db3"
+            )));
+        }
+        hosts.push(host);
+    }
+    Ok(hosts)
 }
 
 fn warn(warnings: &[crate::config::Warning]) {

@@ -21,6 +21,10 @@ pub(super) mod refusal;
 const DEFAULT_ENDPOINTS: [&str; 3] = ["127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103"];
 /// The data directory of the built-in configuration, relative to the current directory.
 pub const BUILT_IN_DATA: &str = "quorate-data";
+/// The configuration file in the current directory.
+pub(super) const LOCAL_CONFIG: &str = "config.toml";
+/// The configuration file of an installed node.
+const SYSTEM_CONFIG: &str = "/etc/quorate/config.toml";
 /// The most that `limits.value_bytes` can be set to.
 const LONGEST_VALUE_BYTES: u64 = 64 << 20;
 
@@ -122,6 +126,15 @@ pub fn require_named_config(common: &Common) -> Result<(), Failed> {
 /// The configuration, if it exists and is valid.
 pub fn found_config(common: &Common) -> Option<Config> {
     (is_built_in(common) || is_there(common.config_file())).then(|| load(common).ok())?
+}
+
+/// The file to read if none is named. A cluster in the current directory comes first, so that
+/// commands meant for a demo never reach the installed cluster.
+pub(super) fn default_config() -> &'static Path {
+    let local = Path::new(LOCAL_CONFIG);
+    let system = Path::new(SYSTEM_CONFIG);
+    let has_local_cluster = is_there(local) || Path::new(BUILT_IN_DATA).is_dir();
+    if !has_local_cluster && is_there(system) { system } else { local }
 }
 
 /// Whether the path exists. Inaccessible paths and dangling links count as existing.

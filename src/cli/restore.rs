@@ -25,13 +25,7 @@ use crate::store::restoring::{self, Restoring};
 /// If the backup is damaged, a data directory is not empty, or a write fails.
 pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     let config = load(common)?;
-    let mut nodes: Vec<&Node> = match args.id {
-        None => config.nodes.iter().collect(),
-        Some(id) => {
-            let node = config.node(NodeId(id));
-            vec![node.map_err(|text| Failed::new(exit::USAGE, "no_such_node", text))?]
-        }
-    };
+    let mut nodes = targets(&config, args.id)?;
     let again = nodes.iter().any(|node| restoring::is_marked(&node.data_dir));
     if !again {
         nodes.iter().try_for_each(|node| must_be_free(node))?;
@@ -59,6 +53,19 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
         print_line(format_args!("n{}: {keys} keys in {dir}, revision {revision}", node.id))?;
     }
     print_line("start the nodes: they are a new cluster, and the old one's sessions are gone")
+}
+
+/// The nodes whose directories are on this machine.
+fn targets(config: &Config, id: Option<u64>) -> Result<Vec<&Node>, Failed> {
+    let id = match (id, std::env::var("QUORATE_NODE_ID")) {
+        (Some(id), _) => id,
+        _ if !config.needs_several_machines() => return Ok(config.nodes.iter().collect()),
+        (None, Ok(word)) => super::words::node_id(&word)
+            .map_err(|why| Failed::usage(format!("QUORATE_NODE_ID: {why}")))?,
+        (None, Err(_)) => super::this_machine::node(config)?.id.0,
+    };
+    let node = config.node(NodeId(id));
+    Ok(vec![node.map_err(|text| Failed::new(exit::USAGE, "no_such_node", text))?])
 }
 
 fn must_be_free(node: &Node) -> Result<(), Failed> {

@@ -12,7 +12,7 @@ use quorate_net::address_of;
 use super::hosts::{host_fault, origin_fault};
 use super::read::{RawConfig, RawNode, Value};
 use super::report::{Problem, Source};
-use super::{Node, secrets};
+use super::{Node, machines, secrets};
 
 /// Collects the problems of one configuration.
 pub(super) struct Check<'a> {
@@ -346,10 +346,8 @@ impl Check<'_> {
             return None;
         }
         if is_wildcard(address) {
-            if !raw.insecure_listen && !self.is_protected(field) {
-                let what = format!("node {id} listens on {address} without encryption");
-                let help = "anyone who can reach this machine could read and write. Use a private address, or set insecure_listen = true";
-                self.field(raw, field, what, help);
+            if !raw.insecure_listen {
+                self.exposed(raw, field, &format!("node {id} listens on {address}"));
             }
             if !raw.fields.contains_key(&format!("{field}_advertise")) {
                 let what = format!(
@@ -361,11 +359,17 @@ impl Check<'_> {
         Some(address.clone())
     }
 
-    /// Whether connections to this address need a trusted certificate.
-    fn is_protected(&self, field: &str) -> bool {
-        let set = |name| self.read.values.get(name).map(|set| &set.value);
-        let required = set("tls.mode") == Some(&Value::Text("require".to_owned()));
-        required && (field == "peer" || set("tls.client_certificates") == Some(&Value::Bool(true)))
+    /// Checks the protection of a wildcard address. The file does not show whether tokens are on.
+    fn exposed(&mut self, raw: &RawNode, field: &str, listens: &str) {
+        let values = super::Values(&self.read.values);
+        if values.text("tls.mode") != "require" {
+            let help = "anyone who can reach this machine could read and write. Use a private address, or set insecure_listen = true";
+            self.field(raw, field, format!("{listens} without encryption"), help);
+        } else if field == "client" && !values.bool("tls.client_certificates") {
+            let what = format!("{listens}, where only tokens keep strangers out");
+            let help = "run `quorate auth init`, unless tokens are on already";
+            self.warn(self.source.name.to_owned(), what, help);
+        }
     }
 
     fn advertise(&mut self, raw: &RawNode, field: &str) -> Option<String> {
@@ -401,11 +405,12 @@ impl Check<'_> {
         dial
     }
 
-    /// Reports ids, addresses and directories that appear twice.
+    /// Reports ids and addresses that appear twice, and directories that do so on one machine.
     fn duplicates(&mut self, raws: &[RawNode]) {
-        let mut seen: BTreeMap<(&str, String), usize> = BTreeMap::new();
+        let mut seen: BTreeMap<(&str, String, Option<String>), usize> = BTreeMap::new();
         for raw in raws {
-            let id = raw.id.iter().map(|(id, span)| (("[[node]] id", id.to_string()), None, span));
+            let id =
+                raw.id.iter().map(|(id, span)| (("[[node]] id", id.to_string(), None), None, span));
             let fields = raw.fields.iter().filter_map(|(field, (text, span))| {
                 let kind = match field.as_str() {
                     "client" | "peer" => "address",
@@ -414,12 +419,12 @@ impl Check<'_> {
                 };
                 // Normalize paths, so that different spellings compare equal.
                 let text = if kind == "data_dir" { plain(text) } else { text.clone() };
-                Some(((kind, text), Some(field), span))
+                Some(((kind, text, machines::scope(raw, field)), Some(field), span))
             });
             for (what, field, span) in id.chain(fields) {
                 let (line, _) = self.source.position(span.start);
                 if let Some(first) = seen.get(&what) {
-                    let (kind, text) = what;
+                    let (kind, text, _) = what;
                     let what = format!("{kind} {text} appears twice (first at line {first})");
                     match field {
                         Some(field) => self.field(raw, field, what, "each node needs its own"),

@@ -9,8 +9,8 @@ use crate::cli::words::node_id;
 /// The subcommands of `config`.
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Write a commented configuration file for three nodes on this machine
-    Init,
+    /// Write a configuration file: for three nodes on this machine, or for the machines in --nodes
+    Init(InitArgs),
     /// Report every problem in the configuration
     Check,
     /// Print every key with its value
@@ -24,6 +24,20 @@ pub enum ConfigCommand {
         /// The key, such as `raft.heartbeat_ms`
         key: String,
     },
+}
+
+/// The arguments of `config init`.
+#[derive(Debug, Args)]
+pub struct InitArgs {
+    /// The names or IP addresses of the machines, one for each node
+    #[arg(long, value_delimiter = ',', value_name = "HOST,..")]
+    pub nodes: Vec<String>,
+    /// The cluster's name, which cannot be changed later
+    #[arg(long, requires = "nodes", default_value = "quorate")]
+    pub name: String,
+    /// Require TLS on all connections
+    #[arg(long, requires = "nodes")]
+    pub tls: bool,
 }
 
 /// The subcommands of `certs`.

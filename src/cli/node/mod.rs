@@ -14,6 +14,7 @@ use crate::cli::args::{Common, NodeArgs};
 use crate::cli::connect::{addresses, load_for};
 use crate::cli::output::{Failed, exit};
 use crate::cli::say::{self, Lines};
+use crate::cli::this_machine;
 use crate::config::{Config, Node};
 use crate::signals::Stop;
 use crate::store::data_dir::DataDir;
@@ -35,7 +36,10 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     if args.with_parent {
         end_with_parent();
     }
-    let id = NodeId(args.id);
+    let id = match args.id {
+        Some(id) => NodeId(id),
+        None => this_machine::node(&load_for(common, None)?.0)?.id,
+    };
     let (config, warnings) = load_for(common, Some(id))?;
     init_log(&config, common.verbose);
     for warning in warnings {
@@ -43,6 +47,7 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     }
     let node = config.node(id).map_err(|text| Failed::new(exit::USAGE, "no_such_node", text))?;
     check_listen_addresses(&config, node)?;
+    this_machine::warn_of_loopback(&config, node);
     let tls = tls::keyrings(&config, node)?;
     access::prepare_node(&config, &common.trust)?;
     founding::discard_unused(&config, node, &args.join)?;
@@ -51,6 +56,9 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     } else {
         vec![]
     };
+    if !join.is_empty() {
+        access::prepare_join(&config, id)?;
+    }
     let mut start = boot::prepare(&config, node, &join)?;
     start.settings.tls = tls;
     let first_start = founding::prepare(&config, node, &start)?;
@@ -63,15 +71,14 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     ran.map_err(|error| not_running(&error))
 }
 
-/// Refuses to listen unprotected on all interfaces unless `insecure_listen` is set. This includes
+/// Refuses to listen unencrypted on all interfaces unless `insecure_listen` is set. This includes
 /// host names that resolve to the wildcard address.
 fn check_listen_addresses(config: &Config, node: &Node) -> Result<(), Failed> {
+    if config.tls.mode == "require" {
+        return Ok(());
+    }
     for (key, address) in [("client", &node.client), ("peer", &node.peer)] {
         // An address that cannot be resolved is reported later, when it is bound.
-        let required = config.tls.mode == "require";
-        if required && (key == "peer" || config.tls.client_certificates) {
-            continue;
-        }
         let mut resolved = address.to_socket_addrs().into_iter().flatten();
         if !node.insecure_listen && resolved.any(|address| address.ip().is_unspecified()) {
             let text = format!(
