@@ -40,6 +40,8 @@ mod rights_table;
 mod streams;
 #[path = "etcd/translation.rs"]
 mod translation;
+#[path = "etcd/users.rs"]
+mod users;
 #[path = "etcd/watches.rs"]
 mod watches;
 

@@ -27,6 +27,8 @@ pub(super) struct Notices {
     bytes: usize,
     /// Whether this connection has ever asked for a watch.
     pub(super) used: bool,
+    /// Whether the connection is closing because its watches may exceed its rights.
+    pub(super) drops_events: bool,
 }
 
 impl Notices {
@@ -99,6 +101,10 @@ impl Handler<Noticed> for ClientSessionActor {
             return self.take_requests(ctx);
         }
         self.notices.queue.extend(notices);
+        if self.notices.drops_events {
+            self.notices.queue.retain(|(_, notice)| !matches!(notice, Notice::Event(_)));
+            self.take_requests(ctx);
+        }
         self.drain_soon(ctx);
     }
 }

@@ -14,7 +14,14 @@ impl ClientSessionActor {
     /// The error for a client whose token is no longer valid.
     pub(crate) fn token_refusal(&mut self) -> Option<Failure> {
         let is_open = matches!(self.phase, Phase::Open(_));
-        is_open.then(|| self.caller.authenticate(&self.shared.view).err()).flatten()
+        let was_limited = self.caller.is_limited();
+        let refusal = is_open.then(|| self.caller.authenticate(&self.shared.view).err()).flatten();
+        // Watches that began while tokens were ignored are checked when the client reconnects.
+        if refusal.is_none() && self.notices.used && !was_limited && self.caller.is_limited() {
+            self.notices.drops_events = true;
+            self.end(1008, "the token's rights apply now: connect again".to_owned());
+        }
+        refusal
     }
 
     /// Turns an outcome into the client's result. Returns `None` if a lease renewal must run first.

@@ -115,7 +115,10 @@ impl Call {
 
     /// Reads on this node, with the consistency that `op` asks for.
     pub(super) async fn read(&self, op: ReadOp) -> OpResult {
-        self.rights()?.may_read(&op)?;
+        if self.rights()?.may_read(&op).is_err() {
+            self.refresh_roles().await?;
+            self.rights()?.may_read(&op)?;
+        }
         let result = self.api.read(op.clone()).await;
         // This node may have been behind at the first check.
         self.rights()?.may_read(&op)?;
@@ -133,7 +136,18 @@ impl Call {
             WriteOp::Compact { revision } => self.act(&Op::Compact { revision }),
             _ => None,
         };
+        if self.rights().is_ok_and(|caller| caller.has_roles() && caller.may_write(&op).is_err()) {
+            self.refresh_roles().await?;
+        }
         self.execute(self.checked_write(op), act).await
+    }
+
+    /// Catches up before a refusal: another node may just have granted a user the right.
+    async fn refresh_roles(&self) -> Result<(), Failure> {
+        if self.rights()?.has_roles() {
+            self.api.confirm().await?;
+        }
+        Ok(())
     }
 
     /// Changes the members or the leader.

@@ -12,8 +12,8 @@ use crate::shared::caller::Caller;
 /// What a transport knows about a call before it reads the request.
 #[derive(Clone, Default)]
 pub(super) struct Credentials {
-    /// The token, without a scheme.
-    pub(super) token: Option<String>,
+    /// The token that the client sent.
+    pub(super) token: Option<Token>,
     /// The common name of the client's verified certificate. A token takes precedence.
     pub(super) certificate_name: Option<String>,
     /// The client's address.
@@ -26,20 +26,33 @@ pub(super) struct Credentials {
     pub(super) requires_leader: bool,
 }
 
+/// A token, by the way it was sent.
+#[derive(Clone)]
+pub(super) enum Token {
+    /// Without a scheme, as etcd's clients send a login token.
+    Bare(String),
+    /// With `Bearer`, which means the same as on Quorate's own HTTP paths.
+    Bearer(String),
+}
+
 impl Credentials {
     /// Reads `TOKEN` or `Bearer TOKEN`. Other schemes are meant for a proxy in front of the node.
-    pub(super) fn token_of(header: &str) -> Option<String> {
-        let token = match header.trim().split_once(' ') {
-            Some((scheme, token)) => scheme.eq_ignore_ascii_case("bearer").then_some(token)?,
-            None => header,
-        };
-        Some(token.trim().to_owned()).filter(|token| !token.is_empty())
+    pub(super) fn token_of(header: &str) -> Option<Token> {
+        let header = header.trim();
+        match header.split_once(' ') {
+            Some((scheme, token)) => scheme
+                .eq_ignore_ascii_case("bearer")
+                .then(|| Token::Bearer(token.trim().to_owned())),
+            None => (!header.is_empty()).then(|| Token::Bare(header.to_owned())),
+        }
     }
 
     fn caller(&self) -> Caller {
         match (&self.token, &self.certificate_name) {
             (None, Some(name)) => Caller::with_certificate(name),
-            (token, _) => Caller::with_token(token.as_deref()),
+            (None, None) => Caller::with_token(None),
+            (Some(Token::Bare(token)), _) => Caller::with_login(token),
+            (Some(Token::Bearer(token)), _) => Caller::with_token(Some(token)),
         }
     }
 

@@ -1,6 +1,5 @@
 //! The table of all calls, which every transport uses.
 
-use std::future::ready;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -26,19 +25,6 @@ macro_rules! unary {
                     let response = $handler(&call, encoding.decode(request)?).await?;
                     encoding.respond(&call, response).await
                 })
-            }),
-        )
-    };
-}
-
-/// A row for a call that manages users, with the command to use instead.
-macro_rules! refused {
-    ($path:literal, $grpc_path:literal, $command:path) => {
-        Method::new(
-            $path,
-            $grpc_path,
-            Handler::Unary(|call, _, _| {
-                Box::pin(ready(Err(auth::refusal(&call, $path, $command))))
             }),
         )
     };
@@ -112,17 +98,17 @@ static METHODS: &[Method] = &[
     unary!("/auth/user/get", "/etcdserverpb.Auth/UserGet", auth::user).counted("tokens"),
     unary!("/auth/role/list", "/etcdserverpb.Auth/RoleList", auth::roles).counted("tokens"),
     unary!("/auth/role/get", "/etcdserverpb.Auth/RoleGet", auth::role).counted("tokens"),
-    refused!("/auth/enable", "/etcdserverpb.Auth/AuthEnable", auth::ENABLE),
-    refused!("/auth/disable", "/etcdserverpb.Auth/AuthDisable", auth::DISABLE),
-    refused!("/auth/user/add", "/etcdserverpb.Auth/UserAdd", auth::CREATE),
-    refused!("/auth/user/changepw", "/etcdserverpb.Auth/UserChangePassword", auth::CREATE),
-    refused!("/auth/user/grant", "/etcdserverpb.Auth/UserGrantRole", auth::CREATE),
-    refused!("/auth/user/revoke", "/etcdserverpb.Auth/UserRevokeRole", auth::REVOKE),
-    refused!("/auth/user/delete", "/etcdserverpb.Auth/UserDelete", auth::REVOKE),
-    refused!("/auth/role/add", "/etcdserverpb.Auth/RoleAdd", auth::CREATE),
-    refused!("/auth/role/grant", "/etcdserverpb.Auth/RoleGrantPermission", auth::CREATE),
-    refused!("/auth/role/revoke", "/etcdserverpb.Auth/RoleRevokePermission", auth::REVOKE),
-    refused!("/auth/role/delete", "/etcdserverpb.Auth/RoleDelete", auth::REVOKE),
+    unary!("/auth/enable", "/etcdserverpb.Auth/AuthEnable", auth::enable),
+    unary!("/auth/disable", "/etcdserverpb.Auth/AuthDisable", auth::disable),
+    unary!("/auth/user/add", "/etcdserverpb.Auth/UserAdd", auth::add_user),
+    unary!("/auth/user/changepw", "/etcdserverpb.Auth/UserChangePassword", auth::change_password),
+    unary!("/auth/user/grant", "/etcdserverpb.Auth/UserGrantRole", auth::grant_role),
+    unary!("/auth/user/revoke", "/etcdserverpb.Auth/UserRevokeRole", auth::revoke_role),
+    unary!("/auth/user/delete", "/etcdserverpb.Auth/UserDelete", auth::delete_user),
+    unary!("/auth/role/add", "/etcdserverpb.Auth/RoleAdd", auth::add_role),
+    unary!("/auth/role/grant", "/etcdserverpb.Auth/RoleGrantPermission", auth::grant_permission),
+    unary!("/auth/role/revoke", "/etcdserverpb.Auth/RoleRevokePermission", auth::revoke_permission),
+    unary!("/auth/role/delete", "/etcdserverpb.Auth/RoleDelete", auth::delete_role),
 ];
 
 /// The encoded messages of a stream, in either direction.

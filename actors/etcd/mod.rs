@@ -53,6 +53,7 @@ pub(crate) struct Api {
     backups: Arc<Semaphore>,
     /// The slots of `limits.http_requests`.
     slots: Arc<Semaphore>,
+    passwords: auth::Hashing,
     /// The newest revision in any result.
     newest_revision: Cell<u64>,
     streams: streams::Streams,
@@ -68,6 +69,7 @@ impl Api {
     ) -> Self {
         Self {
             unsent: Unsent::new(settings.queues.arriving_bytes),
+            passwords: auth::Hashing::new(),
             newest_revision: Cell::new(1),
             streams: streams::Streams::default(),
             is_alarm_raised: Cell::new(false),

@@ -1,9 +1,11 @@
-//! Authenticates a caller's token, and notices when it is revoked or expires.
+//! Authenticates a caller as a token or a user, and notices when its rights change or end.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_core::kv::{ReadOp, WriteOp};
-use quorate_core::wire::client::{ErrorCode, Failure, Grant, Lease, Mode, Op, TokenHash};
+use quorate_core::kv::users::ROOT;
+use quorate_core::kv::{Access, ReadOp, WriteOp};
+use quorate_core::wire::client::rights::{Rights, needs};
+use quorate_core::wire::client::{ErrorCode, Failure, Lease, Mode, Op, TokenHash};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
@@ -16,11 +18,11 @@ const ANYBODY: &str = "anybody";
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     shown: Option<Proof>,
-    /// The token's number; 0 without a valid token.
+    /// The number of the token or user; 0 without a valid token.
     token: u64,
     name: String,
     /// The caller's rights; `None` until it is authenticated.
-    grant: Option<Grant>,
+    rights: Option<Rights>,
     ends_at: u64,
     /// The tokens' change counter at the last successful check.
     seen: Option<u64>,
@@ -29,9 +31,47 @@ pub(crate) struct Caller {
 /// What a caller presented.
 #[derive(Clone, Debug)]
 enum Proof {
+    /// One of Quorate's own tokens, or the login token of `root`. Other users can lose rights
+    /// within a session, and a native client would take a refused retry for "never executed".
     Token(TokenHash),
+    /// One of Quorate's own tokens, or the login token of any user.
+    Login(TokenHash),
     /// The name in a verified certificate.
     Certificate(String),
+}
+
+/// The token or user that a proof stands for.
+struct Identity<'a> {
+    number: u64,
+    name: &'a str,
+    ends_at: u64,
+}
+
+impl Proof {
+    fn user<'a>(&self, access: &'a Access) -> Option<Identity<'a>> {
+        // The time of a look-up depends only on the hash, which does not reveal a token.
+        let name = match self {
+            Self::Token(hash) => access.user_with_token(hash).filter(|name| *name == ROOT)?,
+            Self::Login(hash) => access.user_with_token(hash)?,
+            Self::Certificate(name) => name,
+        };
+        let (name, user) = access.users().users.get_key_value(name)?;
+        access.users().is_enabled.then_some(Identity { number: user.number, name, ends_at: 0 })
+    }
+
+    fn token<'a>(&self, access: &'a Access) -> Option<Identity<'a>> {
+        // Compare with every token in constant time, so that the timing reveals nothing.
+        let (number, token) = access.tokens().fold(None, |found, (number, known)| {
+            let is_it = match self {
+                Self::Token(hash) | Self::Login(hash) => {
+                    bool::from(known.hash[..].ct_eq(&hash[..]))
+                }
+                Self::Certificate(name) => known.token.name == *name,
+            };
+            if is_it { Some((number, &known.token)) } else { found }
+        })?;
+        Some(Identity { number, name: &token.name, ends_at: token.ends_at })
+    }
 }
 
 impl Caller {
@@ -40,15 +80,19 @@ impl Caller {
         Self::with(token.map(|token| Proof::Token(Sha256::digest(token.as_bytes()).into())))
     }
 
-    /// Creates a caller whose verified certificate stands for the token with this name.
+    /// Like [`Self::with_token`], but the token may also be the login token of any user.
+    pub(crate) fn with_login(token: &str) -> Self {
+        Self::with(Some(Proof::Login(Sha256::digest(token.as_bytes()).into())))
+    }
+
+    /// Creates a caller whose verified certificate stands for the user or token with this name.
     pub(crate) fn with_certificate(name: &str) -> Self {
         Self::with(Some(Proof::Certificate(name.to_owned())))
     }
 
     fn with(shown: Option<Proof>) -> Self {
         let name = ANYBODY.to_owned();
-        let grant = None;
-        Self { shown, token: 0, name, grant, ends_at: 0, seen: None }
+        Self { shown, token: 0, name, rights: None, ends_at: 0, seen: None }
     }
 
     /// The token's number, for the log.
@@ -70,37 +114,32 @@ impl Caller {
         if self.seen == Some(view.access.changes()) && !is_over {
             return Ok(());
         }
-        self.grant = None;
+        self.rights = None;
         let Some((access, changes)) = view.access.get() else {
             return Err(unknown("this node has not loaded the tokens yet"));
         };
         let shown = self.shown.as_ref().filter(|_| access.mode() != Mode::Off);
-        // Compare with every token in constant time, so that the timing reveals nothing.
-        let found = shown.and_then(|shown| {
-            access.tokens().fold(None, |found, (number, known)| {
-                let is_it = match shown {
-                    Proof::Token(hash) => bool::from(known.hash[..].ct_eq(&hash[..])),
-                    Proof::Certificate(name) => known.token.name == *name,
-                };
-                if is_it { Some((number, &known.token)) } else { found }
-            })
-        });
-        if let Some((number, token)) = found {
+        if let Some(token) =
+            shown.and_then(|shown| shown.user(&access).or_else(|| shown.token(&access)))
+        {
             if token.ends_at != 0 && now() >= token.ends_at {
                 return Err(unknown(&format!("token \"{}\" has ended", token.name)));
             }
-            self.token = number;
-            self.name = token.name.clone();
+            self.token = token.number;
+            self.name = token.name.to_owned();
             self.ends_at = token.ends_at;
-            self.grant = Some(token.grant.clone());
+            self.rights = access.rights(token.number).cloned();
         } else {
             self.token = 0;
             self.name = ANYBODY.to_owned();
             self.ends_at = 0;
-            self.grant = access.of_anybody();
+            self.rights = access.of_anybody().map(Rights::Grant);
         }
-        if self.grant.is_none() {
+        if self.rights.is_none() {
             return Err(unknown(match self.shown {
+                Some(Proof::Token(hash)) if access.user_with_token(&hash).is_some() => {
+                    "a user's login token works only in etcd's API, while users are enabled"
+                }
                 Some(_) => "the token is not known here, or was revoked",
                 None => "the cluster asks for a token, and none was shown",
             }));
@@ -114,32 +153,37 @@ impl Caller {
     /// # Errors
     /// A failure that names the missing right.
     pub(crate) fn may(&self, op: &Op) -> Result<(), Failure> {
-        self.grant()?.permits(&self.name, op)
+        self.rights()?.check(&self.name, || needs(op))
     }
 
     /// Like [`Self::may`], for a read.
     pub(crate) fn may_read(&self, op: &ReadOp) -> Result<(), Failure> {
-        self.grant()?.permits_read(&self.name, op)
+        self.rights()?.check(&self.name, || op.needs())
     }
 
     /// Like [`Self::may`], for a write.
     pub(crate) fn may_write(&self, op: &WriteOp) -> Result<(), Failure> {
-        self.grant()?.permits_write(&self.name, op)
+        self.rights()?.check(&self.name, || op.needs())
     }
 
-    fn grant(&self) -> Result<&Grant, Failure> {
-        self.grant.as_ref().ok_or_else(|| unknown("the token has not been checked"))
+    fn rights(&self) -> Result<&Rights, Failure> {
+        self.rights.as_ref().ok_or_else(|| unknown("the token has not been checked"))
+    }
+
+    /// Whether the caller is a user whose rights can grow.
+    pub(crate) fn has_roles(&self) -> bool {
+        matches!(self.rights, Some(Rights::Roles(_)))
     }
 
     /// Whether the caller's rights cover only some keys.
     pub(crate) fn is_limited(&self) -> bool {
-        self.grant.as_ref().is_none_or(|grant| !grant.is_for_all_keys())
+        self.rights.as_ref().is_none_or(|rights| !rights.is_for_all_keys())
     }
 
-    /// See [`Grant::restrict`].
+    /// See [`Rights::restrict`].
     pub(crate) fn restrict(&self, lease: &mut Lease) -> bool {
-        match &self.grant {
-            Some(grant) => grant.restrict(lease),
+        match &self.rights {
+            Some(rights) => rights.restrict(lease),
             None => lease.keys.take().is_none(),
         }
     }

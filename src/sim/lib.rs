@@ -21,6 +21,7 @@
 //! | Explain a failure | [`story`], [`shrink`] |
 //! | Test the simulator itself | [`canary`], [`coverage`], `bugs/` |
 //! | Forward writes through followers | [`forwarding`] |
+//! | Check users and roles | [`users`] |
 //! | Try every interleaving of a small cluster | [`search`] |
 //! | Run campaigns and record their results | `bin/sim/`, [`ledger`] |
 //!
@@ -71,5 +72,6 @@ pub mod search;
 pub mod shrink;
 pub mod story;
 pub mod tenant;
+pub mod users;
 pub mod warden;
 pub mod world;

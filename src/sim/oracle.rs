@@ -206,6 +206,7 @@ impl Oracle {
             WriteOp::GrantLease { lease, ttl_ms } => self.grant(lease, ttl_ms),
             WriteOp::RevokeLease { lease } => self.revoke(lease, index),
             WriteOp::Compact { revision } => self.compact(revision, index),
+            WriteOp::Users(_) => unreachable!("users have a simulation of their own"),
             WriteOp::Access(op) => self.access(*op, index),
         }
     }
@@ -301,6 +302,7 @@ fn op_of(op: &WriteOp) -> Op {
         | WriteOp::GrantLease { .. }
         | WriteOp::RevokeLease { .. }
         | WriteOp::Access(_)
+        | WriteOp::Users(_)
         | WriteOp::Compact { .. } => Op::Transaction(Transaction::default()),
     }
 }

@@ -124,8 +124,8 @@ fn a_token_is_a_user_with_a_role_and_is_its_own_password() {
     assert_eq!(root.ok("/auth/user/get", &named)["roles"], json!(["writer"]));
     let rights = json!([{"permType": "READWRITE", "key": b64("app/"), "range_end": b64("app0")}]);
     assert_eq!(root.ok("/auth/role/get", &named)["perm"], rights);
-    let (status, refusal) = root.post("/auth/user/add", &named);
-    assert!(status == 501 && refusal.to_string().contains("quorate token create"), "{refusal}");
+    let (status, refusal) = root.post("/auth/user/delete", &named);
+    assert!(status == 400 && refusal.to_string().contains("quorate token"), "{refusal}");
     let writer = node.with("Authorization", &token);
     assert_eq!(writer.post("/auth/role/list", &named).0, 403);
     as_root(&cluster, &["token", "revoke", "writer"]);
@@ -135,14 +135,18 @@ fn a_token_is_a_user_with_a_role_and_is_its_own_password() {
 
 /// Puts a key over TLS with the certificate of `name`. Returns the status.
 async fn put_as(cluster: &Cluster, name: &str, key: &str) -> String {
+    post_as(cluster, name, "/kv/put", &json!({"key": b64(key)})).await
+}
+
+async fn post_as(cluster: &Cluster, name: &str, path: &str, request: &Value) -> String {
     let file = |name: String| cluster.dir.path().join("certs").join(name);
     let certificate = file(format!("client-{name}.pem"));
     let own = Some(Pair { key: certificate.with_extension("key"), certificate });
     let keyring = Keyring::open(Files { ca: file("ca.pem".into()), own }, Role::Client).unwrap();
     let security = Security::Tls { keyring: Arc::new(keyring), or_clear: false };
     let mut stream = tls::dial(cluster.endpoint(1), 0, &security).await.unwrap();
-    let body = json!({"key": b64(key)}).to_string();
-    let head = format!("POST /v3/kv/put HTTP/1.1\r\nhost: etcd\r\ncontent-length: {}", body.len());
+    let body = request.to_string();
+    let head = format!("POST /v3{path} HTTP/1.1\r\nhost: etcd\r\ncontent-length: {}", body.len());
     stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.unwrap();
     let mut line = [0; 12];
     stream.read_exact(&mut line).await.unwrap();
@@ -150,10 +154,16 @@ async fn put_as(cluster: &Cluster, name: &str, key: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_certificate_stands_for_the_token_of_its_name() {
+async fn a_certificate_stands_for_the_token_or_user_of_its_name() {
     let tls = "[tls]\nmode = \"require\"\nclient_certificates = true\n";
     let mut cluster = Setup::new(quorate(), 1).more(tls).prepare();
-    for words in ["certs init", "certs node 1", "certs client writer", "certs client stranger"] {
+    for words in [
+        "certs init",
+        "certs node 1",
+        "certs client writer",
+        "certs client ann",
+        "certs client root",
+    ] {
         cluster.quorate(&words.split(' ').collect::<Vec<_>>()).success();
     }
     cluster.start_node(1);
@@ -162,7 +172,13 @@ async fn a_certificate_stands_for_the_token_of_its_name() {
     create(&cluster, "writer");
     assert_eq!(put_as(&cluster, "writer", "app/a").await, "200");
     assert_eq!(put_as(&cluster, "writer", "other").await, "403");
-    assert_eq!(put_as(&cluster, "stranger", "app/a").await, "403");
+    assert_eq!(put_as(&cluster, "ann", "app/a").await, "403");
     as_root(&cluster, &["token", "revoke", "writer"]);
     assert_eq!(put_as(&cluster, "writer", "app/a").await, "403");
+    for (path, request) in crate::users::setup_calls() {
+        assert_eq!(put_as(&cluster, "ann", "app/a").await, "403", "before {path}");
+        assert_eq!(post_as(&cluster, "root", path, &request).await, "200", "{path}");
+    }
+    assert_eq!(put_as(&cluster, "ann", "app/a").await, "200");
+    assert_eq!(put_as(&cluster, "ann", "other").await, "403");
 }

@@ -124,10 +124,10 @@ const FOR_OPERATORS: &str = "
     /kv/compaction /cluster/member/add /cluster/member/remove /cluster/member/update
     /cluster/member/promote /maintenance/transfer-leadership /maintenance/defragment
     /maintenance/hash";
-const FOR_ADMINS: &str = "
-    /auth/enable /auth/disable /auth/user/add /auth/user/get /auth/user/list /auth/user/delete
-    /auth/user/changepw /auth/user/grant /auth/user/revoke /auth/role/add /auth/role/get
-    /auth/role/list /auth/role/delete /auth/role/grant /auth/role/revoke";
+const FOR_ADMINS: &str = "/auth/user/get /auth/user/list /auth/role/get /auth/role/list";
+const FOR_ADMINS_OF_ALL_KEYS: &str = "
+    /auth/enable /auth/disable /auth/user/add /auth/user/delete /auth/user/changepw /auth/user/grant
+    /auth/user/revoke /auth/role/add /auth/role/delete /auth/role/grant /auth/role/revoke";
 
 fn administrative_calls() -> Vec<Row> {
     let request = json!({"ID": UNKNOWN, "targetID": UNKNOWN, "revision": 1 << 30});
@@ -141,6 +141,8 @@ fn administrative_calls() -> Vec<Row> {
     {
         rows.extend(paths.split_whitespace().map(|path| (path, request.clone(), AtLeast(role))));
     }
+    let changes = FOR_ADMINS_OF_ALL_KEYS.split_whitespace();
+    rows.extend(changes.map(|path| (path, request.clone(), Unlimited(Role::Admin))));
     rows
 }
 

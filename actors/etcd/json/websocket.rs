@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use super::{body, credentials, split, streams};
 use crate::client_session::outbox::Outbox;
+use crate::etcd::credentials::Token;
 use crate::etcd::methods::{Handler, Messages, Method};
 use crate::etcd::{Api, Call, Encoding};
 use crate::shared::guard::{FrameLimit, guarded};
@@ -31,7 +32,7 @@ pub(super) async fn serve(
     body: web::Payload,
 ) -> Result<HttpResponse, Error> {
     let mut credentials = credentials(request)?;
-    credentials.token = protocol_token(request).or(credentials.token);
+    credentials.token = protocol_token(request).map(Token::Bare).or(credentials.token);
     let call = method.admit(&api, credentials).await;
     let is_known = call.as_ref().is_ok_and(|call| call.check_token().is_ok());
     let most = if is_known { api.body_bytes() } else { body::OPEN_BYTES };

@@ -146,6 +146,9 @@ pub fn adds_data(op: &WriteOp) -> bool {
         let mut steps = transaction.success.iter().chain(&transaction.failure);
         return steps.any(|step| matches!(step, Step::Write(op) if adds_data(op)));
     }
+    if let WriteOp::Users(op) = op {
+        return op.adds();
+    }
     !matches!(
         op,
         WriteOp::Delete { .. }

@@ -1,13 +1,16 @@
-//! The replicated table of tokens, and the commands that change it.
+//! The replicated table of tokens and users, and the commands that change it.
 //!
 //! A node authenticates a client when it connects. `authorize.rs` checks each command against this
 //! table again when the command is applied.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::users::{Refusal, UserOp, Users};
+use crate::wire::client::rights::Rights;
 use crate::wire::client::{
     AccessOp, ErrorCode, Failure, Grant, Mode, Role, Token, TokenHash, Tokens,
 };
@@ -15,15 +18,29 @@ use crate::wire::client::{
 /// The maximum number of tokens. Replicas must agree on it, so it must never change.
 const MOST: usize = 1_000;
 
-/// The access mode and all tokens.
+/// The access mode, and all tokens and users.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Access {
     mode: Mode,
     /// Tokens by number. A token's number is the index of the log entry that created it.
     tokens: BTreeMap<u64, StoredToken>,
+    /// Not stored until it is used, so that version 0.2.0 reads the table and has the same hash.
+    #[serde(default, skip_serializing_if = "Users::is_unused")]
+    users: Users,
+    #[serde(skip)]
+    lookup: Arc<Lookup>,
     /// This table's part of the state hash. It is 0 for an unused table, to match version 0.1.0.
     #[serde(skip)]
     digest: u64,
+}
+
+/// What requests look up, derived from the stored fields.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Lookup {
+    /// The rights of tokens and users, by number.
+    rights: BTreeMap<u64, Rights>,
+    /// The users' names, by the hashes of their login tokens.
+    logins: BTreeMap<TokenHash, String>,
 }
 
 /// A token as the cluster stores it.
@@ -36,10 +53,22 @@ pub struct StoredToken {
 }
 
 impl Access {
-    /// Whether clients need a token.
+    /// Whether clients need a token. They always do while users are enabled.
     #[must_use]
     pub fn mode(&self) -> Mode {
-        self.mode
+        if self.users.is_enabled { Mode::Require } else { self.mode }
+    }
+
+    /// The users and roles.
+    #[must_use]
+    pub fn users(&self) -> &Users {
+        &self.users
+    }
+
+    /// The name of the user whose login token has this hash.
+    #[must_use]
+    pub fn user_with_token(&self, hash: &TokenHash) -> Option<&String> {
+        self.lookup.logins.get(hash)
     }
 
     /// The tokens, with their numbers.
@@ -51,34 +80,85 @@ impl Access {
     #[must_use]
     pub fn told(&self) -> Tokens {
         let tokens = self.tokens.values().map(|known| known.token.clone()).collect();
-        Tokens { mode: self.mode, tokens }
+        Tokens { mode: self.mode(), tokens }
     }
 
     /// The rights of a client without a token, or `None` if it has no rights.
     #[must_use]
     pub fn of_anybody(&self) -> Option<Grant> {
-        match self.mode {
+        match self.mode() {
             Mode::Off => Some(Grant::all()),
             Mode::Accept => Some(Grant::of(Role::Operator)),
             Mode::Require => None,
         }
     }
 
-    /// The rights of a token, or `None` if the token does not exist.
-    pub(super) fn grant(&self, number: u64) -> Option<&Grant> {
-        self.tokens.get(&number).map(|known| &known.token.grant)
+    /// The rights of the token or user with this number, or `None` if it is not valid.
+    #[must_use]
+    pub fn rights(&self, number: u64) -> Option<&Rights> {
+        self.lookup.rights.get(&number)
+    }
+
+    pub(super) fn is_token(&self, number: u64) -> bool {
+        self.tokens.contains_key(&number)
+    }
+
+    /// The name of the token or user with this number.
+    pub(super) fn name(&self, number: u64) -> Option<&String> {
+        let user = || self.users.users.iter().find(|(_, user)| user.number == number);
+        self.tokens.get(&number).map(|known| &known.token.name).or_else(|| Some(user()?.0))
     }
 
     pub(super) fn digest(&self) -> u64 {
         self.digest
     }
 
-    /// Recomputes the digest. Call this after changing or loading the table.
+    /// Recomputes the derived fields. Call this after changing or loading the table.
     pub(super) fn with_digest(mut self) -> Self {
-        let is_nothing = self.mode == Mode::Off && self.tokens.is_empty();
+        let is_nothing = self.mode == Mode::Off && self.tokens.is_empty() && self.users.is_unused();
         let encoded = || rmp_serde::to_vec(&self).expect("writes into memory cannot fail");
         self.digest = if is_nothing { 0 } else { xxh3_64(&encoded()).max(1) };
+        self.lookup = Arc::new(Lookup { rights: self.all_rights(), logins: self.users.logins() });
         self
+    }
+
+    fn all_rights(&self) -> BTreeMap<u64, Rights> {
+        let of_token = |known: &StoredToken| Rights::Grant(known.token.grant.clone());
+        let mut all: BTreeMap<_, _> =
+            self.tokens().map(|(number, known)| (number, of_token(known))).collect();
+        if self.users.is_enabled {
+            all.extend(self.users.rights());
+        } else if let Some(anybody) = self.of_anybody().map(Rights::Grant) {
+            // Writes that were under way when users were disabled count as anonymous.
+            all.extend(self.users.users.values().map(|user| (user.number, anybody.clone())));
+        }
+        all
+    }
+
+    /// Executes a change to users or roles for a client that has the rights `by`.
+    pub(super) fn change_users(
+        &mut self,
+        index: u64,
+        by: &Grant,
+        op: UserOp,
+    ) -> Result<(), Failure> {
+        may(by, &Grant::all())?;
+        if op == UserOp::Disable {
+            self.may_disable_users().map_err(Refusal::failure)?;
+        }
+        self.users = self.users.after(index, op).map_err(Refusal::failure)?;
+        *self = std::mem::take(self).with_digest();
+        Ok(())
+    }
+
+    /// Disabling users must neither end the protection by tokens, nor seem to.
+    fn may_disable_users(&self) -> Result<(), Refusal> {
+        let checks_tokens = self.users.is_enabled && !self.tokens.is_empty();
+        match self.mode {
+            Mode::Off if checks_tokens => Err(Refusal::TokensUnprotected),
+            Mode::Require if !self.users.is_enabled => Err(Refusal::TokensRequired),
+            Mode::Off | Mode::Accept | Mode::Require => Ok(()),
+        }
     }
 
     /// Executes `op` for a client that has the rights `by`.
@@ -133,6 +213,10 @@ impl Access {
 
     fn set(&mut self, by: &Grant, mode: Mode) -> Result<(), Failure> {
         may(by, &Grant::all())?;
+        if mode != Mode::Require && self.users.is_enabled {
+            let text = "etcd's users keep the cluster closed: run `etcdctl auth disable` first";
+            return Err(bad(text.to_owned()));
+        }
         if mode != Mode::Off && !self.has_admin(None) {
             let text = "no admin would be left: first create an admin token for all keys that does not expire";
             return Err(bad(text.to_owned()));

@@ -1,48 +1,53 @@
 //! Checks a client's rights when its command is applied.
 //!
 //! The node that received the request has already checked the token, but a log entry may have
-//! revoked the token since then.
+//! revoked the token, or changed a user's rights, since then.
 
 use super::command::Command;
 use super::state::StateMachine;
 use super::write::WriteOp;
 use crate::levels::{V0_3, of_write};
 use crate::types::{Entry, Index, Payload, Position};
+use crate::wire::client::rights::{Need, Rights};
 use crate::wire::client::{ErrorCode, Failure, Grant, Mode, OpResult, Role};
 
 impl StateMachine {
     /// Checks that the token still exists, and may use the command's session and leases.
     pub(super) fn authorize(&self, token: u64, command: &Command) -> Result<(), Failure> {
-        let Some(grant) = self.access.grant(token) else { return Err(invalid_token(command)) };
+        let Some(rights) = self.access.rights(token) else { return Err(invalid_token(command)) };
         if let Some(session) = command.session() {
             let owner = self.sessions.token_of(session).unwrap_or(token);
-            may_use(grant, (session, owner), token, command)?;
+            may_use(rights, (session, owner), token, command)?;
         }
         let Command::Write { op, .. } = command else { return Ok(()) };
         // Older versions do not repeat this check, so it covers only what they cannot read.
-        if of_write(op) >= V0_3 {
-            grant.permits_write(&format!("#{token}"), op)?;
+        if of_write(op) >= V0_3 || !self.access.is_token(token) {
+            rights.check(&format!("#{token}"), || op.needs())?;
         }
-        if grant.is_for_all_keys() { Ok(()) } else { self.owns_leases(grant, op) }
+        if rights.is_for_all_keys() { Ok(()) } else { self.owns_leases(rights, op) }
     }
 
-    /// Checks that `grant` covers all keys of the leases that `op` uses. Otherwise a client could
+    /// Checks that `rights` cover all keys of the leases that `op` uses. Otherwise a client could
     /// delete another client's keys by revoking their lease, or keep the owner from revoking it by
     /// attaching a key.
-    fn owns_leases(&self, grant: &Grant, op: &WriteOp) -> Result<(), Failure> {
+    fn owns_leases(&self, rights: &Rights, op: &WriteOp) -> Result<(), Failure> {
         match op {
             WriteOp::Put { lease: 0, .. } | WriteOp::Update { lease: None | Some(0), .. } => Ok(()),
             WriteOp::Put { lease, .. }
             | WriteOp::Update { lease: Some(lease), .. }
             | WriteOp::RevokeLease { lease } => {
-                if self.data.leases.grant_covers_keys(*lease, grant) {
+                let is_own = match rights {
+                    Rights::Grant(grant) => self.data.leases.grant_covers_keys(*lease, grant),
+                    Rights::Roles(_) => rights.may_write_all(self.data.leases.keys_of(*lease)),
+                };
+                if is_own {
                     return Ok(());
                 }
                 let text = format!("lease {lease} has keys that are not your token's");
                 Err(Failure::new(ErrorCode::PermissionDenied, text))
             }
             WriteOp::Transaction(transaction) => {
-                transaction.writes().try_for_each(|op| self.owns_leases(grant, op))
+                transaction.writes().try_for_each(|op| self.owns_leases(rights, op))
             }
             WriteOp::Append { .. }
             | WriteOp::Delete { .. }
@@ -51,6 +56,7 @@ impl StateMachine {
             | WriteOp::DeleteRange { .. }
             | WriteOp::GrantLease { .. }
             | WriteOp::Access(_)
+            | WriteOp::Users(_)
             | WriteOp::Compact { .. } => Ok(()),
         }
     }
@@ -80,10 +86,13 @@ impl StateMachine {
         self.run(index, token, command)
     }
 
-    /// The rights of `token`, or those of an anonymous client if there is no such token.
+    /// What `token` may manage, or an anonymous client if there is no such token.
     pub(super) fn grant_of(&self, token: u64) -> Grant {
-        let held = self.access.grant(token).cloned();
-        held.or_else(|| self.access.of_anybody()).unwrap_or_else(|| Grant::of(Role::Reader))
+        match self.access.rights(token) {
+            Some(Rights::Grant(grant)) => grant.clone(),
+            Some(Rights::Roles(_)) => Grant::of(Role::Reader),
+            None => self.access.of_anybody().unwrap_or_else(|| Grant::of(Role::Reader)),
+        }
     }
 }
 
@@ -113,13 +122,13 @@ fn invalid_token(command: &Command) -> Failure {
 /// token may write in a session that was opened without one. A token that may write all keys may
 /// resolve the writes of any session.
 fn may_use(
-    grant: &Grant,
+    rights: &Rights,
     (session, owner): (u64, u64),
     token: u64,
     command: &Command,
 ) -> Result<(), Failure> {
     let asks = matches!(command, Command::Resolve { .. });
-    let is_for_all = grant.is_for_all_keys() && grant.role >= Role::Writer;
+    let is_for_all = rights.is_for_all_keys() && rights.meets(&Need::Role(Role::Writer));
     if owner == token || if asks { is_for_all } else { owner == 0 } {
         return Ok(());
     }

@@ -174,6 +174,7 @@ impl Command {
             | WriteOp::GrantLease { .. }
             | WriteOp::RevokeLease { .. }
             | WriteOp::Access(_)
+            | WriteOp::Users(_)
             | WriteOp::Compact { .. } => return false,
         };
         pack::map(out, 1);
@@ -253,10 +254,10 @@ impl Command {
         }
     }
 
-    /// Whether the command changes tokens or the access mode.
+    /// Whether the command changes tokens, users or the access mode.
     pub(super) fn changes_access(&self) -> bool {
         let command = if let Command::By { command, .. } = self { command } else { self };
-        matches!(command, Command::Write { op: WriteOp::Access(_), .. })
+        matches!(command, Command::Write { op, .. } if op.changes_access())
     }
 
     /// The session that the command uses, if any.

@@ -172,7 +172,7 @@ impl Data {
                 let previous = None;
                 Ok(Success::Delete { revision, index, deleted, previous })
             }
-            WriteOp::Access(_) => {
+            WriteOp::Access(_) | WriteOp::Users(_) => {
                 Err(Failure::new(ErrorCode::Internal, "a token operation is not a data write"))
             }
             WriteOp::Compact { revision } => {

@@ -283,9 +283,10 @@ impl Leases {
             || self.keys_of(number).all(|key| grant.has_key(key))
     }
 
-    fn keys_of(&self, number: u64) -> impl Iterator<Item = &Bytes> {
-        let from = self.keys.range((number, Bytes::new())..);
-        from.take_while(move |(of, _)| *of == number).map(|(_, key)| key)
+    pub(super) fn keys_of(&self, number: u64) -> impl DoubleEndedIterator<Item = &Bytes> {
+        let next = number.checked_add(1);
+        let end = next.map_or(Bound::Unbounded, |next| Bound::Excluded((next, Bytes::new())));
+        self.keys.range((Bound::Included((number, Bytes::new())), end)).map(|(_, key)| key)
     }
 
     /// Describes a lease for a reply. `with_keys` adds its keys and its remaining time.

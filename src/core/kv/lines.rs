@@ -62,6 +62,7 @@ pub fn require_leases(op: &WriteOp) -> Result<(), Failure> {
         | WriteOp::GrantLease { .. }
         | WriteOp::RevokeLease { .. }
         | WriteOp::Access(_)
+        | WriteOp::Users(_)
         | WriteOp::Compact { .. } => Ok(()),
     }
 }

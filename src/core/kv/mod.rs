@@ -33,7 +33,7 @@
 //! | `item.rs`, `replies.rs` | one key's value and revisions; one session's cached replies |
 //! | `digest.rs` | the state hash |
 //! | `record.rs` | the stored form of each part of the state |
-//! | `access.rs` | the table of tokens |
+//! | `access.rs`, `users/` | the table of tokens; etcd's users and roles |
 //! | `check.rs` | refuses writes that must not enter the log |
 //! | `lines.rs` | requires a lease on the keys of locks, elections and queue claims |
 //! | `command.rs`, `write.rs`, `transaction.rs` | the commands in the log, and their encoding |
@@ -107,6 +107,7 @@ mod small_bytes;
 mod snapshot;
 mod state;
 mod transaction;
+pub mod users;
 mod write;
 
 pub use access::{Access, StoredToken};

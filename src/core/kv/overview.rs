@@ -21,11 +21,7 @@ impl StateMachine {
     /// Lists up to `most` sessions.
     #[must_use]
     pub fn holders(&self, most: usize) -> Vec<Holder> {
-        let name = |number: u64| {
-            let mut tokens = self.access.tokens();
-            let known = tokens.find(|(other, _)| *other == number);
-            known.map(|(_, known)| known.token.name.clone()).unwrap_or_default()
-        };
+        let name = |number: u64| self.access.name(number).cloned().unwrap_or_default();
         let holders = self.sessions.list().take(most).map(|[session, token, left_ms, ttl_ms]| {
             Holder { session, token: name(token), left_ms, ttl_ms }
         });

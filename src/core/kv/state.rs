@@ -54,6 +54,11 @@ fn read(entry: &Entry) -> Option<Result<Command, CommandError>> {
     }
 }
 
+/// The result of a change to tokens or users. It makes no new revision.
+fn access_changed(data: &Data, index: Index) -> Success {
+    Success::Put { revision: data.revision(), index: index.0, previous: None }
+}
+
 impl StateMachine {
     /// The state before the log's first entry: no keys, no sessions, revision 1.
     #[must_use]
@@ -180,15 +185,16 @@ impl StateMachine {
                 Ok(Success::Resolved(Box::new(resolved)))
             }
             Command::Write { session, id, acked, value_bytes, op } => {
-                let by = matches!(op, WriteOp::Access(_)).then(|| self.grant_of(token));
+                let by = op.changes_access().then(|| self.grant_of(token));
                 let Self { data, sessions, access, changes, .. } = self;
                 let execute = |changes: &mut Changes| match (op, &by) {
                     (WriteOp::Access(op), Some(by)) => {
                         Arc::make_mut(access).change(index.0, by, *op)?;
-                        let revision = data.revision();
-                        let index = index.0;
-                        let previous = None;
-                        Ok(Success::Put { revision, index, previous })
+                        Ok(access_changed(data, index))
+                    }
+                    (WriteOp::Users(op), Some(by)) => {
+                        Arc::make_mut(access).change_users(index.0, by, *op)?;
+                        Ok(access_changed(data, index))
                     }
                     (op, _) => data.execute(op, value_bytes, index, changes),
                 };

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::transaction::Transaction;
+use super::users::UserOp;
 use crate::wire::client::{AccessOp, Expect, KeyRange, LeaseOp, Op};
 
 /// A write and its arguments.
@@ -103,6 +104,9 @@ pub enum WriteOp {
         /// Whether the reply includes the previous entry.
         return_previous: bool,
     },
+    /// Changes the users or roles.
+    #[serde(rename = "s")]
+    Users(Box<UserOp>),
 }
 
 /// The log's encoding of the protocol's [`Expect`].
@@ -187,8 +191,13 @@ impl WriteOp {
             | WriteOp::GrantLease { .. }
             | WriteOp::RevokeLease { .. }
             | WriteOp::Access(_)
+            | WriteOp::Users(_)
             | WriteOp::Compact { .. } => None,
         }
+    }
+
+    pub(super) fn changes_access(&self) -> bool {
+        matches!(self, WriteOp::Access(_) | WriteOp::Users(_))
     }
 
     pub(crate) fn payload_bytes(&self) -> usize {
@@ -203,7 +212,7 @@ impl WriteOp {
             }
             WriteOp::Delete { key, .. } | WriteOp::Increment { key, .. } => key.len(),
             WriteOp::GrantLease { .. } | WriteOp::RevokeLease { .. } | WriteOp::Compact { .. } => 0,
-            WriteOp::Access(_) => 0,
+            WriteOp::Access(_) | WriteOp::Users(_) => 0,
             WriteOp::Update { key, value, .. } => key.len() + value.as_ref().map_or(0, Bytes::len),
             WriteOp::CompareAndSwap { key, expect, value } => {
                 let expected = if let Expect::Value(value) = expect { value.len() } else { 0 };

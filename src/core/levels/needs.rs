@@ -4,6 +4,7 @@
 //! compiler asks for the level of a new one.
 
 use super::{V0_1, V0_2, V0_3};
+use crate::kv::users::{RoleChange, UserChange, UserOp};
 use crate::kv::{Command, Scan, Step, Transaction, WriteOp};
 use crate::wire::client::{
     AccessOp, Admin, Compare, Expect, KeyRange, LeaseOp, Op, Relation, Target,
@@ -76,9 +77,21 @@ pub fn of_write(op: &WriteOp) -> u64 {
         | WriteOp::RevokeLease { lease: _ }
         | WriteOp::Compact { revision: _ } => V0_2,
         WriteOp::Update { key: _, value: _, lease: _, return_previous: _ } => V0_3,
+        WriteOp::Users(op) => of_users(op),
         WriteOp::Access(access) => match **access {
             AccessOp::Create { token: _, hash: _ } | AccessOp::Revoke(_) | AccessOp::Set(_) => V0_2,
         },
+    }
+}
+
+fn of_users(op: &UserOp) -> u64 {
+    match op {
+        UserOp::Enable
+        | UserOp::Disable
+        | UserOp::User(_, UserChange::Add(_) | UserChange::Delete | UserChange::SetPassword(_))
+        | UserOp::User(_, UserChange::Grant(_) | UserChange::Revoke(_))
+        | UserOp::Role(_, RoleChange::Add | RoleChange::Delete)
+        | UserOp::Role(_, RoleChange::Grant(_, _) | RoleChange::Revoke(_)) => V0_3,
     }
 }
 

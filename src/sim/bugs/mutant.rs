@@ -447,6 +447,16 @@ mutants! {
     SendingCountsAsHearing,
     /// Writes accepted before their token was revoked are still executed after the revocation.
     RevokedTokensFinishTheirWrites,
+    /// A user's rights are not checked again when its write is applied.
+    UsersKeepTheRightsTheySentWith,
+    /// Writes of a login are still executed after its password has changed.
+    LoginsOutliveTheirPassword,
+    /// A deleted role stays with its users, who get the rights of the next role of that name.
+    DeletedRolesStayGranted,
+    /// A user may use a whole range if it may use the first key.
+    FirstKeyCoversARange,
+    /// A user may add to a lease if it may write the lease's last key.
+    LastKeyCoversALease,
     /// Abandoned writes keep their slots in the client's window.
     GivenUpWritesHoldTheWindow,
     /// A follower sleeps past its election timeout.

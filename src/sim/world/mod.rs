@@ -25,11 +25,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use quorate_core::types::NodeId;
 
-use crate::forwarding;
 use crate::history::Operation;
 use crate::invariants::Violation;
 use crate::observer::Observer;
 use crate::plan::Plan;
+use crate::{forwarding, users};
 use clients::Client;
 use ends::End;
 use gateway::Conn;
@@ -70,6 +70,8 @@ mod workload;
 
 /// One in this many seeds also runs the [`forwarding`] simulation.
 const FORWARDING_EVERY: u64 = 4;
+/// One in this many seeds also runs the [`users`] simulation.
+const USERS_EVERY: u64 = 4;
 
 /// The result of a run.
 pub struct Run {
@@ -184,6 +186,11 @@ impl World {
             && let Err(what) = forwarding::run(self.plan.seed)
         {
             self.observer.violated(forwarding::ID, what);
+        }
+        if self.plan.seed % USERS_EVERY == 3
+            && let Err(what) = users::run(self.plan.seed)
+        {
+            self.observer.violated(users::ID, what);
         }
     }
 

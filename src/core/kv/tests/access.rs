@@ -1,6 +1,7 @@
 //! Tests of token revocation, and of who owns sessions and leases.
 
 use super::*;
+use crate::kv::users::{Keys, Permission, Refusal, RoleChange, UserOp};
 use crate::kv::{Step, Transaction};
 use crate::types::Membership;
 use crate::wire::client::{AccessOp, Grant, Mode, Resolved, Role, Token};
@@ -50,6 +51,32 @@ impl Replica {
 
 fn write(session: u64, id: u64, op: WriteOp) -> Command {
     Command::Write { session, id, acked: 0, value_bytes: VALUE_BYTES, op }
+}
+
+fn change_role(change: RoleChange) -> WriteOp {
+    WriteOp::Users(Box::new(UserOp::Role("app".to_owned(), change)))
+}
+
+#[test]
+fn users_are_stored_and_hashed_only_once_they_are_used() {
+    let mut replica = Replica::default();
+    replica.write(change_role(RoleChange::Delete)).unwrap_err();
+    assert_eq!(rmp_serde::to_vec(&**replica.state.access()).unwrap(), b"\x92\xa1o\x80");
+    assert_eq!(replica.state.access().digest(), 0);
+    replica.write(change_role(RoleChange::Add)).unwrap();
+    assert_ne!(replica.state.access().digest(), 0);
+}
+
+#[test]
+fn a_full_table_of_users_refuses_to_grow_but_can_shrink() {
+    let mut replica = Replica::default();
+    let keys = |key: &str| Keys { key: bytes(&key.repeat(600_000)), range_end: bytes("") };
+    let grant = |key| change_role(RoleChange::Grant(keys(key), Permission::Read));
+    replica.write(change_role(RoleChange::Add)).unwrap();
+    replica.write(grant("a")).unwrap();
+    assert_eq!(Refusal::of(&replica.write(grant("b")).unwrap_err()), Some(Refusal::Full));
+    replica.write(change_role(RoleChange::Revoke(keys("a")))).unwrap();
+    replica.write(grant("b")).unwrap();
 }
 
 #[test]

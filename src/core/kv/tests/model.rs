@@ -224,7 +224,7 @@ impl Model {
             }
             WriteOp::RevokeLease { lease } => self.end_lease(lease),
             WriteOp::Update { .. } => unreachable!("`etcd.rs` has those"),
-            WriteOp::Access(_) => unreachable!("`access.rs` has those"),
+            WriteOp::Access(_) | WriteOp::Users(_) => unreachable!("`access.rs` has those"),
             WriteOp::Compact { .. } if !self.keeps_history => Err(ErrorCode::Unsupported),
             WriteOp::Compact { revision } if revision > self.revision => Err(ErrorCode::BadRequest),
             // The model does not track how much history is kept.

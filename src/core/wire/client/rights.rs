@@ -2,10 +2,19 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
+
 use super::{
     AccessOp, ErrorCode, Failure, Grant, KeyRange, Lease, LeaseOp, Op, Role, WatchOp, Watched,
 };
 use crate::kv::{ReadOp, Step, Transaction, WriteOp};
+
+mod held;
+mod ranges;
+
+pub use held::Rights;
+pub(crate) use ranges::KeySet;
+pub use ranges::RoleKeys;
 
 /// How many bytes of a key appear in error messages and logs.
 const SHOWN_BYTES: usize = 64;
@@ -17,12 +26,15 @@ pub enum Need {
     Read(KeyRange),
     /// The right to write these keys.
     Write(KeyRange),
+    /// The right to read this key.
+    ReadKey(Bytes),
+    /// The right to write this key.
+    WriteKey(Bytes),
     /// At least this role, regardless of keys.
     Role(Role),
 }
 
-/// Lists the rights that an operation and its nested operations need. A single key is represented
-/// as a prefix, because a grant that covers a key also covers all keys that start with it.
+/// Lists the rights that an operation and its nested operations need.
 #[must_use]
 pub fn needs(op: &Op) -> Vec<Need> {
     match op {
@@ -44,9 +56,9 @@ pub fn needs(op: &Op) -> Vec<Need> {
         | Op::Access(_) => {
             WriteOp::from_op(op).map_or_else(|| vec![Need::Role(Role::Admin)], |op| op.needs())
         }
-        Op::Get(get) => vec![Need::Read(single(&get.key))],
+        Op::Get(get) => vec![Need::ReadKey(get.key.clone())],
         Op::Range(range) => vec![Need::Read(range.keys.clone())],
-        Op::Watch(WatchOp::Begin(begin)) => vec![Need::Read(watched(&begin.watch.keys))],
+        Op::Watch(WatchOp::Begin(begin)) => vec![of_watch(&begin.watch.keys)],
         Op::Lease(LeaseOp::Info(lease)) => ReadOp::Lease(*lease, true).needs(),
         Op::Lease(LeaseOp::List(after)) => ReadOp::Leases(*after).needs(),
         Op::Tokens => ReadOp::Tokens.needs(),
@@ -61,7 +73,7 @@ impl ReadOp {
     #[must_use]
     pub fn needs(&self) -> Vec<Need> {
         let need = match self {
-            Self::Get(get) => Need::Read(single(&get.key)),
+            Self::Get(get) => Need::ReadKey(get.key.clone()),
             Self::Range(range, _) => Need::Read(range.keys.clone()),
             Self::Select(selection) => Need::Read(selection.range.keys.clone()),
             // The reply must also pass `Grant::restrict`.
@@ -84,21 +96,22 @@ impl WriteOp {
 }
 
 fn add_write(op: &WriteOp, all: &mut Vec<Need>) {
-    let mut writes = |keys: KeyRange, also_reads: bool| {
-        all.push(Need::Write(keys.clone()));
-        if also_reads {
-            all.push(Need::Read(keys));
-        }
+    let mut writes = |key: &Bytes, also_reads: bool| {
+        all.push(Need::WriteKey(key.clone()));
+        all.extend(also_reads.then(|| Need::ReadKey(key.clone())));
     };
     match op {
         WriteOp::Put { key, return_previous, .. }
         | WriteOp::Update { key, return_previous, .. }
-        | WriteOp::Delete { key, return_previous } => writes(single(key), *return_previous),
-        WriteOp::Append { key, .. } => writes(single(key), false),
+        | WriteOp::Delete { key, return_previous } => writes(key, *return_previous),
+        WriteOp::Append { key, .. } => writes(key, false),
         WriteOp::CompareAndSwap { key, .. } | WriteOp::Increment { key, .. } => {
-            writes(single(key), true);
+            writes(key, true);
         }
-        WriteOp::DeleteRange { keys, return_previous } => writes(keys.clone(), *return_previous),
+        WriteOp::DeleteRange { keys, return_previous } => {
+            all.push(Need::Write(keys.clone()));
+            all.extend(return_previous.then(|| Need::Read(keys.clone())));
+        }
         WriteOp::Transaction(transaction) => add_transaction(transaction, all),
         // The token must also cover the lease's keys. That is checked later, against the state.
         WriteOp::GrantLease { .. } | WriteOp::RevokeLease { .. } => {
@@ -107,33 +120,42 @@ fn add_write(op: &WriteOp, all: &mut Vec<Need>) {
         WriteOp::Compact { .. } => all.push(Need::Role(Role::Operator)),
         // Which tokens this admin may manage is checked when the command is applied.
         WriteOp::Access(_) => all.push(Need::Role(Role::Admin)),
+        // A user can be given any key.
+        WriteOp::Users(_) => all.extend([Need::Role(Role::Admin), Need::Write(KeyRange::all())]),
     }
 }
 
 fn add_transaction(transaction: &Transaction, all: &mut Vec<Need>) {
     let Transaction { compare, success, failure, upfront } = transaction;
-    all.extend(compare.iter().map(|compare| Need::Read(single(&compare.key))));
+    all.extend(compare.iter().map(|compare| Need::ReadKey(compare.key.clone())));
     all.extend(upfront.iter().flatten().map(|compare| Need::Read(compare.keys.clone())));
     for step in success.iter().chain(failure) {
         match step {
             Step::Write(op) => add_write(op, all),
-            Step::Get(key) => all.push(Need::Read(single(key))),
+            Step::Get(key) => all.push(Need::ReadKey(key.clone())),
             Step::Scan(scan) | Step::WholeScan(scan) => all.push(Need::Read(scan.keys.clone())),
             Step::Abort(_) => {}
         }
     }
 }
 
-fn single(key: &bytes::Bytes) -> KeyRange {
-    KeyRange::Prefix(key.clone())
+fn of_watch(keys: &Watched) -> Need {
+    match keys {
+        Watched::Key(key) => Need::ReadKey(key.clone()),
+        Watched::Prefix(prefix) => Need::Read(KeyRange::Prefix(prefix.clone())),
+        Watched::Range { start, end } => Need::Read(KeyRange::between(start.clone(), end.clone())),
+    }
 }
 
-fn watched(keys: &Watched) -> KeyRange {
-    match keys {
-        Watched::Key(key) => KeyRange::Prefix(key.clone()),
-        Watched::Prefix(prefix) => KeyRange::Prefix(prefix.clone()),
-        Watched::Range { start, end } => KeyRange::between(start.clone(), end.clone()),
-    }
+fn denied(caller: &str, need: &Need) -> Failure {
+    let what = match need {
+        Need::ReadKey(key) => format!("read {}", shown(key)),
+        Need::WriteKey(key) => format!("write {}", shown(key)),
+        Need::Read(keys) => format!("read {}", shown_range(keys)),
+        Need::Write(keys) => format!("write {}", shown_range(keys)),
+        Need::Role(role) => format!("do what is reserved for {}s", role.as_str()),
+    };
+    Failure::new(ErrorCode::PermissionDenied, format!("{caller} may not {what}"))
 }
 
 impl Grant {
@@ -141,6 +163,8 @@ impl Grant {
     #[must_use]
     pub fn meets(&self, need: &Need) -> bool {
         match need {
+            Need::ReadKey(key) => self.has_key(key),
+            Need::WriteKey(key) => self.role >= Role::Writer && self.has_key(key),
             Need::Read(keys) => self.has(keys),
             Need::Write(keys) => self.role >= Role::Writer && self.has(keys),
             Need::Role(role) => self.role >= *role,
@@ -177,7 +201,7 @@ impl Grant {
         }
         match needs().into_iter().find(|need| !self.meets(need)) {
             None => Ok(()),
-            Some(need) => Err(self.refusal(name, &need)),
+            Some(need) => Err(denied(&self.named(name), &need)),
         }
     }
 
@@ -188,15 +212,6 @@ impl Grant {
         let all = keys.len();
         keys.retain(|key| self.has_key(key));
         keys.len() == all
-    }
-
-    fn refusal(&self, name: &str, need: &Need) -> Failure {
-        let what = match need {
-            Need::Read(keys) => format!("read {}", shown_range(keys)),
-            Need::Write(keys) => format!("write {}", shown_range(keys)),
-            Need::Role(role) => format!("do what is reserved for {}s", role.as_str()),
-        };
-        Failure::new(ErrorCode::PermissionDenied, format!("{} may not {what}", self.named(name)))
     }
 
     /// Describes a token for messages, for example `token "app" (writer of "app/")`.

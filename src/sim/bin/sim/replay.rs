@@ -71,6 +71,7 @@ pub(crate) fn claim(id: &str) -> String {
     }
     let sentence = match id {
         quorate_sim::forwarding::ID => quorate_sim::forwarding::CLAIM,
+        quorate_sim::users::ID => quorate_sim::users::CLAIM,
         "H1" => "the order of the log explains every answer and respects real time",
         "H2" => "some order of each key's operations explains every answer",
         "L1" => "after healing, there is one leader, replicas agree and every client is answered",

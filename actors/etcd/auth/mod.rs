@@ -1,0 +1,30 @@
+//! The calls of etcd's Auth service. The state is in [`quorate_core::kv::users`].
+
+use std::sync::Arc;
+
+use quorate_core::kv::Access;
+use quorate_etcd::Error;
+
+use super::Call;
+
+mod changes;
+mod execute;
+mod hashing;
+mod login;
+mod lookups;
+mod passwords;
+
+pub(super) use changes::{
+    add_role, add_user, change_password, delete_role, delete_user, disable, enable,
+    grant_permission, grant_role, revoke_permission, revoke_role,
+};
+pub(super) use hashing::Hashing;
+pub(super) use login::authenticate;
+pub(super) use lookups::{role, roles, status, user, users};
+
+/// The users and tokens with every change that the cluster has committed, and the revision.
+async fn newest(call: &Call) -> Result<(Arc<Access>, u64), Error> {
+    let revision = call.api.confirm().await?;
+    let (access, _) = call.shared().view.access.get().ok_or(Error::NO_LEADER)?;
+    Ok((access, revision))
+}

@@ -1,0 +1,83 @@
+//! The replicated users and roles of etcd's API. They are part of [`Access`](super::Access).
+//!
+//! A user has a number, as a token has, so commands and sessions treat both alike.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::wire::client::rights::{KeySet, Rights, RoleKeys};
+use crate::wire::client::{Grant, TokenHash};
+
+mod change;
+mod op;
+mod refusal;
+
+pub use op::{Keys, Password, Permission, RoleChange, UserChange, UserOp};
+pub use refusal::Refusal;
+
+/// The name of the role that may do everything, and of the user that must have it.
+pub const ROOT: &str = "root";
+
+/// A role's permissions.
+pub type Permissions = BTreeMap<Keys, Permission>;
+
+/// All users and roles.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Users {
+    /// Whether users can log in, and anonymous clients are refused.
+    pub is_enabled: bool,
+    /// How often the users or roles have changed.
+    pub changes: u64,
+    /// The users, by name.
+    pub users: BTreeMap<String, User>,
+    /// The roles, by name.
+    pub roles: BTreeMap<String, Permissions>,
+}
+
+/// One user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct User {
+    /// The index of the log entry that added the user or last set its password.
+    pub number: u64,
+    /// `None` if only a certificate can stand for the user.
+    pub password: Option<Password>,
+    /// The names of the user's roles.
+    pub roles: BTreeSet<String>,
+}
+
+impl Users {
+    pub(super) fn is_unused(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Each user's rights, by its number.
+    pub(super) fn rights(&self) -> impl Iterator<Item = (u64, Rights)> {
+        let roles: BTreeMap<_, _> =
+            self.roles.iter().map(|(name, role)| (name, Arc::new(keys_of(role)))).collect();
+        self.users.values().map(move |user| {
+            if user.roles.contains(ROOT) {
+                return (user.number, Rights::Grant(Grant::all()));
+            }
+            let keys = user.roles.iter().filter_map(|name| roles.get(name).cloned());
+            (user.number, Rights::Roles(keys.collect()))
+        })
+    }
+
+    /// The users' names, by the hashes of their login tokens.
+    pub(super) fn logins(&self) -> BTreeMap<TokenHash, String> {
+        let login = |(name, user): (&String, &User)| {
+            Some((user.password.as_ref()?.token_hash, name.clone()))
+        };
+        self.users.iter().filter_map(login).collect()
+    }
+}
+
+fn keys_of(role: &Permissions) -> RoleKeys {
+    let with = |wanted: Permission| {
+        let found = role.iter().filter(|(_, has)| [wanted, Permission::ReadWrite].contains(has));
+        KeySet::new(found.map(|(keys, _)| keys.range()))
+    };
+    RoleKeys { readable: with(Permission::Read), writable: with(Permission::Write) }
+}
