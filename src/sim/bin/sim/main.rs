@@ -81,7 +81,7 @@ struct Args {
     #[cfg(feature = "mutants")]
     #[arg(long, value_name = "SEEDS", num_args = 0..=1, default_missing_value = "2000")]
     mutants: Option<u64>,
-    /// Test only the bugs whose name contains TEXT
+    /// Test only the bugs whose name contains TEXT (separate several with commas)
     #[cfg(feature = "mutants")]
     #[arg(long, value_name = "TEXT", default_value = "")]
     only: String,

@@ -12,10 +12,10 @@ use quorate_sim::world;
 
 use crate::ledger;
 
-/// Looks for every bug whose name contains `only`.
+/// Looks for every bug whose name contains one of the comma-separated texts in `only`.
 pub(crate) fn measure(seeds: u64, only: &str, keep: bool) -> ExitCode {
-    let chosen: Vec<Mutant> =
-        Mutant::ALL.iter().copied().filter(|mutant| mutant.name().contains(only)).collect();
+    let is_chosen = |mutant: &Mutant| only.split(',').any(|text| mutant.name().contains(text));
+    let chosen: Vec<Mutant> = Mutant::ALL.iter().copied().filter(is_chosen).collect();
     let found = Mutex::new(vec![None; chosen.len()]);
     let next = AtomicUsize::new(0);
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
