@@ -65,16 +65,20 @@ const ANSWER_TIME: Duration = Duration::from_secs(10);
 
 type Answer = Result<HttpResponse, Failure>;
 
-/// The health and status routes. They answer even above the connection limit, so that a busy node
-/// is not restarted. They also accept HTTP/1.0 monitors that send no `Host`.
-pub fn health() -> [Resource; 5] {
+/// The health checks and metrics. They answer under any host name, and even above the connection
+/// limit, so that a busy node is not restarted.
+pub fn health() -> [Resource; 4] {
     [
         at("/healthz", READ).get(probes::healthz),
         at("/readyz", READ).get(probes::readyz),
         at("/leaderz", READ).get(probes::leaderz),
         at("/metrics", READ).get(metrics),
-        at("/v1/status", READ).get(status),
     ]
+}
+
+/// The status route. It answers above the connection limit, and to requests without a `Host`.
+pub fn node_status() -> Resource {
+    at("/v1/status", READ).get(status)
 }
 
 /// The other client routes. `keys` is `http.enabled`, `page` is `http.ui`, and `session` handles

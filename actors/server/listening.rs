@@ -34,6 +34,9 @@ use crate::shared::settings::Settings;
 const DISCONNECT: Duration = Duration::from_secs(1);
 /// The timeout for the headers of a connection's first request.
 const REQUEST: Duration = Duration::from_secs(5);
+/// How long an idle client connection stays open. Balancers and Go programs reuse theirs for up to
+/// 90 s, and a request fails if the server closes the connection just then.
+const IDLE: Duration = Duration::from_secs(100);
 
 /// Builds the server for both listeners, with one worker. The first call of `start` creates the
 /// actors.
@@ -123,6 +126,7 @@ fn http(
             let stops = stops.clone();
             async move { stops.notified().await }
         })
+        .keep_alive(if for_peers { REQUEST } else { IDLE })
         .client_request_timeout(REQUEST)
         .client_disconnect_timeout(DISCONNECT)
         .h1_allow_half_closed(true)

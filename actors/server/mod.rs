@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use actix_web::body::BoxBody;
 use actix_web::dev::{AppService, HttpServiceFactory, ServiceRequest, ServiceResponse};
+use actix_web::http::ConnectionType;
 use actix_web::http::header::{ORIGIN, RETRY_AFTER};
 use actix_web::middleware::{Next, from_fn};
 use actix_web::{Error, HttpResponse, web};
@@ -82,11 +83,15 @@ impl HttpServiceFactory for Routes {
             return peers.wrap(from_fn(no_pages)).register(config);
         }
         for resource in http::health() {
-            resource.wrap(from_fn(health)).register(config);
+            resource.wrap(from_fn(by_any_name)).wrap(from_fn(above_limit)).register(config);
         }
+        http::node_status()
+            .wrap(from_fn(by_known_name))
+            .wrap(from_fn(above_limit))
+            .register(config);
         if self.etcd {
             for resource in json::probes() {
-                resource.wrap(from_fn(by_any_name)).register(config);
+                resource.wrap(from_fn(by_any_name)).wrap(from_fn(above_limit)).register(config);
             }
             json::calls().wrap(from_fn(by_any_name)).wrap(from_fn(within_limit)).register(config);
             json::other_versions().wrap(from_fn(admitted)).register(config);
@@ -113,8 +118,21 @@ async fn no_pages(request: ServiceRequest, next: Next<BoxBody>) -> Result<Servic
     next.call(request).await
 }
 
-/// Middleware for the health routes: refuses requests from foreign web pages.
-async fn health(
+/// Answers on a connection over the limit, then closes it to make room for the next health check.
+async fn above_limit(
+    request: ServiceRequest,
+    next: Next<BoxBody>,
+) -> Result<ServiceResponse, Error> {
+    let is_surplus = request.conn_data::<Counted>().and_then(Counted::surplus).is_some();
+    let mut answer = next.call(request).await?;
+    if is_surplus {
+        answer.response_mut().head_mut().set_connection_type(ConnectionType::Close);
+    }
+    Ok(answer)
+}
+
+/// Middleware for the status route: refuses requests from foreign web pages.
+async fn by_known_name(
     parts: web::Data<Parts>,
     request: ServiceRequest,
     next: Next<BoxBody>,
@@ -140,8 +158,9 @@ async fn admitted(
     }
 }
 
-/// Middleware for etcd's paths, whose clients come by the names of services. A browser sends
-/// `Origin` with every POST and websocket, so a request without it may name any host.
+/// Middleware for health checks, metrics and etcd's paths, whose clients come by the names of
+/// services. Only POSTs and websockets reach data here, and a browser sends `Origin` with those, so
+/// a request without it may name any host.
 async fn by_any_name(
     parts: web::Data<Parts>,
     request: ServiceRequest,

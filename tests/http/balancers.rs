@@ -30,7 +30,7 @@ async fn logged(cluster: &Cluster, id: u64, text: &str) -> usize {
 
 #[tokio::test]
 async fn a_balancer_finds_the_leader_under_its_own_host_name_and_the_page_below_any_path() {
-    let cluster = Cluster::start(quorate(), 3, "[http]\nallowed_hosts = ['pool']\n");
+    let cluster = Cluster::start(quorate(), 3, "[http]\nallowed_hosts = ['listed']\n");
     cluster.leader().await;
     let get = |id, path| agent(0).get(format!("http://{}{path}", cluster.endpoint(id)));
     let named =
@@ -41,7 +41,25 @@ async fn a_balancer_finds_the_leader_under_its_own_host_name_and_the_page_below_
         (1..=3).all(|id| [named(id, "/readyz"), named(id, "/leaderz")] == wanted(id)).then_some(())
     })
     .await;
-    assert_eq!(header(&get(1, "/ui").call().unwrap(), "location"), "ui/");
+    let page = get(1, "/ui").header("host", "listed").call().unwrap();
+    assert_eq!(header(&page, "location"), "ui/");
+}
+
+#[tokio::test]
+async fn an_idle_connection_stays_open_unless_it_is_over_the_limit() {
+    let cluster = Cluster::start(quorate(), 1, "[limits]\nconnections = 1\n");
+    logged(&cluster, 1, "serves clients").await;
+    let ask = || {
+        let mut stream = TcpStream::connect(cluster.endpoint(1)).unwrap();
+        stream.write_all(b"GET /healthz HTTP/1.1\r\nHost: pool\r\n\r\n").unwrap();
+        assert!(BufReader::new(&stream).lines().any(|line| line.unwrap() == "ok"));
+        // Longer than the 5 s after which the web server closes connections by default.
+        stream.set_read_timeout(Some(Duration::from_secs(6))).unwrap();
+        stream
+    };
+    let kept = ask();
+    assert_eq!(ask().peek(&mut [0]).unwrap(), 0);
+    assert_eq!(kept.peek(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
 }
 
 #[tokio::test]

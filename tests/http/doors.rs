@@ -71,8 +71,11 @@ async fn load_balancers_and_monitors_are_answered() {
             assert_eq!(answer.status, 200, "{method} {path}: {answer:?}");
         }
         let named = format!("GET {path} HTTP/1.0\r\nHost: evil.example\r\n\r\n");
-        assert_eq!(raw(address, &named).status, 403);
+        assert_eq!(raw(address, &named).status, 200);
+        let from_page = named.replace("Host:", "Origin: http://evil.example\r\nHost:");
+        assert_eq!(raw(address, &from_page).status, 403);
     }
+    assert_eq!(raw(address, "GET /v1/status HTTP/1.0\r\nHost: evil.example\r\n\r\n").status, 403);
     assert_eq!(raw(address, "GET /v1/kv/a HTTP/1.0\r\n\r\n").status, 403);
     for path in [
         "/healthz",
