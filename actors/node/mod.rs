@@ -35,7 +35,10 @@ use crate::shared::first_start::FirstStart;
 use crate::shared::settings::Settings;
 use crate::shared::space::FreeSpace;
 
+mod probe;
 mod starting;
+
+pub use probe::{Alive, Probe};
 
 /// Everything that is recovered before any actor starts.
 pub struct Start {
@@ -88,7 +91,7 @@ struct Running {
 
 /// Runs a node until `stop` completes. It then answers or fails the requests in flight, syncs the
 /// log and closes the connections. Call it inside an actix system. Pass `first_start` for a node
-/// without data, which must ask the others before it takes part.
+/// without data, which must ask the others before it takes part. `probe` must be new.
 ///
 /// # Errors
 /// If an address is in use or the server fails. Disk errors end the process instead.
@@ -99,13 +102,14 @@ struct Running {
 pub async fn run(
     start: Start,
     first_start: Option<FirstStart>,
+    probe: &Probe,
     stop: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
     let settings = Arc::new(start.settings.clone());
     let clients = listen("node.client", &settings.client_address)?;
     let peers = listen("node.peer", &settings.peer_address)?;
     let starting = Arc::new(Mutex::new(Some((start, first_start))));
-    let running: Arc<OnceLock<Running>> = Arc::default();
+    let running = Arc::clone(&probe.0);
     let for_workers = Arc::clone(&running);
     let factory = move || {
         let running = for_workers.get_or_init(|| {

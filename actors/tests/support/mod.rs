@@ -130,7 +130,9 @@ fn start(
     let (stop, stopped) = oneshot::channel::<()>();
     let thread = std::thread::spawn(move || {
         let stopped = async { drop(stopped.await) };
-        actix_rt::System::new().block_on(node::run(start, None, stopped)).unwrap();
+        actix_rt::System::new()
+            .block_on(node::run(start, None, &node::Probe::default(), stopped))
+            .unwrap();
     });
     Node {
         client: member.client.clone(),

@@ -5,26 +5,30 @@
 
 use std::net::ToSocketAddrs;
 
-use env_logger::Target;
-use quorate_actors::node::NodeError;
+use quorate_actors::node::{NodeError, Probe};
 use quorate_core::types::NodeId;
 
 use crate::cli::access;
 use crate::cli::args::{Common, NodeArgs};
 use crate::cli::connect::{addresses, load_for};
 use crate::cli::output::{Failed, exit};
-use crate::cli::say::{self, Lines};
 use crate::cli::this_machine;
 use crate::config::{Config, Node};
 use crate::signals::Stop;
 use crate::store::data_dir::DataDir;
+use logging::NodeLog;
+use reload::Reloads;
 use settings::membership;
 
 pub mod boot;
 mod founding;
+mod late;
+mod logging;
 mod open_files;
+mod reload;
 pub mod settings;
 pub mod staged;
+mod systemd;
 pub mod tls;
 
 /// Runs `quorate node`.
@@ -32,7 +36,9 @@ pub mod tls;
 /// # Errors
 /// If the node cannot start. A fatal error in a running node exits the process directly.
 pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
-    let stop = Stop::listen().map_err(|error| Failed::file("signals", &error))?;
+    let no_signals = |error| Failed::file("signals", &error);
+    let stop = Stop::listen().map_err(no_signals)?;
+    let reloads = Reloads::listen().map_err(no_signals)?;
     if args.with_parent {
         end_with_parent();
     }
@@ -41,11 +47,15 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
         None => this_machine::node(&load_for(common, None)?.0)?.id,
     };
     let (config, warnings) = load_for(common, Some(id))?;
-    init_log(&config, common.verbose);
+    let log = NodeLog::install(&config, common.verbose);
     for warning in warnings {
         log::warn!("config: {}", warning.to_string().trim());
     }
     let node = config.node(id).map_err(|text| Failed::new(exit::USAGE, "no_such_node", text))?;
+    // `quorate cluster` is run by hand, and should report a wrong address at once.
+    if !args.with_parent {
+        late::wait(node)?;
+    }
     check_listen_addresses(&config, node)?;
     this_machine::warn_of_loopback(&config, node);
     let tls = tls::keyrings(&config, node)?;
@@ -60,6 +70,7 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
         access::prepare_join(&config, id)?;
     }
     let mut start = boot::prepare(&config, node, &join)?;
+    reloads.serve(common.clone(), id, log, tls.clone()).map_err(no_signals)?;
     start.settings.tls = tls;
     let first_start = founding::prepare(&config, node, &start)?;
     if let Some(folder) = &args.playground {
@@ -67,7 +78,9 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     }
     quorate_actors::shared::fatal::abort_on_panic();
     let system = actix_rt::System::new();
-    let ran = system.block_on(quorate_actors::node::run(start, first_start, stop.started()));
+    let probe = Probe::default();
+    let stop = systemd::report_until(&probe, stop.started());
+    let ran = system.block_on(quorate_actors::node::run(start, first_start, &probe, stop));
     ran.map_err(|error| not_running(&error))
 }
 
@@ -138,18 +151,6 @@ fn end_with_parent() {
         let death = rustix::process::set_parent_process_death_signal;
         let _ = death(Some(rustix::process::Signal::TERM));
     }
-}
-
-fn init_log(config: &Config, verbose: bool) {
-    let level = if verbose { "debug" } else { config.log.level.as_str() };
-    let quiet = "actix_server=warn,actix_web=warn,actix_http=warn,tungstenite=warn";
-    // Many containers pass an unset variable as an empty string.
-    let env = std::env::var("RUST_LOG").ok().filter(|filters| !filters.trim().is_empty());
-    let env = env.unwrap_or_else(|| format!("{quiet},{level}"));
-    let mut builder = env_logger::Builder::new();
-    builder.parse_filters(&env).format_timestamp_millis().format_target(false);
-    builder.target(Target::Pipe(Box::new(Lines::default()))).write_style(say::style());
-    builder.init();
 }
 
 fn not_running(error: &NodeError) -> Failed {

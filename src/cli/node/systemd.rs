@@ -1,0 +1,76 @@
+//! Reports a node's state to systemd, and feeds its watchdog (sd_notify(3)).
+
+use std::time::{Duration, Instant};
+
+use quorate_actors::node::{Alive, Probe};
+use sd_notify::NotifyState;
+
+/// How long a start waits for a leader. The first machine of a cluster cannot have one, and its
+/// `systemctl start` must return so that the others can be started.
+const LEADER_WAIT: Duration = Duration::from_secs(3);
+/// How long a start waits for the node to catch up with its leader.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(60);
+const STARTING_INTERVAL: Duration = Duration::from_millis(50);
+const RUNNING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Whether this process belongs to a unit with `Type=notify`.
+pub(super) fn supervises() -> bool {
+    std::env::var_os("NOTIFY_SOCKET").is_some_and(|socket| !socket.is_empty())
+}
+
+/// Sets the line that `systemctl status` shows.
+pub(super) fn status(text: &str) {
+    notify(NotifyState::Status(&text.replace('\n', " ")));
+}
+
+/// Reports on the node until `stop` completes.
+pub(super) async fn report_until(probe: &Probe, stop: impl Future<Output = ()>) {
+    tokio::select! {
+        () = stop => {}
+        () = report(probe), if supervises() => {}
+    }
+    notify(NotifyState::Stopping);
+    status("");
+}
+
+async fn report(probe: &Probe) {
+    let watchdog = sd_notify::watchdog_enabled();
+    let interval = watchdog.map_or(RUNNING_INTERVAL, |limit| RUNNING_INTERVAL.min(limit / 4));
+    let began = Instant::now();
+    let mut started = false;
+    let mut shown = String::new();
+    loop {
+        tokio::time::sleep(if started { interval } else { STARTING_INTERVAL }).await;
+        let Some(alive) = probe.check().await else { continue };
+        let text = describe(&alive);
+        if text != shown {
+            status(&text);
+            shown = text;
+        }
+        let wait = if alive.has_leader { CATCH_UP_WAIT } else { LEADER_WAIT };
+        if !started && (alive.not_ready.is_none() || began.elapsed() >= wait) {
+            notify(NotifyState::Ready);
+            started = true;
+        }
+        if started && watchdog.is_some() {
+            notify(NotifyState::Watchdog);
+        }
+    }
+}
+
+fn describe(alive: &Alive) -> String {
+    match &alive.not_ready {
+        Some(why) => format!("not ready: {why}"),
+        None if alive.leads => "ready: leader".to_owned(),
+        None => "ready: follower".to_owned(),
+    }
+}
+
+fn notify(state: NotifyState<'_>) {
+    // Other messages repeat, and would fill the log.
+    let is_ready = matches!(state, NotifyState::Ready);
+    let level = if is_ready { log::Level::Warn } else { log::Level::Debug };
+    if let Err(error) = sd_notify::notify(&[state]) {
+        log::log!(level, "node: cannot notify systemd at NOTIFY_SOCKET: {error}");
+    }
+}
