@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_client::{Client, Security};
 use quorate_harness::proxy::{Rules, Way};
@@ -218,13 +218,17 @@ async fn an_untrusted_party_is_refused_with_the_reason() {
 
 /// Replaces the certificate that a node presents to clients.
 fn replace(cluster: &Cluster, node: u64, host: &str, year: i32) {
+    let mut params = CertificateParams::new([host.to_owned()]).unwrap();
+    params.not_after = date_time_ymd(year, 1, 1);
+    install(cluster, node, &params);
+}
+
+fn install(cluster: &Cluster, node: u64, params: &CertificateParams) {
     let certs = cluster.dir.path().join("certs");
     let key = std::fs::read_to_string(certs.join("ca.key")).unwrap();
     let mut ca = CertificateParams::default();
     ca.distinguished_name.push(DnType::CommonName, "Quorate CA of test");
     let issuer = Issuer::new(ca, KeyPair::from_pem(&key).unwrap());
-    let mut params = CertificateParams::new([host.to_owned()]).unwrap();
-    params.not_after = date_time_ymd(year, 1, 1);
     let key = KeyPair::generate().unwrap();
     let own = certs.join(format!("node-{node}"));
     std::fs::write(own.join("client.key"), key.serialize_pem()).unwrap();
@@ -375,12 +379,17 @@ async fn restart_each(cluster: &mut Cluster, load: &Load) {
 #[tokio::test]
 async fn a_certificate_that_expires_soon_raises_an_alarm_and_a_metric() {
     let mut cluster = prepared("\"require\"");
-    done(&cluster.config, &["certs", "node", "2", "--days", "20", "--renew"]);
+    let mut old = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    old.not_after = (SystemTime::now() + Duration::from_secs(20 * 86_400)).into();
+    install(&cluster, 2, &old);
+    // A fresh short-lived certificate gets a warning, but raises no alarm.
+    done(&cluster.config, &["certs", "node", "1", "--days", "3", "--renew"]);
     start_all(&mut cluster);
     cluster.leader().await;
     let text = cluster.quorate(&["doctor"]).text();
     assert!(text.contains("n2 has a certificate that ends within 30 days"), "{text}");
     assert!(!text.contains("n1 has a certificate"), "{text}");
+    assert!(text.contains("n1: its peer certificate has under 7 days left"), "{text}");
     let mut page = tls::dial(cluster.endpoint(2), 0, &security(&cluster, false)).await.unwrap();
     page.write_all(b"GET /metrics HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
         .await

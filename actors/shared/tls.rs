@@ -40,10 +40,15 @@ pub fn to_peers(tls: &Tls) -> Security {
     })
 }
 
-/// Whether a certificate expires within 30 days.
+/// Whether a certificate is overdue for renewal.
 #[must_use]
 pub fn ends_soon(tls: &Tls) -> bool {
-    ends(tls).iter().any(|(_, end)| end.at < now() + SOON)
+    ends(tls).iter().any(|(_, end)| is_near(end))
+}
+
+/// Short-lived certificates are usually renewed when a third of their lifetime is left.
+fn is_near(end: &End) -> bool {
+    end.at < now() + SOON.min(end.lifetime / 4)
 }
 
 /// Each certificate's purpose and expiry.
@@ -70,7 +75,7 @@ pub(crate) fn watch_files(tls: &Tls) {
     let Some(tls) = tls else { return };
     let keyrings = [Arc::downgrade(&tls.clients), Arc::downgrade(&tls.peers)];
     let ends = ends(&Some(tls.clone()));
-    for (_, end) in ends.iter().filter(|(_, end)| end.at < now() + SOON) {
+    for (_, end) in ends.iter().filter(|(_, end)| is_near(end)) {
         let file = end.file.display();
         let day = day(end.at);
         log::warn!("tls: the certificate in {file} ends on {day}: see `quorate certs --help`");

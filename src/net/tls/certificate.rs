@@ -19,6 +19,11 @@ const VERSION: u8 = 0xa0;
 /// When a certificate expires, in seconds since 1970.
 #[must_use]
 pub fn end(certificate: &CertificateDer<'_>) -> Option<u64> {
+    validity(certificate).map(|(_, end)| end)
+}
+
+/// When a certificate becomes valid and when it expires. An unreadable start counts as 1970.
+pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<(u64, u64)> {
     // RFC 5280 §4.1:
     // Certificate { tbsCertificate { version, serialNumber, signature, issuer, validity ..
     let mut rest = within(&mut certificate.as_ref(), SEQUENCE)?;
@@ -28,8 +33,8 @@ pub fn end(certificate: &CertificateDer<'_>) -> Option<u64> {
     }
     (0..3).try_for_each(|_| element(&mut fields).map(drop))?;
     let mut validity = within(&mut fields, SEQUENCE)?;
-    element(&mut validity)?;
-    seconds(element(&mut validity)?)
+    let start = seconds(element(&mut validity)?).unwrap_or(0);
+    Some((start, seconds(element(&mut validity)?)?))
 }
 
 /// The common name of a certificate's subject, if it has exactly one.

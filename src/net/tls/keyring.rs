@@ -59,6 +59,8 @@ pub struct End {
     pub file: PathBuf,
     /// Seconds since 1970.
     pub at: u64,
+    /// For how many seconds the certificate is valid in all.
+    pub lifetime: u64,
 }
 
 /// The most recently loaded certificates and keys.
@@ -210,12 +212,18 @@ impl Loaded {
 fn ends(read: &PemFiles, files: &Files) -> Vec<End> {
     let of = |pem: &[u8]| {
         let all = CertificateDer::pem_slice_iter(pem).filter_map(Result::ok);
-        all.filter_map(|certificate| certificate::end(&certificate)).collect::<Vec<_>>()
+        all.filter_map(|certificate| certificate::validity(&certificate)).collect::<Vec<_>>()
     };
     let own = read.own.as_ref().and_then(|(chain, _)| of(chain).first().copied());
     let own = files.own.as_ref().zip(own).map(|(pair, at)| (&pair.certificate, at));
-    let ca = of(&read.ca).into_iter().max().map(|at| (&files.ca, at));
-    own.into_iter().chain(ca).map(|(file, at)| End { file: file.clone(), at }).collect()
+    let ca = of(&read.ca).into_iter().max_by_key(|(_, end)| *end).map(|at| (&files.ca, at));
+    let all = own.into_iter().chain(ca);
+    all.map(|(file, (start, at))| End {
+        file: file.clone(),
+        at,
+        lifetime: at.saturating_sub(start),
+    })
+    .collect()
 }
 
 /// The cryptography provider. It is deprecated only because it has no post-quantum key exchange;
