@@ -142,8 +142,7 @@ impl LogStoreActor {
 
     fn measure(&self, took: Duration) {
         self.view.pulses.syncs.beat(self.view.clock.now(), took);
-        self.metrics.log_syncs.inc();
-        self.metrics.log_sync_seconds.observe(took.as_secs_f64());
+        self.metrics.record_sync(took);
         self.view.log_bytes.store(self.store.bytes(), Ordering::Relaxed);
         if took >= self.slow_sync {
             log::warn!("log: a sync took {} ms", took.as_millis());

@@ -40,6 +40,7 @@ impl Actor for ClientSessionActor {
             self.attend(Attention::Ended);
         }
         self.shared.metrics.connections.dec();
+        self.timers.abandon(self.shared.view.clock.now());
     }
 }
 
@@ -54,6 +55,7 @@ impl Handler<Frame> for ClientSessionActor {
 impl Handler<Answered> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Answered(outcomes): Answered, ctx: &mut Self::Context) {
+        self.timers.advance(self.shared.view.clock.now());
         let token_refusal = self.token_refusal();
         for (id, outcome) in outcomes {
             self.unanswered -= 1;

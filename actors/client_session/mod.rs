@@ -22,7 +22,7 @@ use crate::client_session::batch::Batch;
 use crate::client_session::socket::{Gate, Outgoing};
 use crate::messages::Drain;
 use crate::messages::reply::{Connection, Reply};
-use crate::shared::{audit::Act, caller::Caller};
+use crate::shared::{audit::Act, caller::Caller, metrics::Timers};
 use notices::Notices;
 pub use shared::Shared;
 
@@ -82,6 +82,7 @@ pub struct ClientSessionActor {
     /// Received frames that are not decoded yet.
     frames: VecDeque<Requests>,
     unanswered: u64,
+    timers: Timers,
     /// The ids of the unanswered range reads.
     pub(crate) ranges: BTreeSet<u64>,
     answers: VecDeque<(u64, OpResult)>,
@@ -121,6 +122,7 @@ impl ClientSessionActor {
             caller: Caller::with_token(None),
             acts: BTreeMap::new(),
             renewing: BTreeMap::new(),
+            timers: Timers::new(&shared.metrics.requests),
             shared,
             gate,
             outgoing,
@@ -207,6 +209,7 @@ impl ClientSessionActor {
         if let Err(failure) = &result {
             self.shared.metrics.failed(failure.code.as_str());
         }
+        self.timers.finish(id, result.as_ref().err().map(|failure| failure.code));
         self.ranges.remove(&id);
         self.renewing.remove(&id);
         self.answers.push_back((id, result));

@@ -73,6 +73,8 @@ impl ClientSessionActor {
                     }
                     Notice::Answer(result) => {
                         self.unanswered -= 1;
+                        self.timers.advance(self.shared.view.clock.now());
+                        self.timers.finish(id, result.as_ref().err().map(|failure| failure.code));
                         if let Err(failure) = &result {
                             self.shared.metrics.failed(failure.code.as_str());
                         }

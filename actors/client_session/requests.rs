@@ -19,7 +19,7 @@ use crate::shared::refusals;
 impl ClientSessionActor {
     pub(crate) fn take(&mut self, request: Request, batch: &mut Batch, ctx: &mut Context<Self>) {
         let Request { id, op, acked } = request;
-        self.shared.metrics.requested(op.name());
+        self.timers.start(id, op.name(), batch.now(&self.shared));
         if let Phase::Open(session) = self.phase {
             log::trace!(
                 "request {session}:{id} {} came in on connection {}",

@@ -45,7 +45,9 @@ pub(super) async fn keep_alive(
     call: &Call,
     request: LeaseKeepAliveRequest,
 ) -> Result<LeaseKeepAliveResponse, Error> {
+    let timer = call.shared().metrics.requests.start("lease_keep_alive");
     let result = renew(call, request.id.cast_unsigned()).await;
+    timer.finish(result.as_ref().err().map(|failure| failure.code));
     let revision = call.revision().await?;
     Ok(call.with_header(lease::renewed(request.id, revision, result)?))
 }
@@ -53,7 +55,6 @@ pub(super) async fn keep_alive(
 /// Renews a lease, unless it has keys outside the caller's rights.
 async fn renew(call: &Call, lease: u64) -> OpResult {
     let op = Op::Lease(LeaseOp::KeepAlive(lease));
-    call.shared().metrics.requested(op.name());
     call.may(&op)?;
     let is_limited = call.rights()?.is_limited();
     if is_limited

@@ -13,6 +13,7 @@ use super::{
     Api, Call, Credentials, Encoding, alarms, auth, kv, leases, maintenance, members, snapshot,
     streams,
 };
+use crate::shared::metrics::Timer;
 
 /// A row for `async fn(&Call, Request) -> Result<Response, Error>`.
 macro_rules! unary {
@@ -49,13 +50,19 @@ static METHODS: &[Method] = &[
         .counted("watch")
         .waiting()
         .refusing_inside(),
-    unary!("/lock/lock", "/v3lockpb.Lock/Lock", locks::lock).waiting(),
-    unary!("/lock/unlock", "/v3lockpb.Lock/Unlock", locks::unlock),
-    unary!("/election/campaign", "/v3electionpb.Election/Campaign", elections::campaign).waiting(),
-    unary!("/election/proclaim", "/v3electionpb.Election/Proclaim", elections::proclaim),
-    unary!("/election/leader", "/v3electionpb.Election/Leader", elections::leader),
-    unary!("/election/resign", "/v3electionpb.Election/Resign", elections::resign),
+    unary!("/lock/lock", "/v3lockpb.Lock/Lock", locks::lock).counted("lock").waiting(),
+    unary!("/lock/unlock", "/v3lockpb.Lock/Unlock", locks::unlock).counted("lock"),
+    unary!("/election/campaign", "/v3electionpb.Election/Campaign", elections::campaign)
+        .counted("election")
+        .waiting(),
+    unary!("/election/proclaim", "/v3electionpb.Election/Proclaim", elections::proclaim)
+        .counted("election"),
+    unary!("/election/leader", "/v3electionpb.Election/Leader", elections::leader)
+        .counted("election"),
+    unary!("/election/resign", "/v3electionpb.Election/Resign", elections::resign)
+        .counted("election"),
     Method::stream("/election/observe", "/v3electionpb.Election/Observe", elections::observe)
+        .counted("election")
         .waiting(),
     unary!("/cluster/member/list", "/etcdserverpb.Cluster/MemberList", members::list)
         .counted("members")
@@ -89,7 +96,8 @@ static METHODS: &[Method] = &[
         "/maintenance/snapshot",
         "/etcdserverpb.Maintenance/Snapshot",
         Handler::Stream(snapshot::snapshot),
-    ),
+    )
+    .counted("backup"),
     unary!("/auth/authenticate", "/etcdserverpb.Auth/Authenticate", auth::authenticate)
         .counted("hello")
         .open(),
@@ -134,7 +142,7 @@ pub(super) struct Method {
     grpc_path: &'static str,
     pub(super) handler: Handler,
     /// The operation under which the metrics count the call.
-    operation: Option<&'static str>,
+    operation: &'static str,
     /// Whether the call needs no token.
     pub(super) is_open: bool,
     /// Whether the call may wait without end, so that the transport must notice a lost client.
@@ -149,7 +157,7 @@ impl Method {
             path,
             grpc_path,
             handler,
-            operation: None,
+            operation: "other",
             is_open: false,
             waits: false,
             refuses_inside: false,
@@ -165,7 +173,7 @@ impl Method {
     }
 
     const fn counted(self, operation: &'static str) -> Self {
-        Self { operation: Some(operation), ..self }
+        Self { operation, ..self }
     }
 
     const fn open(self) -> Self {
@@ -188,16 +196,18 @@ impl Method {
         METHODS.iter().find(|method| method.path == path)
     }
 
-    /// Counts a call, takes a slot for it and authenticates it.
+    /// Counts a call and starts to time it. A stream is timed only until it is open.
+    pub(super) fn start(&self, api: &Api) -> Timer {
+        api.shared.metrics.requests.start(self.operation)
+    }
+
+    /// Takes a slot for a call and authenticates it.
     pub(super) async fn admit(
         &self,
         api: &Rc<Api>,
         credentials: Credentials,
     ) -> Result<Call, Error> {
         log::trace!("request {} came in from {:?}", self.grpc_path, credentials.from);
-        if let Some(operation) = self.operation {
-            api.shared.metrics.requested(operation);
-        }
         if credentials.idempotency.is_some() && !self.grpc_path.starts_with("/etcdserverpb.") {
             let text =
                 "quorate: `Idempotency-Key` names one write, and locks and elections make several";
@@ -214,24 +224,28 @@ impl Method {
 }
 
 impl Api {
-    /// Counts a failed call under the nearest of the node's own error codes.
+    /// Counts a failed call.
     pub(super) fn count_error(&self, error: &Error) {
-        let is = |other: Error| *error == other;
-        let code = match error.code {
-            _ if is(Error::USER_EMPTY) || is(Error::AUTH_FAILED) => ErrorCode::Unauthenticated,
-            _ if is(Error::COMPACTED) => ErrorCode::Compacted,
-            _ if is(Error::REQUEST_TOO_LARGE) => ErrorCode::TooLarge,
-            _ if is(Error::TIMEOUT) => ErrorCode::Timeout,
-            Code::Unauthenticated => ErrorCode::Unauthenticated,
-            Code::PermissionDenied => ErrorCode::PermissionDenied,
-            Code::NotFound => ErrorCode::NotFound,
-            Code::ResourceExhausted => ErrorCode::Overloaded,
-            Code::Unavailable => ErrorCode::NoLeader,
-            Code::DeadlineExceeded => ErrorCode::Timeout,
-            Code::Unimplemented => ErrorCode::Unsupported,
-            Code::Internal | Code::DataLoss => ErrorCode::Internal,
-            _ => ErrorCode::BadRequest,
-        };
-        self.shared.metrics.failed(code.as_str());
+        self.shared.metrics.failed(nearest_code(error).as_str());
+    }
+}
+
+/// The nearest of the node's own error codes, for the metrics.
+pub(super) fn nearest_code(error: &Error) -> ErrorCode {
+    let is = |other: Error| *error == other;
+    match error.code {
+        _ if is(Error::USER_EMPTY) || is(Error::AUTH_FAILED) => ErrorCode::Unauthenticated,
+        _ if is(Error::COMPACTED) => ErrorCode::Compacted,
+        _ if is(Error::REQUEST_TOO_LARGE) => ErrorCode::TooLarge,
+        _ if is(Error::TIMEOUT) => ErrorCode::Timeout,
+        Code::Unauthenticated => ErrorCode::Unauthenticated,
+        Code::PermissionDenied => ErrorCode::PermissionDenied,
+        Code::NotFound => ErrorCode::NotFound,
+        Code::ResourceExhausted => ErrorCode::Overloaded,
+        Code::Unavailable => ErrorCode::NoLeader,
+        Code::DeadlineExceeded => ErrorCode::Timeout,
+        Code::Unimplemented => ErrorCode::Unsupported,
+        Code::Internal | Code::DataLoss => ErrorCode::Internal,
+        _ => ErrorCode::BadRequest,
     }
 }

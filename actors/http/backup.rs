@@ -10,7 +10,7 @@ use quorate_core::wire::client::{Admin, ErrorCode, Failure, KeyRange, Op, Range}
 use tokio::sync::{OwnedSemaphorePermit as Place, oneshot};
 use tokio::time::timeout;
 
-use super::{ANSWER_TIME, Guest, Web, respond};
+use super::{ANSWER_TIME, Answer, Guest, Web, respond};
 use crate::messages::{Question, Read};
 
 /// The most concurrent downloads. Each keeps its own copy of the state in memory.
@@ -35,19 +35,18 @@ async fn admitted(web: &Web, request: &HttpRequest) -> Result<(Guest, Place), Fa
 
 /// The state of this node as of now, as a backup file.
 pub(super) async fn backup(request: HttpRequest, web: web::Data<Web>) -> HttpResponse {
-    let permits = match admitted(&web, &request).await {
-        Ok(permits) => permits,
-        Err(failure) => return respond(&request, Err(failure)),
-    };
+    respond(&request, web.shared.metrics.measure("backup", download(&request, &web)).await)
+}
+
+async fn download(request: &HttpRequest, web: &Web) -> Answer {
+    let permits = admitted(web, request).await?;
     let (sender, state) = oneshot::channel();
     // A linearizable read: the backup has every acknowledged write, even on a follower.
     web.shared.raft.do_send(Read(vec![Question::State { reply: sender }]));
     let state = match timeout(ANSWER_TIME, state).await {
-        Ok(Ok(Ok(state))) => state,
-        Ok(Ok(Err(failure))) => return respond(&request, Err(failure)),
+        Ok(Ok(state)) => state?,
         Ok(Err(_)) | Err(_) => {
-            let text = "no state within 10 s";
-            return respond(&request, Err(Failure::new(ErrorCode::Timeout, text)));
+            return Err(Failure::new(ErrorCode::Timeout, "no state within 10 s"));
         }
     };
     let view = &web.shared.view;
@@ -57,8 +56,8 @@ pub(super) async fn backup(request: HttpRequest, web: web::Data<Web>) -> HttpRes
         Ok::<_, actix_web::Error>(piece)
     });
     let pieces = futures_util::stream::iter(pieces);
-    HttpResponse::Ok()
+    Ok(HttpResponse::Ok()
         .insert_header((CONTENT_TYPE, "application/octet-stream"))
         .insert_header(("Content-Disposition", "attachment; filename=\"quorate.backup\""))
-        .streaming(pieces)
+        .streaming(pieces))
 }

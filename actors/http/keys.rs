@@ -29,7 +29,7 @@ pub(super) async fn get(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = get_key(&request, &web, body).await;
+    let answer = web.shared.metrics.measure("get", get_key(&request, &web, body)).await;
     respond(&request, answer)
 }
 
@@ -110,7 +110,7 @@ pub(super) async fn list(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = list_keys(&request, &web, body).await;
+    let answer = web.shared.metrics.measure("range", list_keys(&request, &web, body)).await;
     respond(&request, answer)
 }
 

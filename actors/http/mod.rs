@@ -190,7 +190,7 @@ async fn status(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -
         nothing(&request, body).await?;
         web.status(&request).await.map(|status| HttpResponse::Ok().json(status))
     };
-    respond(&request, answer.await)
+    respond(&request, web.shared.metrics.measure("status", answer).await)
 }
 
 async fn metrics(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
@@ -200,8 +200,7 @@ async fn metrics(request: HttpRequest, web: web::Data<Web>, body: web::Payload) 
             return Err(Failure::new(ErrorCode::NotFound, "metrics.enabled is false"));
         }
         let status = web.status(&request).await?;
-        let tls = &web.shared.view.tls;
-        let text = web.shared.metrics.text(&status, tls, (web.process)());
+        let text = web.shared.metrics.text(&status, &web.shared.view, (web.process)());
         let (kind, text) = exposition::negotiated(&request, text);
         Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, kind)).body(text))
     };

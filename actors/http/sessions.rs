@@ -27,7 +27,7 @@ pub(super) async fn open(request: HttpRequest, web: web::Data<Web>) -> HttpRespo
         let session_ttl_ms = web.shared.limits.session_ttl_ms;
         Ok(HttpResponse::Ok().json(json!({"session": session, "session_ttl_ms": session_ttl_ms})))
     };
-    respond(&request, answer.await)
+    respond(&request, web.shared.metrics.measure("hello", answer).await)
 }
 
 /// Closes a session. Closing a missing session succeeds, so the request can be repeated.
@@ -47,7 +47,7 @@ pub(super) async fn close(
         web.propose(&permit, &Command::CloseSession { session }).await?.result?;
         Ok(HttpResponse::Ok().json(json!({"session": session})))
     };
-    respond(&request, answer.await)
+    respond(&request, web.shared.metrics.measure("bye", answer).await)
 }
 
 fn with_advice(mut failure: Failure) -> Failure {

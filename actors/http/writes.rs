@@ -24,7 +24,7 @@ pub(super) async fn put(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = put_key(&request, &web, body).await;
+    let answer = web.shared.metrics.measure("put", put_key(&request, &web, body)).await;
     respond(&request, answer)
 }
 
@@ -61,7 +61,7 @@ pub(super) async fn post(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = post_key(&request, &web, body).await;
+    let answer = web.shared.metrics.measure("append", post_key(&request, &web, body)).await;
     respond(&request, answer)
 }
 
@@ -91,7 +91,7 @@ pub(super) async fn delete(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = delete_key(&request, &web, body).await;
+    let answer = web.shared.metrics.measure("delete", delete_key(&request, &web, body)).await;
     respond(&request, answer)
 }
 

@@ -173,7 +173,7 @@ impl RaftActor {
         }
         for note in &effects.notes {
             log_note(note);
-            self.metrics.noted(note);
+            self.metrics.elections.count(note);
             self.view.events.note(self.view.clock.now(), note);
         }
         transmit(std::mem::take(&mut effects.messages), &self.below.peers);
@@ -205,18 +205,21 @@ impl RaftActor {
             }
         }
         self.compact(&mut effects);
-        self.release_reads(effects.reads);
+        self.release_reads(effects.reads, now);
         self.refuse(effects.refused);
         self.finish(effects.done);
     }
 
-    fn release_reads(&mut self, reads: Vec<(Ticket, Index)>) {
+    fn release_reads(&mut self, reads: Vec<(Ticket, Index)>, now: Moment) {
         if reads.is_empty() {
             return;
         }
         let mut ready = Vec::with_capacity(reads.len());
         for (ticket, index) in reads {
             if let Some(Waiting::Reads(questions)) = self.tickets.remove(&ticket) {
+                if let Some(Question::Read { asked: Some(asked), .. }) = questions.first() {
+                    self.metrics.confirm_seconds.observe(now.since(*asked).as_secs_f64());
+                }
                 ready.extend(questions.into_iter().map(|question| (index, question)));
             }
         }

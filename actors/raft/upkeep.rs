@@ -41,6 +41,7 @@ impl RaftActor {
         self.awaited.forget();
         self.disconnect_former_members();
         self.view.update(self.node.status());
+        self.metrics.record_tick(&self.view, self.tickets.len());
         levels::follow_members(&self.view, &self.below.peer_factory.dialler.incarnations);
     }
 

@@ -4,8 +4,9 @@
 //! A metric added here does not appear in the web UI. A figure for the page goes through
 //! `ui/report.rs`, `node` in `ui/live.rs`, `Member` in `ui/page/main.js`, and `ui/page/tables.js`.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, text::encode};
@@ -13,20 +14,39 @@ use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::{Metric, Registry, Unit};
 use quorate_core::health::assess;
-use quorate_core::raft::Note;
-use quorate_core::wire::client::{Op, Status};
+use quorate_core::kv::Summary;
+use quorate_core::types::Index;
+use quorate_core::wire::client::{Failure, Status};
 
 use crate::shared::health_gauges::HealthGauges;
 use crate::shared::settings::ProcessUse;
-use crate::shared::tls::{Ends, Tls};
+use crate::shared::tls::Ends;
+use crate::shared::view::View;
+
+mod elections;
+mod hashes;
+mod lag;
+mod recent;
+mod requests;
+mod scrape;
+
+use elections::Elections;
+pub(crate) use hashes::HASH_STRIDE;
+use recent::{Sample, Totals};
+use requests::Requests;
+pub(crate) use requests::{Timer, Timers};
+use scrape::Scrape;
+
+/// The threshold of the alert `QuorateSlowDisk`.
+const SLOW_SYNC: Duration = Duration::from_millis(500);
 
 /// Labels and their values.
 type Labels = Vec<(&'static str, &'static str)>;
 
-/// Handles to a node's counters, which clones share. A counter is exported only if `register` lists
-/// it. A value that the node's status already has belongs in `Now` instead.
+/// Handles to a node's counters, which clones share.
+/// A value that the node's status already has belongs in `Now` instead.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     /// Syncs of the log.
@@ -39,107 +59,130 @@ pub struct Metrics {
     pub checkpoint_seconds: Histogram,
     /// Entries applied.
     pub applied_entries: Counter,
-    /// Elections this node has won.
-    pub elections_won: Counter,
-    /// Times this node stopped leading.
-    pub step_downs: Counter,
+    /// The time to apply a batch of entries.
+    pub apply_seconds: Histogram,
+    /// The time until a quorum has confirmed a batch of reads.
+    pub confirm_seconds: Histogram,
+    pub(crate) elections: Arc<Elections>,
+    slow_syncs: Counter,
+    leases: Gauge,
+    watch_lag: Gauge,
+    history: Arc<Mutex<History>>,
     /// Open client connections.
     pub connections: Gauge<i64, AtomicI64>,
     /// Watches of clients.
     pub watches: Gauge<i64, AtomicI64>,
-    /// Requests of clients, by operation, in the order of `Op::NAMES`.
-    requests: Arc<[(&'static str, Counter)]>,
+    pub(crate) requests: Arc<Requests>,
     /// Requests that ended in an error, by code.
     pub errors: Family<Labels, Counter>,
     registry: Arc<Registry>,
 }
 
+/// What scrapes need to know about the past.
+#[derive(Debug, Default)]
+struct History {
+    recent: recent::Recent,
+    growth: lag::LogGrowth,
+    hashes: hashes::Hashes,
+    /// The requests that waited in RaftActor at its last tick.
+    waiting: usize,
+}
+
 impl Default for Metrics {
     fn default() -> Self {
-        let mut registry = Registry::with_prefix("quorate");
-        let mut metrics = Self {
-            log_syncs: Counter::default(),
-            log_sync_seconds: Histogram::new(exponential_buckets(0.000_05, 2.0, 16)),
-            checkpoints: Counter::default(),
-            checkpoint_seconds: Histogram::new(exponential_buckets(0.001, 2.0, 16)),
-            applied_entries: Counter::default(),
-            elections_won: Counter::default(),
-            step_downs: Counter::default(),
-            connections: Gauge::default(),
-            watches: Gauge::default(),
-            requests: Arc::default(),
-            errors: Family::default(),
-            registry: Arc::default(),
+        let mut all = Registry::with_prefix("quorate");
+        let mut seconds = |name, help, histogram: Histogram| {
+            all.register_with_unit(name, help, Unit::Seconds, histogram.clone());
+            histogram
         };
-        metrics.register(&mut registry);
-        let requests = Family::<Labels, Counter>::default();
-        let help = "Requests of clients, by operation";
-        registry.register("client_requests", help, requests.clone());
-        let counter = |name: &&'static str| {
-            (*name, requests.get_or_create_owned(&vec![("operation", *name)]))
-        };
-        metrics.requests = Op::NAMES.iter().map(counter).collect();
-        metrics.registry = Arc::new(registry);
-        metrics
+        Self {
+            log_sync_seconds: seconds(
+                "log_sync_duration",
+                "How long a sync of the log took",
+                doubling(0.000_05),
+            ),
+            checkpoint_seconds: seconds(
+                "checkpoint_duration",
+                "How long saving a checkpoint took",
+                doubling(0.001),
+            ),
+            apply_seconds: seconds("apply_duration", "How long applying a batch took", latencies()),
+            confirm_seconds: seconds(
+                "read_confirmation_duration",
+                "How long a batch of reads waited for a quorum",
+                latencies(),
+            ),
+            log_syncs: registered(&mut all, "log_syncs", "Syncs of the log"),
+            checkpoints: registered(&mut all, "checkpoints", "Checkpoints saved"),
+            applied_entries: registered(&mut all, "applied_entries", "Entries applied"),
+            connections: registered(&mut all, "client_connections", "Connections of clients"),
+            watches: registered(&mut all, "client_watches", "Watches of clients"),
+            watch_lag: registered(&mut all, "watch_lag_revisions", "The slowest watch's lag"),
+            leases: registered(&mut all, "store_leases", "Leases"),
+            errors: registered(&mut all, "client_errors", "Requests that failed, by code"),
+            elections: Arc::new(Elections::new(&mut all)),
+            requests: Arc::new(Requests::new(&mut all)),
+            slow_syncs: Counter::default(),
+            history: Arc::default(),
+            registry: Arc::new(all),
+        }
     }
 }
 
 impl Metrics {
-    fn register(&self, registry: &mut Registry) {
-        registry.register("log_syncs", "Syncs of the log", self.log_syncs.clone());
-        registry.register_with_unit(
-            "log_sync_duration",
-            "How long a sync of the log took",
-            Unit::Seconds,
-            self.log_sync_seconds.clone(),
-        );
-        registry.register("checkpoints", "Checkpoints saved", self.checkpoints.clone());
-        registry.register_with_unit(
-            "checkpoint_duration",
-            "How long saving a checkpoint took",
-            Unit::Seconds,
-            self.checkpoint_seconds.clone(),
-        );
-        registry.register("applied_entries", "Entries applied", self.applied_entries.clone());
-        let won = self.elections_won.clone();
-        registry.register("raft_elections_won", "Elections this node has won", won);
-        let downs = self.step_downs.clone();
-        registry.register("raft_step_downs", "Times this node stopped leading", downs);
-        let connections = self.connections.clone();
-        registry.register("client_connections", "Connections of clients", connections);
-        registry.register("client_watches", "Watches of clients", self.watches.clone());
-        let errors = self.errors.clone();
-        registry.register("client_errors", "Requests that failed, by code", errors);
+    /// Counts and times the request that `work` serves.
+    pub(crate) async fn measure<T>(
+        &self,
+        operation: &str,
+        work: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        let timer = self.requests.start(operation);
+        let result = work.await;
+        timer.finish(result.as_ref().err().map(|failure| failure.code));
+        result.inspect_err(|failure| self.failed(failure.code.as_str()))
     }
 
-    /// Counts elections won and step-downs.
-    pub fn noted(&self, note: &Note) {
-        match note {
-            Note::Leads { .. } => drop(self.elections_won.inc()),
-            Note::SteppedDown { .. } => drop(self.step_downs.inc()),
-            Note::Follows { .. }
-            | Note::AsksPreVotes { .. }
-            | Note::Campaigns { .. }
-            | Note::Voted { .. }
-            | Note::WouldVote { .. }
-            | Note::NoVote { .. }
-            | Note::Serves { .. }
-            | Note::Truncated { .. }
-            | Note::Dropped { .. }
-            | Note::NeedsSnapshot { .. }
-            | Note::SnapshotSent { .. }
-            | Note::Members { .. }
-            | Note::Transfers { .. }
-            | Note::TransferFailed { .. }
-            | Note::Installed { .. } => {}
+    pub(crate) fn record_sync(&self, took: Duration) {
+        self.log_syncs.inc();
+        self.log_sync_seconds.observe(took.as_secs_f64());
+        if took > SLOW_SYNC {
+            self.slow_syncs.inc();
         }
     }
 
-    /// Counts a request.
-    pub fn requested(&self, op: &'static str) {
-        if let Some((_, counter)) = self.requests.iter().find(|(name, _)| *name == op) {
-            counter.inc();
+    pub(crate) fn record_hash(&self, index: Index, hash: u64) {
+        self.history().hashes.record(index, hash);
+    }
+
+    /// Records what only the state machine knows. Each scrape asks it for the status first.
+    pub(crate) fn record_state(&self, summary: &Summary, watch_lag: u64) {
+        self.leases.set(summary.leases.cast_signed());
+        self.watch_lag.set(watch_lag.cast_signed());
+        self.record_hash(summary.applied, summary.hash);
+    }
+
+    /// Extends the history. `waiting` is the number of requests in RaftActor.
+    pub(crate) fn record_tick(&self, view: &View, waiting: usize) {
+        let now = view.clock.now();
+        let mut history = self.history();
+        history.waiting = waiting;
+        history.growth.record(now, &view.lock());
+        history.recent.record(now, || self.sample(view));
+    }
+
+    fn sample(&self, view: &View) -> Sample {
+        let slow = self.slow_syncs.get();
+        Sample {
+            at: view.clock.now(),
+            operations: self.requests.totals(),
+            syncs: Totals { all: self.log_syncs.get(), slow, ..Totals::default() },
+            leader_changes: self.elections.leader_changes.get(),
+            free_bytes: view.space.free_bytes(view.log_bytes.load(Ordering::Relaxed)),
         }
+    }
+
+    fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Counts a failure.
@@ -152,7 +195,7 @@ impl Metrics {
     /// # Panics
     /// Never: writing into memory cannot fail.
     #[must_use]
-    pub fn text(&self, status: &Status, tls: &Tls, process: ProcessUse) -> String {
+    pub fn text(&self, status: &Status, view: &View, process: ProcessUse) -> String {
         let mut out = String::new();
         encode(&mut out, &self.registry).expect("writes into memory cannot fail");
         let end = out.rfind("# EOF").unwrap_or(out.len());
@@ -161,7 +204,9 @@ impl Metrics {
         let own = now.sub_registry_with_prefix("quorate");
         own.register_collector(Box::new(Now(status.clone())));
         own.register_collector(Box::new(HealthGauges(assess(&[status]))));
-        own.register_collector(Box::new(Ends(tls.clone())));
+        own.register_collector(Box::new(Ends(view.tls.clone())));
+        let sample = self.sample(view);
+        Scrape { registry: own, status, view, history: &self.history() }.register(&sample);
         now.register_collector(Box::new(process));
         encode(&mut out, &now).expect("writes into memory cannot fail");
         out
@@ -172,6 +217,22 @@ impl Metrics {
     pub fn open_connections(&self) -> usize {
         usize::try_from(self.connections.inner().load(Ordering::Relaxed)).unwrap_or(0)
     }
+}
+
+/// Creates a metric and registers it.
+fn registered<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+    let metric = M::default();
+    registry.register(name, help, metric.clone());
+    metric
+}
+
+fn doubling(first_bucket: f64) -> Histogram {
+    Histogram::new(exponential_buckets(first_bucket, 2.0, 16))
+}
+
+/// A histogram from 0.25 ms to 8 s.
+fn latencies() -> Histogram {
+    doubling(0.000_25)
 }
 
 /// Uses the standard Prometheus names for process metrics.

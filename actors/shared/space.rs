@@ -22,6 +22,11 @@ pub trait FreeSpace: fmt::Debug + Send + Sync {
     /// already, or would need more than `spare` bytes.
     fn keep_reserve(&self, _spare: u64) {}
 
+    /// How many damaged checkpoints are kept beside the data.
+    fn damaged_checkpoints(&self) -> u64 {
+        0
+    }
+
     /// The data's location, for messages.
     fn place(&self) -> String;
 }
@@ -42,6 +47,7 @@ pub struct Space {
     low: AtomicBool,
     /// Whether a failed measurement has been logged.
     warned: AtomicBool,
+    damaged: AtomicU64,
 }
 
 impl Space {
@@ -52,7 +58,22 @@ impl Space {
         let log_bytes = AtomicU64::new(0);
         let low = AtomicBool::new(false);
         let warned = AtomicBool::new(false);
-        Self { disk, least, free, log_bytes, low, warned }
+        Self { disk, least, free, log_bytes, low, warned, damaged: AtomicU64::new(0) }
+    }
+
+    /// The free bytes below which writes are refused.
+    pub(crate) fn least(&self) -> u64 {
+        self.least
+    }
+
+    /// The result of the latest [`Self::count_damaged`].
+    pub(crate) fn damaged_checkpoints(&self) -> u64 {
+        self.damaged.load(Ordering::Relaxed)
+    }
+
+    /// Counts the damaged checkpoints, which may block.
+    pub(crate) fn count_damaged(&self) {
+        self.damaged.store(self.disk.damaged_checkpoints(), Ordering::Relaxed);
     }
 
     /// Measures the free space, which may block. Read `log_bytes` first, so that concurrent growth

@@ -17,7 +17,7 @@ use crate::messages::{
     Taken,
 };
 use crate::shared::fatal::{exit, fatal};
-use crate::shared::metrics::Metrics;
+use crate::shared::metrics::{HASH_STRIDE, Metrics};
 use crate::shared::settings::Queues;
 use crate::shared::trace::trace;
 use crate::shared::view::{View, member_rows};
@@ -121,7 +121,9 @@ impl StateMachineActor {
                 drop(reply.send(Holdings::of(&self.state, |most| self.watchers.listed(most))));
             }
             Question::Status { reply } => {
-                let status = self.view.status(&self.state.summary());
+                let summary = self.state.summary();
+                self.metrics.record_state(&summary, self.watchers.lag());
+                let status = self.view.status(&summary);
                 let result = Ok(Success::Status(Box::new(status)));
                 answers.add(reply, Outcome { index, result });
             }
@@ -152,15 +154,23 @@ impl StateMachineActor {
     /// Applies entries and collects the answers to their requests.
     fn apply(&mut self, entries: &[Entry], waiting: Vec<(Index, Reply)>, answers: &mut Answers) {
         let mut waiting = waiting.into_iter().peekable();
-        self.state.apply_all(entries, |entry, result| {
-            trace("applied", entry);
-            self.metrics.applied_entries.inc();
-            if let Some((index, reply)) = waiting.next_if(|(index, _)| *index <= entry.index) {
-                assert!(index == entry.index, "a waiter of index {index} was left behind");
-                let result = result.unwrap_or_else(|| without_command(&entry.payload));
-                answers.add(reply, Outcome { index, result });
+        let started = self.view.clock.now();
+        let is_marked = |entry: &Entry| entry.index.0.is_multiple_of(HASH_STRIDE);
+        for part in entries.split_inclusive(is_marked) {
+            self.state.apply_all(part, |entry, result| {
+                trace("applied", entry);
+                if let Some((index, reply)) = waiting.next_if(|(index, _)| *index <= entry.index) {
+                    assert!(index == entry.index, "a waiter of index {index} was left behind");
+                    let result = result.unwrap_or_else(|| without_command(&entry.payload));
+                    answers.add(reply, Outcome { index, result });
+                }
+            });
+            if part.last().is_some_and(is_marked) {
+                self.metrics.record_hash(self.state.applied(), self.state.hash());
             }
-        });
+        }
+        self.metrics.applied_entries.inc_by(entries.len() as u64);
+        self.metrics.apply_seconds.observe(self.view.clock.now().since(started).as_secs_f64());
     }
 
     /// After the state has advanced, sends these answers, then the waiting reads and watch events.

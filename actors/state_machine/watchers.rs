@@ -69,6 +69,11 @@ impl Watchers {
         self.publisher.listed(most)
     }
 
+    /// How many revisions the slowest watch has yet to get.
+    pub(crate) fn lag(&self) -> u64 {
+        self.publisher.lag()
+    }
+
     /// Sends the final progress notices before the node stops.
     fn leave(&mut self) {
         let notices = self.publisher.leave();

@@ -22,6 +22,7 @@ use crate::store::logs;
 
 mod cluster;
 mod findings;
+mod metrics;
 mod moved;
 
 pub use cluster::cluster;

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use quorate_actors::shared::space::FreeSpace;
 use rustix::fs::FallocateFlags;
 
+use super::aside;
 use super::sled_db::SEGMENT_BYTES;
 
 /// A segment for sled, and one for the log.
@@ -69,6 +70,10 @@ impl FreeSpace for FileSystem {
         if let Err(error) = self.make_reserve() {
             log::info!("disk: nothing can be set aside in {}: {error}", self.path.display());
         }
+    }
+
+    fn damaged_checkpoints(&self) -> u64 {
+        aside::found(&self.path.join("state")).len() as u64
     }
 
     fn place(&self) -> String {

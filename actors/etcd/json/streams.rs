@@ -9,7 +9,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_etcd::{Code, Error, json};
 
 use super::{chunked, credentials, refusal, split};
-use crate::etcd::methods::{Method, Streaming};
+use crate::etcd::methods::{Method, Streaming, nearest_code};
 use crate::etcd::{Api, Encoding};
 use crate::server::hangup::hangup;
 
@@ -35,7 +35,10 @@ pub(super) async fn serve(
         let first = responses.try_next().await?;
         Ok(stream::iter(first.map(Ok)).chain(responses))
     };
-    match started.await {
+    let timer = method.start(&api);
+    let started = started.await;
+    timer.finish(started.as_ref().err().map(nearest_code));
+    match started {
         Ok(responses) => {
             let lines = responses.map(move |response| line(&api, response));
             chunked::response(request.version(), lines)

@@ -10,7 +10,7 @@ use futures_util::future::LocalBoxFuture;
 use quorate_etcd::Error;
 
 use super::{body, credentials_of, refusal, response};
-use crate::etcd::methods::{Handler, Method, Unary};
+use crate::etcd::methods::{Handler, Method, Unary, nearest_code};
 use crate::etcd::{Api, Credentials, Encoding};
 use crate::server::connections::Counted;
 
@@ -52,7 +52,10 @@ pub(super) async fn serve(
         let request = body::read(&api, payload, limit).await?;
         handler(call, Encoding::Json, request).await
     };
-    match answer.await {
+    let timer = method.start(&api);
+    let answer = answer.await;
+    timer.finish(answer.as_ref().err().map(nearest_code));
+    match answer {
         Ok(json) => response(StatusCode::OK, json),
         Err(error) => {
             api.count_error(&error);

@@ -21,10 +21,15 @@ impl View {
     /// Measures once before the node serves requests, then periodically on a separate thread.
     pub(crate) fn watch_disk(self: &Arc<Self>) {
         self.measure_disk();
+        self.space.count_damaged();
         let weak = Arc::downgrade(self);
         let looking = move || {
             while let Some(view) = weak.upgrade() {
                 view.measure_disk();
+                // Damage is found only at startup, so the count can only fall.
+                if view.space.damaged_checkpoints() > 0 {
+                    view.space.count_damaged();
+                }
                 drop(view);
                 std::thread::sleep(POLL_INTERVAL);
             }

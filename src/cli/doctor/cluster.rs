@@ -4,6 +4,7 @@ use quorate_core::health::{Condition, MemberHealth, Verdict, quorum};
 use quorate_core::wire::client::{MemberInfo, Status};
 
 use super::findings::Findings;
+use super::metrics::Scrapes;
 use super::moved;
 use crate::cli::args::Common;
 use crate::cli::connect::{endpoints, found_config};
@@ -17,6 +18,9 @@ const RECOVER: &str = "If a majority of the disks is lost for good, and not just
     here: stop the node with the longest log, keep its directory, and run quorate recover --from \
     DIRECTORY --out FILE, then quorate restore FILE";
 
+const WARNED: &str =
+    "nothing is wrong at this moment, but see the warnings above: docs/monitoring.md explains them";
+
 const MTU: &str = "if small messages arrive and large ones do not, check the MTU";
 
 /// Runs `quorate doctor`.
@@ -28,16 +32,23 @@ pub async fn cluster(common: &Common) -> Result<(), Failed> {
     admitted(&survey.answers)?;
     let mut findings = Findings::new(common);
     notes(&survey).iter().try_for_each(|line| findings.note(line))?;
+    let scrapes = Scrapes::take(&survey).await;
+    scrapes.unchecked().try_for_each(|line| findings.note(line))?;
+    let warnings = scrapes.warnings();
+    warnings.iter().try_for_each(|line| findings.note(format_args!("warning: {line}")))?;
     findings.problems = match &survey.health.split {
         // Any other advice could cost the only copy of the data.
         Some(split) => vec![split.clone()],
-        None => problems(common, &survey).await?,
+        None => problems(common, &survey, &scrapes).await?,
     };
     let code = match survey.health.verdict {
         Verdict::Healthy | Verdict::Degraded | Verdict::Unknown | Verdict::Split => exit::NO,
         Verdict::Stalled | Verdict::NoLeader | Verdict::NoQuorum => exit::UNREACHABLE,
     };
-    findings.finish(as_json(&survey), "nothing is wrong", code)
+    let fine = if warnings.is_empty() { "nothing is wrong" } else { WARNED };
+    let mut details = as_json(&survey);
+    details["warnings"] = warnings.into();
+    findings.finish(details, fine, code)
 }
 
 fn notes(survey: &Survey) -> Vec<String> {
@@ -60,7 +71,11 @@ fn notes(survey: &Survey) -> Vec<String> {
     notes
 }
 
-async fn problems(common: &Common, survey: &Survey) -> Result<Vec<String>, Failed> {
+async fn problems(
+    common: &Common,
+    survey: &Survey,
+    scrapes: &Scrapes,
+) -> Result<Vec<String>, Failed> {
     let health = &survey.health;
     let named = endpoints(common)?;
     let mut problems: Vec<String> =
@@ -77,7 +92,7 @@ async fn problems(common: &Common, survey: &Survey) -> Result<Vec<String>, Faile
         )
     }));
     problems.extend(survey.reports().flat_map(alarms));
-    problems.extend(different_states(survey));
+    problems.extend(different_states(survey, scrapes));
     problems.extend(of_quorum(survey));
     problems.extend(moves(common, survey).await);
     Ok(problems)
@@ -180,18 +195,25 @@ async fn moves(common: &Common, survey: &Survey) -> Vec<String> {
     )]
 }
 
-fn different_states(survey: &Survey) -> Vec<String> {
+fn different_states(survey: &Survey, scrapes: &Scrapes) -> Vec<String> {
     let mut found = Vec::new();
     for (place, one) in survey.reports().enumerate() {
         let index = one.state_hash.index;
         for other in survey.reports().skip(place + 1) {
             if other.state_hash.index == index && other.state_hash != one.state_hash {
-                found.push(format!(
-                    "n{} and n{} have different states at index {index}: stop both, keep their directories, and report it",
-                    one.node, other.node
-                ));
+                found.push(([one.node, other.node], index.to_string()));
             }
         }
     }
-    found
+    // Busy nodes rarely report the same index, but their metrics have earlier hashes.
+    if found.is_empty() {
+        found.extend(scrapes.different_states());
+    }
+    let describe = |([one, other], index): ([u64; 2], String)| {
+        format!(
+            "n{one} and n{other} have different states at index {index}: stop both, keep their \
+             directories, and report it"
+        )
+    };
+    found.into_iter().map(describe).collect()
 }

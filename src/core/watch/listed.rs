@@ -33,6 +33,12 @@ impl Watches {
 }
 
 impl Publisher {
+    /// How many revisions the slowest watch has yet to get, beyond those queued for its connection.
+    #[must_use]
+    pub fn lag(&self) -> u64 {
+        self.watches.published + 1 - self.watches.next()
+    }
+
     /// Lists up to `most` watches, each with its connection number and a description of its keys.
     #[must_use]
     pub fn listed(&self, most: usize) -> Vec<(u64, String)> {
