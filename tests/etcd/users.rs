@@ -77,6 +77,7 @@ fn wrong_changes_are_refused_with_etcds_codes_and_texts() {
         ("user/add", user("a\nb"), 3, "control character"),
         ("user/add", json!({"name": "b", "hashedPassword": "eA=="}), 3, "hashedPassword"),
         ("user/add", json!({"name": "b", "password": "x".repeat(1_025)}), 3, "1024 bytes"),
+        ("authenticate", json!({"password": 123_456}), 3, "the password must be a string"),
         ("user/changepw", user("cert"), 9, "without a password"),
         ("authenticate", json!({"name": "cert"}), 3, "etcdserver: authentication failed"),
         ("user/delete", user("bob"), 9, "etcdserver: user name not found"),

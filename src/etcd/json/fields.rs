@@ -28,6 +28,15 @@ pub(crate) fn list<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
+/// Reads a password. The usual error for a wrong type would quote it.
+pub(crate) fn password<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+    match serde_json::Value::deserialize(from)? {
+        serde_json::Value::Null => Ok(String::new()),
+        serde_json::Value::String(text) => Ok(text),
+        _ => Err(D::Error::custom("the password must be a string")),
+    }
+}
+
 /// Writes and reads a [`Scalar`] field, which may be `null`.
 pub(crate) mod scalar {
     use super::{Deserialize, Deserializer, Json, Scalar, Serializer};

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::enums::PermissionType;
 use super::header::{ResponseHeader, responses};
-use crate::json::fields::{is_default, list, scalar};
+use crate::json::fields::{is_default, list, password, scalar};
 
 /// Prints only the message's name, so that no password or token reaches a log.
 macro_rules! debug_without_secrets {
@@ -28,7 +28,7 @@ pub struct AuthenticateRequest {
     #[serde(with = "scalar", skip_serializing_if = "is_default")]
     pub name: String,
     #[prost(string, tag = "2")]
-    #[serde(with = "scalar", skip_serializing_if = "is_default")]
+    #[serde(deserialize_with = "password", skip_serializing_if = "is_default")]
     pub password: String,
 }
 
@@ -106,7 +106,7 @@ pub struct AuthUserAddRequest {
     #[serde(with = "scalar", skip_serializing_if = "is_default")]
     pub name: String,
     #[prost(string, tag = "2")]
-    #[serde(with = "scalar", skip_serializing_if = "is_default")]
+    #[serde(deserialize_with = "password", skip_serializing_if = "is_default")]
     pub password: String,
     #[prost(message, optional, tag = "3")]
     #[serde(skip_serializing_if = "is_default")]
@@ -201,7 +201,7 @@ pub struct AuthUserChangePasswordRequest {
     #[serde(with = "scalar", skip_serializing_if = "is_default")]
     pub name: String,
     #[prost(string, tag = "2")]
-    #[serde(with = "scalar", skip_serializing_if = "is_default")]
+    #[serde(deserialize_with = "password", skip_serializing_if = "is_default")]
     pub password: String,
     #[prost(string, tag = "3")]
     #[serde(rename = "hashedPassword", with = "scalar", skip_serializing_if = "is_default")]
