@@ -1,0 +1,172 @@
+# Three nodes in the namespace `quorate`. docs/packages.md explains the image and the secret that they need.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: quorate
+  namespace: quorate
+data:
+  # Each pod finds its node by its host name. Connections are not encrypted; see the NetworkPolicy below.
+  config.toml: |
+    [cluster]
+    name = "quorate"
+    secret_file = "peer.secret"
+
+    [http]
+    allowed_hosts = ["client", "client.quorate", "client.quorate.svc", "client.quorate.svc.cluster.local"]
+
+    [[node]]
+    id = 1
+    client = "0.0.0.0:7101"
+    peer = "0.0.0.0:7201"
+    client_advertise = "quorate-0.nodes.quorate.svc:7101"
+    peer_advertise = "quorate-0.nodes.quorate.svc:7201"
+    data_dir = "/var/lib/quorate"
+    insecure_listen = true
+
+    [[node]]
+    id = 2
+    client = "0.0.0.0:7101"
+    peer = "0.0.0.0:7201"
+    client_advertise = "quorate-1.nodes.quorate.svc:7101"
+    peer_advertise = "quorate-1.nodes.quorate.svc:7201"
+    data_dir = "/var/lib/quorate"
+    insecure_listen = true
+
+    [[node]]
+    id = 3
+    client = "0.0.0.0:7101"
+    peer = "0.0.0.0:7201"
+    client_advertise = "quorate-2.nodes.quorate.svc:7101"
+    peer_advertise = "quorate-2.nodes.quorate.svc:7201"
+    data_dir = "/var/lib/quorate"
+    insecure_listen = true
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: nodes
+  namespace: quorate
+spec:
+  clusterIP: None
+  # The nodes must find each other before any of them can be ready.
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: quorate}
+  ports:
+    - {name: client, port: 7101}
+    - {name: peer, port: 7201}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: client
+  namespace: quorate
+spec:
+  selector: {app.kubernetes.io/name: quorate}
+  ports:
+    - {name: client, port: 7101}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: quorate
+  namespace: quorate
+spec:
+  serviceName: nodes
+  # Changing this number does not change the members: use `quorate member`.
+  replicas: 3
+  # The default waits for the first pod to be ready, which takes a quorum.
+  podManagementPolicy: Parallel
+  minReadySeconds: 5
+  selector:
+    matchLabels: {app.kubernetes.io/name: quorate}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: quorate}
+    spec:
+      automountServiceAccountToken: false
+      # A service named quorate-node would set variables that Quorate reads as configuration.
+      enableServiceLinks: false
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: quorate}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: quorate
+          image: registry.example/quorate:VERSION
+          command: [quorate, --config, /etc/quorate/config.toml, node]
+          ports:
+            - {name: client, containerPort: 7101}
+            - {name: peer, containerPort: 7201}
+          # Allows half an hour for loading the state and the log.
+          startupProbe:
+            httpGet: {path: /healthz, port: client}
+            periodSeconds: 2
+            failureThreshold: 900
+          # Does not depend on a leader, because restarts would not bring back a lost quorum.
+          livenessProbe:
+            httpGet: {path: /healthz, port: client}
+            timeoutSeconds: 5
+          readinessProbe:
+            httpGet: {path: /readyz, port: client}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          resources:
+            requests: {cpu: 500m, memory: 1Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: config, mountPath: /etc/quorate, readOnly: true}
+            - {name: data, mountPath: /var/lib/quorate}
+      volumes:
+        - name: config
+          projected:
+            defaultMode: 0440
+            sources:
+              - configMap: {name: quorate}
+              - secret: {name: quorate}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 10Gi}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: quorate
+  namespace: quorate
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: quorate}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: quorate
+  namespace: quorate
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/name: quorate}
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: quorate}
+    - from:
+        - namespaceSelector:
+            matchLabels: {quorate-client: "true"}
+      ports:
+        - port: 7101
