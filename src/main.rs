@@ -37,6 +37,7 @@ fn main() -> ExitCode {
 /// Reports an unexpected argument without quoting it, since it may be a secret value.
 fn unknown_word(error: &clap::Error) -> ExitCode {
     let near = error.get(ContextKind::SuggestedArg).map(|near| format!("did you mean {near}?"));
+    let near = near.or_else(|| hint_for_command(error).map(str::to_owned));
     say(format_args!(
         "quorate: too many arguments, or a flag that this command does not have\n{}",
         near.unwrap_or_else(|| {
@@ -46,6 +47,18 @@ fn unknown_word(error: &clap::Error) -> ExitCode {
         })
     ));
     ExitCode::from(u8::try_from(exit::USAGE).unwrap_or(2))
+}
+
+/// Shows the form of a command whose arguments differ from those of other stores.
+fn hint_for_command(error: &clap::Error) -> Option<&'static str> {
+    let usage = error.get(ContextKind::Usage)?.to_string();
+    // The text begins with "Usage: quorate COMMAND".
+    Some(match usage.split_whitespace().nth(2)? {
+        "cas" => "write: quorate cas KEY --expect OLD NEW, with quotes around a value with spaces",
+        "lock" => "the command goes after --: quorate lock NAME -- COMMAND",
+        "elect" => "the command goes after --: see quorate elect --help",
+        _ => return None,
+    })
 }
 
 /// Suggests an alternative for a flag that belongs to another store or another command.
@@ -85,7 +98,7 @@ fn wrong_usage(error: &clap::Error) -> ExitCode {
     let tip = if let Some(known) = unknown.and_then(|word| hint_for_flag(&word)) {
         known.to_owned()
     } else if wanted.is_empty() {
-        "try: quorate --help".to_owned()
+        hint_for_command(error).unwrap_or("try: quorate --help").to_owned()
     } else {
         wanted.join(" ").trim_start_matches("tip: ").to_owned()
     };

@@ -10,6 +10,7 @@ pub mod data_dir;
 pub mod disk;
 pub mod first_start;
 pub mod logs;
+mod owner;
 pub mod restoring;
 mod sled_db;
 mod sled_files;

@@ -329,7 +329,7 @@ async fn endpoints_are_trimmed_and_a_wrong_one_is_named_at_once() {
         assert_eq!(output.code, Some(0), "{words:?}: {}", output.err);
         assert_eq!(output.out.matches(here).count(), usize::from(words[2] == "status"));
     }
-    for wrong in ["http://127.0.0.1:1", "127.0.0.1", "", " , ", "127.0.0.1:1,db:"] {
+    for wrong in ["ftp://127.0.0.1:1", "127.0.0.1", "", " , ", "127.0.0.1:1,db:"] {
         for words in [&["get", "a"][..], &["status"], &["export"], &["backup", "save", "x"]] {
             let started = std::time::Instant::now();
             let output = run(cluster.command(words).env("QUORATE_ENDPOINTS", wrong));

@@ -15,6 +15,8 @@ mod certificates;
 mod commands;
 #[path = "inputs/etcd.rs"]
 mod etcd;
+#[path = "inputs/hints.rs"]
+mod hints;
 #[path = "inputs/secrets.rs"]
 mod secrets;
 

@@ -33,7 +33,7 @@ mod params;
 mod probes;
 mod revisions;
 mod sessions;
-mod ui;
+pub(crate) mod ui;
 mod writes;
 
 pub(crate) use answers::respond;

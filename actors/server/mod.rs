@@ -89,6 +89,9 @@ impl HttpServiceFactory for Routes {
             .wrap(from_fn(by_known_name))
             .wrap(from_fn(above_limit))
             .register(config);
+        if self.page {
+            http::ui::front_page().wrap(from_fn(admitted)).register(config);
+        }
         if self.etcd {
             for resource in json::probes() {
                 resource.wrap(from_fn(by_any_name)).wrap(from_fn(above_limit)).register(config);

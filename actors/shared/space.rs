@@ -139,7 +139,10 @@ impl Space {
     pub(crate) fn shortage(&self, log_bytes: u64) -> String {
         let free = mib(self.free_bytes(log_bytes));
         let least = mib(self.least);
-        format!("{free} of disk left and keeps {least} free (storage.min_free_bytes)")
+        let enough = mib(self.enough());
+        format!(
+            "{free} of disk left and keeps {least} free (storage.min_free_bytes; writes resume at {enough})"
+        )
     }
 
     /// Whether a checkpoint of this size fits. It may use half of the space that is kept free.

@@ -211,5 +211,9 @@ pub(super) fn write(
         out.into_inner().map_err(IntoInnerError::into_error)?.finish()
     };
     write().map_err(|error| Failed::file(&name(file), &error))?;
+    // cron sends a mail for any output.
+    if common.quiet && !common.json() {
+        return Ok(());
+    }
     print_summary(common, head, &format!("saved to {}", name(file)), to_stderr)
 }

@@ -123,6 +123,7 @@ fn hosts(words: &[String]) -> Result<Vec<String>, Failed> {
         let host = normal_host(word.trim());
         let is_unreachable = words.len() > 1 && is_local(&host);
         let fault = host_fault(&host)
+            .or(host.parse::<u64>().is_ok().then_some("is a number"))
             .or(hosts.contains(&host).then_some("appears twice"))
             .or(is_unreachable.then_some("cannot be reached from another machine"));
         if let Some(fault) = fault {

@@ -35,13 +35,27 @@ const LONGEST_VALUE_BYTES: u64 = 64 << 20;
 /// If an address is malformed, or the configuration exists but is invalid.
 pub fn endpoints(common: &Common) -> Result<Vec<String>, Failed> {
     if !common.endpoints.is_empty() {
-        return addresses("--endpoints (or QUORATE_ENDPOINTS)", &common.endpoints);
+        let written: Result<Vec<_>, _> =
+            common.endpoints.iter().map(|it| without_http(it)).collect();
+        return addresses("--endpoints (or QUORATE_ENDPOINTS)", &written?);
     }
     if common.config.is_none() && !is_there(common.config_file()) {
         return Ok(DEFAULT_ENDPOINTS.map(str::to_owned).to_vec());
     }
     let config = load(common)?;
     Ok(config.nodes.iter().map(|node| node.client_advertise.clone()).collect())
+}
+
+/// Strips `http://` or `ws://` from an endpoint. Neither of them turns TLS off.
+fn without_http(endpoint: &str) -> Result<String, Failed> {
+    let found = ["http://", "ws://"].iter().find_map(|scheme| endpoint.trim().strip_prefix(scheme));
+    let Some(address) = found else { return Ok(endpoint.to_owned()) };
+    if matches!(access::security(), Security::Tls { or_clear: false, .. }) {
+        return Err(Failed::usage(
+            "an endpoint asks for plaintext, but --ca or the configuration requires TLS: write https://HOST:PORT",
+        ));
+    }
+    Ok(address.trim_end_matches('/').to_owned())
 }
 
 /// Adds a hint if a failure is probably caused by a missing token or missing endpoints.

@@ -294,7 +294,13 @@ pub async fn leadership(common: &Common, command: Option<&LeaderCommand>) -> Res
     if let Some(LeaderCommand::Transfer { to }) = command {
         let client = builder(common)?.sessionless(true).connect().await?;
         let to = NodeId(to.unwrap_or(0));
-        call(&client, Admin::TransferLeadership { to }).await?;
+        if let Err(mut failed) = call(&client, Admin::TransferLeadership { to }).await {
+            let members = client.members().await.unwrap_or_default();
+            if to.0 != 0 && !members.is_empty() && members.iter().all(|member| member.id != to) {
+                failed.message = format!("there is no node {to}: `quorate members` lists them");
+            }
+            return Err(failed);
+        }
         // The old leader has stepped down, but the new one may not be elected yet.
         let started = Instant::now();
         while started.elapsed() < timeout {

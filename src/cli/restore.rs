@@ -11,6 +11,7 @@ use quorate_core::wal::{Identity, Keep, Options};
 use super::args::{Common, RestoreArgs};
 use super::backup::read;
 use super::connect::load;
+use super::node::founding::lock_if_unused;
 use super::node::settings::{cluster_id, membership};
 use super::output::{Failed, exit, print_line};
 use crate::config::{Config, Node};
@@ -28,7 +29,7 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     let mut nodes = targets(&config, args.id)?;
     let again = nodes.iter().any(|node| restoring::is_marked(&node.data_dir));
     if !again {
-        nodes.iter().try_for_each(|node| must_be_free(node))?;
+        nodes.iter().try_for_each(|node| must_be_free(&config, node))?;
     }
     let (head, state) = read(common, &args.file)?;
     let state = state.restored(membership(&config), args.revision_jump);
@@ -43,7 +44,7 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
             let is_free = restoring::is_free(&node.data_dir).unwrap_or(false);
             is_free || !DataDir::is_of(&node.data_dir, &wanted(&config, node, cluster))
         });
-        nodes.iter().try_for_each(|node| must_be_free(node))?;
+        nodes.iter().try_for_each(|node| must_be_free(&config, node))?;
     }
     if !nodes.is_empty() {
         fill_all(&config, &nodes, cluster, state)?;
@@ -68,10 +69,11 @@ fn targets(config: &Config, id: Option<u64>) -> Result<Vec<&Node>, Failed> {
     Ok(vec![node.map_err(|text| Failed::new(exit::USAGE, "no_such_node", text))?])
 }
 
-fn must_be_free(node: &Node) -> Result<(), Failed> {
+fn must_be_free(config: &Config, node: &Node) -> Result<(), Failed> {
     let dir = &node.data_dir;
     match restoring::is_free(dir) {
         Ok(true) => Ok(()),
+        Ok(false) if lock_if_unused(config, node).is_some() => Ok(()),
         Ok(false) => Err(refused(&DataDirError::NotEmpty { path: dir.display().to_string() })),
         Err(error) => Err(Failed::file(&dir.to_string_lossy(), &error)),
     }
@@ -102,6 +104,11 @@ fn fill_all(
     cluster: u64,
     state: StateMachine,
 ) -> Result<(), Failed> {
+    for node in nodes {
+        if let Some(_lock) = lock_if_unused(config, node) {
+            restoring::mark_as_free(&node.data_dir).map_err(|error| nothing_restored(&error))?;
+        }
+    }
     let dirs: Vec<&Path> = nodes.iter().map(|node| node.data_dir.as_path()).collect();
     let restoring = Restoring::begin(&dirs).map_err(|error| refused(&error))?;
     for node in nodes {

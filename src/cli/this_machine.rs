@@ -2,13 +2,42 @@
 
 use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
-use super::output::Failed;
+use super::output::{Failed, exit};
+use super::say::say;
 use crate::config::machines::{host_of, is_local, normal_host};
 use crate::config::{Config, Node};
 
+const WAIT: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// Like [`node`], but waits for a name or an address that a booting machine does not have yet.
+pub(super) fn wait_for_node(config: &Config) -> Result<&Node, Failed> {
+    let deadline = Instant::now() + WAIT;
+    if candidates(config).is_empty() {
+        say(format_args!("quorate: {}. Waiting for up to {WAIT:?}", mismatch(config, "no node")));
+    }
+    while candidates(config).is_empty() {
+        if Instant::now() >= deadline {
+            // A service manager tries again after this exit code.
+            return Err(Failed::new(exit::UNREACHABLE, "address", mismatch(config, "no node")));
+        }
+        std::thread::sleep(PAUSE);
+    }
+    node(config)
+}
+
 /// The one node that has this machine's host name, or else one of its IP addresses.
 pub(super) fn node(config: &Config) -> Result<&Node, Failed> {
+    match candidates(config)[..] {
+        [node] => Ok(node),
+        [] => Err(Failed::usage(mismatch(config, "no node"))),
+        _ => Err(Failed::usage(mismatch(config, "more than one node"))),
+    }
+}
+
+fn candidates(config: &Config) -> Vec<&Node> {
     let name = host_name();
     let has_name = |node: &&Node| {
         let hosts = [&node.peer_advertise, &node.client_advertise];
@@ -18,19 +47,19 @@ pub(super) fn node(config: &Config) -> Result<&Node, Failed> {
     if found.len() != 1 {
         found = config.nodes.iter().filter(|node| is_own_address(&node.peer_advertise)).collect();
     }
-    let count = match found[..] {
-        [node] => return Ok(node),
-        [] => "no node",
-        _ => "more than one node",
-    };
+    found
+}
+
+fn mismatch(config: &Config, count: &str) -> String {
+    let name = host_name();
     let describe = |node: &Node| format!("{} is at {}", node.id, node.peer_advertise);
     let nodes: Vec<String> = config.nodes.iter().map(describe).collect();
-    Err(Failed::usage(format!(
+    format!(
         "{count} of {} has the name \"{name}\" or an address of this machine ({})\n\
          choose one with --id or QUORATE_NODE_ID",
         config.name(),
         nodes.join(", ")
-    )))
+    )
 }
 
 /// Warns if other machines cannot reach a node because its name means loopback here. Debian's

@@ -358,6 +358,7 @@ fn peer_key(node: NodeId, added: Index) -> String {
 }
 
 pub(super) fn failed(action: &'static str, path: &Path, error: io::Error) -> DataDirError {
+    let error = super::owner::explained(path, error);
     DataDirError::Io { action, path: path.display().to_string(), error }
 }
 

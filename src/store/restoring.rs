@@ -147,6 +147,14 @@ pub fn is_free(dir: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
+/// Marks a locked directory as an interrupted restore, so that a restore may overwrite it.
+///
+/// # Errors
+/// Any I/O error.
+pub fn mark_as_free(dir: &Path) -> io::Result<()> {
+    write(&dir.join(MARKER), dir.canonicalize()?.join(DONE).as_os_str().as_bytes())
+}
+
 /// Removes the marker of a finished restore.
 pub(super) fn settle(dir: &Path) -> io::Result<()> {
     remove(&dir.join(MARKER))

@@ -160,6 +160,26 @@ async fn a_wiped_node_that_already_tries_to_join_can_be_replaced() {
 }
 
 #[tokio::test]
+async fn a_restore_overwrites_a_refused_start_but_no_data() {
+    let mut site = Site::with_data(&[1]).await;
+    let backup = site.path(1, ".backup");
+    site.run(1, &format!("backup save {}", backup.display()));
+    site.start(2, &[1, 2], &[]);
+    site.refused(2).await;
+    site.kill(1);
+    site.configure(2, &[2]);
+    let restore = |id| site.command(id).arg("restore").arg(&backup).output().unwrap().status.code();
+    std::fs::write(site.path(1, "/first-start"), "").unwrap();
+    assert_eq!(restore(1), Some(65));
+    std::fs::write(site.path(2, "/notes"), "mine").unwrap();
+    assert_eq!(restore(2), Some(65));
+    std::fs::remove_file(site.path(2, "/notes")).unwrap();
+    assert_eq!(restore(2), Some(0));
+    site.start(2, &[2], &[]);
+    site.has_key(2).await;
+}
+
+#[tokio::test]
 async fn two_empty_disks_wait_for_the_node_with_the_data() {
     let mut site = Site::with_data(THREE).await;
     site.kill(1);

@@ -99,6 +99,16 @@ pub(super) fn routes() -> Vec<Resource> {
     routes
 }
 
+/// Sends a browser from `/` to the page. Clients of etcd also ask for `/`, and expect 404.
+pub(crate) fn front_page() -> Resource {
+    let wants_html = actix_web::guard::fn_guard(|request| {
+        let accept = request.head().headers().get("accept").and_then(|value| value.to_str().ok());
+        accept.is_some_and(|types| types.contains("text/html"))
+    });
+    let to_page = || async { HttpResponse::Found().insert_header((LOCATION, "ui/")).finish() };
+    at("/", READ).guard(wants_html).get(to_page)
+}
+
 /// The content security policy. The page may connect only to the members, which it needs for
 /// failover. Inline code is forbidden, so a key or value can never run as a script.
 fn policy(request: &HttpRequest, web: &Web) -> String {

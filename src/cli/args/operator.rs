@@ -120,7 +120,7 @@ pub enum BackupCommand {
 pub struct RestoreArgs {
     /// The backup; `-` is standard input
     pub file: PathBuf,
-    /// Restore only this node's directory [default: those of all nodes, on this machine]
+    /// Restore only this node's directory [default: all; this machine's if they have one `data_dir`]
     #[arg(long, value_parser = node_id)]
     pub id: Option<u64>,
     /// How much to raise the revision, so that clients cannot confuse new revisions with old ones

@@ -41,6 +41,7 @@ impl Findings {
         } else if ok {
             print_line(fine)?;
         }
-        if ok { Ok(()) } else { Err(Failed::new(code, "unhealthy", self.problems.join("; "))) }
+        let separator = if self.json { "; " } else { "\n" };
+        if ok { Ok(()) } else { Err(Failed::new(code, "unhealthy", self.problems.join(separator))) }
     }
 }

@@ -2,6 +2,7 @@
 //! directory counts as empty, so it can restart with a corrected member list or with `--join`.
 
 use std::collections::BTreeSet;
+use std::fs::DirEntry;
 use std::io;
 use std::time::Duration;
 
@@ -18,6 +19,19 @@ use crate::store::data_dir::DataDir;
 use crate::store::first_start::FirstStartFile;
 use crate::store::logs;
 
+/// What a volume holds after a first start.
+const OWN_FILES: [&str; 9] = [
+    "LOCK",
+    "first-start",
+    "identity.toml",
+    "level",
+    "log",
+    "lost+found",
+    "peers.toml",
+    "reserve",
+    "state",
+];
+
 /// Clears what an unfinished first start has left, if this start is meant for another cluster.
 pub(super) fn discard_unused(config: &Config, node: &Node, join: &[String]) -> Result<(), Failed> {
     if !FirstStartFile::of(&node.data_dir).exists() {
@@ -32,6 +46,17 @@ pub(super) fn discard_unused(config: &Config, node: &Node, join: &[String]) -> R
         data.discard().map_err(|error| failed(node, &error))?;
     }
     Ok(())
+}
+
+/// Locks the node's directory if it holds nothing but the files of an unfinished first start.
+pub(crate) fn lock_if_unused(config: &Config, node: &Node) -> Option<DataDir> {
+    if !FirstStartFile::of(&node.data_dir).exists() {
+        return None;
+    }
+    let data = DataDir::look(&node.data_dir).ok()?;
+    let is_ours = |entry: DirEntry| OWN_FILES.iter().any(|name| entry.file_name() == *name);
+    let has_only_ours = node.data_dir.read_dir().ok()?.all(|entry| entry.is_ok_and(is_ours));
+    (has_only_ours && data.node() == node.id && is_unused(config, node, &data)).then_some(data)
 }
 
 /// Checks in the log that the node never took part in a cluster. The first-start file does not

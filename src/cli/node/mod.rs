@@ -21,7 +21,7 @@ use reload::Reloads;
 use settings::membership;
 
 pub mod boot;
-mod founding;
+pub(super) mod founding;
 mod late;
 mod logging;
 mod open_files;
@@ -44,7 +44,7 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     }
     let id = match args.id {
         Some(id) => NodeId(id),
-        None => this_machine::node(&load_for(common, None)?.0)?.id,
+        None => this_machine::wait_for_node(&load_for(common, None)?.0)?.id,
     };
     let (config, warnings) = load_for(common, Some(id))?;
     let log = NodeLog::install(&config, common.verbose);
