@@ -11,6 +11,9 @@ use clap::CommandFactory;
 use quorate::cli::args::Cli;
 use quorate_harness::Cluster;
 
+#[path = "documents/deploying.rs"]
+mod deploying;
+
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }

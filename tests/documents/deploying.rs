@@ -1,0 +1,36 @@
+//! Runs the commands of docs/deploying.md on machines made of Linux namespaces.
+
+use std::process::Command;
+
+/// New network, mount, process and host name namespaces. Everything in them ends with the script.
+const ISOLATED: [&str; 3] = ["-nmpuf", "--mount-proc", "--kill-child"];
+
+fn run(script: &str) {
+    let mut probe = Command::new("unshare");
+    probe.args(ISOLATED).args(["sh", "-c", "ip -V && curl -V && dpkg-shlibdeps --version"]);
+    if !probe.output().is_ok_and(|output| output.status.success()) {
+        let needs = "this test needs root, iproute2, curl and dpkg-dev";
+        assert!(std::env::var_os("QUORATE_NAMESPACES").is_none(), "{needs}");
+        eprintln!("skipped: {needs}");
+        return;
+    }
+    let scratch = tempfile::tempdir().unwrap();
+    let mut command = Command::new("timeout");
+    command.args(["--signal=KILL", "400", "unshare"]).args(ISOLATED);
+    command.arg("bash").arg(super::root().join("tests/documents/deploying").join(script));
+    command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
+    command.env("BINARY", env!("CARGO_BIN_EXE_quorate")).env("SCRATCH", scratch.path());
+    let output = command.output().unwrap();
+    let printed = [output.stdout, output.stderr].concat();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&printed));
+}
+
+#[test]
+fn every_command_of_the_deployment_page_works_and_no_write_is_lost() {
+    run("page.sh");
+}
+
+#[test]
+fn a_machine_finds_its_configuration_and_its_node() {
+    run("identity.sh");
+}

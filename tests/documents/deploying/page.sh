@@ -1,0 +1,90 @@
+# Follows docs/deploying.md section by section, with the failures that the sections are meant for.
+source "$(dirname "$0")/machines.sh"
+project=$here/../../..
+mkdir "$SCRATCH"/{clone,sections,followed}
+cp -r "$project"/{packaging,docs,LICENSE,CHANGELOG.md,config.toml} "$SCRATCH/clone"
+cd "$SCRATCH/clone"
+awk '/^## / { file = ENVIRON["SCRATCH"] "/sections/" substr($0, 4) }
+     /^```/ { inside = !inside; next }
+     inside { print > file }' docs/deploying.md
+for n in 1 2 3 4 5; do machine $n; done
+own_files admin
+
+follow() {
+    echo "== $1 (at $SECONDS s)"
+    source "$SCRATCH/sections/$1"
+    touch "$SCRATCH/followed/$1"
+}
+
+voters_up() { eventually prints "$1 of $1 voters up" quorate status; }
+lose_disk() { ssh "$1" 'systemctl kill -s KILL quorate && find /var/lib/quorate -mindepth 1 -delete'; }
+certificate_of() { curl -fsS -o /dev/null -w '%{certs}' --cacert certs/ca.pem "https://$1:7101/healthz"; }
+
+# Every increment must succeed and return the next number, so a lost or doubled write ends the load.
+load() {
+    local count=0
+    until [ -e "$SCRATCH/stop" ]; do
+        count=$((count + 1))
+        [ "$(quorate --timeout-ms 60000 --token-file app.token incr app/count)" = $count ]
+        sleep 0.05
+    done
+    echo $count >"$SCRATCH/count"
+}
+
+follow Machines
+follow TLS
+voters_up 3
+follow Tokens
+prints token ssh db1 quorate get greeting
+prints quorate_raft_has_leader \
+    curl -s --cacert certs/ca.pem -H "Authorization: Bearer $(cat prometheus.token)" https://db1:7101/metrics
+prints permission_denied quorate --json --token-file prometheus.token get greeting
+[ "$(ssh db1 'cd /etc/quorate/certs && echo *')" = "ca.pem node-1" ]
+
+load &
+loader=$!
+follow Service
+voters_up 3
+for host in db1 db2 db3; do [ "$(grep -c 'recovered in' "$SCRATCH/$host.log")" = 2 ]; done
+follow Backup
+[ -z "$(env -i PATH=/usr/bin:/bin /etc/cron.daily/quorate-backup 2>&1)" ]
+follow "Add a member"
+voters_up 4
+follow "Remove a member"
+prints "3 nodes" quorate config check
+
+# The service manager restarts the node before the operator arrives.
+lose_disk db2
+ssh db2 systemctl start quorate
+eventually prints "member replace" quorate doctor
+follow "Replace a member"
+voters_up 3
+
+follow "Renew the certificates"
+for n in 1 2 3; do eventually prints "$(cat certs/node-$n/client.pem)" certificate_of db$n; done
+follow "Move a member"
+voters_up 3
+prints db5:7201 quorate members
+touch "$SCRATCH/stop"
+wait $loader
+count=$(cat "$SCRATCH/count")
+
+# Node 3 is now on db5, so a reader would use that name.
+sed -i s/db3/db5/g "$SCRATCH/sections/Restore a backup"
+/etc/cron.daily/quorate-backup
+quorate put greeting later
+follow "Restore a backup"
+[ "$(quorate get greeting)" = hello ]
+
+quorate put greeting rescued
+eventually prints rescued quorate --endpoints db1:7101 get --consistency stale greeting
+lose_disk db2
+lose_disk db5
+eventually prints "quorate recover" quorate doctor
+follow "Recover from one disk"
+follow "Restore a backup"
+[ "$(quorate get greeting)" = rescued ]
+[ "$(quorate --token-file app.token get app/count)" = "$count" ]
+
+diff <(ls "$SCRATCH/sections") <(ls "$SCRATCH/followed")
+echo "$count writes were checked in $SECONDS s"
