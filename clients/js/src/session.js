@@ -7,7 +7,7 @@ import { Call } from "./call.js";
 import { NotExecuted, Unknown, closedError, errorFrom, outcome } from "./errors.js";
 import { Outbox } from "./outbox.js";
 import { withoutCredentials } from "./route.js";
-import { PATIENCE_MS } from "./socket.js";
+import { PATIENCE_MS, Refusal } from "./socket.js";
 import { onAbort, sleep, startTimer } from "./waiting.js";
 
 /**
@@ -43,6 +43,8 @@ export class Session {
   #refusal;
   /** The reason given to a call that reaches its deadline. */
   #lastProblem = "no node has answered yet";
+  /** @type {string | undefined} Why a node refused to connect. Followers' replies would hide it. */
+  #turnedAway;
   #silentSince = 0;
   #lastWriteAt = 0;
   #pingIntervalMs = 0;
@@ -79,7 +81,8 @@ export class Session {
     this.#outbox.add(call);
     this.#scheduleFlush();
     const cancelTimer = startTimer(deadline, () => {
-      this.#abandon(call, `no answer within ${deadline} ms: ${this.#lastProblem}`);
+      const reasons = new Set([this.#turnedAway ?? this.#lastProblem, this.#lastProblem]);
+      this.#abandon(call, `no answer within ${deadline} ms: ${[...reasons].join("; ")}`);
     });
     const stopListening = onAbort(signal, () => this.#abort(call, signal?.reason));
     try {
@@ -167,6 +170,7 @@ export class Session {
       } catch (error) {
         const { message } = /** @type {Error} */ (error);
         this.#lastProblem = withoutCredentials(`${address}: ${message}`);
+        if (error instanceof Refusal) this.#turnedAway = this.#lastProblem;
       }
       const wasUnreachable = !this.#socket;
       this.#disconnect();
@@ -185,6 +189,7 @@ export class Session {
       this.#outbox.window = socket.limits.window ?? this.#outbox.window;
       this.#pingIntervalMs = (socket.limits.session_ttl_ms ?? 60_000) / 3;
       this.#lastProblem = SLOW;
+      this.#turnedAway = undefined;
       return true;
     }
     this.#lastProblem = `${error.code}: ${error.message}`;

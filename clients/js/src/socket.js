@@ -15,6 +15,8 @@ export const PATIENCE_MS = 2000;
 const BATCH_BYTES = 1 << 20;
 /** The most that an id and an acknowledgement add to an operation. */
 const ENVELOPE_BYTES = 32;
+/** The most of a refusal's text that an error quotes. */
+const REFUSAL_CHARS = 300;
 const CLIENT_NAME = "quorate-js/0.2.0";
 const NOT_A_NODE = "the answer is not Quorate's protocol: does another program use this port?";
 
@@ -29,8 +31,42 @@ export async function dial(address, { encrypted, token }, signal) {
   signal.throwIfAborted();
   const url = `${encrypted ? "wss" : "ws"}://${address}/v1/session`;
   const socket = new Socket(open(url), token, signal);
-  await socket.opened();
+  try {
+    await socket.opened();
+  } catch (error) {
+    const reason = socket.mayBeRefused ? await refusalAt(url, signal) : undefined;
+    throw reason ? new Refusal(reason) : error;
+  }
   return socket;
+}
+
+/** A node's own reason for refusing a connection. */
+export class Refusal extends Error {}
+
+/**
+ * Asks again over plain HTTP, because WebSocket hides the body of a refusal. Sends no token.
+ * @param {string} url
+ * @param {AbortSignal} signal
+ */
+async function refusalAt(url, signal) {
+  const request = new AbortController();
+  const timer = setTimeout(() => request.abort(), PATIENCE_MS);
+  const stopListening = onAbort(signal, () => request.abort());
+  try {
+    const response = await fetch(url.replace(/^ws/, "http"), {
+      headers: { connection: "close" },
+      redirect: "error",
+      signal: request.signal,
+    });
+    const { message } = await response.json();
+    const isRefusal = [403, 503].includes(response.status) && typeof message === "string";
+    return isRefusal ? message.slice(0, REFUSAL_CHARS) : undefined;
+  } catch {
+    return undefined;
+  } finally {
+    clearTimeout(timer);
+    stopListening();
+  }
 }
 
 /** @typedef {(address: string, signal: AbortSignal) => Promise<Socket>} Dial */
@@ -38,6 +74,8 @@ export async function dial(address, { encrypted, token }, signal) {
 export class Socket {
   /** @type {Record<string, number>} The limits from the node's answer to `hello`. */
   limits = {};
+  /** Whether the connection failed in a way that an HTTP status could explain. */
+  mayBeRefused = false;
   /** @type {WebSocket & {terminate?: () => void}} */
   #socket;
   #token;
@@ -63,7 +101,9 @@ export class Socket {
     socket.onmessage = ({ data }) => this.#receive(data);
     // Some platforms report a refused connection only here. Browsers give no reason.
     socket.onerror = (event) => {
-      const { message } = /** @type {ErrorEvent} */ (event);
+      const { message, error } = /** @type {ErrorEvent} */ (event);
+      // Errors of the network and of TLS have a code.
+      this.mayBeRefused ||= !this.#closeReason && message !== undefined && !error?.code;
       this.close(message ? `no connection (${message})` : "no connection");
     };
   }

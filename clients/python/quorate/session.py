@@ -12,6 +12,8 @@ import os
 from collections.abc import Callable
 from typing import Any, Literal, TypeAlias
 
+from websockets.exceptions import InvalidStatus
+
 from .calls import Call, Calls
 from .clock import now
 from .errors import CLOSED, NotExecuted, QuorateError, closed, failed
@@ -44,6 +46,8 @@ class Session(Calls):
         self.state: State = "connecting"
         self.trouble = "no node has answered yet"
         """The reason that is given when a call runs out of time."""
+        self._turned_away = ""
+        """Why a node refused to connect. The replies of followers would hide it."""
         self._route = route
         self._token = token
         self._on_state = on_state
@@ -102,7 +106,10 @@ class Session(Calls):
         return call
 
     def _on_deadline(self, call: Call, deadline: float) -> None:
-        self._fail(call, f"no answer within {deadline:g} s: {self.trouble}")
+        reason = self.trouble
+        if self._turned_away not in reason:
+            reason = f"{self._turned_away}; {reason}"
+        self._fail(call, f"no answer within {deadline:g} s: {reason}")
         self._wake.set()
 
     def _mark_closed(self) -> None:
@@ -149,6 +156,8 @@ class Session(Calls):
             except Exception as error:  # Whatever one node does, the next one is tried.
                 reason = explain(error, self._route.tls is not None)
                 self.trouble = self._token.redact(f"{address}: {reason}")
+                if isinstance(error, InvalidStatus):
+                    self._turned_away = self.trouble
             finally:
                 self._on_disconnect()
             if self.state == "connected":
@@ -163,6 +172,7 @@ class Session(Calls):
             self.number = result["ok"]["session"]
             self.limits = result["ok"]["limits"]
             self.trouble = f"{result['ok']['cluster']} is slow to answer"
+            self._turned_away = ""
             self._kept_alive_at = now()
             return True
         refusal = self._note_error(result["error"])
