@@ -108,8 +108,11 @@ fn execute(common: &Common, command: Command) -> Result<(), Failed> {
         Command::Observe { name } => block_on(lock::observe(common, &name)),
         Command::Session { command } => block_on(past::session(common, &command)),
         Command::Compact { revision } => block_on(past::compact(common, revision)),
-        Command::Status { watch: false } => block_on(status::status(common)),
-        Command::Status { watch: true } => block_on(status::watch(common)),
+        Command::Status { safe_to_stop: Some(id), wait, .. } => {
+            block_on(status::safe_to_stop(common, id, wait))
+        }
+        Command::Status { watch: false, .. } => block_on(status::status(common)),
+        Command::Status { watch: true, .. } => block_on(status::watch(common)),
         Command::Members => block_on(members::members(common)),
         Command::Member { command } => block_on(members::member(common, &command)),
         Command::Leader { command } => block_on(members::leadership(common, command.as_ref())),

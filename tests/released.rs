@@ -12,6 +12,10 @@ use quorate_harness::{Cluster, Setup};
 use serde_json::Value;
 use tempfile::TempDir;
 
+#[path = "released/status.rs"]
+mod status;
+#[path = "released/upgrades.rs"]
+mod upgrades;
 #[path = "released/version_0_2_0.rs"]
 mod version_0_2_0;
 

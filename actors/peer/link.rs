@@ -23,6 +23,7 @@ use crate::messages::{LinkDown, LinkUp};
 use crate::peer::complaints::{Complaints, NoConnection, not_upgraded, plain, plain_end};
 use crate::peer::dial::Dial;
 use crate::peer::greeting::shake_hands;
+use crate::peer::pings::Pings;
 use crate::shared::first_start;
 use crate::shared::keepalive;
 use crate::shared::levels;
@@ -72,7 +73,8 @@ pub(crate) async fn keep_connected(
                 dial.queued.store(0, Ordering::Relaxed);
                 let (sender, frames) = mpsc::unbounded_channel();
                 up.do_send(LinkUp(sender));
-                let ended = carry(socket, frames, &dial.queued).await;
+                let pings = Pings::new(dial.peer, &dial.view);
+                let ended = carry(socket, frames, &dial.queued, pings).await;
                 log::info!(
                     "peer: lost the connection to node {}: {}",
                     dial.peer,
@@ -148,6 +150,7 @@ async fn carry(
     mut socket: Socket,
     mut frames: mpsc::UnboundedReceiver<Bytes>,
     queued: &AtomicUsize,
+    mut pings: Pings<'_>,
 ) -> String {
     loop {
         tokio::select! {
@@ -170,10 +173,16 @@ async fn carry(
                 Some(Ok(Message::Close(frame))) => {
                     return frame.map_or("closed".to_owned(), |frame| frame.reason.to_string());
                 }
+                Some(Ok(Message::Pong(payload))) => pings.answered(&payload),
                 Some(Ok(_)) => {}
                 Some(Err(error)) => return error.to_string(),
                 None => return "closed".to_owned(),
             },
+            payload = pings.due() => {
+                if let Err(error) = socket.send(Message::Ping(payload)).await {
+                    return error.to_string();
+                }
+            }
         }
     }
 }

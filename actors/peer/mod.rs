@@ -19,6 +19,7 @@ pub mod dial;
 mod greeting;
 pub mod handshake;
 pub mod link;
+mod pings;
 
 /// The actor that sends to one peer.
 pub struct PeerActor {

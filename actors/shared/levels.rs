@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_core::kv::{Command, WriteOp, drawn};
 use quorate_core::levels::{Levels as Known, V0_1, of_command};
 use quorate_core::types::{Membership, NodeId};
-use quorate_core::wire::client::{Failure, Op};
+use quorate_core::wire::client::{Failure, MemberLevel, Op};
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, http};
 
@@ -30,6 +30,10 @@ pub struct Levels {
     allows_everything: AtomicBool,
     /// The common level that was last read from the disk or sent to it.
     saved: AtomicU64,
+    /// The highest level among the applied commands.
+    used: AtomicU64,
+    /// The used level that was last sent to the disk.
+    required: AtomicU64,
 }
 
 impl Levels {
@@ -53,6 +57,11 @@ impl Levels {
         }
     }
 
+    /// Notes that a command of this level was applied.
+    pub(crate) fn note_used(&self, level: u64) {
+        self.used.fetch_max(level, Ordering::Relaxed);
+    }
+
     /// See [`Known::follow`].
     pub(crate) fn follow(&self, store_number: u64, is_current: bool) {
         if !self.allows_everything() {
@@ -70,6 +79,11 @@ impl Levels {
         self.lock().reach(level, members)
     }
 
+    /// See [`Known::rows`].
+    pub(crate) fn rows(&self, members: &Membership) -> Vec<MemberLevel> {
+        self.lock().rows(members)
+    }
+
     fn change<T>(&self, change: impl FnOnce(&mut Known) -> T) -> T {
         let mut known = self.lock();
         let result = change(&mut known);
@@ -84,6 +98,7 @@ impl Levels {
 
 /// Updates the members' common level, and saves a change in the background. Call it at each tick.
 pub(crate) fn follow_members(view: &Arc<View>, disk: &Arc<Mutex<dyn Incarnations>>) {
+    require_used_level(&view.levels, disk);
     if view.levels.allows_everything() {
         return;
     }
@@ -102,6 +117,22 @@ pub(crate) fn follow_members(view: &Arc<View>, disk: &Arc<Mutex<dyn Incarnations
         // Read under the lock, so that the newest level wins if two saves overlap.
         if let Err(error) = disk.remember_level(view.levels.saved.load(Ordering::Relaxed)) {
             log::warn!("node: cannot save which version the members run: {error}");
+        }
+    });
+}
+
+/// Marks the disk in the background, so that older versions refuse it with a clear message.
+/// Safety does not depend on the mark: without it they stop at the entry that they cannot read.
+fn require_used_level(levels: &Levels, disk: &Arc<Mutex<dyn Incarnations>>) {
+    let used = levels.used.load(Ordering::Relaxed);
+    if levels.required.swap(used, Ordering::Relaxed) == used {
+        return;
+    }
+    let disk = Arc::clone(disk);
+    tokio::task::spawn_blocking(move || {
+        let mut disk = disk.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Err(error) = disk.require_level(used) {
+            log::warn!("node: cannot record that the data needs level {used}: {error}");
         }
     });
 }

@@ -20,6 +20,7 @@ pub mod pace;
 pub mod pulse;
 pub(crate) mod refusals;
 pub mod repeated;
+pub mod round_trips;
 pub mod settings;
 pub mod space;
 pub mod strangers;

@@ -32,7 +32,7 @@ pub trait FreeSpace: fmt::Debug + Send + Sync {
 }
 
 /// The alarm in `status` of a node that refuses writes for lack of space.
-pub const LOW_SPACE: &str = "low_space";
+pub use quorate_core::wire::client::LOW_SPACE;
 
 /// The latest measurement of free space, and the alarm's state.
 #[derive(Debug)]

@@ -92,6 +92,7 @@ impl StateMachineActor {
     fn show(&self) {
         self.view.access.show(self.state.access(), self.state.position());
         self.view.store.store(self.state.store(), Ordering::Relaxed);
+        self.view.levels.note_used(self.state.used_level());
         let history = self.state.history().shared_bound().unwrap_or(u64::MAX);
         self.view.history_bytes.store(history, Ordering::Relaxed);
     }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-use super::words::{milliseconds, node_id, typed};
+use super::words::{milliseconds, node_id, typed, waiting};
 
 /// A fault-tolerant key-value store on Raft.
 #[derive(Debug, Parser)]
@@ -178,6 +178,13 @@ pub enum Command {
         /// Refresh every second
         #[arg(long)]
         watch: bool,
+        /// Only check whether writes would continue without this node: exit code 0 if so, else 1
+        #[arg(long, value_name = "ID", value_parser = node_id, conflicts_with = "watch")]
+        safe_to_stop: Option<u64>,
+        /// The longest time to wait until the node is safe to stop [default: 0]
+        #[arg(long, value_name = "TIME", value_parser = waiting)]
+        #[arg(requires = "safe_to_stop", conflicts_with = "watch")]
+        wait: Option<u64>,
     },
     /// List the members
     Members,

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use comfy_table::{CellAlignment, Table, presets::NOTHING};
 use quorate_actors::shared::space::LOW_SPACE;
 use quorate_core::health::{Health, Verdict};
+use quorate_core::types::NodeId;
 use quorate_core::wire::client::{
     CERTIFICATE_ENDS, DISK_HANGS, ErrorCode, LACKS_STATE, Op, PeerStatus, Status, Success,
 };
@@ -16,8 +17,14 @@ use super::args::Common;
 use super::connect::client;
 use super::output::{Failed, exit, is_read, print_line};
 
+mod distance;
+mod level;
+mod stopping;
 mod survey;
 
+use level::Level;
+use stopping::Stop;
+pub use stopping::safe_to_stop;
 pub use survey::Survey;
 
 /// One node's answer to a status request.
@@ -178,7 +185,12 @@ pub fn as_json(survey: &Survey) -> Value {
             Err(error) => json!({"address": answer.address, "error": error}),
         })
         .collect();
-    json!({ "health": survey.health, "nodes": nodes })
+    json!({
+        "health": survey.health,
+        "level": Level::of(survey),
+        "nodes": nodes,
+        "safe_to_stop": Stop::all(survey),
+    })
 }
 
 fn print_table(survey: &Survey) -> Result<(), Failed> {
@@ -209,7 +221,19 @@ fn print_table(survey: &Survey) -> Result<(), Failed> {
     }
     print_line(hashes(&survey.answers))?;
     warnings(survey).iter().try_for_each(|text| print_line(format_args!("! {text}")))?;
-    survey.outsiders().into_iter().try_for_each(print_line)
+    survey.outsiders().into_iter().try_for_each(print_line)?;
+    if survey.health.members.is_empty() {
+        return Ok(());
+    }
+    // Scripts read the lines above by position, so new lines go last.
+    print_line(Level::of(survey).line())?;
+    distance::line(survey).into_iter().chain(stopping::lines(survey)).try_for_each(print_line)
+}
+
+/// Formats ids as `nodes 2, 3`. Scripts search for `n2` to find that node's row.
+fn nodes(ids: &[NodeId]) -> String {
+    let list = ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
+    format!("{} {list}", if ids.len() == 1 { "node" } else { "nodes" })
 }
 
 /// A node's role. A standby is called "standby" rather than "learner", as in `quorate members`.
@@ -345,5 +369,5 @@ pub fn alarms(status: &Status) -> Vec<String> {
         };
         format!("n{node} has {left} MiB of disk left, less than storage.min_free_bytes; {means}")
     });
-    low.into_iter().chain(hangs).chain(lacks).chain(ends).collect()
+    low.into_iter().chain(hangs).chain(lacks).chain(ends).chain(distance::warning(status)).collect()
 }

@@ -120,9 +120,9 @@ pub use quorate_core::types::NodeId;
 pub use quorate_core::wire::client::{
     AccessOp, Append, Compare, CompareAndSwap, Conflict, Consistency, Delete, DeleteRange,
     ErrorCode, Event, EventKind, Events, Expect, Failure, Get, Grant, Increment, KeyRange,
-    KeyValue, Leader, Lease as LeaseInfo, LeaseOp, Limits, MemberInfo, Mode, Op, PeerStatus, Put,
-    Range, Relation, Resolved, Role, StateHash, Status, Success, Target, Token, TokenHash, Tokens,
-    Transaction, Watch, Watched, Welcome,
+    KeyValue, Leader, Lease as LeaseInfo, LeaseOp, Limits, MemberInfo, MemberLevel, Mode, Op,
+    PeerStatus, Put, Range, Relation, Resolved, Role, RoundTrip, StateHash, Status, Success,
+    Target, Token, TokenHash, Tokens, Transaction, Watch, Watched, Welcome,
 };
 pub use quorate_net::tls::Security;
 pub use store::{Scan, Store};

@@ -25,7 +25,7 @@ use bytes::Bytes;
 use crate::kv::{Command, WriteOp};
 use crate::raft::Status;
 use crate::types::{Index, Membership, NodeId};
-use crate::wire::client::{ErrorCode, Failure, Op};
+use crate::wire::client::{ErrorCode, Failure, MemberLevel, Op};
 
 mod needs;
 #[cfg(test)]
@@ -121,6 +121,12 @@ impl Levels {
         self.store >= V0_2
             && self.common >= LEVEL
             && self.reported.values().all(|level| *level >= LEVEL)
+    }
+
+    /// The level that each member has reported, or is assumed to have.
+    #[must_use]
+    pub fn rows(&self, members: &Membership) -> Vec<MemberLevel> {
+        members.ids().map(|id| MemberLevel { id, level: self.level_of(id) }).collect()
     }
 
     /// Whether all members have at least this level.

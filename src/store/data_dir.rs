@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! data/n1/LOCK            held by the process that uses the directory; its pid is inside
-//! data/n1/identity.toml   cluster, node, incarnation: written once
+//! data/n1/identity.toml   cluster, node, incarnation, format
 //! data/n1/peers.toml      the incarnations of the other members
 //! data/n1/level           the level that all members are known to have
 //! data/n1/first-start     only until the node has taken part in a cluster
@@ -21,8 +21,10 @@ use serde::{Deserialize, Serialize};
 
 use super::restoring;
 
-/// The format of the directory that this version writes and reads.
-const FORMAT: u64 = 1;
+/// The format of a new directory, which every version reads.
+const FIRST_FORMAT: u64 = 1;
+/// The newest format that this version reads. A later format is the level that the log has used.
+const FORMAT: u64 = quorate_core::levels::LEVEL;
 /// Ids stay below 2^53, so that every client can represent them exactly.
 const MOST: u64 = (1 << 53) - 1;
 
@@ -281,6 +283,18 @@ impl DataDir {
         write(&self.path, "level", &format!("{level}\n"))
     }
 
+    /// Makes versions below this level refuse the directory.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn require_level(&mut self, level: u64) -> io::Result<()> {
+        if level <= self.identity.format {
+            return Ok(());
+        }
+        self.identity.format = level;
+        write(&self.path, "identity.toml", &toml_of(&self.identity))
+    }
+
     /// Locks an existing directory and reads its identity, whichever node it belongs to.
     ///
     /// # Errors
@@ -413,7 +427,7 @@ fn first_identity(path: &Path, wanted: &Wanted) -> Result<Identity, DataDirError
         failed("read", Path::new("/dev/urandom"), io::Error::other(error.to_string()))
     })?;
     let identity = Identity {
-        format: FORMAT,
+        format: FIRST_FORMAT,
         cluster: wanted.cluster_name.clone(),
         cluster_id: wanted.cluster_id & MOST,
         node: wanted.node.0,

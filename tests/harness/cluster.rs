@@ -62,10 +62,15 @@ impl Cluster {
 
     /// Starts a stopped node. Its output is appended to `nID.log`.
     pub fn start_node(&mut self, id: u64) {
+        self.start_node_with(id, &self.program.clone());
+    }
+
+    /// Like [`Self::start_node`], with another binary.
+    pub fn start_node_with(&mut self, id: u64, program: &Path) {
         assert!(!self.is_running(id), "node {id} runs already");
         let log = File::options().create(true).append(true).open(self.log_of(id));
         let log = log.expect("the log can be written");
-        let mut command = self.node_command();
+        let mut command = self.node_command(program);
         command.arg("--config").arg(&self.config).args(["node", "--with-parent", "--id"]);
         command.arg(id.to_string());
         if let (Some(shim), Some(disk)) = (&self.shim, self.disks.get(&id)) {
@@ -79,12 +84,12 @@ impl Cluster {
     /// The command that starts a node, through a shell if open files are limited. A script file
     /// would not be reliable: a newly written file cannot be executed while a child forked by
     /// another test still holds it open ("text file busy").
-    fn node_command(&self) -> Command {
+    fn node_command(&self, program: &Path) -> Command {
         let Some(count) = self.open_files else {
-            return Command::new(&self.program);
+            return Command::new(program);
         };
         let mut shell = Command::new("sh");
-        shell.arg("-c").arg(format!("ulimit -n {count}; exec \"$0\" \"$@\"")).arg(&self.program);
+        shell.arg("-c").arg(format!("ulimit -n {count}; exec \"$0\" \"$@\"")).arg(program);
         shell
     }
 

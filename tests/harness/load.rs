@@ -76,6 +76,17 @@ impl Load {
         }
         (acked, unknown)
     }
+
+    /// Like [`Self::finish`], but every write must have been acknowledged. Returns their number.
+    pub async fn finish_without_failures(self, client: &Client) -> u64 {
+        self.stop.store(true, Ordering::SeqCst);
+        for session in self.sessions {
+            let session = session.await.expect("a session ends by itself");
+            assert_eq!(session.acked.len() as u64, session.sent, "unknown: {:?}", session.unknown);
+            session.check(client).await;
+        }
+        self.acked.load(Ordering::SeqCst)
+    }
 }
 
 async fn append_tokens(

@@ -28,6 +28,14 @@ pub trait Incarnations: Send {
         quorate_core::levels::V0_1
     }
 
+    /// Makes versions below this level refuse the disk.
+    ///
+    /// # Errors
+    /// On a disk error.
+    fn require_level(&mut self, _level: u64) -> std::io::Result<()> {
+        Ok(())
+    }
+
     /// Durably records the members' common level.
     ///
     /// # Errors

@@ -16,6 +16,7 @@ use crate::shared::events::EventLog;
 use crate::shared::first_start::Gate;
 use crate::shared::levels::Levels;
 use crate::shared::pulse::Pulses;
+use crate::shared::round_trips::RoundTrips;
 use crate::shared::settings::Settings;
 use crate::shared::space::Space;
 use crate::shared::tls::Tls;
@@ -75,6 +76,8 @@ pub struct View {
     pub events: EventLog,
     /// Recent latencies of writes and log syncs.
     pub pulses: Pulses,
+    /// The round trips to the peers.
+    pub round_trips: RoundTrips,
     /// The peers that belong to another cluster, or to another founding of this one.
     pub(crate) conflicts: conflicts::Conflicts,
     cluster: String,
@@ -105,6 +108,7 @@ impl View {
             history_bytes: AtomicU64::new(u64::MAX),
             events: EventLog::default(),
             pulses: Pulses::default(),
+            round_trips: RoundTrips::default(),
             conflicts: conflicts::Conflicts::default(),
             cluster: settings.cluster.clone(),
             cluster_id: settings.cluster_id,

@@ -53,6 +53,9 @@ impl View {
                 hash: format!("{:016x}", summary.hash),
             },
             conflicts: self.conflicts.rows(),
+            not_ready: self.not_ready(),
+            levels: self.levels.rows(&self.membership().1),
+            round_trips: self.round_trips.rows(),
             ..raft
         }
     }

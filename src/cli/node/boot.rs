@@ -385,6 +385,10 @@ impl quorate_actors::peer::handshake::Incarnations for StoredIncarnations {
         self.0.level()
     }
 
+    fn require_level(&mut self, level: u64) -> std::io::Result<()> {
+        self.0.require_level(level)
+    }
+
     fn remember_level(&mut self, level: u64) -> std::io::Result<()> {
         self.0.remember_level(level)
     }

@@ -71,6 +71,12 @@ impl Survey {
         self.reports().find(|report| report.node == id.0)
     }
 
+    /// Whether member `id` answers neither this command nor the leader.
+    pub(super) fn is_down(&self, id: NodeId) -> bool {
+        let mut members = self.health.members.iter();
+        members.any(|it| it.member.id == id && it.condition == Condition::Unreachable)
+    }
+
     /// The leader's own report, unless the nodes belong to different clusters.
     #[must_use]
     pub fn leader(&self) -> Option<&Status> {

@@ -13,12 +13,15 @@ use serde::Serialize;
 use crate::types::NodeId;
 use crate::wire::client::{DISK_HANGS, LACKS_STATE, MemberInfo, PeerStatus, Status};
 
+mod distance;
 mod report;
 mod split;
+mod stopping;
 #[cfg(test)]
 mod tests;
 mod words;
 
+pub use distance::too_far;
 pub use report::{member_rows, report};
 pub use words::names;
 

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::types::{Member, MemberRole, Membership};
-use crate::wire::client::{Conflict, Leader};
+use crate::wire::client::{Conflict, LOW_SPACE, Leader};
 
 fn voters(count: u64) -> Membership {
     Membership::of((1..=count).map(|id| Member::voter(NodeId(id), "", "")).collect())
@@ -52,6 +52,12 @@ proptest! {
         let health = assess(&[&report]);
         prop_assert_eq!(health.may_lose, Some(fewest.saturating_sub(1)));
         prop_assert_eq!(health.verdict == Verdict::Stalled, fewest == 0);
+        let followers: Vec<Status> = peers.iter().copied().map(follower).collect();
+        let reports: Vec<&Status> = followers.iter().chain([&report]).collect();
+        for id in membership.ids() {
+            let why = assess(&reports).why_not_stop(id, &reports);
+            prop_assert_eq!(why.is_some(), stops(&(1 << (id.0 - 1))));
+        }
     }
 }
 
@@ -94,4 +100,17 @@ fn a_quorum_of_new_disks_is_another_life_and_one_new_disk_is_not() {
     assert_eq!(assess(&[&report]).split, None);
     report.conflicts.push(new_disk(3));
     assert!(assess(&[&report]).split.unwrap().contains("n1 is of an earlier life"));
+}
+
+#[test]
+fn stopping_is_unsafe_if_another_voter_could_not_take_over() {
+    let safe = |third: Status| {
+        let reports = [&leader(&voters(3), &[2, 3]), &follower(2), &third];
+        [1, 2, 3].map(|id| assess(&reports).why_not_stop(NodeId(id), &reports).is_none())
+    };
+    assert_eq!(safe(follower(3)), [true; 3]);
+    let replaying = Status { not_ready: Some("applied 1 of 9".into()), ..follower(3) };
+    assert_eq!(safe(replaying), [false, false, true]);
+    assert_eq!(safe(Status { disconnected: vec![NodeId(2)], ..follower(3) }), [false, true, true]);
+    assert_eq!(safe(Status { alarms: vec![LOW_SPACE.into()], ..follower(3) }), [false, true, true]);
 }

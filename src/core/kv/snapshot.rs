@@ -68,6 +68,7 @@ impl StateMachine {
         data.leases.restart_all();
         let changes = Changes::since(data.revision());
         Self {
+            used_level: 0,
             applied: self.applied,
             store: 0,
             membership: Some(membership),
@@ -380,6 +381,7 @@ impl Builder {
         let changes = Changes::with_history(data.revision(), self.history);
         let sessions_here = self.sessions;
         let state = StateMachine {
+            used_level: 0,
             applied,
             store,
             membership,

@@ -10,6 +10,7 @@ use super::digest::{self, Tally};
 use super::keyed::PREFETCH_MIN_KEYS;
 use super::sessions::Sessions;
 use super::write::WriteOp;
+use crate::levels::of_command;
 use crate::types::{Entry, Index, Membership, Payload, Position};
 use crate::wire::client::{ErrorCode, Failure, OpResult, Success};
 
@@ -32,6 +33,8 @@ pub struct StateMachine {
     pub(super) access: Arc<Access>,
     /// What changed since the last checkpoint.
     pub(super) changes: Changes,
+    /// See [`StateMachine::used_level`].
+    pub(super) used_level: u64,
 }
 
 impl Clone for StateMachine {
@@ -71,6 +74,7 @@ impl StateMachine {
             sessions: Sessions::default(),
             access: Arc::default(),
             changes: Changes::since(Data::default().revision()),
+            used_level: 0,
         }
     }
 
@@ -86,7 +90,15 @@ impl StateMachine {
             sessions: self.sessions.clone(),
             access: Arc::clone(&self.access),
             changes: self.changes.of_copy(self.data.revision()),
+            used_level: self.used_level,
         }
+    }
+
+    /// The highest level among the commands applied since the state was loaded. It is local to
+    /// this node, and neither stored nor hashed.
+    #[must_use]
+    pub fn used_level(&self) -> u64 {
+        self.used_level
     }
 
     /// Applies the next entry. Returns its command's result, or `None` if it has no command.
@@ -132,7 +144,10 @@ impl StateMachine {
             self.membership = Some(membership.clone());
         }
         match command? {
-            Ok(command) => Some(self.execute(index, command)),
+            Ok(command) => {
+                self.used_level = self.used_level.max(of_command(&command));
+                Some(self.execute(index, command))
+            }
             Err(error) => panic!(
                 "committed entry {index} cannot be applied, so this node must stop: {error} \
                  (was the entry written by a newer version?)"

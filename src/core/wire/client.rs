@@ -37,7 +37,8 @@ pub use lease::{Lease, LeaseOp, Resolved};
 pub use range::{DeleteRange, KeyRange, Range};
 pub use replies::{RawReply, Replies, decode_event, decode_success, told_store};
 pub use status::{
-    CERTIFICATE_ENDS, Conflict, DISK_HANGS, LACKS_STATE, MemberInfo, PeerStatus, StateHash, Status,
+    CERTIFICATE_ENDS, Conflict, DISK_HANGS, LACKS_STATE, LOW_SPACE, MemberInfo, MemberLevel,
+    PeerStatus, RoundTrip, StateHash, Status,
 };
 pub use transaction::{Compare, Relation, Target, Transaction};
 pub use watch::{Begin, Event, EventKind, Events, Watch, WatchOp, Watched};

@@ -16,6 +16,9 @@ pub struct MemberInfo {
     pub role: String,
 }
 
+/// Alarm: the node has too little disk space. As leader, it refuses writes.
+pub const LOW_SPACE: &str = "low_space";
+
 /// Alarm: the node's disk does not respond. The node may lag far behind even if it knows the
 /// leader.
 pub const DISK_HANGS: &str = "disk_hangs";
@@ -92,6 +95,30 @@ pub struct Status {
     pub election_timeout_ms: Option<u64>,
     /// Milliseconds since the node heard from the leader, or since the leader heard from a quorum.
     pub leader_contact_ms: Option<u64>,
+    /// Why the node is not ready, as `/readyz` reports it.
+    pub not_ready: Option<String>,
+    /// The feature level that the node knows or assumes for each member.
+    pub levels: Vec<MemberLevel>,
+    /// The round trips to the peers that answer.
+    pub round_trips: Vec<RoundTrip>,
+}
+
+/// A member's feature level, which says what log entries it can read.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct MemberLevel {
+    /// The member.
+    pub id: NodeId,
+    /// The level.
+    pub level: u64,
+}
+
+/// The time that a message needs to a peer and back.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct RoundTrip {
+    /// The peer.
+    pub id: NodeId,
+    /// The shortest of the recent measurements, in microseconds.
+    pub micros: u64,
 }
 
 /// A peer with which a node's handshakes fail.

@@ -1,0 +1,87 @@
+//! Measures the round trip of one connection with websocket pings, which every version answers.
+//! Nothing in Raft depends on the result.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorate_core::health::too_far;
+use quorate_core::types::NodeId;
+use tokio::time::{Interval, MissedTickBehavior, interval};
+
+use crate::shared::view::View;
+
+/// The shortest of this many samples counts, so that one stall is not taken for distance.
+const SAMPLES: usize = 3;
+/// The pause between an answer and the next ping.
+const PAUSE: Duration = Duration::from_secs(2);
+/// After this time without an answer, the round trip is unknown.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How often the warning about a slow link is repeated.
+const WARN_EVERY: Duration = Duration::from_secs(3_600);
+
+/// Sends one ping at a time. The round trip is published until this is dropped.
+pub(super) struct Pings<'a> {
+    peer: NodeId,
+    view: &'a View,
+    timer: Interval,
+    number: u64,
+    /// When the unanswered ping was sent.
+    sent: Option<Instant>,
+    samples: VecDeque<Duration>,
+    warned: Option<Instant>,
+}
+
+impl<'a> Pings<'a> {
+    pub(super) fn new(peer: NodeId, view: &'a View) -> Self {
+        let mut timer = interval(TIMEOUT);
+        timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self { peer, view, timer, number: 0, sent: None, samples: VecDeque::new(), warned: None }
+    }
+
+    /// Waits until a ping is due, and returns its payload. Safe to cancel.
+    pub(super) async fn due(&mut self) -> Bytes {
+        self.timer.tick().await;
+        if self.sent.replace(Instant::now()).is_some() {
+            self.samples.clear();
+            self.view.round_trips.forget(self.peer);
+        }
+        self.number += 1;
+        Bytes::copy_from_slice(&self.number.to_be_bytes())
+    }
+
+    /// Records a pong.
+    pub(super) fn answered(&mut self, payload: &[u8]) {
+        let Some(sent) = self.sent.take_if(|_| payload == self.number.to_be_bytes()) else {
+            return;
+        };
+        let latest = sent.elapsed();
+        self.samples.push_front(latest);
+        self.samples.truncate(SAMPLES);
+        if self.samples.len() < SAMPLES {
+            return self.timer.reset_immediately();
+        }
+        self.timer.reset_after(PAUSE);
+        let shortest = self.samples.iter().copied().fold(latest, Duration::min);
+        self.warn_if_slow(shortest);
+        self.view.round_trips.set(self.peer, shortest);
+    }
+
+    fn warn_if_slow(&mut self, round_trip: Duration) {
+        let raft = self.view.lock();
+        let both_vote = raft.membership.votes(raft.id) && raft.membership.votes(self.peer);
+        let warning = too_far(self.peer, round_trip, raft.election_timeout);
+        drop(raft);
+        let is_due = self.warned.is_none_or(|warned| warned.elapsed() > WARN_EVERY);
+        if let Some(warning) = warning.filter(|_| both_vote && is_due) {
+            log::warn!("peer: {warning}");
+            self.warned = Some(Instant::now());
+        }
+    }
+}
+
+impl Drop for Pings<'_> {
+    fn drop(&mut self) {
+        self.view.round_trips.forget(self.peer);
+    }
+}

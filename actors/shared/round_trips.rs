@@ -1,0 +1,36 @@
+//! The round trips to the connected peers, as measured by `peer/pings.rs`.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quorate_core::types::NodeId;
+use quorate_core::wire::client::RoundTrip;
+
+/// The current round trip to each peer that answers.
+#[derive(Debug, Default)]
+pub struct RoundTrips(Mutex<BTreeMap<NodeId, Duration>>);
+
+impl RoundTrips {
+    /// All round trips, sorted by peer.
+    pub fn all(&self) -> Vec<(NodeId, Duration)> {
+        self.lock().iter().map(|(peer, time)| (*peer, *time)).collect()
+    }
+
+    pub(crate) fn rows(&self) -> Vec<RoundTrip> {
+        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        self.all().into_iter().map(|(id, time)| RoundTrip { id, micros: micros(time) }).collect()
+    }
+
+    pub(crate) fn set(&self, peer: NodeId, time: Duration) {
+        self.lock().insert(peer, time);
+    }
+
+    pub(crate) fn forget(&self, peer: NodeId) {
+        self.lock().remove(&peer);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Duration>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,52 @@
+//! The cluster's feature level, and the members that hold it back.
+
+use quorate_core::levels::{LEVEL, V0_1, V0_2};
+use quorate_core::types::NodeId;
+use quorate_core::wire::client::Status;
+use serde::Serialize;
+
+use super::{Survey, nodes};
+
+/// The `level` object of `status --json`.
+#[derive(Serialize)]
+pub(super) struct Level {
+    /// The lowest level among the members; `None` if one of them is unknown.
+    cluster: Option<u64>,
+    /// The highest level that a member or this program has.
+    newest: u64,
+    /// The members that are not known to have the newest level.
+    held_back_by: Vec<NodeId>,
+}
+
+impl Level {
+    pub(super) fn of(survey: &Survey) -> Self {
+        let ids = || survey.health.members.iter().map(|it| it.member.id);
+        let levels = || ids().map(|id| level_of(id, survey));
+        let newest = levels().flatten().fold(LEVEL, u64::max);
+        Self {
+            cluster: levels().min().flatten().filter(|_| survey.health.split.is_none()),
+            newest,
+            held_back_by: ids().filter(|id| level_of(*id, survey) != Some(newest)).collect(),
+        }
+    }
+
+    pub(super) fn line(&self) -> String {
+        let level = self.cluster.map_or("unknown".to_owned(), |level| level.to_string());
+        if self.held_back_by.is_empty() {
+            return format!("level {level}");
+        }
+        let old = nodes(&self.held_back_by);
+        format!("level {level}, held back by {old}: upgrade to reach level {}", self.newest)
+    }
+}
+
+/// A member's own word counts first, then the leader's, because the leader enforces the level.
+fn level_of(id: NodeId, survey: &Survey) -> Option<u64> {
+    let listed = |report: &Status| report.levels.iter().find(|it| it.id == id).map(|it| it.level);
+    if let Some(own) = survey.report_of(id) {
+        // Only these two versions do not report levels.
+        let by_version = if own.version.starts_with("0.1.") { V0_1 } else { V0_2 };
+        return listed(own).or(Some(by_version));
+    }
+    survey.leader().and_then(listed).or_else(|| survey.reports().filter_map(listed).min())
+}

@@ -1,0 +1,207 @@
+//! Rolling upgrades and downgrades under load, with the binaries of the released versions.
+//! `QUORATE_RELEASED` names the directory that `tests/released/build` has filled.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorate_harness::load::Load;
+use quorate_harness::{Cluster, Setup, run, wait_for};
+use serde_json::{Value, json};
+
+/// The released commits. A commit's position is its level.
+const COMMITS: [&str; 2] = ["764dd5a", "e00ce1b"];
+const TODAY: usize = COMMITS.len();
+const PATIENCE: Duration = Duration::from_secs(30);
+
+fn binary(level: usize) -> Option<PathBuf> {
+    let Some(commit) = COMMITS.get(level) else {
+        return Some(env!("CARGO_BIN_EXE_quorate").into());
+    };
+    let Some(dir) = std::env::var_os("QUORATE_RELEASED") else {
+        eprintln!("skipped: run tests/released/build, and set QUORATE_RELEASED=target/released");
+        return None;
+    };
+    Some(Path::new(&dir).join(format!("quorate-{commit}")))
+}
+
+/// Three nodes under load.
+struct Upgrade {
+    cluster: Cluster,
+    load: Load,
+    levels: [usize; 3],
+}
+
+impl Upgrade {
+    async fn start(level: usize) -> Option<Self> {
+        let old = binary(level)?;
+        let mut cluster = Setup::new(&binary(TODAY)?, 3).prepare();
+        (1..=3).for_each(|id| cluster.start_node_with(id, &old));
+        let load = Load::start(4, &cluster.endpoints()).await;
+        let upgrade = Self { cluster, load, levels: [level; 3] };
+        upgrade.check_level().await;
+        Some(upgrade)
+    }
+
+    async fn some_writes(&self) {
+        for _ in 0..10 {
+            self.load.next_ack().await;
+        }
+    }
+
+    async fn stop(&mut self, id: u64) {
+        let ask = ["status", "--safe-to-stop", &id.to_string(), "--wait", "30s"];
+        self.cluster.quorate(&ask).success();
+        assert_eq!(self.cluster.stop(id), Some(0));
+        self.some_writes().await;
+    }
+
+    async fn resume(&mut self, id: u64, level: usize) {
+        self.cluster.start_node_with(id, &binary(level).unwrap());
+        self.levels[usize::try_from(id).unwrap() - 1] = level;
+        wait_for("an answer", PATIENCE, async || self.cluster.status(id).await).await;
+        self.check_level().await;
+    }
+
+    async fn replace(&mut self, id: u64, level: usize) {
+        self.stop(id).await;
+        self.resume(id, level).await;
+    }
+
+    async fn check_level(&self) {
+        let old = (1..).zip(self.levels).filter(|(_, level)| *level < TODAY);
+        let old: Vec<u64> = old.map(|(id, _)| id).collect();
+        let lowest = self.levels.iter().min();
+        let expected = json!({"cluster": lowest, "newest": TODAY, "held_back_by": old});
+        wait_for(&expected.to_string(), PATIENCE, async || {
+            let status = self.cluster.quorate(&["status", "--json"]).out;
+            (serde_json::from_str::<Value>(&status).unwrap()["level"] == expected).then_some(())
+        })
+        .await;
+        self.some_writes().await;
+    }
+
+    /// Tries a write that needs level 2: an etcd put that keeps the key's lease.
+    async fn try_newest_write(&self, id: u64) -> Result<(), ureq::Error> {
+        self.cluster.client().await.put("key", "old").await.unwrap();
+        let agent = ureq::Agent::config_builder().proxy(None).build().new_agent();
+        let request = agent.post(format!("http://{}/v3/kv/put", self.cluster.endpoint(id)));
+        request.send(r#"{"key": "a2V5", "value": "bmV3", "ignore_lease": true}"#).map(drop)
+    }
+
+    async fn use_newest_level(&self) {
+        wait_for("a write of level 2", PATIENCE, async || self.try_newest_write(1).await.ok())
+            .await;
+    }
+
+    /// Checks that every write succeeded and is stored once, and that all nodes have equal states.
+    async fn finish(self) {
+        let writes = self.load.finish_without_failures(&self.cluster.client().await).await;
+        self.cluster.settled().await;
+        eprintln!("{writes} writes, none failed");
+    }
+}
+
+async fn upgrade_in_each_order(level: usize) {
+    // 0 is the first leader.
+    for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [2, 0, 1], [1, 2, 0], [2, 1, 0]] {
+        let Some(mut upgrade) = Upgrade::start(level).await else { return };
+        let leader = upgrade.cluster.leader().await;
+        for offset in order {
+            upgrade.replace((leader - 1 + offset) % 3 + 1, TODAY).await;
+        }
+        upgrade.use_newest_level().await;
+        upgrade.finish().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_write_fails_in_any_order_of_upgrading_0_1_0() {
+    upgrade_in_each_order(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_write_fails_in_any_order_of_upgrading_0_2_0() {
+    upgrade_in_each_order(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_versions_work_together_and_each_reads_the_status() {
+    let Some(mut upgrade) = Upgrade::start(0).await else { return };
+    upgrade.replace(2, 1).await;
+    upgrade.replace(3, TODAY).await;
+    for level in 0..=TODAY {
+        let mut status = std::process::Command::new(binary(level).unwrap());
+        status.arg("--config").arg(&upgrade.cluster.config).arg("status");
+        let text = run(status).text();
+        assert_eq!(text.lines().filter(|line| line.starts_with('n')).count(), 3, "{text}");
+    }
+    // A member that is down still holds the level back.
+    upgrade.stop(1).await;
+    let text = upgrade.cluster.quorate(&["status"]).text();
+    assert!(text.contains("\nlevel 0, held back by nodes 1, 2:"), "{text}");
+    upgrade.resume(1, TODAY).await;
+    upgrade.replace(2, TODAY).await;
+    upgrade.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_go_back_before_the_level_is_used() {
+    // The leader uses level 1 as soon as all members have it.
+    for (level, upgraded) in [(0, 1..=2), (1, 1..=3)] {
+        let Some(mut upgrade) = Upgrade::start(level).await else { return };
+        for id in upgraded.clone() {
+            upgrade.replace(id, TODAY).await;
+        }
+        upgrade.cluster.quorate(&["leader", "transfer", "--to", "2"]).success();
+        upgrade.some_writes().await;
+        upgrade.cluster.quorate(&["snapshot"]).success();
+        for id in upgraded {
+            upgrade.stop(id).await;
+            if id == 2 && level == 1 {
+                let refused = upgrade.try_newest_write(3).await;
+                assert!(matches!(refused, Err(ureq::Error::StatusCode(501))), "{refused:?}");
+            }
+            upgrade.resume(id, level).await;
+        }
+        upgrade.finish().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_versions_refuse_the_directory_after_the_level_is_used() {
+    let Some(mut upgrade) = Upgrade::start(1).await else { return };
+    for id in 1..=3 {
+        upgrade.replace(id, TODAY).await;
+    }
+    upgrade.use_newest_level().await;
+    for id in 1..=3 {
+        let identity = upgrade.cluster.dir.path().join(format!("n{id}/identity.toml"));
+        let is_marked = || std::fs::read_to_string(&identity).unwrap().contains("format = 2");
+        wait_for("the new format", PATIENCE, async || is_marked().then_some(())).await;
+        upgrade.stop(id).await;
+        for level in 0..TODAY {
+            upgrade.cluster.start_node_with(id, &binary(level).unwrap());
+            assert_eq!(upgrade.cluster.exit_code(id, PATIENCE).await, 65);
+            assert!(upgrade.cluster.last_lines(id, 1).contains("run the newer version"));
+        }
+        upgrade.resume(id, TODAY).await;
+    }
+    upgrade.finish().await;
+}
+
+/// No format tells 0.1.0 from 0.2.0, so 0.1.0 opens the directory and stops at the entry.
+#[tokio::test(flavor = "multi_thread")]
+async fn version_0_1_0_stops_after_a_complete_upgrade_and_loses_nothing() {
+    let Some(mut upgrade) = Upgrade::start(0).await else { return };
+    for id in 1..=3 {
+        upgrade.replace(id, TODAY).await;
+    }
+    let named = async || upgrade.cluster.status(1).await.filter(|status| status.store != 0);
+    wait_for("an entry of level 1", PATIENCE, named).await;
+    upgrade.stop(1).await;
+    upgrade.cluster.start_node_with(1, &binary(0).unwrap());
+    assert_ne!(upgrade.cluster.exit_code(1, PATIENCE).await, 0);
+    assert!(upgrade.cluster.last_lines(1, 1_000).contains("written by a newer version"));
+    upgrade.resume(1, TODAY).await;
+    upgrade.finish().await;
+}
