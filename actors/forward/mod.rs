@@ -17,7 +17,9 @@ use tokio::sync::oneshot;
 
 use crate::client_session::Shared;
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
-use crate::messages::{Answered, Committed, Drain, Query, Question, Read, Returned, Submit};
+use crate::messages::{
+    Answered, Committed, CountWaiting, Drain, Query, Question, Read, Returned, Submit,
+};
 use crate::peer::dial::Dialler;
 use crate::shared::levels::{draw, numbers_sessions};
 use crate::shared::refusals::leaving;
@@ -195,6 +197,15 @@ impl Handler<Returned> for ForwardActor {
         for answer in answers {
             self.forwarder.answered(now, answer, Some(term));
         }
+    }
+}
+
+impl Handler<CountWaiting> for ForwardActor {
+    type Result = usize;
+    fn handle(&mut self, _: CountWaiting, ctx: &mut Self::Context) -> usize {
+        let waiting = self.forwarder.wind_down();
+        self.act(ctx);
+        waiting
     }
 }
 

@@ -19,7 +19,7 @@
 //! | [`Answered`] | raft, state machine → client session, forward |
 //! | [`Frame`], [`SocketClosed`], [`Written`] | socket tasks → client session |
 //! | [`Close`] | node → client session |
-//! | [`Stop`], [`CountWaiting`], [`HandOver`] | node → raft |
+//! | [`Stop`], [`CountWaiting`], [`HandOver`] | node → raft, forward |
 //! | [`Flush`] | node → log store |
 //! | [`SendProgress`] | node → state machine |
 //! | [`Command`] | client session, HTTP, forward → raft |
@@ -212,7 +212,7 @@ pub struct Stop {
     pub now: bool,
 }
 
-/// How many requests wait for an answer.
+/// How many requests wait for an answer. Only a node that is stopping asks.
 #[derive(Message)]
 #[rtype(result = "usize")]
 pub struct CountWaiting;

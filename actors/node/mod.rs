@@ -169,6 +169,7 @@ async fn end(running: &OnceLock<Running>, server: &ServerHandle) {
         let view = &running.parts.shared.view;
         hand_over(running).await;
         view.stopping.store(true, Ordering::SeqCst);
+        finish_forwarded_calls(running).await;
         running.raft.do_send(Stop { now: false });
         let answered = async {
             while running.raft.send(CountWaiting).await.is_ok_and(|waiting| waiting > 0) {
@@ -186,6 +187,19 @@ async fn end(running: &OnceLock<Running>, server: &ServerHandle) {
     }
     server.stop(true).await;
     log::info!("node: stopped");
+}
+
+/// Raft must still run: these calls need to find the leader, and to see their writes applied.
+async fn finish_forwarded_calls(running: &Running) {
+    let forward = &running.parts.shared.forward;
+    let answered = async {
+        while forward.send(CountWaiting).await.is_ok_and(|waiting| waiting > 0) {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    if timeout(STOP_TIME, answered).await.is_err() {
+        log::warn!("node: some forwarded calls are not answered in time; their outcome is unknown");
+    }
 }
 
 /// Transfers leadership before stopping, so that clients do not wait for an election.

@@ -206,3 +206,34 @@ async fn a_leader_that_is_short_of_space_takes_only_what_frees_some() {
         assert_eq!(error["message"], "etcdserver: requested lease not found");
     }
 }
+
+/// Writes until a write fails, and counts the others.
+fn write_until_refused(gateway: &Gateway, count: &AtomicU64) {
+    while let Ok((200, _)) = gateway.send("POST", "/v3/kv/put", &put("key").to_string()) {
+        count.fetch_add(1, Ordering::SeqCst);
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_stops_answers_its_writes_and_closes_its_sessions() {
+    let mut cluster = Setup::new(quorate(), 3).start();
+    let count = AtomicU64::new(0);
+    for stops_leader in [false, true] {
+        let leader = cluster.leader().await;
+        let node = if stops_leader { leader } else { others(&cluster, leader)[0] };
+        let stopping = gateway(&cluster, node);
+        let goal = count.load(Ordering::SeqCst) + 50;
+        std::thread::scope(|scope| {
+            for _ in 0..16 {
+                scope.spawn(|| write_until_refused(&stopping, &count));
+            }
+            wait_until("some writes", || count.load(Ordering::SeqCst) >= goal);
+            cluster.stop(node);
+        });
+        cluster.start_node(node);
+        stopping.wait_until_healthy();
+        assert_eq!(local_version(&stopping, "key"), count.load(Ordering::SeqCst));
+        let has_none = async || cluster.status(node).await.filter(|it| it.sessions == 0);
+        wait_for("the sessions to close before they expire", SOON, has_none).await;
+    }
+}

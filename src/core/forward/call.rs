@@ -61,6 +61,8 @@ pub(super) struct Pending<W> {
     pub(super) arrived: Moment,
     /// When to make the next attempt.
     pub(super) due: Moment,
+    /// When the route of the latest attempt ended, if it has.
+    pub(super) route_ended: Option<Moment>,
     /// The number of attempts that were not refused. Each may have been executed, or still may be.
     pub(super) unsettled: u32,
     /// Its session and id, once it has them from this node.
@@ -78,7 +80,9 @@ impl<W> Pending<W> {
 
     pub(super) fn deadline(&self) -> Moment {
         let is_running = matches!(self.call, Call::Admin(_)) && self.unsettled > 0;
-        self.arrived + if is_running { ADMIN_TIMEOUT } else { TIMEOUT }
+        let latest = self.arrived + if is_running { ADMIN_TIMEOUT } else { TIMEOUT };
+        // A former leader answers soon or never.
+        self.route_ended.map_or(latest, |ended| latest.min(ended + TIMEOUT))
     }
 
     /// The failure to report at the deadline.

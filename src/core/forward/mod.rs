@@ -173,6 +173,7 @@ impl<W> Forwarder<W> {
             bytes,
             arrived: now,
             due: now,
+            route_ended: None,
             unsettled: 0,
             identity: None,
             overload: None,
@@ -197,7 +198,10 @@ impl<W> Forwarder<W> {
         mut session_number: impl FnMut() -> u64,
     ) -> Effects<W> {
         if std::mem::replace(&mut self.route, route) != route {
-            self.calls.values_mut().for_each(|pending| pending.due = now);
+            for pending in self.calls.values_mut() {
+                pending.due = now;
+                pending.route_ended.get_or_insert(now);
+            }
             self.next_check = now;
         }
         if now >= self.next_check {
@@ -209,6 +213,15 @@ impl<W> Forwarder<W> {
             self.attempt(now, tag, &mut session_number);
         }
         std::mem::take(&mut self.out)
+    }
+
+    /// Prepares for the node's stop, and returns how many calls have no answer yet. If there are
+    /// none, the next drain closes the sessions.
+    pub fn wind_down(&mut self) -> usize {
+        if self.calls.is_empty() {
+            self.closing.extend(self.sessions.remove_all());
+        }
+        self.calls.len() + self.held.len()
     }
 
     /// How soon to drain again if no input arrives; `None` if there is no need.

@@ -42,6 +42,7 @@ impl<W> Forwarder<W> {
         }
         pending.unsettled += 1;
         pending.due = now + SILENCE;
+        pending.route_ended = None;
     }
 
     /// Asks for a session, unless the token has one or is about to get one.

@@ -72,6 +72,11 @@ impl Sessions {
         is_current && self.0.remove(&token).is_some()
     }
 
+    /// Stops using all sessions, and returns their numbers.
+    pub(super) fn remove_all(&mut self) -> impl Iterator<Item = u64> {
+        std::mem::take(&mut self.0).into_values().map(|session| session.number)
+    }
+
     /// Stops using the idle sessions, and adds their numbers to `closing`.
     pub(super) fn remove_idle(&mut self, now: Moment, closing: &mut Vec<u64>) {
         self.0.retain(|_, session| {

@@ -51,6 +51,16 @@ fn an_operators_command_is_resent_only_after_a_refusal() {
 }
 
 #[test]
+fn an_operators_command_ends_soon_after_its_leader_is_gone() {
+    let mut forwarder = forwarder();
+    forwarder.submit(Moment(0), Call::Admin(Admin::Snapshot), 1);
+    for (seconds, leader) in [(0, 1), (10, 1), (11, 2), (15, 3)] {
+        assert_eq!(codes(drain(&mut forwarder, seconds, leader)), []);
+    }
+    assert_eq!(codes(drain(&mut forwarder, 16, 3)), [(1, Some(ErrorCode::Timeout))]);
+}
+
+#[test]
 fn a_write_in_the_clients_session_is_resent_unchanged_and_never_moves_to_another() {
     let mut forwarder = forwarder();
     let call = Call::SessionWrite { token: 0, session: 5, id: 6, acked: 0, op: append(1) };
