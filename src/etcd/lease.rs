@@ -94,19 +94,10 @@ pub async fn leases(
     store: &impl Store,
     _request: LeaseLeasesRequest,
 ) -> Result<LeaseLeasesResponse, Error> {
-    let mut all = Vec::new();
-    loop {
-        let after = all.last().map_or(0, |(_, id)| *id);
-        let Success::Leases(page) = store.read(ReadOp::Leases(after)).await?? else {
-            return Err(mismatch());
-        };
-        if page.is_empty() {
-            break;
-        }
-        all.extend(page.iter().map(|lease| (lease.left_ms, lease.lease)));
-    }
-    all.sort_unstable();
-    let leases = all.into_iter().map(|(_, id)| LeaseStatus { id: id.cast_signed() }).collect();
+    // Reading the empty page after the last lease checks the client's rights.
+    store.read(ReadOp::Leases(u64::MAX)).await??;
+    let all = store.state().await?.leases_by_expiry();
+    let leases = all.into_iter().map(|id| LeaseStatus { id: id.cast_signed() }).collect();
     Ok(LeaseLeasesResponse { header: Some(ResponseHeader::at(store.revision())), leases })
 }
 

@@ -84,6 +84,17 @@ async fn a_write_with_an_idempotency_key_runs_once_on_whichever_nodes_it_arrives
 }
 
 #[test]
+fn leases_are_listed_by_expiry_and_then_in_the_order_of_their_grants() {
+    let cluster = start(1, "");
+    let node = Gateway::at(cluster.endpoint(1));
+    for (id, ttl) in [(1, 900), (5, 600), (4, 600), (3, 600), (2, 600)] {
+        node.ok("/lease/grant", &json!({"ID": id, "TTL": ttl}));
+    }
+    let expected = ["5", "4", "3", "2", "1"].map(|id| json!({"ID": id}));
+    assert_eq!(node.ok("/lease/leases", &json!({}))["leases"], json!(expected));
+}
+
+#[test]
 fn calls_and_their_errors_are_counted() {
     let cluster = start(1, "");
     let node = Gateway::at(cluster.endpoint(1));

@@ -59,6 +59,8 @@ pub(super) struct Leases {
     /// All attached keys, as (lease number, key).
     keys: OrdSet<(u64, Bytes)>,
     tally: Tally,
+    /// How many leases were granted since the state was loaded.
+    grants: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -71,6 +73,8 @@ struct LeaseState {
     keys: u64,
     /// The period of the lease's last change; see [`Changes`].
     period: u64,
+    /// Its place among the grants; 0 if it was loaded. It is not stored, and only orders a list.
+    serial: u64,
 }
 
 impl LeaseState {
@@ -124,7 +128,8 @@ impl Leases {
     pub(super) fn insert(&mut self, number: u64, record: &LeaseRecord) {
         let LeaseRecord { ttl_ms, deadline_ms } = *record;
         let keys = self.keys_of(number).count() as u64;
-        let lease = LeaseState { ttl_ms, deadline_ms, queued_ms: deadline_ms, keys, period: 0 };
+        let lease =
+            LeaseState { ttl_ms, deadline_ms, queued_ms: deadline_ms, keys, period: 0, serial: 0 };
         self.tally.add(lease.tally(number));
         if deadline_ms == DEADLINE_PENDING {
             self.renewed.push(number);
@@ -147,7 +152,9 @@ impl Leases {
             return Err(Failure::new(ErrorCode::BadRequest, message));
         }
         let period = changes.lease(number, 0);
+        self.grants += 1;
         let lease = LeaseState {
+            serial: self.grants,
             ttl_ms,
             deadline_ms: DEADLINE_PENDING,
             queued_ms: NOT_QUEUED,
@@ -304,6 +311,13 @@ impl Leases {
             (None, None)
         };
         Ok(Lease { lease: number, ttl_ms: lease.ttl_ms, left_ms, keys })
+    }
+
+    /// See [`StateMachine::leases_by_expiry`](super::StateMachine::leases_by_expiry).
+    pub(super) fn by_expiry(&self, clock_ms: u64) -> Vec<u64> {
+        let mut all: Vec<_> = self.map.iter().collect();
+        all.sort_by_cached_key(|(_, lease)| (time_left_ms(lease, clock_ms), lease.serial));
+        all.into_iter().map(|(number, _)| *number).collect()
     }
 
     /// Lists one page of the leases whose numbers are greater than `after`.

@@ -118,6 +118,13 @@ pub struct Summary {
 }
 
 impl StateMachine {
+    /// The numbers of all leases, in the order in which they would expire. Those that expire at the
+    /// same advance of the clock are in the order of their grants, if this node has applied them.
+    #[must_use]
+    pub fn leases_by_expiry(&self) -> Vec<u64> {
+        self.data.leases.by_expiry(self.sessions.clock_ms())
+    }
+
     /// The index of the last entry applied; 0 before the first.
     #[must_use]
     pub fn applied(&self) -> Index {
