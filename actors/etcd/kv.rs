@@ -59,6 +59,10 @@ impl Store for Call {
         Ok(self.rights()?.may_write(op)?)
     }
 
+    fn admit_response(&self, bytes: usize) -> Result<(), Error> {
+        Ok(self.api.unsent.admit_bytes(bytes)?)
+    }
+
     async fn state(&self) -> Result<StateMachine, Error> {
         self.api.confirm().await?;
         Ok(self.api.state().await?)

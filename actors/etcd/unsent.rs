@@ -34,7 +34,12 @@ impl Unsent {
     pub(super) fn admit(&self, result: &Success) -> Result<(), Failure> {
         let Success::Range { entries, .. } = result else { return Ok(()) };
         let sizes = entries.iter().map(|entry| ENTRY_BYTES + entry.key.len() + entry.value.len());
-        if self.held.load(Ordering::Relaxed) < self.most || sizes.sum::<usize>() <= SMALL_BYTES {
+        self.admit_bytes(sizes.sum())
+    }
+
+    /// Like [`Self::admit`], for a response of this size.
+    pub(super) fn admit_bytes(&self, size: usize) -> Result<(), Failure> {
+        if self.held.load(Ordering::Relaxed) < self.most || size <= SMALL_BYTES {
             return Ok(());
         }
         Err(Failure::new(ErrorCode::Overloaded, "too many large responses wait for their clients"))

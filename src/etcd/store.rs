@@ -25,13 +25,21 @@ pub trait Store {
     /// If a right is missing.
     fn permit(&self, op: &WriteOp) -> Result<(), Error>;
 
+    /// Checks that the node has memory for a response of this size. By default it has.
+    ///
+    /// # Errors
+    /// If too many other responses wait for their clients.
+    fn admit_response(&self, _bytes: usize) -> Result<(), Error> {
+        Ok(())
+    }
+
     /// Executes a read, with the consistency that it asks for.
     fn read(&self, op: ReadOp) -> impl Future<Output = Result<OpResult, Error>>;
 
     /// A linearizable point-in-time copy of the state. This checks no rights.
     fn state(&self) -> impl Future<Output = Result<StateMachine, Error>>;
 
-    /// Executes a write. A call makes at most one.
+    /// Executes a write. At most one write of a call succeeds.
     fn write(&self, op: WriteOp) -> impl Future<Output = Result<OpResult, Error>>;
 }
 

@@ -79,6 +79,8 @@ fn unread_responses_hold_back_large_ranges_only() {
     unread.read_exact(&mut [0]).unwrap();
     let two = json!({"key": b64("0"), "range_end": b64("2")});
     assert_eq!(node.post("/kv/range", &two).0, 429);
+    let gets = vec![json!({"request_range": entry("0", 0)}); 3];
+    assert_eq!(node.post("/kv/txn", &json!({"success": gets})).0, 429);
     node.ok("/kv/range", &json!({"key": b64("0"), "range_end": b64("2"), "keys_only": true}));
     drop(unread);
     wait_until("free memory", || node.post("/kv/range", &two).0 == 200);
@@ -95,4 +97,47 @@ fn a_connection_over_the_limit_gets_the_probes_but_no_calls() {
         "{refusal}"
     );
     assert_eq!(node.get("/health").0, 200);
+}
+
+/// Writes 10,240 keys, and returns their range.
+fn many_keys(node: &Gateway) -> Value {
+    for batch in 0..80 {
+        let put = |key| json!({"request_put": entry(&format!("k/{batch}/{key}"), 1)});
+        node.ok("/kv/txn", &json!({"success": (0..128).map(put).collect::<Vec<_>>()}));
+    }
+    json!({"key": b64("k/"), "range_end": b64("k0")})
+}
+
+#[test]
+fn a_delete_of_more_than_10_000_keys_is_one_revision_and_survives_a_restart() {
+    let mut cluster = start(1, "");
+    let node = Gateway::at(cluster.endpoint(1));
+    assert_eq!(node.ok("/kv/deleterange", &many_keys(&node))["deleted"], "10240");
+    let mut all = many_keys(&node);
+    let txn = node.ok("/kv/txn", &json!({"success": [{"request_delete_range": all}]}));
+    assert_eq!(txn["responses"][0]["response_delete_range"]["deleted"], "10240");
+    assert_eq!(txn["header"]["revision"], "163");
+    cluster.restart_all();
+    node.wait_until_healthy();
+    assert_eq!(node.ok("/kv/range", &all)["count"], Value::Null);
+    all["revision"] = json!(162);
+    assert_eq!(node.ok("/kv/range", &all)["count"], "10240");
+}
+
+#[test]
+fn a_write_whose_ranges_would_stall_the_nodes_is_refused() {
+    let cluster = start(1, "");
+    let node = Gateway::at(cluster.endpoint(1));
+    let mut exists = many_keys(&node);
+    let mut count = json!({"request_range": exists});
+    count["request_range"]["count_only"] = json!(true);
+    exists["result"] = json!("GREATER");
+    let txn = |ranges| {
+        let put = json!({"request_put": entry("a", 1)});
+        let nested = json!({"request_txn": {"success": vec![&count; ranges]}});
+        json!({"compare": vec![&exists; ranges], "success": [put, nested]})
+    };
+    let (status, refusal) = node.post("/kv/txn", &txn(60));
+    assert!(status == 400 && refusal.to_string().contains("fewer ranges"), "{status}");
+    assert_eq!(node.ok("/kv/txn", &txn(3))["header"]["revision"], "82");
 }

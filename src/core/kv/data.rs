@@ -17,6 +17,7 @@ use crate::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpResult, Succes
 
 mod conditions;
 pub(super) mod multi_key;
+mod visits;
 
 /// The most keys to reserve memory for in advance, because a header's key count may be wrong.
 const ROOM_AT_MOST: u64 = 1 << 20;
@@ -157,7 +158,8 @@ impl Data {
             WriteOp::Increment { key, by } => self.increment(&key, by, index, changes),
             WriteOp::DeleteRange { keys, return_previous } => {
                 let room = multi_key::answer_bytes(value_bytes);
-                self.delete_range(&keys, return_previous, room, index, changes)
+                let found = self.keys_of(&keys, multi_key::REMOVED, 0)?;
+                self.delete_keys(&found, return_previous, room, index, changes)
             }
             WriteOp::Transaction(transaction) => {
                 self.transact(*transaction, value_bytes, index, changes)

@@ -17,7 +17,8 @@ pub struct Transaction {
     pub failure: Vec<Step>,
     /// Further conditions, on ranges. If this is present, even if empty, the conditions of all
     /// nested transactions are judged before the first operation, as in etcd. Otherwise they see
-    /// the effects of earlier operations.
+    /// the effects of earlier operations. On the outermost transaction, it also raises the limit on
+    /// removed keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upfront: Option<Vec<RangeCompare>>,
 }

@@ -61,7 +61,7 @@ impl<'a> OldRanges<'a> {
             let linearizable = RangeRequest { serializable: false, ..range.clone() };
             let outcome = match ranges::read(store, &linearizable).await {
                 Ok(response) => {
-                    budget.charge(&response)?;
+                    budget.charge(store, &response)?;
                     Ok(response)
                 }
                 Err(error) if error == Error::COMPACTED => Err(COMPACTED),

@@ -1,6 +1,6 @@
 //! Puts and deletes, alone or within a transaction.
 
-use quorate_core::kv::{Step, WriteOp, check_write};
+use quorate_core::kv::{Step, Transaction, WriteOp, check_write};
 use quorate_core::wire::client::{ErrorCode, OpResult, Success};
 
 use crate::errors::Error;
@@ -13,8 +13,15 @@ use crate::store::{Store, mismatch};
 /// Checks the rules that hold for every client interface, and executes the write.
 pub(super) async fn execute(store: &impl Store, op: WriteOp) -> Result<OpResult, Error> {
     check_write(&op)?;
-    let needs_key = has_update(&op);
-    match store.write(op).await? {
+    let needs_key = contains(&op, |op| matches!(op, WriteOp::Update { .. }));
+    let larger = with_larger_deletes(&op);
+    let mut result = store.write(op).await?;
+    if let Some(larger) = larger
+        && result.as_ref().is_err_and(|failure| failure.code == ErrorCode::TooLarge)
+    {
+        result = store.write(larger).await?;
+    }
+    match result {
         Err(failure) if needs_key && failure.code == ErrorCode::BadRequest => {
             Err(Error::KEY_NOT_FOUND)
         }
@@ -22,10 +29,24 @@ pub(super) async fn execute(store: &impl Store, op: WriteOp) -> Result<OpResult,
     }
 }
 
-fn has_update(op: &WriteOp) -> bool {
-    let WriteOp::Transaction(txn) = op else { return matches!(op, WriteOp::Update { .. }) };
+/// The same write in the form that may delete more keys, if that makes a difference. It is only the
+/// second choice, because it is refused during an upgrade.
+fn with_larger_deletes(op: &WriteOp) -> Option<WriteOp> {
+    if !contains(op, |op| matches!(op, WriteOp::DeleteRange { .. })) {
+        return None;
+    }
+    let txn = match op {
+        WriteOp::Transaction(txn) if txn.upfront.is_some() => return None,
+        WriteOp::Transaction(txn) => Transaction::clone(txn),
+        _ => Transaction { success: vec![Step::Write(op.clone())], ..Transaction::default() },
+    };
+    Some(WriteOp::Transaction(Box::new(Transaction { upfront: Some(Vec::new()), ..txn })))
+}
+
+fn contains(op: &WriteOp, is_wanted: fn(&WriteOp) -> bool) -> bool {
+    let WriteOp::Transaction(txn) = op else { return is_wanted(op) };
     let mut steps = txn.success.iter().chain(&txn.failure);
-    steps.any(|step| matches!(step, Step::Write(op) if has_update(op)))
+    steps.any(|step| matches!(step, Step::Write(op) if contains(op, is_wanted)))
 }
 
 pub(super) fn put(request: &PutRequest) -> WriteOp {
@@ -61,6 +82,10 @@ pub(super) fn delete_response(result: Success) -> Result<DeleteRangeResponse, Er
         }
         Success::DeleteRange { revision, deleted, previous, .. } => {
             (revision, deleted, previous.unwrap_or_default())
+        }
+        // See `with_larger_deletes`.
+        Success::Transaction { mut results, .. } if results.len() == 1 => {
+            return delete_response(results.remove(0));
         }
         _ => return Err(mismatch()),
     };

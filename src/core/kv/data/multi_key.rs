@@ -36,7 +36,11 @@ pub(in crate::kv) const COUNTED: usize = 10_000;
 
 /// The most keys that one range delete, or one whole transaction, may remove. Nodes apply nothing
 /// else in the meantime. It must never change.
-const REMOVED: usize = 10_000;
+pub(super) const REMOVED: usize = 10_000;
+
+/// The same limit for a transaction with [`Transaction::upfront`], because etcd's clients do not
+/// delete in parts. It must never change.
+const REMOVED_FOR_ETCD: usize = 250_000;
 
 /// The most entries that a range returns within a transaction. It must never change.
 const ENTRIES: usize = 1_000;
@@ -73,6 +77,8 @@ struct Run {
     room: u64,
     /// How many removed keys [`Changes`] tracked before the transaction.
     removed: usize,
+    /// The most keys that the transaction may remove.
+    most_removed: usize,
     /// The undo log: the key and its old item for each write, in order.
     before: Vec<(Bytes, Option<Item>)>,
     verdicts: Verdicts,
@@ -188,19 +194,18 @@ impl Data {
         Box::new(found.take_while(move |(key, _)| is_before_end(key)))
     }
 
-    /// Removes the keys of a range, as one change.
-    pub(super) fn delete_range(
+    /// Removes the keys that were found in a range, as one change.
+    pub(super) fn delete_keys(
         &mut self,
-        keys: &KeyRange,
+        found: &[Bytes],
         return_previous: bool,
         room: u64,
         index: Index,
         changes: &mut Changes,
     ) -> OpResult {
-        let found = self.keys_of(keys, REMOVED)?;
-        let previous = if return_previous { Some(self.entries(&found, room)?) } else { None };
+        let previous = if return_previous { Some(self.entries(found, room)?) } else { None };
         let revision = self.revision;
-        for key in &found {
+        for key in found {
             // Reset the revision, so that all keys are removed at the same one.
             self.revision = revision;
             self.remove(key, changes);
@@ -210,8 +215,14 @@ impl Data {
         Ok(Success::DeleteRange { revision: self.revision, index: index.0, deleted, previous })
     }
 
-    /// Collects the keys of a range for removal. Fails if there are more than `most`.
-    fn keys_of(&self, keys: &KeyRange, most: usize) -> Result<Vec<Bytes>, Failure> {
+    /// Collects the keys of a range for removal. Fails if they and `used` others exceed `limit`.
+    pub(super) fn keys_of(
+        &self,
+        keys: &KeyRange,
+        limit: usize,
+        used: usize,
+    ) -> Result<Vec<Bytes>, Failure> {
+        let most = limit.saturating_sub(used);
         let end = keys.end();
         let found = self.map.keys_between(keys.start(), end.as_deref());
         let found: Vec<Bytes> = found.take(most + 1).map(SmallBytes::bytes).collect();
@@ -219,7 +230,7 @@ impl Data {
             return Ok(found);
         }
         let message = format!(
-            "the range has more than {most} keys, and at most {REMOVED} are removed at once: remove a \
+            "the range has more than {most} keys, and at most {limit} are removed at once: remove a \
              part at a time"
         );
         Err(Failure::new(ErrorCode::TooLarge, message))
@@ -249,6 +260,7 @@ impl Data {
         index: Index,
         changes: &mut Changes,
     ) -> OpResult {
+        self.check_visits(&transaction)?;
         if self.map.len() >= PREFETCH_MIN_KEYS {
             self.fetch(transaction.keys());
         }
@@ -261,6 +273,7 @@ impl Data {
             has_written: false,
             room: answer_bytes(value_bytes),
             removed: changes.removed_keys(),
+            most_removed: if transaction.upfront.is_some() { REMOVED_FOR_ETCD } else { REMOVED },
             before: Vec::new(),
             verdicts: Verdicts::default(),
             aborted: None,
@@ -350,13 +363,15 @@ impl Data {
             let item = self.map.get(&key).cloned();
             (key, item)
         };
-        if let WriteOp::DeleteRange { keys, .. } = &op {
-            let room = REMOVED.saturating_sub(run.before.len());
-            run.before.extend(self.keys_of(keys, room)?.into_iter().map(known));
-        } else if let Some(key) = op.key() {
-            run.before.push(known(key.clone()));
-        }
-        let result = self.execute(op, run.value_bytes, run.index, changes);
+        let result = if let WriteOp::DeleteRange { keys, return_previous } = op {
+            let found = self.keys_of(&keys, run.most_removed, run.before.len())?;
+            run.before.extend(found.iter().cloned().map(known));
+            let room = answer_bytes(run.value_bytes);
+            self.delete_keys(&found, return_previous, room, run.index, changes)
+        } else {
+            run.before.extend(op.key().cloned().map(known));
+            self.execute(op, run.value_bytes, run.index, changes)
+        };
         run.has_written |= self.revision > run.revision;
         self.revision = run.revision;
         result
