@@ -14,6 +14,8 @@ mod chunks;
 mod forwarding;
 #[path = "etcd/gateway.rs"]
 mod gateway;
+#[path = "etcd/grpc/mod.rs"]
+mod grpc;
 #[path = "etcd/history.rs"]
 mod history;
 #[path = "etcd/in_memory.rs"]
@@ -46,6 +48,7 @@ mod users;
 mod watches;
 
 use gateway::{Gateway, b64};
+use grpc::client::Grpc;
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_etcd::{Code, Error, json};
+use quorate_etcd::{Error, json, protobuf};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -19,12 +19,11 @@ pub(super) enum Encoding {
 impl Encoding {
     pub(super) fn decode<T>(self, bytes: Bytes) -> Result<T, Error>
     where
-        T: Message + DeserializeOwned + Default,
+        T: Message + DeserializeOwned + Default + 'static,
     {
         match self {
             Self::Json => json::decode(&bytes),
-            Self::Protobuf => T::decode(bytes)
-                .map_err(|error| Error::new(Code::InvalidArgument, error.to_string())),
+            Self::Protobuf => protobuf::decode(bytes),
         }
     }
 

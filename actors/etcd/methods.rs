@@ -8,6 +8,7 @@ use futures_util::stream::LocalBoxStream;
 use quorate_core::wire::client::ErrorCode;
 use quorate_etcd::{Code, Error};
 
+use super::grpc::health;
 use super::locks::{self, elections};
 use super::{
     Api, Call, Credentials, Encoding, alarms, auth, kv, leases, maintenance, members, snapshot,
@@ -78,6 +79,8 @@ static METHODS: &[Method] = &[
     unary!("/maintenance/status", "/etcdserverpb.Maintenance/Status", maintenance::status)
         .counted("status")
         .open(),
+    unary!("", "/grpc.health.v1.Health/Check", health::check).open(),
+    Method::stream("", "/grpc.health.v1.Health/Watch", health::watch).open().waiting(),
     unary!("/maintenance/alarm", "/etcdserverpb.Maintenance/Alarm", alarms::alarm),
     unary!("/maintenance/hash", "/etcdserverpb.Maintenance/Hash", maintenance::hash),
     unary!("", "/etcdserverpb.Maintenance/HashKV", maintenance::hash_kv),
@@ -194,6 +197,11 @@ impl Method {
             path => path,
         };
         METHODS.iter().find(|method| method.path == path)
+    }
+
+    /// The call with this gRPC path.
+    pub(super) fn named(path: &str) -> Option<&'static Self> {
+        METHODS.iter().find(|method| method.grpc_path == path)
     }
 
     /// Counts a call and starts to time it. A stream is timed only until it is open.

@@ -2,7 +2,7 @@
 //!
 //! `methods` lists the calls. Each runs with a `Call`, which checks the caller's rights and is the
 //! way to the log and the state. [`quorate_etcd`] translates requests and results. Only `json`
-//! knows HTTP, and only `encoding` knows how a message is written.
+//! and `grpc` know HTTP, and only `encoding` knows how a message is written.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ mod auth;
 mod call;
 mod credentials;
 mod encoding;
+pub(crate) mod grpc;
 mod header;
 mod health;
 pub(crate) mod json;
@@ -57,6 +58,7 @@ pub(crate) struct Api {
     /// The newest revision in any result.
     newest_revision: Cell<u64>,
     streams: streams::Streams,
+    grpc: grpc::Common,
 }
 
 impl Api {
@@ -72,6 +74,7 @@ impl Api {
             passwords: auth::Hashing::new(),
             newest_revision: Cell::new(1),
             streams: streams::Streams::default(),
+            grpc: grpc::Common::default(),
             is_alarm_raised: Cell::new(false),
             hashing: Arc::new(Semaphore::new(1)),
             shared,

@@ -117,19 +117,7 @@ const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
 /// Parses `Idempotency-Key: SESSION/ID`. Without the header, the write has no session.
 pub(crate) fn idempotency(headers: &HeaderMap) -> Result<(u64, u64), Failure> {
-    let mut headers = headers.get_all(IDEMPOTENCY_KEY);
-    let Some(header) = headers.next() else { return Ok((0, 0)) };
-    let only = headers.next().is_none().then_some(header);
-    let parsed = only.and_then(|header| header.to_str().ok()).and_then(|text| {
-        let (session, id) = text.split_once('/')?;
-        Some((session.trim().parse().ok()?, id.trim().parse().ok()?))
-    });
-    match parsed {
-        Some((session, id)) if session > 0 && id > 0 => Ok((session, id)),
-        _ => Err(bad_request(
-            "`Idempotency-Key` is SESSION/ID, two positive integers; POST /v1/session gives the session",
-        )),
-    }
+    crate::shared::idempotency::parse(headers.get_all(IDEMPOTENCY_KEY).map(AsRef::as_ref))
 }
 
 /// Inserts the field `NAME_base64`, and also `NAME` if the bytes are UTF-8.

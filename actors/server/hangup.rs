@@ -3,13 +3,15 @@
 //! The web server goes on serving a client that has only stopped sending, and cannot tell it from
 //! one that is gone until a write fails. An idle watch or a waiting lock writes nothing.
 
+use std::cell::Cell;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use actix_web::HttpRequest;
+use actix_web::dev::Extensions;
 use quorate_net::Stream;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::watch::{Receiver, Sender};
 
 /// Whether a connection's input has ended.
@@ -27,14 +29,28 @@ pub(crate) fn hangup(request: &HttpRequest) -> impl Future<Output = ()> + use<> 
 }
 
 /// A connection that reports the end of its input.
-pub(super) struct Observed {
-    pub(super) stream: Stream,
+pub(crate) struct Observed {
+    pub(crate) stream: Stream,
+    /// The connection's slot, scheme and certificate, until the server of its protocol takes them.
+    pub(crate) data: Cell<Extensions>,
+    /// Input that was looked at, and is read again.
+    peeked: Vec<u8>,
     ended: Sender<bool>,
 }
 
 impl Observed {
-    pub(super) fn new(stream: Stream) -> Self {
-        Self { stream, ended: Sender::new(false) }
+    pub(super) fn new(stream: Stream, data: Extensions) -> Self {
+        Self { stream, data: Cell::new(data), peeked: Vec::new(), ended: Sender::new(false) }
+    }
+
+    /// Whether the input starts with `prefix`. No input is lost.
+    pub(super) async fn starts_with(&mut self, prefix: &[u8]) -> io::Result<bool> {
+        while self.peeked.len() < prefix.len() && prefix.starts_with(&self.peeked) {
+            if self.stream.read_buf(&mut self.peeked).await? == 0 {
+                break;
+            }
+        }
+        Ok(self.peeked.starts_with(prefix))
     }
 
     pub(super) fn hangup(&self) -> Hangup {
@@ -49,6 +65,11 @@ impl AsyncRead for Observed {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let room = buffer.remaining();
+        if !self.peeked.is_empty() {
+            let count = room.min(self.peeked.len());
+            buffer.put_slice(self.peeked.drain(..count).as_slice());
+            return Poll::Ready(Ok(()));
+        }
         let polled = Pin::new(&mut self.stream).poll_read(context, buffer);
         if polled.is_ready() && room > 0 && buffer.remaining() == room {
             self.ended.send_replace(true);

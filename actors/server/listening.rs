@@ -1,6 +1,7 @@
 //! Builds each listener's service like `actix_web::HttpServer::listen` (4.18, `server.rs`), with a
 //! `Door` in front. `HttpServer` itself accepts either only plain TCP, or only TLS with HTTP/2.
 
+use std::future::ready;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
@@ -16,7 +17,7 @@ use actix_service::{
     map_config,
 };
 use actix_web::body::BoxBody;
-use actix_web::dev::AppConfig;
+use actix_web::dev::{AppConfig, Extensions};
 use actix_web::middleware::from_fn;
 use actix_web::{App, Error};
 use futures_util::{FutureExt, TryFutureExt};
@@ -29,6 +30,8 @@ use crate::etcd::json::Shortcut;
 use crate::http::{Web, middleware};
 use crate::server::connections::Connections;
 use crate::shared::settings::Settings;
+
+mod protocol;
 
 /// How long a connection may take to shut down.
 const DISCONNECT: Duration = Duration::from_secs(1);
@@ -74,40 +77,71 @@ fn listen(
     let stops = server.graceful_shutdown_signal();
     let name = if for_peers { "peers" } else { "clients" };
     server.listen(name, listener, move || {
-        let door = door.clone();
         let parts = start();
-        let opening = fn_service(move |tcp: TcpStream| {
-            let opened = door.clone().open(tcp);
-            async move {
-                let (stream, from) = opened.await.map_err(DispatchError::Io)?;
-                Ok::<_, DispatchError>((Observed::new(stream), actix_http::Protocol::Http1, from))
-            }
-        });
-        opening.and_then(http(&parts, for_peers, address, connections.clone(), stops.clone()))
+        let web = Web::new(parts.shared.clone(), &parts.settings, parts.collector.clone());
+        let api = api(&parts, &web);
+        let grpc = (parts.settings.web.etcd && !for_peers).then(|| Rc::clone(&api));
+        let http = http(&parts, web, api, for_peers, address, stops.clone());
+        let entrance = Entrance {
+            door: door.clone(),
+            connections: connections.clone(),
+            grpc,
+            stops: stops.clone(),
+        };
+        let opening = fn_service(move |tcp| entrance.clone().open(tcp).map_err(DispatchError::Io));
+        opening.and_then(apply_fn_factory(http, |opened: Option<ForHttp>, http| match opened {
+            Some(opened) => Service::call(http, opened).left_future(),
+            None => ready(Ok(())).right_future(),
+        }))
     })
+}
+
+/// A connection as the web server takes it.
+type ForHttp = (Observed, actix_http::Protocol, Option<SocketAddr>);
+
+/// What a listener does with a connection before the web server gets it.
+#[derive(Clone)]
+struct Entrance {
+    door: Door,
+    connections: Connections,
+    /// Present if the listener serves gRPC.
+    grpc: Option<Rc<Api>>,
+    stops: GracefulShutdownSignal,
+}
+
+impl Entrance {
+    /// Returns `None` if the connection has ended without the web server.
+    async fn open(self, tcp: TcpStream) -> io::Result<Option<ForHttp>> {
+        let (stream, from) = self.door.open(tcp).await?;
+        let mut data = Extensions::new();
+        self.connections.accepted(&stream, &mut data);
+        let socket = Observed::new(stream, data);
+        let socket = match self.grpc {
+            Some(api) => protocol::serve_grpc(api, socket, from, &self.stops).await?,
+            None => Some(socket),
+        };
+        Ok(socket.map(|socket| (socket, actix_http::Protocol::Http1, from)))
+    }
+}
+
+fn api(parts: &Parts, web: &Web) -> Rc<Api> {
+    let settings = Arc::clone(&parts.settings);
+    let slots = Arc::clone(&web.permits);
+    let backups = Arc::clone(&web.backups);
+    Rc::new(Api::new(parts.shared.clone(), settings, parts.arriving.clone(), slots, backups))
 }
 
 fn http(
     parts: &Parts,
+    web: Web,
+    api: Rc<Api>,
     for_peers: bool,
     address: SocketAddr,
-    connections: Connections,
     stops: GracefulShutdownSignal,
-) -> impl ServiceFactory<
-    (Observed, actix_http::Protocol, Option<SocketAddr>),
-    Config = (),
-    Response = (),
-    Error = DispatchError,
-    InitError = (),
-> + use<> {
-    let web = &parts.settings.web;
-    let routes = Routes { for_peers, keys: web.http, page: web.page, etcd: web.etcd };
-    let web = Web::new(parts.shared.clone(), &parts.settings, parts.collector.clone());
-    let settings = Arc::clone(&parts.settings);
-    let slots = Arc::clone(&web.permits);
-    let backups = Arc::clone(&web.backups);
-    let api =
-        Rc::new(Api::new(parts.shared.clone(), settings, parts.arriving.clone(), slots, backups));
+) -> impl ServiceFactory<ForHttp, Config = (), Response = (), Error = DispatchError, InitError = ()>
++ use<> {
+    let enabled = &parts.settings.web;
+    let routes = Routes { for_peers, keys: enabled.http, page: enabled.page, etcd: enabled.etcd };
     let shortcut = (routes.etcd && !for_peers).then(|| Shortcut(Rc::clone(&api)));
     let app = App::new()
         .wrap(from_fn(middleware))
@@ -133,7 +167,7 @@ fn http(
         .local_addr(address)
         .on_connect_ext(move |observed: &Observed, kept| {
             kept.insert(observed.hangup());
-            connections.accepted(&observed.stream, kept);
+            kept.extend(observed.data.take());
         })
         .finish(map_config(app, |()| AppConfig::default()))
 }

@@ -13,6 +13,7 @@ pub mod first_start;
 pub(crate) mod frames;
 pub mod guard;
 mod health_gauges;
+pub(crate) mod idempotency;
 pub(crate) mod keepalive;
 pub mod levels;
 pub mod metrics;

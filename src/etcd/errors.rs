@@ -31,6 +31,12 @@ impl Error {
         if size <= most {
             return Self::REQUEST_TOO_LARGE;
         }
+        Self::message_too_large(size, most)
+    }
+
+    /// gRPC's own error for a message of `size` bytes that exceeds `most`.
+    #[must_use]
+    pub fn message_too_large(size: u64, most: u64) -> Self {
         let message = format!("grpc: received message larger than max ({size} vs. {most})");
         Self::new(Code::ResourceExhausted, message)
     }
@@ -42,6 +48,11 @@ impl Error {
 
 #[expect(missing_docs, reason = "each text describes its error")]
 impl Error {
+    pub const CANCELED: Self = Self::fixed(Code::Canceled, "context canceled");
+    pub const DEADLINE_EXCEEDED: Self =
+        Self::fixed(Code::DeadlineExceeded, "context deadline exceeded");
+    pub const COMPRESSED: Self =
+        Self::fixed(Code::Unimplemented, "quorate: compressed requests are not supported");
     pub const EMPTY_KEY: Self =
         Self::fixed(Code::InvalidArgument, "etcdserver: key is not provided");
     pub const KEY_NOT_FOUND: Self = Self::fixed(Code::InvalidArgument, "etcdserver: key not found");

@@ -11,6 +11,7 @@ mod keys;
 pub mod kv;
 pub mod lease;
 pub mod messages;
+pub mod protobuf;
 mod store;
 pub mod watch;
 

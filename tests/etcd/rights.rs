@@ -135,16 +135,22 @@ fn a_token_is_a_user_with_a_role_and_is_its_own_password() {
 
 /// Puts a key over TLS with the certificate of `name`. Returns the status.
 async fn put_as(cluster: &Cluster, name: &str, key: &str) -> String {
-    post_as(cluster, name, "/kv/put", &json!({"key": b64(key)})).await
+    let status = post_as(cluster, name, "/kv/put", &json!({"key": b64(key)})).await;
+    let grpc = crate::Grpc::secured(cluster.endpoint(1), &security(cluster, name)).await;
+    assert_eq!(grpc.put(key, 1).await.err().map(|(code, _)| code), (status != "200").then_some(7));
+    status
 }
 
-async fn post_as(cluster: &Cluster, name: &str, path: &str, request: &Value) -> String {
+fn security(cluster: &Cluster, name: &str) -> Security {
     let file = |name: String| cluster.dir.path().join("certs").join(name);
     let certificate = file(format!("client-{name}.pem"));
     let own = Some(Pair { key: certificate.with_extension("key"), certificate });
     let keyring = Keyring::open(Files { ca: file("ca.pem".into()), own }, Role::Client).unwrap();
-    let security = Security::Tls { keyring: Arc::new(keyring), or_clear: false };
-    let mut stream = tls::dial(cluster.endpoint(1), 0, &security).await.unwrap();
+    Security::Tls { keyring: Arc::new(keyring), or_clear: false }
+}
+
+async fn post_as(cluster: &Cluster, name: &str, path: &str, request: &Value) -> String {
+    let mut stream = tls::dial(cluster.endpoint(1), 0, &security(cluster, name)).await.unwrap();
     let body = request.to_string();
     let head = format!("POST /v3{path} HTTP/1.1\r\nhost: etcd\r\ncontent-length: {}", body.len());
     stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.unwrap();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_client::{Grant, Role};
 use serde_json::{Value, json};
 
-use crate::{Gateway, b64, start};
+use crate::{Gateway, Grpc, b64, start};
 
 /// What a call needs. All keys in the table are below `app/`.
 #[derive(Clone, Copy, Debug)]
@@ -175,6 +175,20 @@ fn the_table_has_every_call_of_the_api() {
 
 #[tokio::test]
 async fn each_call_is_denied_to_exactly_the_tokens_that_lack_its_right() {
+    check_table(async |address, token, path, request| first_message(address, token, path, request))
+        .await;
+}
+
+#[tokio::test]
+async fn grpc_denies_the_same_calls() {
+    check_table(async |address, token, path, request| {
+        let node = Grpc::at(address).await.with("token", token.unwrap_or_default());
+        node.post(path, request).await.to_string()
+    })
+    .await;
+}
+
+async fn check_table(call: impl AsyncFn(&str, Option<&str>, &str, &Value) -> String) {
     let mut cluster = start(1, "");
     let address = cluster.endpoint(1).to_owned();
     let open = Gateway::at(&address);
@@ -187,7 +201,7 @@ async fn each_call_is_denied_to_exactly_the_tokens_that_lack_its_right() {
     let root = cluster.client().await;
     let mut wrong = Vec::new();
     for (path, request, _) in table() {
-        let answer = first_message(&address, None, path, &request);
+        let answer = call(&address, None, path, &request).await;
         // After 20 such calls in a second, the node refuses them without a look at the tokens.
         let is_refused =
             ["user name is empty", "too many requests"].iter().any(|it| answer.contains(it));
@@ -201,7 +215,7 @@ async fn each_call_is_denied_to_exactly_the_tokens_that_lack_its_right() {
             let token =
                 root.create_token(format!("{}{number}", role.as_str()), grant, None).await.unwrap();
             for (path, request, right) in table() {
-                let answer = first_message(&address, Some(&token), path, &request);
+                let answer = call(&address, Some(&token), path, &request).await;
                 let is_denied = answer.contains("permission denied");
                 if answer.is_empty() || is_denied == right.is_held_by(role, prefix) {
                     wrong.push(format!("{role:?} of {prefix:?}: {path} {request}: {answer}"));

@@ -55,6 +55,8 @@ fn build(config: &Config, verbose: bool) -> Logger {
     let env = std::env::var("RUST_LOG").ok().filter(|filters| !filters.trim().is_empty());
     let env = env.unwrap_or_else(|| format!("{quiet},{level}"));
     let mut builder = env_logger::Builder::new();
+    // h2 logs every frame, and headers carry tokens.
+    builder.parse_filters("h2=warn,tracing::span=warn");
     builder.parse_filters(&env).format_timestamp_millis().format_target(false);
     builder.target(Target::Pipe(Box::new(Lines::default()))).write_style(say::style());
     builder.build()

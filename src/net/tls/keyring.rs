@@ -326,7 +326,12 @@ fn server(
         let verifier = verifier.map_err(|error| format!("{}: {error}", ca.display()))?;
         builder.with_client_cert_verifier(verifier)
     };
-    builder.with_single_cert(chain, key).map_err(name_files)
+    let mut config = builder.with_single_cert(chain, key).map_err(name_files)?;
+    if matches!(role, Role::Server { .. }) {
+        // The first that the client offers wins, so only gRPC clients get HTTP/2.
+        config.alpn_protocols = ["http/1.1", "http/1.0", "h2"].map(Vec::from).into();
+    }
+    Ok(config)
 }
 
 /// Accepts any certificate signed by a trusted CA, without checking the host name, because members

@@ -69,6 +69,24 @@ async fn echoed(server: &Arc<Keyring>, client: &Arc<Keyring>) -> Result<Stream, 
 }
 
 #[tokio::test]
+async fn only_a_client_without_http_1_gets_http_2() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("ca.pem");
+    let own = leaf(&ca(&file), dir.path(), "own", "127.0.0.1", 2090);
+    let server = keyring(&file, Some(&own), Role::Server { clients_prove: false });
+    let acceptor = TlsAcceptor::from(server.server().expect("a certificate"));
+    for (offered, chosen) in [("h2,http/1.1", "http/1.1"), ("h2", "h2"), ("http/1.0", "http/1.0")] {
+        let mut config = Arc::unwrap_or_clone(keyring(&file, None, Role::Client).client());
+        config.alpn_protocols = offered.split(',').map(Vec::from).collect();
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let name = name_of("127.0.0.1").expect("an address");
+        let connecting = TlsConnector::from(Arc::new(config)).connect(name, near);
+        let (client, _) = tokio::try_join!(connecting, acceptor.accept(far)).expect("a handshake");
+        assert_eq!(client.get_ref().1.alpn_protocol(), Some(chosen.as_bytes()));
+    }
+}
+
+#[tokio::test]
 async fn a_rejected_certificate_is_explained_with_a_fix() {
     let dir = tempfile::tempdir().expect("a directory");
     let ours = dir.path().join("ca.pem");

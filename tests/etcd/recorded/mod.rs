@@ -51,6 +51,14 @@ fn the_json_gateway_answers_as_etcd_did() {
 }
 
 #[test]
+fn grpc_answers_as_etcd_did() {
+    let cluster = crate::start(1, "");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let node = runtime.block_on(crate::Grpc::at(cluster.endpoint(1)));
+    replay(|path, request| runtime.block_on(node.post(path, request)));
+}
+
+#[test]
 #[ignore = "needs etcd"]
 fn a_real_etcd_gives_the_same_responses() {
     let seed = std::env::var("QUORATE_SEED").map_or(SEED, |seed| seed.parse().unwrap());

@@ -1,0 +1,138 @@
+//! Serves one call, from its headers to its status.
+
+use std::future::pending;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use futures_util::future::LocalBoxFuture;
+use h2::RecvStream;
+use h2::server::SendResponse;
+use http::Request;
+use quorate_etcd::{Code, Error};
+use tokio::time::{Instant, sleep_until};
+
+use super::backlog::Backlog;
+use super::metadata::{Metadata, is_grpc};
+use super::requests::Requests;
+use super::responses::{Piece, Responses};
+use crate::etcd::methods::{Handler, Messages, nearest_code};
+use crate::etcd::{Api, Credentials, Encoding};
+use crate::shared::metrics::Timer;
+
+/// What the calls of one connection share.
+pub(super) struct Client {
+    pub(super) api: Rc<Api>,
+    /// The part of the credentials that comes from the connection.
+    pub(super) credentials: Credentials,
+    /// The reason, if the connection is over the limit.
+    pub(super) surplus: Option<String>,
+    pub(super) backlog: Rc<Backlog>,
+}
+
+struct Exchange<'a> {
+    client: &'a Client,
+    responses: Responses<'a>,
+    /// Times the call for the metrics; a stream only until it is open.
+    timer: Option<Timer>,
+    /// A request that runs to its end even if its client gives up. It must reach the audit log, and
+    /// must keep its slot, or a client could pile up work by canceling calls.
+    executing: Option<LocalBoxFuture<'static, Result<Bytes, Error>>>,
+}
+
+pub(super) async fn exchange(
+    client: &Client,
+    request: Request<RecvStream>,
+    respond: SendResponse<Piece>,
+) {
+    let responses = Responses::new(respond, &client.backlog);
+    if !is_grpc(&request) {
+        return responses.refuse_plain_http();
+    }
+    let metadata = Metadata::of(&request, &client.credentials);
+    let body = request.into_body();
+    let mut exchange = Exchange { client, responses, timer: None, executing: None };
+    let result = match metadata {
+        Ok(metadata) => {
+            let deadline = metadata.deadline;
+            tokio::select! {
+                biased;
+                result = exchange.answer(metadata, body) => result,
+                error = expiry(deadline) => Err(error),
+            }
+        }
+        Err(error) => Err(error),
+    };
+    // Canceling is the usual way to end a watch.
+    let error = result.as_ref().err().filter(|error| error.code != Code::Canceled);
+    exchange.stop_timer(error);
+    if let Some(error) = error {
+        client.api.count_error(error);
+    }
+    exchange.responses.finish(result);
+    if let Some(executing) = exchange.executing {
+        let _ = executing.await;
+    }
+}
+
+impl Exchange<'_> {
+    async fn answer(&mut self, metadata: Metadata, body: RecvStream) -> Result<(), Error> {
+        let Metadata { method, credentials, .. } = metadata;
+        let api = &self.client.api;
+        self.timer = Some(method.start(api));
+        self.check(&credentials)?;
+        let call = method.admit(api, credentials).await?;
+        let requests = Requests::new(api, method, body);
+        let handler = match method.handler {
+            Handler::Unary(handler) => handler,
+            Handler::Stream(handler) => {
+                return self.stream(handler(call, Encoding::Protobuf, requests.all())).await;
+            }
+        };
+        let work = handler(call, Encoding::Protobuf, requests.only().await?);
+        let response = if method.waits {
+            self.responses.unless_canceled(work).await
+        } else {
+            let response = self.executing.insert(work).await;
+            self.executing = None;
+            response
+        };
+        self.responses.send(response?, Some(api.settings.queues.client_patience)).await
+    }
+
+    fn stop_timer(&mut self, error: Option<&Error>) {
+        if let Some(timer) = self.timer.take() {
+            timer.finish(error.map(nearest_code));
+        }
+    }
+
+    fn check(&self, credentials: &Credentials) -> Result<(), Error> {
+        if let Some(why) = &self.client.surplus {
+            return Err(Error::new(Code::Unavailable, format!("quorate: {why}")));
+        }
+        if self.client.backlog.is_full() {
+            return Err(Error::TOO_MANY_REQUESTS);
+        }
+        if credentials.requires_leader && self.client.api.shared.view.leader().is_none() {
+            return Err(Error::NO_LEADER);
+        }
+        Ok(())
+    }
+
+    /// Takes a message only when the client has room, so the node pauses a slow client's watches.
+    async fn stream(&mut self, mut messages: Messages) -> Result<(), Error> {
+        self.responses.start()?;
+        self.stop_timer(None);
+        while let Some(message) = self.responses.unless_canceled(messages.try_next()).await? {
+            self.responses.send(message, None).await?;
+            self.responses.room().await?;
+        }
+        Ok(())
+    }
+}
+
+async fn expiry(deadline: Option<Instant>) -> Error {
+    let Some(deadline) = deadline else { return pending().await };
+    sleep_until(deadline).await;
+    Error::DEADLINE_EXCEEDED
+}

@@ -1,0 +1,192 @@
+//! Sends a call's messages and its status, as fast as the client reads them.
+
+use std::fmt::Write;
+use std::future::poll_fn;
+use std::io::Cursor;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::buf::Chain;
+use bytes::{Buf, Bytes};
+use h2::server::SendResponse;
+use h2::{Reason, SendStream};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use quorate_etcd::{Code, Error};
+use tokio::time::timeout;
+
+use super::backlog::{Backlog, Queued};
+use crate::etcd::unsent::SMALL_BYTES;
+
+const STATUS: HeaderName = HeaderName::from_static("grpc-status");
+const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
+const ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");
+/// Clients limit the size of headers, some to 8 KiB, and escapes triple a text's length.
+const ERROR_TEXT_BYTES: usize = 2 << 10;
+const PREFIX_BYTES: usize = 5;
+
+pub(super) struct Responses<'a> {
+    respond: SendResponse<Piece>,
+    /// Present once the headers are sent.
+    stream: Option<SendStream<Piece>>,
+    backlog: &'a Rc<Backlog>,
+    /// Whether a message is sent only in part, so that no status can follow.
+    is_mid_message: bool,
+}
+
+impl<'a> Responses<'a> {
+    pub(super) fn new(respond: SendResponse<Piece>, backlog: &'a Rc<Backlog>) -> Self {
+        Self { respond, stream: None, backlog, is_mid_message: false }
+    }
+
+    /// Sends the headers, unless they are sent already.
+    pub(super) fn start(&mut self) -> Result<&mut SendStream<Piece>, Error> {
+        let stream = match self.stream.take() {
+            Some(stream) => stream,
+            None => self.respond.send_response(head(), false).map_err(|_| Error::CANCELED)?,
+        };
+        Ok(self.stream.insert(stream))
+    }
+
+    /// Sends a message. A long one goes in pieces, and the client must read each within `patience`.
+    pub(super) async fn send(
+        &mut self,
+        mut message: Bytes,
+        patience: Option<Duration>,
+    ) -> Result<(), Error> {
+        let too_long =
+            |_| Error::new(Code::ResourceExhausted, "quorate: the response exceeds 4 GiB");
+        let mut length = Some(u32::try_from(message.len()).map_err(too_long)?);
+        let queued = self.backlog.add(message.len());
+        self.is_mid_message = true;
+        while message.len() > SMALL_BYTES {
+            self.queue(Piece::new(length.take(), message.split_to(SMALL_BYTES), None))?;
+            let room = timeout(patience.unwrap_or(Duration::MAX), self.room()).await;
+            room.map_err(|_| Error::DEADLINE_EXCEEDED)??;
+        }
+        self.is_mid_message = false;
+        // A slice would keep the whole of a long message in memory.
+        let rest = if length.is_some() { message } else { Bytes::copy_from_slice(&message) };
+        self.queue(Piece::new(length, rest, Some(queued)))
+    }
+
+    fn queue(&mut self, piece: Piece) -> Result<(), Error> {
+        self.start()?.send_data(piece, false).map_err(|_| Error::CANCELED)
+    }
+
+    /// Waits until the client's window and the stream's buffer have room for more.
+    pub(super) async fn room(&mut self) -> Result<(), Error> {
+        let stream = self.start()?;
+        stream.reserve_capacity(1);
+        while stream.capacity() == 0 {
+            let capacity = poll_fn(|context| stream.poll_capacity(context)).await;
+            capacity.and_then(Result::ok).ok_or(Error::CANCELED)?;
+        }
+        // Idle streams must not hold a part of the connection's window.
+        stream.reserve_capacity(0);
+        Ok(())
+    }
+
+    /// Runs `work` until the client cancels the call or the connection ends.
+    pub(super) async fn unless_canceled<T>(
+        &mut self,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let canceled = poll_fn(|context| match &mut self.stream {
+            Some(stream) => stream.poll_reset(context),
+            None => self.respond.poll_reset(context),
+        });
+        tokio::select! {
+            biased;
+            _ = canceled => Err(Error::CANCELED),
+            result = work => result,
+        }
+    }
+
+    /// Ends the call with its status. Sending fails only if the client is gone.
+    pub(super) fn finish(mut self, result: Result<(), Error>) {
+        match &mut self.stream {
+            Some(stream) if self.is_mid_message => stream.send_reset(Reason::CANCEL),
+            Some(stream) => drop(stream.send_trailers(status(result))),
+            None => {
+                let mut response = head();
+                response.headers_mut().extend(status(result));
+                response
+                    .headers_mut()
+                    .insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+                drop(self.respond.send_response(response, true));
+            }
+        }
+    }
+
+    /// Answers a request that is not gRPC.
+    pub(super) fn refuse_plain_http(mut self) {
+        let mut response = Response::new(());
+        *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
+        let text = "HTTP/2 serves only gRPC here: use HTTP/1.1 for other requests\n";
+        if let Ok(mut stream) = self.respond.send_response(response, false) {
+            drop(stream.send_data(Piece::new(None, text.into(), None), true));
+        }
+    }
+}
+
+fn head() -> Response<()> {
+    let mut response = Response::new(());
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    response
+}
+
+fn status(result: Result<(), Error>) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    if let Err(error) = result {
+        headers.insert(STATUS, error.code.number().into());
+        headers.insert(MESSAGE, percent_encoded(&error.message));
+    } else {
+        headers.insert(STATUS, HeaderValue::from_static("0"));
+    }
+    headers
+}
+
+fn percent_encoded(text: &str) -> HeaderValue {
+    let mut encoded = String::new();
+    for byte in text.bytes().take(ERROR_TEXT_BYTES) {
+        if matches!(byte, b' '..=b'~') && byte != b'%' {
+            encoded.push(byte.into());
+        } else {
+            let _ = write!(encoded, "%{byte:02X}");
+        }
+    }
+    HeaderValue::from_str(encoded.trim()).expect("printable ASCII is valid in a header")
+}
+
+/// A message, or a part of one, that waits in the connection's queue.
+pub(super) struct Piece {
+    bytes: Chain<Cursor<[u8; PREFIX_BYTES]>, Bytes>,
+    _queued: Option<Queued>,
+}
+
+impl Piece {
+    /// The first piece of a message has the length of the whole.
+    fn new(length: Option<u32>, bytes: Bytes, queued: Option<Queued>) -> Self {
+        let mut prefix = Cursor::new([0; PREFIX_BYTES]);
+        match length {
+            Some(length) => prefix.get_mut()[1..].copy_from_slice(&length.to_be_bytes()),
+            None => prefix.advance(PREFIX_BYTES),
+        }
+        Self { bytes: prefix.chain(bytes), _queued: queued }
+    }
+}
+
+impl Buf for Piece {
+    fn remaining(&self) -> usize {
+        self.bytes.remaining()
+    }
+
+    fn chunk(&self) -> &[u8] {
+        self.bytes.chunk()
+    }
+
+    fn advance(&mut self, count: usize) {
+        self.bytes.advance(count);
+    }
+}

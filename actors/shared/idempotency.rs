@@ -1,0 +1,22 @@
+//! Reads `Idempotency-Key`, for HTTP and gRPC.
+
+use quorate_core::wire::client::{ErrorCode, Failure};
+
+/// The session and request id, given all values of the header. Both are 0 without the header.
+pub(crate) fn parse<'a>(
+    mut headers: impl Iterator<Item = &'a [u8]>,
+) -> Result<(u64, u64), Failure> {
+    let Some(header) = headers.next() else { return Ok((0, 0)) };
+    let only = headers.next().is_none().then_some(header);
+    let parsed = only.and_then(|header| str::from_utf8(header).ok()).and_then(|text| {
+        let (session, id) = text.split_once('/')?;
+        Some((session.trim().parse().ok()?, id.trim().parse().ok()?))
+    });
+    match parsed {
+        Some((session, id)) if session > 0 && id > 0 => Ok((session, id)),
+        _ => Err(Failure::new(
+            ErrorCode::BadRequest,
+            "`Idempotency-Key` is SESSION/ID, two positive integers; POST /v1/session gives the session",
+        )),
+    }
+}

@@ -1,0 +1,121 @@
+//! The limits on calls, and on the memory of requests and responses.
+
+use prost::Message;
+use quorate_etcd::messages::RangeRequest;
+use quorate_harness::bare::peak_kib;
+
+use super::client::{Grpc, PUT, RANGE, all_keys, code, entry, framed, until};
+use crate::start;
+
+const LITTLE_MEMORY: &str = "[limits]\narriving_bytes = 8_388_608\nreply_bytes = 4_000_000\n";
+
+#[tokio::test]
+async fn a_stream_over_the_limit_is_refused_and_a_canceled_one_makes_room() {
+    let cluster = start(1, "[limits]\nwatches = 2\nwatches_per_session = 2\n");
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    let watches = [node.watch("a").await.unwrap(), node.watch("b").await.unwrap()];
+    assert_eq!(code(node.watch("c").await), 8);
+    node.put("d", 1).await.unwrap();
+    drop(watches);
+    until("room", async || node.watch("c").await.is_ok()).await;
+}
+
+#[tokio::test]
+async fn a_write_keeps_its_slot_after_its_client_gives_up() {
+    let mut cluster = start(2, "[limits]\nhttp_requests = 2\n");
+    cluster.kill(2);
+    let node = Grpc::at(cluster.endpoint(1)).await.with("grpc-timeout", "20m");
+    until("a refusal", async || code(node.put("a", 1).await) == 8).await;
+}
+
+#[tokio::test]
+async fn a_connection_over_the_limit_gets_the_reason() {
+    let cluster = start(1, "[limits]\nconnections = 4\nconnections_per_address = 4\n");
+    let mut open = Vec::new();
+    for _ in 0..6 {
+        open.push(Grpc::at(cluster.endpoint(1)).await);
+    }
+    let (code, text) = open[5].put("a", 1).await.unwrap_err();
+    assert!(code == 14 && text.contains("limits.connections"), "{text}");
+}
+
+#[tokio::test]
+async fn unfinished_requests_hold_back_large_requests_only() {
+    let cluster = start(1, LITTLE_MEMORY);
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    let request = framed(&entry("a", 1_000_000).encode_to_vec());
+    let mut unfinished = Vec::new();
+    until("a refusal", async || {
+        unfinished.push(node.open(PUT).sending(request[..999_000].to_vec(), false));
+        code(node.put("a", 1_400_000).await) == 8
+    })
+    .await;
+    node.put("a", 1).await.unwrap();
+    drop(unfinished);
+    until("free memory", async || node.put("a", 1_400_000).await.is_ok()).await;
+}
+
+#[tokio::test]
+async fn unread_responses_hold_back_their_own_connection_only() {
+    let cluster = start(1, LITTLE_MEMORY);
+    let other = Grpc::at(cluster.endpoint(1)).await;
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    node.put("a", 100_000).await.unwrap();
+    let get = RangeRequest { key: "a".into(), ..RangeRequest::default() };
+    let unread: Vec<_> = (0..100).map(|_| node.start(RANGE, &get)).collect();
+    until("a refusal", async || code(node.put("b", 1).await) == 8).await;
+    other.everything().await.unwrap();
+    drop(unread);
+    until("free memory", async || node.put("b", 1).await.is_ok()).await;
+}
+
+#[tokio::test]
+async fn an_unread_long_range_holds_back_long_ranges_only() {
+    let cluster = start(1, LITTLE_MEMORY);
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    for key in 0..10 {
+        node.put(&key.to_string(), 1 << 20).await.unwrap();
+    }
+    let unread = node.start(RANGE, &all_keys()).head.await.unwrap();
+    assert_eq!(code(node.everything().await), 8);
+    node.put("a", 1).await.unwrap();
+    drop(unread);
+    until("free memory", async || node.everything().await.is_ok()).await;
+}
+
+#[tokio::test]
+async fn a_long_header_list_is_refused() {
+    let cluster = start(1, "");
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    let padded = |bytes| node.with("padding", &"a".repeat(bytes)).start(PUT, &entry("a", 1));
+    assert_eq!(padded(20_000).head.await.unwrap().status(), 431);
+    padded(8_000).only::<()>().await.unwrap();
+}
+
+fn field(number: u8, content: &[u8]) -> Vec<u8> {
+    let mut bytes = vec![(number << 3) | 2];
+    prost::encode_length_delimiter(content.len(), &mut bytes).unwrap();
+    [&bytes, content].concat()
+}
+
+#[tokio::test]
+async fn a_request_cannot_grow_to_hundreds_of_megabytes_when_it_is_decoded() {
+    let cluster = start(1, "");
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    let txn = |bytes: &[u8]| node.open("/etcdserverpb.KV/Txn").sending(framed(bytes), true);
+    let nested = |txn: &[u8]| field(3, &field(4, txn));
+    let empty = |number, count| field(number, &[]).repeat(count);
+    let before = peak_kib(cluster.pid(1));
+    for request in [
+        empty(1, 1_000_000),
+        empty(2, 1_000_000),
+        nested(&nested(&empty(3, 100)).repeat(100)).repeat(100),
+        (0..5_000).fold(Vec::new(), |inner, _| nested(&inner)),
+    ] {
+        assert_eq!(txn(&request).status().await.0, 3);
+    }
+    assert!(peak_kib(cluster.pid(1)) < before + 50_000);
+    // A value is not counted, whatever it looks like.
+    let put = [field(1, b"a"), field(2, &empty(2, 500_000))].concat();
+    txn(&field(2, &field(2, &put))).only::<()>().await.unwrap();
+}

@@ -1,0 +1,110 @@
+//! Single calls: their messages, metadata and errors.
+
+use futures_util::future::join_all;
+use prost::Message;
+use quorate_etcd::messages::{PutResponse, SnapshotResponse};
+use quorate_harness::Setup;
+
+use super::client::{Grpc, PUT, code, entry, framed};
+use crate::{Gateway, quorate, start};
+
+#[tokio::test]
+async fn calls_that_arrive_together_each_run_once_through_any_node() {
+    let cluster = start(3, "");
+    for (done, address) in (1..).zip(cluster.endpoints()) {
+        let node = Grpc::at(&address).await;
+        let puts = join_all((0..600).map(|_| node.put("a", 300))).await;
+        assert_eq!(puts.into_iter().find_map(Result::err), None);
+        assert_eq!(node.everything().await.unwrap().kvs[0].version, done * 600);
+    }
+}
+
+#[tokio::test]
+async fn a_message_may_span_any_number_of_frames() {
+    let cluster = start(1, "");
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    let mut call = node.open(PUT);
+    for byte in framed(&entry("a", 3).encode_to_vec()) {
+        call = call.sending(vec![byte], false);
+    }
+    call.sending(Vec::new(), true).only::<PutResponse>().await.unwrap();
+    node.put("b", 1_500_000).await.unwrap();
+    let entries = node.everything().await.unwrap().kvs;
+    assert!(entries[0].value == vec![7; 3] && entries[1].value == vec![7; 1_500_000]);
+}
+
+#[tokio::test]
+async fn a_bad_call_names_its_cause_and_writes_nothing() {
+    let cluster = start(1, "");
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    let good = framed(&entry("a", 1).encode_to_vec());
+    let body = |bytes: &[u8]| node.open(PUT).sending(bytes.to_vec(), true);
+    let header = |name, value| node.with(name, value).start(PUT, &entry("a", 1));
+    for (call, code, text) in [
+        (node.start("/etcdserverpb.KV/RangeStream", &()), 12, "unknown method"),
+        (node.start("/100%", &()), 12, "/100%25"),
+        (header("grpc-encoding", "gzip"), 12, "compressed"),
+        (header("grpc-timeout", "soon"), 13, "grpc-timeout"),
+        (header("grpc-timeout", "0n"), 4, "deadline"),
+        (header("idempotency-key", "once"), 3, "SESSION/ID"),
+        (body(&[&[1], &good[1..]].concat()), 12, "compressed"),
+        (body(&[]), 13, "exactly one"),
+        (body(&good.repeat(2)), 13, "exactly one"),
+        (body(&good[..3]), 13, "incomplete"),
+        (body(&good[..8]), 13, "incomplete"),
+        (body(&framed(&[0xff])), 3, "decode"),
+        (body(&[0, 0xff, 0xff, 0xff, 0xff]), 8, "larger than max (4294967295 vs. 2097152)"),
+        (node.start(PUT, &entry("a", 1_600_000)), 3, "request is too large"),
+        (node.start("/etcdserverpb.Auth/Authenticate", &entry("a", 70_000)), 8, "vs. 65536"),
+    ] {
+        let status = call.status().await;
+        assert!(status.0 == code && status.1.contains(text), "{status:?} instead of {text}");
+    }
+    assert_eq!(header("content-type", "application/json").head.await.unwrap().status(), 415);
+    assert_eq!(node.everything().await.unwrap().count, 0);
+    assert_eq!(code(node.with("grpc-timeout", "99999999H").put("a", 1).await), 0);
+}
+
+#[tokio::test]
+async fn a_write_with_an_idempotency_key_runs_once() {
+    let cluster = start(1, "");
+    let (_, opened) = Gateway::at(cluster.endpoint(1)).send("POST", "/v1/session", "").unwrap();
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    let keyed = node.with("idempotency-key", &format!("{}/1", opened["session"]));
+    assert_eq!(keyed.put("a", 1).await, keyed.put("a", 1).await);
+    assert_eq!(node.everything().await.unwrap().kvs[0].version, 1);
+}
+
+#[tokio::test]
+async fn a_token_counts_for_its_own_call_and_is_never_logged() {
+    let cluster = start(1, "[log]\nlevel = \"trace\"\n");
+    let token = cluster.quorate(&["auth", "init"]).trimmed().success();
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    assert_eq!(code(node.with("token", &token).put("a", 1).await), 0);
+    assert_eq!(code(node.with("authorization", &format!("Bearer {token}")).put("a", 1).await), 0);
+    assert_eq!(code(node.with("token", "wrong").put("a", 1).await), 16);
+    assert_eq!(code(node.put("a", 1).await), 3);
+    let log = std::fs::read_to_string(cluster.log_of(1)).unwrap();
+    assert!(!log.contains(&token) && !log.contains("StreamId"));
+}
+
+#[tokio::test]
+async fn a_snapshot_has_the_length_that_etcdctl_expects_and_can_be_restored() {
+    let cluster = start(1, "");
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    node.put("a", 1_500_000).await.unwrap();
+    let mut call = node.start("/etcdserverpb.Maintenance/Snapshot", &());
+    let mut bytes = Vec::new();
+    while let Ok(response) = call.next::<SnapshotResponse>().await {
+        bytes.extend(response.blob);
+    }
+    assert_eq!(bytes.len() % 512, 32);
+    let file = cluster.dir.path().join("snapshot.db");
+    std::fs::write(&file, bytes).unwrap();
+    let mut restored = Setup::new(quorate(), 1).prepare();
+    restored.quorate(&["restore", file.to_str().unwrap()]).success();
+    restored.start_node(1);
+    Gateway::at(restored.endpoint(1)).wait_until_healthy();
+    let entries = Grpc::at(restored.endpoint(1)).await.everything().await.unwrap().kvs;
+    assert!(entries[0].value == vec![7; 1_500_000]);
+}

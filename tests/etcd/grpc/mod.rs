@@ -1,0 +1,8 @@
+//! The gRPC transport.
+
+mod bounds;
+mod calls;
+pub(crate) mod client;
+mod frames;
+mod from_json;
+mod streams;
