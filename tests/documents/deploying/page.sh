@@ -62,6 +62,15 @@ voters_up 3
 
 follow "Renew the certificates"
 for n in 1 2 3; do eventually prints "$(cat certs/node-$n/client.pem)" certificate_of db$n; done
+
+# A new IP address under the same name needs only a restart.
+ssh db1 'ip address flush dev eth0 && ip address add 10.0.0.11/24 dev eth0'
+new_address="sed -i 's/^10.0.0.1 /10.0.0.11 /' /etc/hosts"
+eval "$new_address"
+for n in 1 2 3 5; do ssh db$n "$new_address"; done
+ssh db1 systemctl restart quorate
+voters_up 3
+
 follow "Move a member"
 voters_up 3
 prints db5:7201 quorate members
