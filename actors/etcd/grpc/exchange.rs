@@ -10,14 +10,16 @@ use h2::RecvStream;
 use h2::server::SendResponse;
 use http::Request;
 use quorate_etcd::{Code, Error};
+use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep_until};
 
 use super::backlog::Backlog;
 use super::metadata::{Metadata, is_grpc};
+use super::queue::Queue;
 use super::requests::Requests;
 use super::responses::{Piece, Responses};
-use crate::etcd::methods::{Handler, Messages, nearest_code};
-use crate::etcd::{Api, Credentials, Encoding};
+use crate::etcd::methods::{Handler, Messages, Method, Unary, nearest_code};
+use crate::etcd::{Api, Call, Credentials, Encoding};
 use crate::shared::metrics::Timer;
 
 /// What the calls of one connection share.
@@ -30,6 +32,8 @@ pub(super) struct Client {
     pub(super) backlog: Rc<Backlog>,
 }
 
+type Work = LocalBoxFuture<'static, Result<Bytes, Error>>;
+
 struct Exchange<'a> {
     client: &'a Client,
     responses: Responses<'a>,
@@ -37,7 +41,7 @@ struct Exchange<'a> {
     timer: Option<Timer>,
     /// A request that runs to its end even if its client gives up. It must reach the audit log, and
     /// must keep its slot, or a client could pile up work by canceling calls.
-    executing: Option<LocalBoxFuture<'static, Result<Bytes, Error>>>,
+    executing: Option<(Work, SemaphorePermit<'a>)>,
 }
 
 pub(super) async fn exchange(
@@ -70,8 +74,8 @@ pub(super) async fn exchange(
         client.api.count_error(error);
     }
     exchange.responses.finish(result);
-    if let Some(executing) = exchange.executing {
-        let _ = executing.await;
+    if let Some((work, _turn)) = exchange.executing {
+        let _ = work.await;
     }
 }
 
@@ -80,24 +84,40 @@ impl Exchange<'_> {
         let Metadata { method, credentials, .. } = metadata;
         let api = &self.client.api;
         self.timer = Some(method.start(api));
-        self.check(&credentials)?;
-        let call = method.admit(api, credentials).await?;
-        let requests = Requests::new(api, method, body);
-        let handler = match method.handler {
-            Handler::Unary(handler) => handler,
+        let mut requests = Requests::new(api, method, body);
+        let response = match method.handler {
             Handler::Stream(handler) => {
+                let call = self.admit(method, credentials).await?;
                 return self.stream(handler(call, Encoding::Protobuf, requests.all())).await;
             }
+            Handler::Unary(handler) if method.waits => {
+                let call = self.admit(method, credentials).await?;
+                let request = requests.only().await?.0;
+                self.responses.unless_canceled(handler(call, Encoding::Protobuf, request)).await?
+            }
+            Handler::Unary(handler) => self.execute(method, handler, credentials, requests).await?,
         };
-        let work = handler(call, Encoding::Protobuf, requests.only().await?);
-        let response = if method.waits {
-            self.responses.unless_canceled(work).await
-        } else {
-            let response = self.executing.insert(work).await;
-            self.executing = None;
-            response
+        self.responses.send(response, Some(api.settings.queues.client_patience)).await
+    }
+
+    async fn execute(
+        &mut self,
+        method: &Method,
+        handler: Unary,
+        credentials: Credentials,
+        mut requests: Requests,
+    ) -> Result<Bytes, Error> {
+        let queue = Queue::of(&self.client.api);
+        let (turn, request) = self.responses.unless_canceled(queue.turn(&mut requests)).await?;
+        let call = self.admit(method, credentials).await?;
+        let request = match request {
+            Some(request) => request,
+            None => requests.only().await?.0,
         };
-        self.responses.send(response?, Some(api.settings.queues.client_patience)).await
+        let (work, _) = self.executing.insert((handler(call, Encoding::Protobuf, request), turn));
+        let response = work.await;
+        self.executing = None;
+        response
     }
 
     fn stop_timer(&mut self, error: Option<&Error>) {
@@ -106,7 +126,7 @@ impl Exchange<'_> {
         }
     }
 
-    fn check(&self, credentials: &Credentials) -> Result<(), Error> {
+    async fn admit(&self, method: &Method, credentials: Credentials) -> Result<Call, Error> {
         if let Some(why) = &self.client.surplus {
             return Err(Error::new(Code::Unavailable, format!("quorate: {why}")));
         }
@@ -116,7 +136,7 @@ impl Exchange<'_> {
         if credentials.requires_leader && self.client.api.shared.view.leader().is_none() {
             return Err(Error::NO_LEADER);
         }
-        Ok(())
+        method.admit(&self.client.api, credentials).await
     }
 
     /// Takes a message only when the client has room, so the node pauses a slow client's watches.

@@ -45,10 +45,10 @@ impl Requests {
     }
 
     /// The request of a call that has exactly one.
-    pub(super) async fn only(mut self) -> Result<Bytes, Error> {
+    pub(super) async fn only(&mut self) -> Result<(Bytes, Reservation), Error> {
         let read = async {
             match self.next().await? {
-                Some((request, _reservation)) if !self.has_more().await? => Ok(request),
+                Some(request) if !self.has_more().await? => Ok(request),
                 _ => Err(malformed("this call takes exactly one request")),
             }
         };

@@ -3,9 +3,10 @@
 use prost::Message;
 use quorate_etcd::messages::RangeRequest;
 use quorate_harness::bare::peak_kib;
+use serde_json::json;
 
 use super::client::{Grpc, PUT, RANGE, all_keys, code, entry, framed, until};
-use crate::start;
+use crate::{Gateway, start};
 
 const LITTLE_MEMORY: &str = "[limits]\narriving_bytes = 8_388_608\nreply_bytes = 4_000_000\n";
 
@@ -25,7 +26,27 @@ async fn a_write_keeps_its_slot_after_its_client_gives_up() {
     let mut cluster = start(2, "[limits]\nhttp_requests = 2\n");
     cluster.kill(2);
     let node = Grpc::at(cluster.endpoint(1)).await.with("grpc-timeout", "20m");
-    until("a refusal", async || code(node.put("a", 1).await) == 8).await;
+    let gateway = Gateway::at(cluster.endpoint(1));
+    until("a refusal", async || {
+        code(node.put("a", 1).await) == 4
+            && gateway.post("/maintenance/status", &json!({})).0 == 429
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn ten_calls_may_wait_for_each_slot() {
+    let cluster = start(1, "[limits]\nhttp_requests = 2\n");
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    let unfinished: Vec<_> = (0..22).map(|_| node.open(PUT)).collect();
+    assert_eq!(code(node.with("grpc-timeout", "2S").put("a", 1).await), 8);
+    // Together these exceed the connection's window.
+    let request = framed(&entry("a", 300_000).encode_to_vec());
+    let calls: Vec<_> =
+        unfinished.into_iter().map(|call| call.sending(request.clone(), true)).collect();
+    for call in calls {
+        call.only::<()>().await.unwrap();
+    }
 }
 
 #[tokio::test]

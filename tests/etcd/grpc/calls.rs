@@ -9,13 +9,13 @@ use super::client::{Grpc, PUT, code, entry, framed};
 use crate::{Gateway, quorate, start};
 
 #[tokio::test]
-async fn calls_that_arrive_together_each_run_once_through_any_node() {
+async fn more_calls_than_slots_each_run_once_through_any_node() {
     let cluster = start(3, "");
     for (done, address) in (1..).zip(cluster.endpoints()) {
         let node = Grpc::at(&address).await;
-        let puts = join_all((0..600).map(|_| node.put("a", 300))).await;
+        let puts = join_all((0..1_500).map(|_| node.put("a", 300))).await;
         assert_eq!(puts.into_iter().find_map(Result::err), None);
-        assert_eq!(node.everything().await.unwrap().kvs[0].version, done * 600);
+        assert_eq!(node.everything().await.unwrap().kvs[0].version, done * 1_500);
     }
 }
 
