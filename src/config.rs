@@ -123,7 +123,7 @@ section!(
 );
 section!(
     /// The `[log]` section.
-    Log, "log" { level: text, slow_sync_ms: integer }
+    Log, "log" { level: text, format: text, slow_sync_ms: integer }
 );
 section!(
     /// The `[metrics]` section.

@@ -18,6 +18,8 @@ mod conditions;
 mod doors;
 #[path = "http/goodbyes.rs"]
 mod goodbyes;
+#[path = "http/monitoring.rs"]
+mod monitoring;
 #[path = "http/plain.rs"]
 mod plain;
 

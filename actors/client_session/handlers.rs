@@ -60,17 +60,12 @@ impl Handler<Answered> for ClientSessionActor {
         for (id, outcome) in outcomes {
             self.unanswered -= 1;
             let result = match self.phase {
-                Phase::Greeting(greeting) if id == 0 => {
-                    let Some(result) = self.greeted(greeting, outcome, ctx) else { continue };
-                    result
-                }
+                Phase::Greeting(greeting) if id == 0 => self.greeted(greeting, outcome, ctx),
                 Phase::New | Phase::Greeting(_) | Phase::Open(_) | Phase::Leaving => {
-                    let client_result =
-                        self.client_result(id, outcome, token_refusal.as_ref(), ctx);
-                    let Some(result) = client_result else { continue };
-                    result
+                    self.client_result(id, outcome, token_refusal.as_ref(), ctx)
                 }
             };
+            let Some(result) = result else { continue };
             self.answer(id, result, ctx);
         }
         self.take_requests(ctx);

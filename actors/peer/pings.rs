@@ -15,7 +15,7 @@ use crate::shared::view::View;
 const SAMPLES: usize = 3;
 /// The pause between an answer and the next ping.
 const PAUSE: Duration = Duration::from_secs(2);
-/// After this time without an answer, the round trip is unknown.
+/// After this time without an answer, the link is reported as broken.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the warning about a slow link is repeated.
 const WARN_EVERY: Duration = Duration::from_secs(3_600);
@@ -44,7 +44,7 @@ impl<'a> Pings<'a> {
         self.timer.tick().await;
         if self.sent.replace(Instant::now()).is_some() {
             self.samples.clear();
-            self.view.round_trips.forget(self.peer);
+            self.view.round_trips.set_silent(self.peer);
         }
         self.number += 1;
         Bytes::copy_from_slice(&self.number.to_be_bytes())

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, text::encode};
-use prometheus_client::metrics::counter::{ConstCounter, Counter};
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
@@ -28,6 +28,7 @@ use crate::shared::view::View;
 mod elections;
 mod hashes;
 mod lag;
+mod process;
 mod recent;
 mod requests;
 mod scrape;
@@ -233,29 +234,6 @@ fn doubling(first_bucket: f64) -> Histogram {
 /// A histogram from 0.25 ms to 8 s.
 fn latencies() -> Histogram {
     doubling(0.000_25)
-}
-
-/// Uses the standard Prometheus names for process metrics.
-impl Collector for ProcessUse {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
-        let cpu = ConstCounter::new(self.cpu_seconds);
-        let name = "process_cpu";
-        let help = "Processor time used";
-        let kind = cpu.metric_type();
-        cpu.encode(encoder.encode_descriptor(name, help, Some(&Unit::Seconds), kind)?)?;
-        let memory = "process_resident_memory_bytes";
-        let gauges = [
-            (memory, "Memory that is resident", self.resident_bytes),
-            ("process_open_fds", "Files and sockets that are open", self.open_files),
-        ];
-        for (name, help, value) in gauges {
-            let Some(value) = value else { continue };
-            let gauge = ConstGauge::new(value);
-            let kind = gauge.metric_type();
-            gauge.encode(encoder.encode_descriptor(name, help, None, kind)?)?;
-        }
-        Ok(())
-    }
 }
 
 /// The gauges that are read from the node's status on each scrape.

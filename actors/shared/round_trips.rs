@@ -7,14 +7,14 @@ use std::time::Duration;
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::RoundTrip;
 
-/// The current round trip to each peer that answers.
+/// The current round trip to each peer; `None` if its last ping went unanswered.
 #[derive(Debug, Default)]
-pub struct RoundTrips(Mutex<BTreeMap<NodeId, Duration>>);
+pub struct RoundTrips(Mutex<BTreeMap<NodeId, Option<Duration>>>);
 
 impl RoundTrips {
     /// All round trips, sorted by peer.
     pub fn all(&self) -> Vec<(NodeId, Duration)> {
-        self.lock().iter().map(|(peer, time)| (*peer, *time)).collect()
+        self.lock().iter().filter_map(|(peer, time)| Some((*peer, (*time)?))).collect()
     }
 
     pub(crate) fn rows(&self) -> Vec<RoundTrip> {
@@ -23,14 +23,23 @@ impl RoundTrips {
     }
 
     pub(crate) fn set(&self, peer: NodeId, time: Duration) {
-        self.lock().insert(peer, time);
+        self.lock().insert(peer, Some(time));
+    }
+
+    /// The peers whose connection is open but carries nothing, as through a stalled proxy.
+    pub(crate) fn silent(&self) -> Vec<NodeId> {
+        self.lock().iter().filter(|(_, time)| time.is_none()).map(|(peer, _)| *peer).collect()
+    }
+
+    pub(crate) fn set_silent(&self, peer: NodeId) {
+        self.lock().insert(peer, None);
     }
 
     pub(crate) fn forget(&self, peer: NodeId) {
         self.lock().remove(&peer);
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Duration>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Option<Duration>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -368,6 +368,11 @@ pub const KEYS: &[Key] = &[
         "How much a node logs. RUST_LOG overrides this, and can set levels per module.",
     ),
     key(
+        "log.format",
+        Kind::Choice(&["text", "json"]),
+        "With json, a node logs one object a line, for log collectors.",
+    ),
+    key(
         "log.slow_sync_ms",
         int(100, 1, 60_000, "milliseconds"),
         "Disk syncs of the Raft log that take longer than this are logged.",
@@ -407,7 +412,6 @@ pub const LATER: &[&str] = &[
     "storage.quota_warn_percent",
     "storage.history_ms",
     "limits.message_depth",
-    "log.format",
     "log.slow_request_ms",
     "metrics.listen",
     "node.priority",

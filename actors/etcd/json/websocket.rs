@@ -16,9 +16,10 @@ use tokio::time::timeout;
 use super::{body, credentials, split, streams};
 use crate::client_session::outbox::Outbox;
 use crate::etcd::credentials::Token;
-use crate::etcd::methods::{Handler, Messages, Method};
+use crate::etcd::methods::{Handler, Messages, Method, nearest_code};
 use crate::etcd::{Api, Call, Encoding};
 use crate::shared::guard::{FrameLimit, guarded};
+use crate::shared::metrics::Timer;
 
 pub(super) fn is_requested(request: &HttpRequest) -> bool {
     let upgrade = request.headers().get(UPGRADE);
@@ -33,6 +34,7 @@ pub(super) async fn serve(
 ) -> Result<HttpResponse, Error> {
     let mut credentials = credentials(request)?;
     credentials.token = protocol_token(request).map(Token::Bare).or(credentials.token);
+    let timer = method.start(&api);
     let call = method.admit(&api, credentials).await;
     let is_known = call.as_ref().is_ok_and(|call| call.check_token().is_ok());
     let most = if is_known { api.body_bytes() } else { body::OPEN_BYTES };
@@ -44,7 +46,7 @@ pub(super) async fn serve(
     let input = input.max_frame_size(most).aggregate_continuations().max_continuation_size(most);
     let (sender, mut receiver) = mpsc::channel(1);
     let requests = stream::poll_fn(move |context| receiver.poll_recv(context)).map(Ok);
-    let responses = responses(api, method.handler, call, requests.boxed_local());
+    let responses = responses(api, method.handler, call, timer, requests.boxed_local());
     let outbox = Outbox::default();
     let response = outbox.watch(response);
     actix_rt::spawn(async move {
@@ -74,23 +76,30 @@ fn responses(
     api: Rc<Api>,
     handler: Handler,
     call: Result<Call, Error>,
+    timer: Timer,
     mut requests: Messages,
 ) -> LocalBoxStream<'static, Bytes> {
     match handler {
         Handler::Stream(handler) => {
+            timer.finish(call.as_ref().err().map(nearest_code));
             let responses =
                 call.map(|call| handler(call, Encoding::Json, split::requests(&api, requests)));
             let responses = stream::iter([responses]).try_flatten();
             responses.map(move |response| streams::line(&api, response)).boxed_local()
         }
         Handler::Unary(handler) => {
-            let response = stream::once(async move {
+            let answer = async move {
                 let call = call?;
                 let request = timeout(body::PATIENCE, requests.try_next()).await;
                 let late = |_| Error::new(Code::InvalidArgument, "quorate: no request arrived");
                 // Further messages are discarded, so that the reader still notices a close.
                 drop(requests);
                 handler(call, Encoding::Json, request.map_err(late)??.unwrap_or_default()).await
+            };
+            let response = stream::once(async move {
+                let answer = answer.await;
+                timer.finish(answer.as_ref().err().map(nearest_code));
+                answer
             });
             let response = response.inspect_err(move |error| api.count_error(error));
             response

@@ -64,6 +64,9 @@ impl Scrape<'_> {
         let others = status.members.iter().map(|it| it.id).filter(|id| id.0 != status.node);
         let links = others.map(|id| (id, f64::from(!status.disconnected.contains(&id))));
         self.each("peer_connected", "0 if the connection to a member is down", "peer", links);
+        let times = self.view.round_trips.all();
+        let times = times.iter().map(|(id, time)| (id, time.as_secs_f64()));
+        self.each("peer_round_trip_seconds", "The round trip to a member", "peer", times);
         let stored = status.peers.iter().map(|peer| (peer.id, peer.match_index));
         let entries =
             stored.clone().map(|(id, index)| (id, status.last_index.saturating_sub(index) as f64));

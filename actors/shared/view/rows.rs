@@ -28,6 +28,9 @@ impl View {
     pub fn status(&self, summary: &Summary) -> client::Status {
         let mut raft = report(&self.raft(), self.clock.now());
         self.show_snapshots(&mut raft.peers);
+        raft.disconnected.extend(self.round_trips.silent());
+        raft.disconnected.sort_unstable();
+        raft.disconnected.dedup();
         let log_bytes = self.log_bytes.load(Ordering::Relaxed);
         let low = self.space.is_low(log_bytes).then(|| LOW_SPACE.to_owned());
         let ends = ends_soon(&self.tls).then(|| client::CERTIFICATE_ENDS.to_owned());

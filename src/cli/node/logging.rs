@@ -1,9 +1,13 @@
 //! A node's logger, whose settings can change while the node runs.
 
+use std::io::{self, Write};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
+use env_logger::fmt::Formatter;
 use env_logger::{Logger, Target};
 use log::{Log, Metadata, Record};
+use quorate_net::secrets::redact;
+use serde_json::json;
 
 use crate::cli::say::{self, Lines};
 use crate::config::Config;
@@ -59,5 +63,19 @@ fn build(config: &Config, verbose: bool) -> Logger {
     builder.parse_filters("h2=warn,tracing::span=warn");
     builder.parse_filters(&env).format_timestamp_millis().format_target(false);
     builder.target(Target::Pipe(Box::new(Lines::default()))).write_style(say::style());
+    if config.log.format == "json" {
+        builder.format(write_json);
+    }
     builder.build()
+}
+
+/// Writes one record as a line of JSON. Secrets are removed before escaping, which could hide them.
+fn write_json(out: &mut Formatter, record: &Record<'_>) -> io::Result<()> {
+    let line = json!({
+        "time": out.timestamp_millis().to_string(),
+        "level": record.level().as_str().to_ascii_lowercase(),
+        "target": record.target(),
+        "message": redact(&record.args().to_string()),
+    });
+    writeln!(out, "{line}")
 }

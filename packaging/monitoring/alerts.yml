@@ -1,0 +1,235 @@
+# Prometheus alerts for Quorate. Use one job per cluster, with "quorate" in its name.
+# docs/monitoring.md explains each alert. To get clickable links, set the external label
+# `quorate_docs` to the URL of the directory that has that page.
+groups:
+  - name: quorate
+    rules:
+      - alert: QuorateNotScraped
+        expr: |
+          absent(up{job=~".*quorate.*"})
+            or (group by (job) (last_over_time(up{job=~".*quorate.*"}[1d])) unless group by (job) (up))
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Prometheus has no Quorate targets, or has lost all of one job'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratenotscraped'
+
+      - alert: QuorateAllNodesDown
+        expr: max by (job) (up{job=~".*quorate.*"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'No node of {{ $labels.job }} can be scraped'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quorateallnodesdown'
+
+      # Voters are counted from the membership, because service discovery drops dead targets.
+      - alert: QuorateNoQuorum
+        expr: |
+          (max by (job) (quorate_cluster_voters_up) or sum by (job) (quorate_raft_is_voter))
+            <= max by (job) (quorate_cluster_voters) / 2
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Too few voters of {{ $labels.job }} are up to accept writes'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratenoquorum'
+
+      - alert: QuorateNoLeader
+        expr: quorate_raft_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} knows no leader'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratenoleader'
+
+      - alert: QuorateTwoClusters
+        expr: quorate_cluster_split == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has a peer in another cluster'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratetwoclusters'
+
+      - alert: QuorateMemberDown
+        expr: max by (job, member) (quorate_cluster_member_up) == 0
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Member {{ $labels.member }} of {{ $labels.job }} is down'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratememberdown'
+
+      - alert: QuorateNodeNotScraped
+        expr: up{job=~".*quorate.*"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot be scraped'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratenodenotscraped'
+
+      - alert: QuorateLinkDown
+        expr: |
+          quorate_peer_connected == 0
+            and on (job, peer) label_replace(quorate_node_info, "peer", "$1", "member", "(.+)")
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot reach member {{ $labels.peer }}, which is running'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratelinkdown'
+
+      - alert: QuorateLeaderChanges
+        expr: max by (job) (quorate_recent_leader_changes) >= 4
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The leader of {{ $labels.job }} changes often'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quorateleaderchanges'
+
+      - alert: QuorateFollowerBehind
+        expr: quorate_follower_lag_seconds > 60 and quorate_peer_connected == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Member {{ $labels.peer }} of {{ $labels.job }} is over a minute behind'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratefollowerbehind'
+
+      # `for` exceeds the window, so that one failover does not fire these.
+      - alert: QuorateRequestsFailing
+        expr: |
+          sum without (outcome) (rate(quorate_client_request_outcomes_total{outcome=~"not_executed|unknown"}[5m]))
+            / sum without (outcome) (rate(quorate_client_request_outcomes_total{outcome!="rejected"}[5m]))
+            > 0.01
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.operation }} requests fail on {{ $labels.instance }}'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoraterequestsfailing'
+      - alert: QuorateRequestsFailing
+        expr: |
+          sum without (outcome) (rate(quorate_client_request_outcomes_total{outcome=~"not_executed|unknown"}[5m]))
+            / sum without (outcome) (rate(quorate_client_request_outcomes_total{outcome!="rejected"}[5m]))
+            > 0.05
+        for: 6m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.operation }} requests fail on {{ $labels.instance }}'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoraterequestsfailing'
+
+      - alert: QuorateUnknownOutcomes
+        expr: |
+          sum without (outcome) (rate(quorate_client_request_outcomes_total{outcome="unknown"}[5m]))
+            / sum without (outcome) (rate(quorate_client_request_outcomes_total{outcome!="rejected"}[5m]))
+            > 0.001
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.operation }} requests on {{ $labels.instance }} end with unknown outcomes'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quorateunknownoutcomes'
+
+      # Other operations wait by design, such as taking a lock.
+      - alert: QuorateSlowRequests
+        expr: |
+          histogram_quantile(0.99, rate(quorate_client_request_duration_seconds_bucket{
+            operation=~"get|put|append|delete|compare_and_swap|increment|range|delete_range|transaction"
+          }[5m])) > 0.15
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.operation }} requests are slow on {{ $labels.instance }}'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quorateslowrequests'
+
+      - alert: QuorateSlowDisk
+        expr: histogram_quantile(0.99, rate(quorate_log_sync_duration_seconds_bucket[5m])) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Log syncs are slow on {{ $labels.instance }}'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quorateslowdisk'
+      - alert: QuorateSlowDisk
+        expr: histogram_quantile(0.99, rate(quorate_log_sync_duration_seconds_bucket[5m])) > 1
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Log syncs are slow on {{ $labels.instance }}'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quorateslowdisk'
+
+      # A sync that never ends is in no histogram.
+      - alert: QuorateDiskHangs
+        expr: quorate_alarm_active{alarm="disk_hangs"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} does not respond'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratediskhangs'
+
+      - alert: QuorateDiskFilling
+        expr: predict_linear(quorate_disk_free_bytes[1h], 4 * 3600) < quorate_disk_min_free_bytes
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} will be full within 4 hours'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratediskfilling'
+
+      # The last known value counts, so that the alert stays if the fault stops the node.
+      - alert: QuorateDiskFull
+        expr: |
+          last_over_time(quorate_alarm_active{alarm="low_space"}[1d]) == 1
+            and on (job, instance) up
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has too little disk space to accept writes'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratediskfull'
+
+      - alert: QuorateDamage
+        expr: |
+          quorate_damaged_checkpoints > 0
+            or ignoring (alarm) quorate_alarm_active{alarm="lacks_state"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} found its checkpoint damaged or missing'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratedamage'
+
+      # A disk error ends the process at once, so no counter could show it.
+      - alert: QuorateRestarted
+        expr: resets(quorate_process_uptime_seconds[30m]) > 0
+        labels: {severity: info}
+        annotations:
+          summary: '{{ $labels.instance }} has restarted'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoraterestarted'
+      - alert: QuorateRestarted
+        expr: resets(quorate_process_uptime_seconds[30m]) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has restarted'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoraterestarted'
+
+      # More distinct hashes than indexes means that two nodes disagree at one index.
+      - alert: QuorateStatesDiffer
+        expr: |
+          group by (job) (
+            count by (job, stride) (count_values by (job, stride) ("hash", quorate_state_hash))
+              > count by (job, stride) (count_values by (job, stride) ("index", quorate_state_hash_index))
+          )
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Nodes of {{ $labels.job }} have different data at the same index'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratestatesdiffer'
+
+      # The last known value counts, because an expired certificate also stops the scrapes.
+      - alert: QuorateCertificateExpiring
+        expr: |
+          last_over_time(quorate_certificate_end_timestamp_seconds[1d]) - time() < 7 * 86400
+            and on (job, instance) up
+        labels: {severity: warning}
+        annotations:
+          summary: 'The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires soon'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratecertificateexpiring'
+      - alert: QuorateCertificateExpiring
+        expr: |
+          last_over_time(quorate_certificate_end_timestamp_seconds[1d]) - time() < 1 * 86400
+            and on (job, instance) last_over_time(quorate_alarm_active{alarm="certificate_ends"}[1d]) == 1
+            and on (job, instance) up
+        labels: {severity: critical}
+        annotations:
+          summary: 'The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires soon'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratecertificateexpiring'
