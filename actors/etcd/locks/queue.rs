@@ -79,17 +79,20 @@ impl Waiter {
             return Ok(());
         };
         self.place.rev = existing.create_revision;
-        self.take_over(value.unwrap_or(existing.value)).await
+        let value = value.unwrap_or_else(|| existing.value.clone());
+        self.take_over(value != existing.value, value).await
     }
 
-    /// Continues with the key of an earlier call. It is written again even if it is first, so that
+    /// Continues with the key of an earlier call. If it still waits, it is written again, so that
     /// the earlier call does not remove it when its node notices that the client has left.
-    async fn take_over(&mut self, value: Bytes) -> Result<(), Error> {
+    async fn take_over(&mut self, is_new_value: bool, value: Bytes) -> Result<(), Error> {
         let (_, predecessor) = self.predecessor().await?;
-        let put = requests::if_created(&self.place, requests::put(&self.place, value));
-        let response = kv::txn(&self.call, put).await?;
-        let waits = response.succeeded && predecessor.is_some();
-        self.written = waits.then(|| requests::revision(response.header));
+        if predecessor.is_some() || is_new_value {
+            let put = requests::if_created(&self.place, requests::put(&self.place, value));
+            let response = kv::txn(&self.call, put).await?;
+            let waits = response.succeeded && predecessor.is_some();
+            self.written = waits.then(|| requests::revision(response.header));
+        }
         Ok(())
     }
 
