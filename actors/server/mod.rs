@@ -23,6 +23,7 @@ use crate::shared::guard::Arriving;
 use crate::shared::settings::Settings;
 use crate::ui::Collector;
 
+pub(crate) mod authority;
 pub mod clients;
 pub mod connections;
 mod cors;

@@ -20,6 +20,7 @@ use super::exchange::{Client, exchange};
 use super::liveness::{FIRST_PATIENCE, Liveness};
 use super::responses::Piece;
 use crate::etcd::{Api, Credentials};
+use crate::server::authority::AnyAuthority;
 use crate::server::connections::{Counted, PeerCertificate};
 use crate::server::hangup::Observed;
 
@@ -39,7 +40,7 @@ const CALLS_PER_TURN: usize = 256;
 /// Streams beyond the node's limits, so that a client gets an error instead of waiting for one.
 const SPARE_STREAMS: usize = 16;
 
-type Http2 = Connection<BufWriter<Observed>, Piece>;
+type Http2 = Connection<BufWriter<AnyAuthority<Observed>>, Piece>;
 
 /// Serves a connection until it ends. After `stop`, it finishes its calls and takes no new ones.
 pub(crate) async fn serve(
@@ -60,7 +61,7 @@ pub(crate) async fn serve(
         backlog: Backlog::new(&api),
         api,
     };
-    let socket = BufWriter::with_capacity(WRITE_BUFFER_BYTES, socket);
+    let socket = BufWriter::with_capacity(WRITE_BUFFER_BYTES, AnyAuthority::new(socket));
     let ended = match timeout(FIRST_PATIENCE, builder(&client.api).handshake(socket)).await {
         Ok(Ok(connection)) => run(connection, &client, stop).await,
         Ok(Err(error)) => Err(error.to_string()),

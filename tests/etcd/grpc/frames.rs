@@ -10,12 +10,14 @@ use super::client::{Grpc, PATIENCE};
 use crate::{Gateway, quorate, start};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
 const PING: u8 = 6;
 const GOAWAY: u8 = 7;
 const CONTINUATION: u8 = 9;
+const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 const NO_ERROR: [u8; 4] = [0; 4];
 const REFUSED_STREAM: [u8; 4] = [0, 0, 0, 7];
@@ -62,6 +64,26 @@ fn until_closed(mut socket: TcpStream) -> Vec<u8> {
         assert_eq!(error.kind(), ErrorKind::ConnectionReset);
     }
     bytes
+}
+
+#[test]
+fn the_invalid_authorities_of_etcds_go_clients_are_accepted() {
+    let cluster = start(1, "");
+    let before = b"\x83\x86\x04\x20/etcdserverpb.Maintenance/Status";
+    let after = b"\x0f\x10\x10application/grpc";
+    let long = [&b"\x41\x7f\x49#"[..], &[b'a'; 199]].concat();
+    // `https://www.example.com`, from RFC 7541 C.6.1.
+    let coded = b"\x41\x91\x9d\x29\xad\x17\x18\x63\xc7\x8f\x0b\x97\xc8\xe9\xae\x82\xae\x43\xd3";
+    let from_table = b"\xbe";
+    let authorities: [&[u8]; 4] = [b"\x41\x0ahttp://a:1", from_table, coded, &long];
+    let mut socket = connect(&cluster, []);
+    for (stream, authority) in (1..).step_by(2).zip(authorities) {
+        let head = frame(HEADERS, END_HEADERS, stream, &[&before[..], authority, after].concat());
+        for byte in [head, frame(DATA, END_STREAM, stream, &[0; 5])].concat() {
+            socket.write_all(&[byte]).unwrap();
+        }
+        assert!(!next(&mut socket, DATA).is_empty());
+    }
 }
 
 #[test]
