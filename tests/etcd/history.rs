@@ -63,3 +63,21 @@ fn requests_for_a_revision_that_is_gone_log_the_setting_once() {
     cluster.stop(1);
     assert_eq!(lines(), 2);
 }
+
+#[tokio::test]
+async fn a_revision_from_the_leader_is_not_a_future_one_on_a_follower() {
+    let cluster = start(3, "");
+    let id = cluster.leader().await;
+    let leader = Gateway::at(cluster.endpoint(id));
+    let follower = Gateway::at(cluster.endpoint(id % 3 + 1));
+    let at = |revision: Value| json!({"key": b64("a"), "revision": revision, "serializable": true});
+    let put = || leader.ok("/kv/put", &json!({"key": b64("a")}))["header"]["revision"].clone();
+    for _ in 0..20 {
+        let revision = put();
+        let found = follower.ok("/kv/range", &at(revision.clone()));
+        assert_eq!(found["kvs"][0]["mod_revision"], revision);
+        let reads = json!([{"request_range": at(json!(0))}, {"request_range": at(put())}]);
+        follower.ok("/kv/txn", &json!({"success": reads}));
+    }
+    assert_refused(&follower, "/kv/range", &at(json!(1_000)), "future revision");
+}

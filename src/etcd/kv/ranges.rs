@@ -18,10 +18,21 @@ use crate::store::{Store, mismatch};
 /// The most memory for the ranges that one transaction reads outside the log.
 const TXN_READ_BYTES: usize = 256 << 20;
 
+/// Go's STM reads serializably at a revision that another node gave it. This node may not have
+/// applied that one yet, so it catches up before it calls a revision a future one.
 pub(super) async fn read(
     store: &impl Store,
     request: &RangeRequest,
 ) -> Result<RangeResponse, Error> {
+    match read_once(store, request).await {
+        Err(error) if request.serializable && error == Error::FUTURE_REVISION => {
+            read_once(store, &RangeRequest { serializable: false, ..request.clone() }).await
+        }
+        result => result,
+    }
+}
+
+async fn read_once(store: &impl Store, request: &RangeRequest) -> Result<RangeResponse, Error> {
     match store.read(read_op(request)).await? {
         Ok(result) => response(request, result),
         Err(failure) if failure.code == ErrorCode::BadRequest => Err(Error::FUTURE_REVISION),

@@ -14,7 +14,8 @@ use crate::messages::{
 use crate::store::Store;
 
 /// Returns `None` if the transaction must go through the log: if it has writes, if it reads nothing
-/// and so learns no revision, or if its revision leaves the history while it runs.
+/// and so learns no revision, if its revision leaves the history while it runs, or if this node
+/// may be behind a revision that it names.
 pub(super) async fn try_execute(
     store: &impl Store,
     txn: &TxnRequest,
@@ -35,6 +36,7 @@ pub(super) async fn try_execute(
             Ok(reader.header.map(|header| TxnResponse { header: Some(header), ..response }))
         }
         Err(_) if reader.lost_revision => Ok(None),
+        Err(error) if reader.serializable && error == Error::FUTURE_REVISION => Ok(None),
         Err(error) => Err(error),
     }
 }
