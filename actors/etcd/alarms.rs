@@ -20,7 +20,7 @@ const NO_SPACE: i32 = AlarmType::NoSpace as i32;
 
 pub(super) async fn alarm(call: &Call, request: AlarmRequest) -> Result<AlarmResponse, Error> {
     let own = call.status().await?;
-    let nodes = match AlarmAction::try_from(request.action) {
+    let members = match AlarmAction::try_from(request.action) {
         Ok(AlarmAction::Get) => list(call, &request, &own).await?,
         Ok(AlarmAction::Activate) => activate(call, &request, &own)?,
         Ok(AlarmAction::Deactivate) => deactivate(call, &request, &own)?,
@@ -29,21 +29,25 @@ pub(super) async fn alarm(call: &Call, request: AlarmRequest) -> Result<AlarmRes
             return Err(Error::new(Code::InvalidArgument, text));
         }
     };
-    let alarm = |node| AlarmMember { member_id: Api::member_id(node), alarm: NO_SPACE };
-    let alarms = nodes.into_iter().map(alarm).collect();
+    let alarm = |member_id| AlarmMember { member_id, alarm: NO_SPACE };
+    let alarms = members.into_iter().map(alarm).collect();
     Ok(AlarmResponse { header: Some(call.header(own.revision)), alarms })
 }
 
 impl Api {
     /// Whether the node with this status has the alarm.
     pub(super) fn has_space_alarm(&self, status: &Status) -> bool {
-        let is_raised = self.is_alarm_raised.get() && NodeId(status.node) == self.settings.id;
-        is_raised || status.alarms.iter().any(|alarm| alarm == LOW_SPACE)
+        let is_raised = self.is_alarm_raised() && NodeId(status.node) == self.settings.id;
+        is_raised || is_short_of_space(status)
+    }
+
+    fn is_alarm_raised(&self) -> bool {
+        !self.raised_alarms.borrow().is_empty()
     }
 
     /// Refuses a write that adds data while an operator has raised the alarm.
     pub(super) fn check_alarm(&self, op: &WriteOp) -> Result<(), Failure> {
-        if self.is_alarm_raised.get() && adds_data(op) {
+        if self.is_alarm_raised() && adds_data(op) {
             return Err(out_of_space("an operator has raised the NOSPACE alarm"));
         }
         Ok(())
@@ -51,40 +55,39 @@ impl Api {
 }
 
 /// Lists this node's alarm and the leader's, whose disk decides whether writes are accepted.
-async fn list(
-    call: &Call,
-    request: &AlarmRequest,
-    own: &Status,
-) -> Result<BTreeSet<NodeId>, Error> {
+async fn list(call: &Call, request: &AlarmRequest, own: &Status) -> Result<BTreeSet<u64>, Error> {
     if ![AlarmType::None as i32, NO_SPACE].contains(&request.alarm) {
         return Ok(BTreeSet::new());
     }
     let leader = call.api.leader_status().await?;
-    let alarmed = [own, &leader].into_iter().filter(|status| call.api.has_space_alarm(status));
-    Ok(alarmed.map(|status| NodeId(status.node)).collect())
+    let alarmed = [own, &leader].into_iter().filter(|status| is_short_of_space(status));
+    let mut members = call.api.raised_alarms.borrow().clone();
+    members.extend(alarmed.map(|status| Api::member_id(NodeId(status.node))));
+    Ok(members)
 }
 
-fn activate(call: &Call, request: &AlarmRequest, own: &Status) -> Result<BTreeSet<NodeId>, Error> {
+fn is_short_of_space(status: &Status) -> bool {
+    status.alarms.iter().any(|alarm| alarm == LOW_SPACE)
+}
+
+fn activate(call: &Call, request: &AlarmRequest, own: &Status) -> Result<BTreeSet<u64>, Error> {
     call.may_operate("activate_alarm")?;
     if !is_own_alarm(request, own) {
         let text = "quorate: only NOSPACE can be raised, and only for the member that is asked";
         return Err(Error::new(Code::Unimplemented, text));
     }
-    call.api.is_alarm_raised.set(true);
+    call.api.raised_alarms.borrow_mut().insert(request.member_id);
     call.audit("activate_alarm", Ok(()));
-    Ok([NodeId(own.node)].into())
+    Ok([request.member_id].into())
 }
 
-/// Returns the node whose alarm was cleared. The alarm of a full disk stays.
-fn deactivate(
-    call: &Call,
-    request: &AlarmRequest,
-    own: &Status,
-) -> Result<BTreeSet<NodeId>, Error> {
+/// Returns the member whose alarm was cleared. The alarm of a full disk stays.
+fn deactivate(call: &Call, request: &AlarmRequest, own: &Status) -> Result<BTreeSet<u64>, Error> {
     call.may_operate("deactivate_alarm")?;
-    let was_raised = is_own_alarm(request, own) && call.api.is_alarm_raised.take();
+    let was_raised = is_own_alarm(request, own)
+        && call.api.raised_alarms.borrow_mut().remove(&request.member_id);
     call.audit("deactivate_alarm", Ok(()));
-    Ok(was_raised.then_some(NodeId(own.node)).into_iter().collect())
+    Ok(was_raised.then_some(request.member_id).into_iter().collect())
 }
 
 fn is_own_alarm(request: &AlarmRequest, own: &Status) -> bool {

@@ -7,18 +7,18 @@ use quorate_etcd::messages::{Response, ResponseHeader};
 
 use super::{Api, Call};
 
-/// Gives a member's id the sixteen hexadecimal digits that scripts expect from etcd.
-const MEMBER_BIT: u64 = 1 << 60;
+/// Gives an id the sixteen hexadecimal digits that scripts expect from etcd.
+const HIGH_BIT: u64 = 1 << 60;
 
 impl Api {
     /// The id by which etcd's clients know a node.
     pub(super) fn member_id(node: NodeId) -> u64 {
-        node.0 ^ MEMBER_BIT
+        node.0 ^ HIGH_BIT
     }
 
     /// The node that has this member id, if any node can.
     pub(super) fn node_id(member_id: u64) -> Option<NodeId> {
-        let id = u16::try_from(member_id ^ MEMBER_BIT).ok()?;
+        let id = u16::try_from(member_id ^ HIGH_BIT).ok()?;
         (id > 0).then_some(NodeId(id.into()))
     }
 }
@@ -34,7 +34,7 @@ impl Call {
         };
         let raft = view.lock();
         ResponseHeader {
-            cluster_id,
+            cluster_id: cluster_id | HIGH_BIT,
             member_id: Api::member_id(raft.id),
             raft_term: raft.term.0,
             ..ResponseHeader::at(revision)

@@ -4,7 +4,8 @@
 //! way to the log and the state. [`quorate_etcd`] translates requests and results. Only `json`
 //! and `grpc` know HTTP, and only `encoding` knows how a message is written.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tokio::sync::Semaphore;
@@ -46,8 +47,8 @@ pub(crate) struct Api {
     arriving: Arriving,
     /// The limit on large responses that their clients have not read yet.
     unsent: Unsent,
-    /// Whether an operator has raised the NOSPACE alarm on this node.
-    is_alarm_raised: Cell<bool>,
+    /// The member ids with which an operator has raised NOSPACE here: 0 or that of this node.
+    raised_alarms: RefCell<BTreeSet<u64>>,
     /// Lets one hash be computed at a time, because each holds a copy of the state.
     hashing: Arc<Semaphore>,
     /// The slots for downloads of the whole state.
@@ -75,7 +76,7 @@ impl Api {
             newest_revision: Cell::new(1),
             streams: streams::Streams::default(),
             grpc: grpc::Common::default(),
-            is_alarm_raised: Cell::new(false),
+            raised_alarms: RefCell::default(),
             hashing: Arc::new(Semaphore::new(1)),
             shared,
             settings,

@@ -76,6 +76,10 @@ fn a_raised_alarm_holds_until_it_is_cleared() {
     let raised = node.ok(ALARM, &request("ACTIVATE", "NOSPACE"));
     assert_out_of_space(&node, &id);
     assert_eq!(node.ok(ALARM, &request("DEACTIVATE", "NOSPACE"))["alarms"], raised["alarms"]);
+    let of_nobody = |action| node.ok(ALARM, &json!({"action": action, "alarm": "NOSPACE"}));
+    for action in ["ACTIVATE", "GET", "DEACTIVATE"] {
+        assert_eq!(of_nobody(action)["alarms"], json!([{"alarm": "NOSPACE"}]));
+    }
     store_key_and_lease(&node);
 }
 

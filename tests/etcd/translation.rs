@@ -199,3 +199,10 @@ fn a_negative_revision_means_the_current_one_in_a_transaction_too() {
         assert_eq!(response["responses"][1]["response_range"]["count"], "1");
     }
 }
+
+#[test]
+fn the_fields_of_an_error_are_in_etcds_order() {
+    let body = quorate_etcd::json::encode_error(&quorate_etcd::Error::NO_LEADER);
+    let text = "etcdserver: no leader";
+    assert_eq!(body, format!(r#"{{"error":"{text}","message":"{text}","code":14}}"#));
+}

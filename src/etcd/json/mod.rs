@@ -76,7 +76,9 @@ pub fn encode_result<T: Serialize>(message: &T) -> Bytes {
 /// Encodes the body of a failed call. Older clients read `error`, and newer ones `message`.
 #[must_use]
 pub fn encode_error(error: &Error) -> Bytes {
-    encode(&json!({"error": error.message, "code": error.code.number(), "message": error.message}))
+    // `json!` would sort the fields, and scripts compare the text with etcd's.
+    let text = json!(error.message);
+    format!(r#"{{"error":{text},"message":{text},"code":{}}}"#, error.code.number()).into()
 }
 
 /// Encodes the last line of a failed stream. Older clients read `grpc_code`, and newer ones `code`.
