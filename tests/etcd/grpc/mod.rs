@@ -5,4 +5,5 @@ mod calls;
 pub(crate) mod client;
 mod frames;
 mod from_json;
+mod kubernetes;
 mod streams;
