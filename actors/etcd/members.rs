@@ -11,6 +11,7 @@ use quorate_etcd::{Code, Error};
 
 use super::reads::unexpected;
 use super::{Api, Call};
+use crate::node::announcing::is_announced;
 use crate::shared::refusals::is_change_refusal;
 
 /// The longest `host:port`, as in the client protocol.
@@ -27,18 +28,30 @@ pub(super) async fn list(
     Ok(MemberListResponse { header: Some(call.header(0)), members })
 }
 
-/// Always fails: the request lacks the new node's id and its client address.
+/// Adds a member that has no vote until it has caught up, so the quorum stays as it is.
 pub(super) async fn add(
     call: &Call,
     request: MemberAddRequest,
 ) -> Result<MemberAddResponse, Error> {
     call.may_operate("add_member")?;
     let peer = unused_address(call, &request.peer_urls, None).await?;
-    let text = format!(
-        "quorate: a new member needs an id and a client address: run `quorate member add ID --peer \
-         {peer} --client HOST:PORT`"
-    );
-    Err(Error::new(Code::Unimplemented, text))
+    // Concurrent calls for one address choose the same id, and the leader accepts only the first.
+    let id = free_id(call);
+    let admin = Admin::AddMember { id, client: peer.clone(), peer, standby: request.is_learner };
+    let members = change(call, id, admin).await?;
+    let member = members.iter().find(|member| member.id == Api::member_id(id)).cloned();
+    Ok(MemberAddResponse { header: Some(call.header(0)), member, members })
+}
+
+/// The lowest id that the cluster has never used. As in etcd, a repeated removal then cannot hit
+/// a new member.
+fn free_id(call: &Call) -> NodeId {
+    let (_, members) = call.shared().view.membership();
+    let mut id = NodeId(1);
+    while members.member(id).is_some() || members.removed.contains(&id) {
+        id.0 += 1;
+    }
+    id
 }
 
 pub(super) async fn remove(
@@ -66,7 +79,9 @@ pub(super) async fn update(
     call.may_operate("move_member")?;
     let id = Api::node_id(request.id).ok_or(Error::MEMBER_NOT_FOUND)?;
     let peer = Some(unused_address(call, &request.peer_urls, Some(id)).await?);
-    let members = change(call, id, Admin::MoveMember { id, peer, client: None }).await?;
+    let is_waiting = call.shared().view.members().iter().any(|it| it.id == id && !is_announced(it));
+    let client = peer.clone().filter(|_| is_waiting);
+    let members = change(call, id, Admin::MoveMember { id, peer, client }).await?;
     Ok(MemberUpdateResponse { header: Some(call.header(0)), members })
 }
 
@@ -101,7 +116,9 @@ async fn change(call: &Call, id: NodeId, admin: Admin) -> Result<Vec<Member>, Er
         Ok(_) => unexpected(),
         Err(failure) => failure,
     };
+    let overtaken = "quorate: another member was added at the same time: retry";
     let errors = [
+        (ChangeRefusal::Exists(id), Error::new(Code::Unavailable, overtaken)),
         (ChangeRefusal::Unknown(id), Error::MEMBER_NOT_FOUND),
         (ChangeRefusal::NothingToChange(id), Error::NOT_LEARNER),
         (ChangeRefusal::NotCaughtUp(id), Error::LEARNER_NOT_READY),
@@ -128,10 +145,15 @@ fn listed(call: &Call, members: &[MemberInfo]) -> Vec<Member> {
     };
     let member = |member: &MemberInfo| Member {
         id: Api::member_id(member.id),
-        name: format!("n{}", member.id),
+        // Clients take a member without a name as not started, and do not dial it.
+        name: if is_announced(member) { format!("n{}", member.id) } else { String::new() },
         peer_urls: url(call.shared().view.tls.is_some(), &member.peer),
         // Clients go on with these. Where both schemes are served, each client keeps its own.
-        client_urls: url(call.is_encrypted(), &member.client),
+        client_urls: if is_announced(member) {
+            url(call.is_encrypted(), &member.client)
+        } else {
+            vec![]
+        },
         is_learner: is_learner(member),
     };
     members.iter().map(member).collect()
@@ -150,10 +172,10 @@ async fn unused_address(
     let address = urls.first().and_then(|url| address_in(url)).ok_or(Error::MEMBER_BAD_URLS)?;
     call.api.confirm().await?;
     let uses_it = |member: &MemberInfo| {
-        member.client.eq_ignore_ascii_case(address)
+        is_announced(member) && member.client.eq_ignore_ascii_case(address)
             || Some(member.id) != owner && member.peer.eq_ignore_ascii_case(address)
     };
-    if call.status().await?.members.iter().any(uses_it) {
+    if call.shared().view.members().iter().any(uses_it) {
         return Err(Error::PEER_URLS_EXIST);
     }
     Ok(address.to_owned())

@@ -35,6 +35,7 @@ use crate::shared::first_start::FirstStart;
 use crate::shared::settings::Settings;
 use crate::shared::space::FreeSpace;
 
+pub(crate) mod announcing;
 mod probe;
 mod starting;
 

@@ -118,6 +118,9 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
         snapshots,
         complained: Arc::default(),
     };
+    if settings.joined {
+        actix::spawn(super::announcing::announce(shared.clone(), Arc::clone(&settings)));
+    }
     let arriving = Arriving::new(settings.queues.arriving_bytes);
     let parts =
         Parts { settings, shared, acceptor, collector, clients: Clients::default(), arriving };

@@ -31,6 +31,8 @@ pub struct Settings {
     pub client_address: String,
     /// Where peers are served, `host:port`.
     pub peer_address: String,
+    /// The address that clients dial to reach this node.
+    pub client_advertise: String,
     /// The address that peers dial to reach this node.
     pub peer_advertise: String,
     /// Addresses to dial instead of the peers' own, such as proxies.

@@ -34,6 +34,8 @@ async fn a_follower_lists_members_moves_the_leadership_and_removes_the_leader() 
         "peerURLs": [format!("http://{peer}")], "clientURLs": [format!("http://{client}")],
     });
     assert_eq!(row(&list, asked), own);
+    let cluster_id: u64 = list["header"]["cluster_id"].as_str().unwrap().parse().unwrap();
+    assert_eq!(format!("{cluster_id:x}").len(), 16);
     let id = &row(&list, target)["ID"];
     let transfer = "/maintenance/transfer-leadership";
     assert_refused(&node, transfer, &json!({}), "bad leader transferee");
@@ -91,6 +93,39 @@ fn a_learner_stays_one_through_an_update_and_is_promoted_once_it_has_the_log() {
 }
 
 #[test]
+fn an_added_member_costs_no_quorum_and_announces_its_client_address_when_it_joins() {
+    let mut cluster = Cluster::start_one_of(quorate(), 3, "");
+    let node = Gateway::at(cluster.endpoint(1));
+    node.wait_until_healthy();
+    let add = "/cluster/member/add";
+    let unused = json!({"peerURLs": [format!("http://{}", cluster.addresses_of(2).0)]});
+    let removed = node.ok(add, &unused)["member"].clone();
+    assert_refused(&node, add, &unused, "Peer URLs already exists");
+    node.ok("/cluster/member/remove", &removed);
+    let added = node.ok(add, &unused)["member"].clone();
+    assert_ne!(added["ID"], removed["ID"]);
+    assert_eq!(
+        added,
+        json!({"ID": added["ID"], "peerURLs": unused["peerURLs"], "isLearner": true})
+    );
+    node.ok("/kv/put", &json!({"key": b64("a")}));
+    let (peer, client) = cluster.addresses_of(3);
+    let urls = json!([format!("http://{peer}")]);
+    node.ok("/cluster/member/update", &json!({"ID": added["ID"], "peerURLs": urls}));
+    cluster.start_node(3);
+    let voter = json!({
+        "ID": added["ID"], "name": "n3", "peerURLs": urls,
+        "clientURLs": [format!("http://{client}")],
+    });
+    wait_until("a voter with a client address", || member(&node, 3) == voter);
+    let other = Gateway::at(&client);
+    assert_eq!(other.ok("/kv/range", &json!({"key": b64("a")}))["count"], "1");
+    let learner = json!({"peerURLs": unused["peerURLs"], "isLearner": true});
+    wait_until("the end of the promotion", || other.post(add, &learner).0 == 200);
+    assert!(cluster.quorate(&["members"]).success().contains("standby"));
+}
+
+#[test]
 fn a_wrong_change_of_members_is_refused_with_its_cause() {
     let cluster = Cluster::start_one_of(quorate(), 2, "");
     let node = Gateway::at(cluster.endpoint(1));
@@ -98,7 +133,6 @@ fn a_wrong_change_of_members_is_refused_with_its_cause() {
     let own = member(&node, 1);
     let free = format!("http://{}", cluster.addresses_of(2).0);
     for (call, urls, words) in [
-        ("add", json!([free]), "quorate member add"),
         ("add", own["peerURLs"].clone(), "Peer URLs already exists"),
         ("add", json!([]), "URLs are invalid"),
         ("update", json!([format!("{free}/path")]), "URLs are invalid"),

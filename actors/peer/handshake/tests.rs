@@ -33,6 +33,7 @@ pub(crate) fn settings(id: u64, secret: Option<&[u8]>) -> Settings {
         version: "0".into(),
         client_address: "127.0.0.1:1".into(),
         peer_address: "127.0.0.1:2".into(),
+        client_advertise: "127.0.0.1:1".into(),
         peer_advertise: "127.0.0.1:2".into(),
         transfer_on_stop: std::time::Duration::ZERO,
         dial: BTreeMap::new(),

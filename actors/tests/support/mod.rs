@@ -98,6 +98,7 @@ fn start(
         version: "0".into(),
         client_address: member.client.clone(),
         peer_address: member.peer.clone(),
+        client_advertise: member.client.clone(),
         peer_advertise: member.peer.clone(),
         transfer_on_stop: Duration::from_millis(500),
         dial: BTreeMap::new(),

@@ -54,6 +54,7 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         client_address: node.client.clone(),
         peer_address: node.peer.clone(),
+        client_advertise: node.client_advertise.clone(),
         peer_advertise: node.peer_advertise.clone(),
         dial: node.dial.clone(),
         configured: config
