@@ -13,15 +13,20 @@
 """
 
 from .client import Client, Connecting, Consistency, connect
+from .election import Candidate, Election
 from .errors import Compacted, Lost, NotExecuted, QuorateError, Unknown
 from .lease import Lease
 from .lock import Lock
 from .session import State
+from .streams import Follow, Watch
 from .txn import Committed, Txn
+from .view import View
 from .watch import Change
 from .wire import Data, Entry
+from .work_queue import Item, Queue
 
 __all__ = [
+    "Candidate",
     "Change",
     "Client",
     "Committed",
@@ -29,14 +34,20 @@ __all__ = [
     "Connecting",
     "Consistency",
     "Data",
+    "Election",
     "Entry",
+    "Follow",
+    "Item",
     "Lease",
     "Lock",
     "Lost",
     "NotExecuted",
+    "Queue",
     "QuorateError",
     "State",
     "Txn",
     "Unknown",
+    "View",
+    "Watch",
     "connect",
 ]

@@ -22,6 +22,8 @@ from .tasks import CLEANUP_SECONDS, cancel, ignore_outcome
 T = TypeVar("T")
 Undo: TypeAlias = Callable[[T], Coroutine[Any, Any, object]]
 
+WAITS_FOR_ITSELF = "`on_state` must not call the client: it would wait for itself"
+
 _running: set[Background] = set()
 """A forked child keeps its parent's entries: freeing them could write to the parent's sockets."""
 
@@ -117,9 +119,6 @@ class Background:
     """An asyncio client with its own event loop and thread."""
 
     def __init__(self, make_client: Callable[[], Client]) -> None:
-        async def make() -> Client:
-            return make_client()
-
         self._process = os.getpid()
         self._is_stopped = False
         # Reentrant, because a signal handler or a finalizer may use the client.
@@ -132,33 +131,56 @@ class Background:
         self._thread.start()
         _running.add(self)
         try:
-            self.client = self.run(make())
+            self.client = self.evaluate(make_client)
         except BaseException:
             self._stop()
             raise
 
+    @property
+    def is_current(self) -> bool:
+        """Whether the caller runs on the background thread."""
+        return threading.current_thread() is self._thread
+
+    @property
+    def is_inherited(self) -> bool:
+        """Whether the thread was left in the parent process."""
+        return self._process != os.getpid()
+
+    def gone(self) -> NotExecuted:
+        """Return the error for work that could not be posted."""
+        if self.is_inherited:
+            return closed("this object was made before a fork: make it again in this process")
+        return closed()
+
+    def evaluate(self, function: Callable[[], T]) -> T:
+        """Call a function on the background thread, and return its result."""
+
+        async def work() -> T:
+            return function()
+
+        return self.run(work())
+
     def run(self, work: Coroutine[Any, Any, T], undo: Undo[T] | None = None) -> T:
         """Wait for a coroutine. `undo` releases its result if the caller is interrupted."""
-        if threading.current_thread() is self._thread:
+        if self.is_current:
             work.close()
-            raise RuntimeError("`on_state` must not call the client: it would wait for itself")
+            raise RuntimeError(WAITS_FOR_ITSELF)
         job = Job(work, undo)
         try:
             if undo:
                 self._acquiring.add(job)
-            was_started = self._post(job.start)
+            was_started = self.post(job.start)
             if was_started:
                 job.wait()
         except BaseException as interrupt:  # Ctrl-C, or whatever a signal handler raises.
-            self._clean_up(job.abandon(), CLEANUP_SECONDS)
+            self.clean_up(job.abandon(), CLEANUP_SECONDS)
             interrupt.__cause__ = interrupt.__cause__ or job.unknown
             raise
         finally:
             self._acquiring.discard(job)
         if not was_started:
             work.close()
-            if self._process != os.getpid():
-                raise closed("this iterator was made before a fork: make it again in this process")
+            raise self.gone()
         return job.result()
 
     def iterate(self, items: AsyncGenerator[T, None]) -> Generator[T, None, None]:
@@ -177,7 +199,7 @@ class Background:
             return
         finally:
             # The garbage collector may run this on any thread, so it must not wait.
-            self._clean_up(finish(), 0)
+            self.clean_up(finish(), 0)
 
     def close(self) -> None:
         """Close the client and end the thread."""
@@ -192,16 +214,17 @@ class Background:
             await asyncio.gather(*[job.abandon() for job in list(self._acquiring)])
 
         if self._acquiring:
-            self._clean_up(abandon_all(), CLEANUP_SECONDS)
+            self.clean_up(abandon_all(), CLEANUP_SECONDS)
 
-    def _clean_up(self, work: Coroutine[Any, Any, None], wait_seconds: float) -> None:
+    def clean_up(self, work: Coroutine[Any, Any, None], wait_seconds: float) -> None:
+        """Run a coroutine if the thread still exists, and ignore its outcome."""
         job = Job(work, None)
-        if self._post(job.start):
+        if self.post(job.start):
             job.wait(wait_seconds)
         else:
             work.close()
 
-    def _post(self, callback: Callable[[], None]) -> bool:
+    def post(self, callback: Callable[[], None]) -> bool:
         """Have the thread call a function. Return false if the thread is gone."""
         if sys.is_finalizing() or self._process != os.getpid():
             return False
@@ -215,7 +238,7 @@ class Background:
         if sys.is_finalizing():
             return
         with self._mutex:
-            self._post(self._loop.stop)
+            self.post(self._loop.stop)
             self._is_stopped = True
         self._thread.join(CLEANUP_SECONDS)
 

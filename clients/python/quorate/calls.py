@@ -7,12 +7,13 @@ A write keeps its id however often it is sent, so the cluster executes it at mos
 from __future__ import annotations
 
 import asyncio
+import copy
 from collections import OrderedDict
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Protocol
 
 from .errors import NotExecuted, Unknown, failed, outcome
-from .wire import Result, request
+from .wire import Arguments, Result, key_in, pack, request
 
 READS = frozenset(
     {
@@ -37,24 +38,61 @@ BATCH_BYTES = 1 << 20
 """The size at which a message takes no further request."""
 ENVELOPE_BYTES = 32
 """The most that a request adds to its operation."""
+NEW_TOKEN = "new_token"
+"""Holds back new calls like a refusal, until the old session has answered all of its own."""
+MAX_UNKNOWN = 4_096
+"""The most writes with an unknown outcome that a client remembers."""
+HOUSEKEEPING = frozenset({"bye", "lease_grant", "lease_revoke"})
+"""Writes that need no resolving, because sessions and leases expire."""
+
+
+class Answer(Protocol):
+    """Where the outcome of a call goes: a future, or a thread that waits."""
+
+    def done(self) -> bool:
+        """Return whether it takes no outcome any more."""
+
+    def set_result(self, result: Result, /) -> None:
+        """Deliver a result."""
+
+    def set_exception(self, error: BaseException, /) -> None:
+        """Deliver an error."""
 
 
 @dataclass(eq=False, slots=True)
 class Call:
-    """A request that has not been answered yet."""
+    """A request and its progress."""
 
     name: str
     encoded: bytes
-    answer: asyncio.Future[Result]
+    answer: Answer
+    deadline: float
+    is_write: bool
+    """It must not be executed twice."""
+    is_barrier: bool = False
+    """Later writes wait for this read, which they could otherwise overtake."""
     session: int = 0
     id: int = 0
     in_doubt: bool = False
     """An earlier attempt may have been executed."""
+    result: Result | None = None
+    was_refused: bool = False
+    timer: asyncio.TimerHandle | None = None
 
-    @property
-    def is_write(self) -> bool:
-        """Whether it must not be executed twice."""
-        return self.name not in READS
+
+def new_call(name: str, arguments: Arguments, answer: Answer, deadline: float) -> Call:
+    """Check and encode a request. Any thread may do this."""
+    if not deadline > 0:
+        raise ValueError(f"a deadline must be more than 0 seconds, not {deadline}")
+    return Call(name, pack({name: arguments}), answer, deadline, name not in READS)
+
+
+@dataclass(slots=True)
+class Doubt:
+    """A write that ended as unknown, and its result if that has arrived after all."""
+
+    unknown: Unknown
+    result: Result | None
 
 
 class Calls:
@@ -73,12 +111,28 @@ class Calls:
         """Ids that this connection has not answered, even if their callers gave up."""
         self._unresolved: set[int] = set()
         """Ids that are not acknowledged, so that `resolve` can still ask about them."""
+        self._doubts: OrderedDict[tuple[int, int], Doubt] = OrderedDict()
+        """By session and id."""
+        self._sent_barriers: set[Call] = set()
+        self._untimed: dict[Call, float] = {}
+        """When each call that has no timer yet runs out of time."""
         self._last_id = 0
         self._refusal: str | None = None
         """The error code that holds back new calls. The order of the writes depends on that."""
 
+    def unresolved(self) -> list[Unknown]:
+        """Return the writes that ended as unknown, oldest first."""
+        return [doubt.unknown for doubt in self._doubts.values()]
+
+    def late_result(self, unknown: Unknown) -> Result | None:
+        """Return the result of a write if it arrived although the caller had given up."""
+        doubt = self._doubts.get((unknown.session, unknown.id))
+        # Without a session, the same id could belong to another client.
+        return doubt.result if doubt and unknown.session else None
+
     def forget(self, unknown: Unknown) -> None:
         """Let the cluster drop its record of a write that was resolved."""
+        self._doubts.pop((unknown.session, unknown.id), None)
         if unknown.session == self.number:
             self._unresolved.discard(unknown.id)
 
@@ -101,6 +155,13 @@ class Calls:
         self._queue.pop(call, None)
         self._sent.pop(call.id, None)
         self._sent_writes.pop(call.id, None)
+        self._sent_barriers.discard(call)
+
+    def _finish(self, call: Call) -> None:
+        self._remove(call)
+        self._untimed.pop(call, None)
+        if call.timer:
+            call.timer.cancel()
 
     def _open_calls(self) -> list[Call]:
         return [*self._sent.values(), *self._queue]
@@ -108,21 +169,34 @@ class Calls:
     def _unknown(self, call: Call, reason: str) -> Unknown:
         if call.session and call.session == self.number:
             self._unresolved.add(call.id)
-        return Unknown(call.session, call.id, reason)
+        unknown = Unknown(call.session, call.id, reason)
+        unknown.operation = call.name
+        unknown.key = key_in(call.encoded)
+        if call.name not in HOUSEKEEPING:
+            # A copy, because the raised error keeps the caller's frames alive.
+            self._doubts[call.session, call.id] = Doubt(copy.copy(unknown), call.result)
+            if len(self._doubts) > MAX_UNKNOWN:
+                self._doubts.popitem(last=False)
+        return unknown
 
     def _fail(self, call: Call, reason: str, refusal: NotExecuted | None = None) -> None:
         """End a call: as `Unknown` if it may have been executed, else as `NotExecuted`."""
-        self._remove(call)
+        self._finish(call)
         if call.answer.done():
             return
         if call.is_write and (call.in_doubt or call.id in self._owed):
             call.answer.set_exception(self._unknown(call, reason))
         else:
+            call.was_refused = True
             call.answer.set_exception(refusal or NotExecuted("unreachable", reason))
 
     def _has_room_for(self, call: Call) -> bool:
         if call.name in URGENT:
             return True
+        if not self._sent:
+            return True
+        if self._sent_barriers and call.is_write:
+            return False
         next_id = self._last_id + 1
         oldest_write = next(iter(self._sent_writes), next_id)
         is_in_window = next_id - oldest_write < self._window
@@ -146,6 +220,8 @@ class Calls:
             self._sent[call.id] = call
             if call.is_write:
                 self._sent_writes[call.id] = None
+            elif call.is_barrier:
+                self._sent_barriers.add(call)
             ready.append(call)
         return ready
 
@@ -165,9 +241,11 @@ class Calls:
 
     def _acked(self) -> int:
         """Return the id up to which the cluster may forget its replies."""
+        oldest_sent = next(iter(self._sent), self._last_id + 1)
+        if not self._unresolved:
+            return oldest_sent - 1
         too_old = self._last_id - self._window // 2
         self._unresolved = {number for number in self._unresolved if number > too_old}
-        oldest_sent = next(iter(self._sent), self._last_id + 1)
         return min([oldest_sent, *self._unresolved]) - 1
 
     def _on_reply(self, number: int, result: Result) -> None:
@@ -176,11 +254,14 @@ class Calls:
         self._owed.discard(number)
         call = self._sent.get(number)
         if call is None:
+            if doubt := self._doubts.get((self.number or 0, number)):
+                doubt.result = result.get("ok")
             return
         if "error" in result:
             self._on_error(call, result["error"])
             return
-        self._remove(call)
+        self._finish(call)
+        call.result = result["ok"]
         if not call.answer.done():
             call.answer.set_result(result["ok"])
 
@@ -192,7 +273,7 @@ class Calls:
         if verdict in ("unknown", "not executed"):
             self._fail(call, str(refusal), refusal)
             return
-        if self._refusal in (None, "overloaded"):
+        if self._refusal in (None, "overloaded", NEW_TOKEN):
             self._refusal = refusal.code
         self._prepare_retry(call, str(refusal))
 

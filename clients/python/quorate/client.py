@@ -3,32 +3,38 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import copy
+import operator
 import os
+import secrets
 import ssl
-from collections.abc import AsyncGenerator, Callable, Generator, Iterable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterable
 from types import TracebackType
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal, NoReturn, TypeAlias
 
 from . import listing
+from .election import Election
 from .errors import NotExecuted, Unknown, failed
-from .lease import Lease
+from .lease import Lease, checked_ttl_ms
 from .line import Line
 from .lock import Lock
-from .route import Route, addresses, asks_for_tls, split
-from .secret import Token
+from .route import Route
+from .secret import TokenSource
 from .session import Session, State
+from .settings import DEFAULT_ENDPOINTS as DEFAULT_ENDPOINTS
+from .settings import Settings
+from .streams import Follow, Watch
 from .tasks import Resource, Resources
-from .transport import Trust
+from .transport import FileName, Trust
 from .txn import Committed, Txn
-from .watch import Change, Watcher
+from .view import View
+from .watch import Watcher
 from .watch_pool import WatchPool
-from .wire import Arguments, Data, Entry, as_bytes, entry_or_none, keys_of
+from .wire import Arguments, Data, Entry, Result, as_bytes, entry_or_none, keys_of
+from .work_queue import Queue
 
 Consistency: TypeAlias = Literal["linearizable", "lease", "stale"]
-
-DEFAULT_ENDPOINTS = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103"
-"""The client addresses of `quorate cluster`."""
 
 # Deprecated names.
 NEAR = DEFAULT_ENDPOINTS
@@ -46,18 +52,19 @@ class Client:
         self,
         endpoints: list[str],
         deadline: float,
-        token: Token | str | None,
+        token: TokenSource | str | None,
         tls: Trust | ssl.SSLContext | None,
         on_state: Callable[[State], None] | None,
         sessionless: bool = False,
     ) -> None:
-        token = token if isinstance(token, Token) else Token(token)
+        tokens = token if isinstance(token, TokenSource) else TokenSource(token)
         route = Route(endpoints, tls)
         self._deadline = deadline
         self._resources = Resources()
         self._line_reads: dict[bytes, asyncio.Task[Line | None]] = {}
-        self._watches = WatchPool(route, token)
-        self._session = Session(route, token, on_state, sessionless, self._resources.is_busy)
+        session = Session(route, tokens, on_state, sessionless, self._resources.is_busy)
+        self._session = session
+        self._watches = WatchPool(route, tokens, lambda: session._token)
 
     @property
     def state(self) -> State:
@@ -71,6 +78,14 @@ class Client:
         return await self._session.call(
             name, arguments, self._deadline if deadline is None else deadline
         )
+
+    def _post(self, name: str, arguments: Arguments) -> Awaitable[Result]:
+        """Queue a request at once. Its answer need not be awaited."""
+        self._session.check_usable()
+        return self._session.post(name, arguments, self._deadline)
+
+    def _forget(self, unknown: Unknown) -> None:
+        self._session.forget(unknown)
 
     async def close(self) -> None:
         """End the session with its watches, leases and locks. Closing twice does no harm."""
@@ -111,13 +126,47 @@ class Client:
         self, key: Data, *, consistency: Consistency = "linearizable", revision: int = 0
     ) -> Entry | None:
         """Read a key, now or at an old revision. Return `None` if it does not exist."""
-        arguments = {"key": as_bytes(key), "consistency": consistency, "revision": revision}
-        return entry_or_none((await self.call("get", _without_defaults(arguments)))["entry"])
+        arguments: Arguments = {"key": as_bytes(key)}
+        # Defaults are left out: nodes of version 0.1.0 do not know every argument.
+        if consistency != "linearizable":
+            arguments["consistency"] = consistency
+        if revision:
+            arguments["revision"] = revision
+        return entry_or_none((await self.call("get", arguments))["entry"])
 
-    async def put(self, key: Data, value: Data, *, lease: int = 0) -> int:
-        """Set a key. Return the revision."""
-        arguments = {"key": as_bytes(key), "value": as_bytes(value), "lease": lease}
-        return int((await self.call("put", _without_defaults(arguments)))["revision"])
+    async def put(self, key: Data, value: Data, *, lease: int = 0, ttl: float | None = None) -> int:
+        """Set a key. Return the revision. The key ends with `lease`, or after `ttl` seconds."""
+        arguments: Arguments = {"key": as_bytes(key), "value": as_bytes(value)}
+        if lease:
+            arguments["lease"] = lease
+        if ttl is None:
+            return int((await self.call("put", arguments))["revision"])
+        return int((await self._call_with_ttl("put", arguments, arguments, ttl))["revision"])
+
+    async def _call_with_ttl(
+        self, name: str, arguments: Arguments, put: Arguments, ttl: float
+    ) -> Result:
+        """Attach `put`, a part of `arguments`, to a new lease that is never renewed."""
+        if "lease" in put:
+            raise TypeError("`ttl` makes its own lease: pass either `ttl` or `lease`")
+        # Choosing the number here lets the write follow at once, and keep its place in the order.
+        lease = 1 << 52 | secrets.randbits(52)
+        put["lease"] = lease
+        grant = self._post("lease_grant", {"lease": lease, "ttl_ms": checked_ttl_ms(ttl)})
+        try:
+            result = await self.call(name, arguments)
+        except NotExecuted as error:
+            self._revoke_unused(lease)
+            if error.code == "not_found":
+                await _explain_missing_lease(grant)
+            raise
+        if not result.get("succeeded", True):
+            self._revoke_unused(lease)
+        return result
+
+    def _revoke_unused(self, lease: int) -> None:
+        if self.state != "closed":
+            self._post("lease_revoke", {"lease": lease})
 
     async def append(self, key: Data, value: Data) -> int:
         """Add bytes at the end of a value. Return its new length."""
@@ -143,9 +192,24 @@ class Client:
             ]
         )
 
-    async def put_if(self, key: Data, value: Data, expect: Data | Entry | None) -> bool:
+    async def put_if(
+        self,
+        key: Data,
+        value: Data,
+        expect: Data | Entry | None,
+        *,
+        lease: int = 0,
+        ttl: float | None = None,
+    ) -> bool:
         """Set a key if it is absent (`None`), has that value, or is unchanged since that entry."""
-        return await self._swap(key, expect, as_bytes(value))
+        if not lease and ttl is None:
+            return await self._swap(key, expect, as_bytes(value))
+        txn = _only_if(key, expect).put(key, value, lease=lease)
+        if ttl is None:
+            return (await self.transaction(txn)).succeeded
+        put = txn.arguments["success"][0]["put"]
+        result = await self._call_with_ttl("transaction", txn.arguments, put, ttl)
+        return bool(result["succeeded"])
 
     async def delete_if(self, key: Data, expect: Data | Entry) -> bool:
         """Remove a key if it is as expected."""
@@ -161,16 +225,26 @@ class Client:
         return bool((await self.call("compare_and_swap", arguments))["swapped"])
 
     def scan(
-        self, *, prefix: Data | None = None, start: Data | None = None, end: Data | None = None
+        self,
+        prefix: Data | None = None,
+        *,
+        start: Data | None = None,
+        end: Data | None = None,
+        limit: int | None = None,
+        keys_only: bool = False,
     ) -> AsyncGenerator[Entry, None]:
         """Yield the entries of a prefix, or from `start` up to but excluding `end`, in order.
 
+        `limit` is the most entries to yield. With `keys_only` their values are empty.
         One page is in memory at a time. All pages are of one revision while the nodes keep it.
         A scan that outlasts their history continues at a newer one. `read_all` never does.
         """
-        return listing.scan(self, keys_of(prefix=prefix, start=start, end=end))
+        if limit is not None and operator.index(limit) < 0:
+            raise ValueError(f"`limit` must not be negative, but is {limit}")
+        keys = keys_of(prefix=prefix, start=start, end=end)
+        return listing.scan(self, {**keys, "keys_only": bool(keys_only)}, limit)
 
-    async def read_all(self, *, prefix: Data) -> tuple[list[Entry], int]:
+    async def read_all(self, prefix: Data) -> tuple[list[Entry], int]:
         """Return all entries of a prefix at one revision, and that revision."""
         found = await listing.read_all(self, as_bytes(prefix))
         return found.in_order(), found.revision
@@ -180,18 +254,26 @@ class Client:
         done = await self.call("transaction", txn.arguments)
         return Committed(done["succeeded"], done["revision"], done["results"])
 
+    def unresolved(self) -> list[Unknown]:
+        """Return the last 4,096 writes that timed out or were cancelled, and await `resolve`."""
+        return self._session.unresolved()
+
     async def resolve(self, unknown: Unknown) -> dict[str, Any] | None:
         """Find out whether a write with an unknown outcome was executed.
 
         Return its result if it was, and `None` if it was not and never will be.
         Raise `NotExecuted` if it was refused, and `Unknown` if the cluster has forgotten it.
         """
+        result = self._session.late_result(unknown)
+        if result is not None:
+            self._forget(unknown)
+            return result
         answer = await self.call("resolve", {"session": unknown.session, "id": unknown.id})
+        self._forget(unknown)
         if answer["state"] == "forgotten":
             raise Unknown(
                 unknown.session, unknown.id, "the cluster has forgotten what became of it"
             )
-        self._session.forget(unknown)
         if answer["state"] == "not_executed":
             return None
         if "error" in answer["reply"]:
@@ -202,41 +284,38 @@ class Client:
 
     def watch(
         self,
+        prefix: Data | None = None,
         *,
         key: Data | None = None,
-        prefix: Data | None = None,
         start: Data | None = None,
         end: Data | None = None,
         from_revision: int = 0,
         previous: bool = False,
-    ) -> AsyncGenerator[Change, None]:
+    ) -> Watch:
         """Yield each change of a key or a range, once and in order.
 
-        It begins at `from_revision`, or else when the first change is awaited.
+        It begins at `from_revision`, or else now: it sees every later write of this client.
         It resumes after a lost node, and raises `Compacted` if the next change is no longer kept.
         """
         arguments = keys_of(key, prefix, start, end)
         if previous:
             arguments["return_previous"] = True
-        return self._changes(arguments, from_revision)
-
-    async def _changes(
-        self, arguments: Arguments, from_revision: int
-    ) -> AsyncGenerator[Change, None]:
-        with self._watcher(arguments, from_revision) as watcher:
-            while True:
-                yield await watcher.next()
+        return Watch(self, arguments, from_revision)
 
     def _watcher(self, arguments: Arguments, from_revision: int = 0) -> Watcher:
         self._session.check_usable()
         return Watcher(self._watches, arguments, from_revision)
 
-    def follow(self, prefix: Data) -> AsyncGenerator[Change, None]:
+    def follow(self, prefix: Data) -> Follow:
         """Yield each existing key as a `put`, then each change.
 
         If it falls behind the nodes' history, it reads the keys again and yields what differs.
         """
-        return listing.follow(self, as_bytes(prefix))
+        return Follow(self, as_bytes(prefix))
+
+    def view(self, prefix: Data) -> View:
+        """Return a local copy of a prefix, for `async with db.view("flags/") as flags`."""
+        return View(self, as_bytes(prefix))
 
     def lease(self, ttl: float = 10) -> Lease:
         """Return a lease of `ttl` seconds, for `async with db.lease() as lease`."""
@@ -251,6 +330,14 @@ class Client:
         `wait` limits the seconds until `TimeoutError`. With 0 the lock is taken only if it is free.
         """
         return Lock(self, name, ttl, f"process {os.getpid()}" if holder is None else holder, wait)
+
+    def election(self, name: str, *, ttl: float = 10) -> Election:
+        """Return an election. `ttl` is how many seconds others wait for a leader that died."""
+        return Election(self, name, ttl)
+
+    def queue(self, name: str, *, ttl: float = 10) -> Queue:
+        """Return a work queue. The item of a worker that died returns after `ttl` seconds."""
+        return Queue(self, name, ttl)
 
     # -- The cluster
 
@@ -271,11 +358,19 @@ class Client:
         await self.close()
 
 
-def _without_defaults(arguments: Arguments) -> Arguments:
-    """Leave out default values: nodes of version 0.1.0 do not know every argument."""
-    return {
-        name: value for name, value in arguments.items() if value not in (0, None, "linearizable")
-    }
+async def _explain_missing_lease(grant: Awaitable[Result]) -> NoReturn:
+    """Raise the refusal of a grant, or else an error that allows another attempt."""
+    with contextlib.suppress(Unknown):
+        await grant
+    raise NotExecuted("timeout", "the lease for `ttl` ended before the write arrived")
+
+
+def _only_if(key: Data, expect: Data | Entry | None) -> Txn:
+    if expect is None:
+        return Txn().if_absent(key)
+    if isinstance(expect, Entry):
+        return Txn().if_unchanged(key, expect.mod_revision)
+    return Txn().if_present(key).if_value(key, expect)
 
 
 class Connecting:
@@ -317,18 +412,25 @@ class Connecting:
 
 
 def connect(
-    endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
+    endpoints: str | Iterable[str] | None = None,
     *,
-    token: str | None = None,
-    ca: str | os.PathLike[str] | None = None,
+    token: str | Callable[[], str] | None = None,
+    token_file: FileName | None = None,
+    ca: FileName | None = None,
+    cert: FileName | None = None,
+    cert_key: FileName | None = None,
     deadline: float = 10,
     sessionless: bool = False,
     on_state: Callable[[State], None] | None = None,
 ) -> Connecting:
     """Connect to a cluster, given the `host:port` of one or more of its nodes.
 
-    `token` is sent to the nodes.
-    `ca` names the file of the CA that signed their certificates, and turns on TLS.
+    Without `endpoints`, missing settings come from `QUORATE_ENDPOINTS`, `QUORATE_TOKEN_FILE`,
+    `QUORATE_CA`, `QUORATE_CERT` and `QUORATE_CERT_KEY`.
+
+    `token` is sent to the nodes. A function, or `token_file`, is read again every second.
+    `cert` and `cert_key` name the client's own certificate, if the nodes require one.
+    `ca` names the file of the CA that signed the nodes' certificates, and turns on TLS.
     A `wss://` or `https://` address also turns it on, by default with the system's CAs.
     `deadline` is how many seconds each call may take.
     `sessionless` connects even without a leader. A write whose answer is lost is then `Unknown`.
@@ -337,14 +439,11 @@ def connect(
     >>> async with quorate.connect("127.0.0.1:7101,127.0.0.1:7102") as db:
     ...     await db.put("config/limit", "10")
     """
-    if token is not None and not isinstance(token, str):
-        raise TypeError(f"a token is text, not {type(token).__name__}")
-    secret = Token(token)
-    urls = split(endpoints)
-    found = addresses(urls)
-    is_encrypted = ca is not None or any(asks_for_tls(url) for url in urls)
-    tls = Trust(ca) if is_encrypted else None
-    return Connecting(lambda: Client(found, deadline, secret, tls, on_state, sessionless), deadline)
+    settings = Settings(endpoints, token, token_file, ca, cert, cert_key)
+    found = settings.addresses
+    tokens = settings.tokens
+    tls = settings.tls
+    return Connecting(lambda: Client(found, deadline, tokens, tls, on_state, sessionless), deadline)
 
 
 __all__ = ["Client", "Connecting", "Consistency", "NotExecuted", "connect"]

@@ -62,6 +62,10 @@ class Unknown(QuorateError):  # noqa: N818
         super().__init__(f"outcome unknown (session {session}, id {id}): {reason}")
         self.session = session
         self.id = id
+        self.operation: str | None = None
+        """The name of the write in the protocol, such as `put` or `transaction`."""
+        self.key: bytes | None = None
+        """The key of the write, if it names exactly one."""
 
 
 class Lost(QuorateError):  # noqa: N818

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Coroutine
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -33,8 +34,8 @@ class Lease:
     """
 
     def __init__(self, client: Client, ttl: float) -> None:
-        self.ttl = ttl
-        self.number = 0
+        self.ttl: float = ttl
+        self.number: int = 0
         self._client = client
         self._is_open = False
         self._held_until = 0.0
@@ -54,9 +55,11 @@ class Lease:
 
     async def put(self, key: Data, value: Data) -> int:
         """Set a key that is removed when the lease ends. Return the revision."""
-        if not self.number:
-            raise RuntimeError("this lease has not been granted: use it inside its `with` block")
-        return await self._client.put(key, value, lease=self.number)
+        return await self._client.put(key, value, lease=self._granted_number())
+
+    async def claim(self, key: Data, value: Data) -> bool:
+        """Like `put`, but only if the key is absent. Return whether it was."""
+        return await self._client.put_if(key, value, None, lease=self._granted_number())
 
     async def release(self) -> None:
         """End the lease and remove its keys."""
@@ -92,6 +95,11 @@ class Lease:
         self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
     ) -> None:
         await self.release()
+
+    def _granted_number(self) -> int:
+        if not self.number:
+            raise RuntimeError("this lease has not been granted: use it inside its `with` block")
+        return self.number
 
     async def _grant(self) -> None:
         resources = self._client._resources
@@ -134,7 +142,8 @@ class Lease:
         resources = self._client._resources
         resources.open.discard(self)
         revoking = resources.spawn(self._revoke(self.number), "quorate revoke")
-        await asyncio.wait({revoking}, timeout=wait_seconds)
+        if wait_seconds:
+            await asyncio.wait({revoking}, timeout=wait_seconds)
 
     async def _revoke(self, number: int) -> None:
         """Keep trying through an outage, because the lease does not expire during one."""
@@ -152,6 +161,13 @@ class Lease:
             is_first_attempt = False
             await asyncio.sleep(backoff.next())
         self._was_emptied = was_empty and is_first_attempt and now() < self._held_until
+
+
+def checked_ttl_ms(ttl: float) -> int:
+    """Convert a time to live from seconds to milliseconds."""
+    if not 1 <= ttl < math.inf:
+        raise ValueError(f"`ttl` must be a finite number of seconds, at least 1, not {ttl}")
+    return round(ttl * 1_000)
 
 
 def __getattr__(name: str) -> Any:

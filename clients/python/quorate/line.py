@@ -86,17 +86,13 @@ class Place:
             await race(self._wait_for_delete(self.key, self.fence), self.lease.lost())
         self._was_removed = True
 
-    async def transaction(self, txn: Txn) -> Committed:
+    async def transaction(self, txn: Txn, client: Client | None = None) -> Committed:
         """Execute a transaction only if this place still exists."""
         name = self._prefix.decode()
         if not self.fence:
             raise Lost(f"{name} is not held: nothing was done")
-        guarded = Txn().if_created_at(self.key, self.fence).transaction(txn)
-        outer = await self._client.transaction(guarded)
-        if not outer.succeeded:
-            raise Lost(f"{name} is not held any more: nothing was done")
-        inner = outer.results[0]
-        return Committed(inner["succeeded"], outer.revision, inner["results"])
+        guard = Txn().if_created_at(self.key, self.fence)
+        return await run_guarded(client or self._client, guard, txn, name)
 
     async def _line_since(self, revision: int) -> Line:
         """Return the line at `revision` or later. The waiters of one client share a read."""
@@ -170,3 +166,12 @@ class Place:
             if key not in line.predecessors:
                 return line.revision
             seen_at = line.revision
+
+
+async def run_guarded(client: Client, guard: Txn, txn: Txn, name: str) -> Committed:
+    """Execute `txn` as the last step of `guard`. Raise `Lost` if the guard's conditions fail."""
+    outer = await client.transaction(guard.transaction(txn))
+    if not outer.succeeded:
+        raise Lost(f"{name} is not held any more: nothing was done")
+    inner = outer.results[-1]
+    return Committed(inner["succeeded"], outer.revision, inner["results"])

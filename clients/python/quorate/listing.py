@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 
 from .clock import timeout
 from .errors import Compacted, NotExecuted
-from .route import Backoff
 from .transport import SILENCE_SECONDS, log
 from .watch import Change, Watcher
 from .watch_pool import PROGRESS_SECONDS
@@ -25,6 +24,8 @@ if TYPE_CHECKING:
 NO_OLD_REVISION = frozenset({"compacted", "unsupported"})
 """The revision is gone, or the node is of version 0.1.0 and cannot read old ones."""
 MERGE_ATTEMPTS = 5
+MAX_PAGE_ENTRIES = 1 << 30
+"""Keeps a huge `limit` within the integers of the protocol."""
 
 
 @dataclass(slots=True)
@@ -52,16 +53,20 @@ class Listing:
         return previous
 
 
-async def scan(client: Client, keys: Arguments) -> AsyncGenerator[Entry, None]:
+async def scan(client: Client, keys: Arguments, limit: int | None) -> AsyncGenerator[Entry, None]:
     """Yield a range page by page, at one revision for as long as the nodes keep it."""
-    page = await client.call("range", keys)
+    if limit == 0:
+        return
+    page = await client.call("range", {**keys, "limit": min(limit or 0, MAX_PAGE_ENTRIES)})
     revision = page["revision"]
     while True:
         for row in page["entries"]:
             yield Entry.of(row)
-        if not page["more"]:
+        if limit is not None:
+            limit -= len(page["entries"])
+        if not page["more"] or limit == 0:
             return
-        rest = _after(page, keys)
+        rest = {**after_page(page, keys), "limit": min(limit or 0, MAX_PAGE_ENTRIES)}
         if old_page := await _page_at(client, rest, revision):
             page = old_page
         else:
@@ -77,7 +82,7 @@ async def read_all(client: Client, prefix: bytes) -> Listing:
     listing = Listing({}, page["revision"])
     listing.add(page)
     while page["more"]:
-        old_page = await _page_at(client, _after(page, keys), listing.revision)
+        old_page = await _page_at(client, after_page(page, keys), listing.revision)
         if old_page is None:
             return await _read_all_merged(client, keys)
         page = old_page
@@ -85,38 +90,12 @@ async def read_all(client: Client, prefix: bytes) -> Listing:
     return listing
 
 
-async def follow(client: Client, prefix: bytes) -> AsyncGenerator[Change, None]:
-    """Yield the entries of a prefix, then its changes. After a gap, yield what differs."""
-    keys = {"prefix": prefix}
-    known = Listing({}, 0)
-    backoff = Backoff()
-    while True:
-        try:
-            with client._watcher(keys) as watcher:
-                listing = await _list_and_merge(client, keys, watcher)
-                for change in _differences(known, listing):
-                    yield change
-                known = listing
-                while not known.gap:
-                    change = await watcher.next()
-                    if change.revision > known.revision:
-                        yield Change(
-                            change.kind, change.entry, change.revision, known.apply(change)
-                        )
-        except Compacted:
-            log.info("`follow` fell behind the nodes' history, and reads its keys again")
-        except NotExecuted as error:
-            has_begun = known.revision > 0
-            if not (has_begun and error.may_retry):
-                raise
-        await asyncio.sleep(backoff.next())
-
-
-def _after(page: Result, keys: Arguments) -> Arguments:
+def after_page(page: Result, keys: Arguments) -> Arguments:
     """Return the part of the range that comes after a page."""
     start = page["entries"][-1]["key"] + b"\0"
     end = prefix_end(keys["prefix"]) if "prefix" in keys else keys.get("end")
-    return {"start": start} if end is None else {"start": start, "end": end}
+    rest = {"start": start, "keys_only": keys.get("keys_only", False)}
+    return rest if end is None else {**rest, "end": end}
 
 
 async def _page_at(client: Client, keys: Arguments, revision: int) -> Result | None:
@@ -132,7 +111,7 @@ async def _read_all_merged(client: Client, keys: Arguments) -> Listing:
     attempts = 0
     while True:
         with client._watcher(keys) as watcher:
-            listing = await _list_and_merge(client, keys, watcher)
+            listing = await list_and_merge(client, keys, watcher)
         if not listing.gap:
             return listing
         attempts += 1
@@ -141,9 +120,9 @@ async def _read_all_merged(client: Client, keys: Arguments) -> Listing:
             raise Compacted(reason, listing.gap.revision)
 
 
-async def _list_and_merge(client: Client, keys: Arguments, watcher: Watcher) -> Listing:
+async def list_and_merge(client: Client, keys: Arguments, watcher: Watcher) -> Listing:
     """List a range. The watcher is left with every change after the listing's revision."""
-    await _reach(client, watcher, 0)
+    await reach(client, watcher, 0)
     page = await client.call("range", keys)
     listing = Listing({}, page["revision"])
     listing.add(page)
@@ -153,10 +132,10 @@ async def _list_and_merge(client: Client, keys: Arguments, watcher: Watcher) -> 
     latest: dict[bytes, Change] = {}
     watcher.divert(lambda change: latest.update({change.key: change}))
     while page["more"]:
-        page = await client.call("range", _after(page, keys))
+        page = await client.call("range", after_page(page, keys))
         listing.add(page)
     try:
-        await _reach(client, watcher, page["revision"])
+        await reach(client, watcher, page["revision"])
     except Compacted as gap:
         return Listing(listing.entries, page["revision"], gap)
     watcher.divert(None)
@@ -166,7 +145,8 @@ async def _list_and_merge(client: Client, keys: Arguments, watcher: Watcher) -> 
     return listing
 
 
-async def _reach(client: Client, watcher: Watcher, revision: int) -> None:
+async def reach(client: Client, watcher: Watcher, revision: int) -> None:
+    """Wait within the deadline until a watch has begun and has reached a revision."""
     # A watch needs this long to notice a silent node, however short the deadline of calls is.
     seconds = client._deadline + PROGRESS_SECONDS + SILENCE_SECONDS
     try:
@@ -177,7 +157,8 @@ async def _reach(client: Client, watcher: Watcher, revision: int) -> None:
         raise NotExecuted("unreachable", reason) from None
 
 
-def _differences(old: Listing, new: Listing) -> Iterator[Change]:
+def differences(old: Listing, new: Listing) -> Iterator[Change]:
+    """Yield the changes that turn one listing into another."""
     for entry in new.in_order():
         previous = old.entries.get(entry.key)
         if previous != entry:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import sys
 from dataclasses import dataclass
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
 from .clock import WaitTimeoutError, now, timeout
-from .errors import Lost, is_temporary
+from .errors import Lost, NotExecuted, is_temporary
 from .lease import Lease
 from .line import Place
 from .route import Backoff
@@ -45,6 +46,11 @@ class Hold:
         if task and task.cancel():
             self.cancelled_task = task
 
+    async def lost(self) -> None:
+        """Wait until the lock is lost or released."""
+        if self.guard:
+            await asyncio.wait({self.guard})
+
     def undo_cancel(self) -> bool:
         """Withdraw the lock's own cancellation. Return whether it was the only one."""
         if self.cancelled_task and sys.version_info >= (3, 11):
@@ -74,10 +80,16 @@ class Lock:
     """
 
     def __init__(
-        self, client: Client, name: str, ttl: float, holder: Data, wait: float | None
+        self,
+        client: Client,
+        name: str,
+        ttl: float,
+        holder: Data,
+        wait: float | None,
+        kind: str = "lock",
     ) -> None:
         self._client = client
-        self._name = f"lock/{name}/"
+        self._name = f"{kind}/{name}/"
         self._ttl = ttl
         self._holder = as_bytes(holder)
         self._wait = wait
@@ -113,9 +125,23 @@ class Lock:
         """Wait for the lock. Unlike `async with`, this cancels nothing if the lock is lost."""
         await self._take(_current_task(), None, has_block=False)
 
+    async def try_acquire(self) -> bool:
+        """Take the lock only if it is free. Return whether it was taken."""
+        try:
+            await self._take(_current_task(), None, has_block=False, only_if_free=True)
+        except asyncio.TimeoutError:
+            return False
+        return True
+
+    async def lost(self) -> None:
+        """Wait until the lock is lost or released."""
+        await self._hold_of(_current_task()).lost()
+
     async def release(self) -> None:
         """Pass the lock on to the next waiter."""
-        hold = self._hold_of(_current_task())
+        await self._release(self._hold_of(_current_task()))
+
+    async def _release(self, hold: Hold) -> None:
         if not hold.has_block:
             self._forget(hold)
         await hold.release()
@@ -159,18 +185,35 @@ class Lock:
     def _new_place(self) -> Place:
         return Place(self._client, self._name.encode(), self._ttl)
 
-    async def _take(self, owner: object, task: asyncio.Task[Any] | None, has_block: bool) -> Hold:
+    async def _take(
+        self,
+        owner: object,
+        task: asyncio.Task[Any] | None,
+        has_block: bool,
+        only_if_free: bool = False,
+    ) -> Hold:
         if earlier := self._holds.get(owner):
             if not earlier.is_released and (earlier.has_block or not earlier.place.is_lost):
                 raise RuntimeError(f"{self._name} is not reentrant: the caller already holds it")
             await earlier.release()
-        hold = Hold(await self._wait_within_limit(), owner, has_block)
+        place = await (self._take_if_free() if only_if_free else self._wait_within_limit())
+        hold = Hold(place, owner, has_block)
         if task and sys.version_info >= (3, 11):
             hold.earlier_cancellations = task.cancelling()
         hold.guard = self._client._resources.spawn(hold.cancel_when_lost(task), "quorate lock")
         self._holds[owner] = hold
         self._latest = hold
         return hold
+
+    async def _take_if_free(self) -> Place:
+        """Raise `TimeoutError` only if the lock is held, so that an outage does not look so."""
+        try:
+            async with timeout(self._client._deadline):
+                with contextlib.suppress(asyncio.TimeoutError):
+                    return await self._wait_in_line(now())
+        except asyncio.TimeoutError:
+            raise NotExecuted("unreachable", self._client._session.trouble) from None
+        raise asyncio.TimeoutError
 
     async def _wait_within_limit(self) -> Place:
         if self._wait is None:

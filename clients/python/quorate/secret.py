@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
+import logging
+import os
 import re
+from collections.abc import Callable
+from pathlib import Path
+
+log = logging.getLogger("quorate")
 
 HIDDEN = "<hidden>"
 SECRETS = re.compile(
@@ -27,6 +33,9 @@ class Token:
     def __repr__(self) -> str:
         return HIDDEN
 
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Token) and self._text == other._text
+
     def reveal(self) -> str | None:
         """Return the token, for `hello` only."""
         return self._text
@@ -36,6 +45,54 @@ class Token:
         if self._text:
             message = re.sub(rf"(?<!\w){re.escape(self._text)}(?!\w)", HIDDEN, message)
         return redact(message)
+
+
+class TokenSource:
+    """A fixed token, or a function that returns the current one."""
+
+    def __init__(self, source: str | Callable[[], str] | None) -> None:
+        self._read = source if callable(source) else None
+        self._latest = Token(None)
+        self._is_failing = False
+        if source is not None:
+            self._latest = _checked(source() if callable(source) else source)
+
+    @classmethod
+    def of_file(cls, name: str | os.PathLike[str]) -> TokenSource:
+        """Follow the token in a file."""
+        path = Path(name).absolute()
+        return cls(lambda: _read_token(path))
+
+    def current(self) -> Token:
+        """Return the token. If it cannot be read, as during its replacement, keep the last one."""
+        if self._read:
+            try:
+                self._latest = _checked(self._read())
+                self._is_failing = False
+            except Exception as error:  # Its text could contain the token.
+                if not self._is_failing:
+                    log.warning(
+                        "keeping the last token: reading it raised %s", type(error).__name__
+                    )
+                self._is_failing = True
+        return self._latest
+
+
+def _checked(text: object) -> Token:
+    if not isinstance(text, str):
+        raise TypeError(f"a token is text, not {type(text).__name__}")
+    return Token(text)
+
+
+def _read_token(path: Path) -> str:
+    name = redact(str(path))
+    try:
+        text = path.read_text("utf-8-sig", errors="replace").strip()
+    except OSError as error:
+        raise OSError(error.errno, f"cannot read the token file: {error.strerror}", name) from None
+    if not text or not text.isprintable() or "\N{REPLACEMENT CHARACTER}" in text:
+        raise ValueError(f"the token file {name} must contain one line of UTF-8 text")
+    return text
 
 
 def redact(message: str) -> str:

@@ -4,19 +4,24 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import functools
 import logging
 import os
 import ssl
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from http import HTTPStatus
-from typing import cast
+from typing import TypeAlias, cast
 
 from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import InvalidMessage, InvalidStatus
+from websockets.frames import Frame, Opcode
+from websockets.protocol import Event, State
 
 from .clock import timeout
 from .secret import Token, redact
-from .wire import MAX_MESSAGE_BYTES, ProtocolError, Result, decode, encode
+from .wire import MAX_MESSAGE_BYTES, Decoder, ProtocolError, Result, decode, encode
+
+FileName: TypeAlias = str | os.PathLike[str]
 
 SILENCE_SECONDS = 2.0
 """How long a node may be silent while it owes an answer."""
@@ -32,17 +37,16 @@ _socket_log.setLevel(logging.INFO)
 
 
 class Trust:
-    """The CAs that may sign a node's certificate: those of a file, or those of the system."""
+    """The CAs of a file or of the system, and the client's own certificate if it has one."""
 
-    def __init__(self, ca: str | os.PathLike[str] | None) -> None:
-        if ca == "":
-            raise ValueError("`ca` is empty: name the file of the CA, or pass None")
-        if ca is not None and not os.path.exists(ca):
-            name = "<PEM text, not a file name>" if "-----" in str(ca) else redact(str(ca))
-            raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), name)
-        self._path = None if ca is None else os.path.abspath(ca)
+    def __init__(
+        self, ca: FileName | None, cert: FileName | None = None, cert_key: FileName | None = None
+    ) -> None:
+        self._ca = _existing("ca", ca)
+        self._cert = _existing("cert", cert)
+        self._cert_key = _existing("cert_key", cert_key)
         self._version = self._file_version()
-        self._context = ssl.create_default_context(cafile=self._path)
+        self._context = self._load()
 
     def context(self) -> ssl.SSLContext:
         """Return the context for a new connection. A file that has changed is read again."""
@@ -50,21 +54,66 @@ class Trust:
         with contextlib.suppress(OSError):
             version = self._file_version()
             if version != self._version:
-                self._context = ssl.create_default_context(cafile=self._path)
+                self._context = self._load()
                 self._version = version
         return self._context
 
-    def _file_version(self) -> tuple[int, ...]:
-        if self._path is None:
-            return ()
-        status = os.stat(self._path)
-        return (status.st_ino, status.st_size, status.st_ctime_ns)
+    def _load(self) -> ssl.SSLContext:
+        context = ssl.create_default_context(cafile=self._ca)
+        if self._cert:
+            # Without a password, OpenSSL would ask at the terminal for that of an encrypted key.
+            context.load_cert_chain(self._cert, self._cert_key, password="")
+        return context
+
+    def _file_version(self) -> list[tuple[int, int, int]]:
+        files = [os.stat(path) for path in (self._ca, self._cert, self._cert_key) if path]
+        return [(file.st_ino, file.st_size, file.st_ctime_ns) for file in files]
+
+
+def _existing(argument: str, path: FileName | None) -> str | None:
+    if path is None:
+        return None
+    if path == "":
+        raise ValueError(f"`{argument}` is empty: name a file, or pass None")
+    if not os.path.exists(path):
+        name = "<PEM text, not a file name>" if "-----" in str(path) else redact(str(path))
+        raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), name)
+    return os.path.abspath(path)
 
 
 class Socket(ClientConnection):
-    """A websocket that counts bytes, so that a long message is not mistaken for silence."""
+    """A websocket that can send and receive without waking a task."""
 
     received_bytes = 0
+    """Counted so that a long message is not mistaken for silence."""
+    on_replies: Callable[[list[tuple[int, Result]]], None] | None = None
+    """Takes the replies of valid, unfragmented messages. Other messages go to `replies`."""
+
+    @functools.cached_property
+    def _decoder(self) -> Decoder:
+        return Decoder()
+
+    @property
+    def is_writable(self) -> bool:
+        """Whether it is open, and everything that was sent has left its buffer."""
+        is_open = self.protocol.state is State.OPEN and not self.transport.is_closing()
+        return is_open and not self.transport.get_write_buffer_size()
+
+    def send_now(self, message: bytearray) -> None:
+        """Send without flow control. Check `is_writable` first."""
+        self.protocol.send_binary(message)
+        self.send_data()
+
+    def process_event(self, event: Event) -> None:
+        """Hand a message straight to `on_replies` if possible."""
+        if not (self.on_replies and isinstance(event, Frame) and _is_whole_message(event)):
+            super().process_event(event)
+            return
+        try:
+            self.on_replies(self._decoder.decode(bytes(event.data)))
+        except ProtocolError:
+            self.on_replies = None
+            super().process_event(event)
 
     def data_received(self, data: bytes) -> None:
         """Count the bytes, then pass them on."""
@@ -85,6 +134,10 @@ class Socket(ClientConnection):
         elif not result.get("ok", {}).keys() >= {"session", "limits", "cluster"}:
             raise ProtocolError
         return result
+
+
+def _is_whole_message(frame: Frame) -> bool:
+    return frame.fin and frame.opcode is Opcode.BINARY
 
 
 def _encode_hello(session: int | None, token: Token) -> bytes:
@@ -126,7 +179,8 @@ def explain(error: Exception, is_encrypted: bool) -> str:
         body = bytes(error.response.body or b"")[:300].decode(errors="replace")
         return " ".join([text, *body.split()])
     if isinstance(error, InvalidMessage):
-        return f"{text}: is this the client address of a Quorate node?"
+        hint = " Does it require `cert=`?" if is_encrypted else ""
+        return f"{text}: is this the client address of a Quorate node?{hint}"
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"{text}: check the host name, and pass the cluster's CA as `ca=`"
     return f"{text} (with TLS)" if is_encrypted else text

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Literal
 
+from .clock import now
 from .errors import Compacted, NotExecuted, closed
 from .route import Backoff
 from .watch_pool import WatchConnection, WatchPool
@@ -46,10 +47,20 @@ class Change:
 class Watcher:
     """Receives changes in the background while its `with` block is open."""
 
-    def __init__(self, pool: WatchPool, arguments: Arguments, from_revision: int = 0) -> None:
+    def __init__(
+        self,
+        pool: WatchPool,
+        arguments: Arguments,
+        from_revision: int = 0,
+        after: asyncio.Future[Result] | None = None,
+    ) -> None:
         self.next_revision = from_revision
         """All changes before this revision have arrived. It is 0 until a node has named "now"."""
         self.trouble = "no node has answered yet"
+        self.confirmed_at = 0.0
+        """When a node last sent changes or progress."""
+        self._after = after
+        """A read, after whose revision the watch begins."""
         self._pool = pool
         self._arguments = arguments
         self._store: int | None = None
@@ -74,6 +85,8 @@ class Watcher:
     def __exit__(self, *_: object) -> None:
         if not self._task.get_loop().is_closed():
             self._task.cancel()
+            if self._after:
+                self._after.cancel()
 
     async def next(self) -> Change:
         """Wait for the next change. An error is raised after the changes that came before it."""
@@ -82,6 +95,12 @@ class Watcher:
         while not self._buffer:
             await self._wait()
         return self._pop()
+
+    async def take_all(self) -> list[Change]:
+        """Wait for changes or progress. Return the changes that have arrived: whole revisions."""
+        if not self._buffer:
+            await self._wait()
+        return [self._pop() for _ in range(len(self._buffer))]
 
     async def reach(self, revision: int) -> None:
         """Wait until the watch has begun, and all changes up to `revision` have arrived."""
@@ -119,6 +138,9 @@ class Watcher:
 
     async def _run(self) -> None:
         try:
+            if self._after:
+                self.next_revision = (await self._after)["revision"] + 1
+                self._updated.set()
             while not self._error:
                 await self._has_room.wait()
                 if connection := self._pool.connection(avoid=self._failures):
@@ -127,7 +149,7 @@ class Watcher:
                     self._end_round()
                     await asyncio.sleep(self._backoff.next())
         except Exception as error:
-            self._fail(error)
+            self._fail(closed() if self._pool.is_closed else error)
 
     async def _receive_from(self, connection: WatchConnection) -> None:
         arguments = {**self._arguments, "from_revision": self.next_revision}
@@ -166,6 +188,7 @@ class Watcher:
         return self._has_room.is_set()
 
     def _on_event(self, event: Result) -> None:
+        self.confirmed_at = now()
         self._failures.clear()
         self._backoff.reset()
         revision = event["revision"]

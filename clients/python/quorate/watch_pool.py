@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection
 from .clock import now
 from .errors import NotExecuted, closed, failed
 from .route import MAX_PAUSE_SECONDS, Route
-from .secret import Token
+from .secret import Token, TokenSource
 from .tasks import cancel, race
 from .transport import SILENCE_SECONDS, Socket, dial, explain, log
 from .wire import Arguments, Result, encode
@@ -24,6 +24,7 @@ CHECK_SECONDS = 0.5
 """How often a connection is checked for silence."""
 DEFAULT_CAPACITY = 128
 """The default of the nodes' `limits.watches_per_session`, which `hello` does not report."""
+TOKEN_ERRORS = frozenset({"unauthenticated", "permission_denied"})
 
 
 class Subscription:
@@ -41,11 +42,22 @@ class Subscription:
 class WatchConnection:
     """A sessionless connection to one node. It ends at its first failure, or when it is idle."""
 
-    def __init__(self, address: str, route: Route, token: Token, delay: float) -> None:
+    def __init__(
+        self,
+        address: str,
+        route: Route,
+        tokens: TokenSource,
+        delay: float,
+        accepted: Callable[[], Token],
+    ) -> None:
         self.address = address
         self.has_failed = False
         self._tls = route.tls
-        self._token = token
+        self._tokens = tokens
+        self._accepted = accepted
+        self._token = accepted()
+        self._offered = self._token
+        """The token that was current when the connection opened."""
         self._capacity = DEFAULT_CAPACITY
         self._subscriptions: dict[int, Subscription] = {}
         self._last_id = 0
@@ -87,9 +99,15 @@ class WatchConnection:
 
     async def _run(self, delay: float) -> None:
         await asyncio.sleep(delay)
+        self._offered = self._tokens.current()
+        self._token = self._offered
         try:
             async with dial(self.address, self._tls) as socket:
                 result = await socket.hello(0, self._token)
+                if "error" in result and self._token != self._accepted():
+                    # A new token that is wrong must not end watches while the old one works.
+                    self._token = self._accepted()
+                    result = await socket.hello(0, self._token)
                 if "error" in result:
                     self.end(failed(result["error"]))
                     return
@@ -120,6 +138,8 @@ class WatchConnection:
                 self.unsubscribe(subscription)
             return
         error = failed(result["error"])
+        if error.code in TOKEN_ERRORS and self._offered != self._tokens.current():
+            raise ConnectionError("the token has changed")
         if error.code == "bad_request" and "watches, the limit is" in error.message:
             # This node's limit is below the default.
             accepted = sum(number < subscription.number for number in self._subscriptions)
@@ -143,9 +163,11 @@ class WatchConnection:
 class WatchPool:
     """Finds or opens a connection for each watch."""
 
-    def __init__(self, route: Route, token: Token) -> None:
+    def __init__(self, route: Route, tokens: TokenSource, accepted: Callable[[], Token]) -> None:
         self._route = route
-        self._token = token
+        self._tokens = tokens
+        self._accepted = accepted
+        """Returns the token of the client's session."""
         self._connections: list[WatchConnection] = []
         self._failed_at: dict[str, float] = {}
         self.is_closed = False
@@ -175,7 +197,7 @@ class WatchPool:
     def _open(self, address: str) -> WatchConnection:
         # Watches gather during the delay, so that they do not each dial a node that is down.
         delay = max(0.0, self._last_failure(address) + MAX_PAUSE_SECONDS / 2 - now())
-        connection = WatchConnection(address, self._route, self._token, delay)
+        connection = WatchConnection(address, self._route, self._tokens, delay, self._accepted)
         self._connections.append(connection)
         connection.task.add_done_callback(lambda _: self._on_end(connection))
         return connection

@@ -15,6 +15,11 @@ Result: TypeAlias = dict[str, Any]
 
 MAX_MESSAGE_BYTES = 160 << 20
 """Enough for a transaction that reads two values of the largest size that nodes allow."""
+SMALL_BYTES = 64 << 10
+"""The largest message after which a packer or unpacker is kept. Their buffers never shrink."""
+
+_idle_packers: list[Any] = []
+"""A packer costs more to make than to use. Each is taken out while a thread uses it."""
 
 
 class ProtocolError(Exception):
@@ -35,8 +40,21 @@ def as_bytes(data: Data) -> bytes:
 
 def pack(value: Any) -> bytes:
     """Encode a value as MessagePack."""
-    packed: bytes = msgpack.packb(value, use_bin_type=True)
+    try:
+        packer = _idle_packers.pop()
+    except IndexError:
+        packer = msgpack.Packer(use_bin_type=True)
+    packed: bytes = packer.pack(value)
+    if len(packed) <= SMALL_BYTES:
+        _idle_packers.append(packer)
     return packed
+
+
+def key_in(op: bytes) -> bytes | None:
+    """Return the `key` argument of an encoded operation, if it has one."""
+    [arguments] = msgpack.unpackb(op, strict_map_key=False).values()
+    key = arguments.get("key") if isinstance(arguments, dict) else None
+    return as_bytes(key) if isinstance(key, (str, bytes)) else None
 
 
 def request(number: int, op: bytes, acked: int = 0) -> bytes:
@@ -51,12 +69,31 @@ def encode(number: int, name: str, arguments: Arguments, acked: int = 0) -> byte
 
 def decode(message: bytes) -> list[tuple[int, Result]]:
     """Decode all replies of a message. Each has an id, and one of `ok`, `error` and `event`."""
+    return _unpack(_unpacker(len(message)), message)
+
+
+class Decoder:
+    """Decodes the messages of one connection with one unpacker. It is unusable after an error."""
+
+    def __init__(self) -> None:
+        self._unpacker = _unpacker(SMALL_BYTES)
+
+    def decode(self, message: bytes) -> list[tuple[int, Result]]:
+        """Decode all replies of a message."""
+        return decode(message) if len(message) > SMALL_BYTES else _unpack(self._unpacker, message)
+
+
+def _unpacker(size: int) -> Any:
     # The buffer size also limits the lengths that arrays and maps may claim to have.
-    unpacker = msgpack.Unpacker(raw=False, strict_map_key=False, max_buffer_size=len(message))
+    return msgpack.Unpacker(raw=False, strict_map_key=False, max_buffer_size=size)
+
+
+def _unpack(unpacker: Any, message: bytes) -> list[tuple[int, Result]]:
+    end = unpacker.tell() + len(message)
     unpacker.feed(message)
     replies: list[tuple[int, Result]] = []
     try:
-        while not replies or unpacker.tell() < len(message):
+        while not replies or unpacker.tell() < end:
             replies.append(_checked(unpacker.unpack()))
     except (msgpack.UnpackException, ValueError, TypeError):
         raise ProtocolError from None

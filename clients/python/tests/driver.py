@@ -3,10 +3,27 @@
 import asyncio
 import contextlib
 import json
+import logging
 import sys
 from contextlib import aclosing
 
 import quorate
+
+
+class Reconnects(logging.Handler):
+    def __init__(self):
+        super().__init__()
+        self.lines = []
+        logging.getLogger("quorate").addHandler(self)
+        logging.getLogger("quorate").setLevel(logging.INFO)
+
+    def emit(self, record):
+        if "reconnecting" in record.getMessage():
+            self.lines.append(record.getMessage())
+
+
+def pair(entry):
+    return f"{entry.key.decode()}={entry.text}"
 
 
 class Driver:
@@ -17,6 +34,12 @@ class Driver:
         self.changes = None
         self.lock = None
         self.lease = None
+        self.held = None
+        self.leadership = None
+        self.leaders = None
+        self.item = None
+        self.copy = None
+        self.log = Reconnects()
 
     async def open(self, deadline=10_000):
         self.db = await quorate.connect(self.endpoints, deadline=deadline / 1_000)
@@ -57,7 +80,7 @@ class Driver:
         return await self.db.delete_if(key, expect)
 
     async def scan(self, prefix):
-        return [f"{entry.key.decode()}={entry.text}" async for entry in self.db.scan(prefix=prefix)]
+        return [pair(entry) async for entry in self.db.scan(prefix=prefix)]
 
     async def fill(self, prefix, count):
         await asyncio.gather(
@@ -119,9 +142,11 @@ class Driver:
 
     async def watch(self, prefix, from_revision=0):
         self.changes = self.db.watch(prefix=prefix, from_revision=from_revision)
+        await self.changes.ready()
 
     async def follow(self, prefix):
         self.changes = self.db.follow(prefix)
+        await self.changes.ready()
 
     async def next(self):
         change = await anext(self.changes)
@@ -148,8 +173,11 @@ class Driver:
             await self.given_up.wait()
 
     async def release_lock(self):
-        self.given_up.set()
-        await self.held
+        if self.held:
+            self.given_up.set()
+            await self.held
+        else:
+            await self.lock.release()
 
     async def lose_lock(self):
         """Wait until the lock's block ends with `Lost`."""
@@ -167,6 +195,95 @@ class Driver:
 
     async def release_lease(self):
         await self.lease.release()
+
+    async def open_from_environment(self):
+        self.db = await quorate.connect()
+
+    async def reconnects(self):
+        lines = self.log.lines
+        self.log.lines = []
+        return lines
+
+    async def put_for(self, key, value, ttl):
+        await self.db.put(key, value, ttl=ttl / 1_000)
+
+    async def scan_first(self, prefix, limit):
+        return [pair(entry) async for entry in self.db.scan(prefix, limit=limit)]
+
+    async def count_first(self, prefix, limit):
+        return len(await self.scan_first(prefix, limit))
+
+    async def scan_keys(self, prefix):
+        entries = [entry async for entry in self.db.scan(prefix, keys_only=True)]
+        assert not any(entry.value for entry in entries)
+        return [entry.key.decode() for entry in entries]
+
+    async def claim(self, key, value):
+        return await self.lease.claim(key, value)
+
+    async def try_lock(self, name):
+        lock = self.db.lock(name)
+        if not await lock.try_acquire():
+            return False
+        self.lock = lock
+        self.held = None
+        return True
+
+    async def campaign(self, name, value):
+        self.leadership = self.db.election(name).campaign(value)
+        await self.leadership.acquire()
+
+    async def resign(self):
+        await self.leadership.release()
+
+    async def leader(self, name):
+        leader = await self.db.election(name).leader()
+        return leader and leader.text
+
+    async def observe(self, name):
+        self.leaders = self.db.election(name).leaders()
+
+    async def next_leader(self):
+        leader = await anext(self.leaders)
+        return leader and leader.text
+
+    async def unobserve(self):
+        await self.leaders.aclose()
+
+    async def enqueue(self, name, value):
+        return await self.db.queue(name).put(value)
+
+    async def take(self, name):
+        self.item = await self.db.queue(name).take()
+        return self.item.text
+
+    async def try_take(self, name):
+        item = await self.db.queue(name).try_take()
+        self.item = item or self.item
+        return item and item.text
+
+    async def queue_count(self, name):
+        return await self.db.queue(name).count()
+
+    async def acknowledge(self, key=None):
+        await self.item.acknowledge(key and quorate.Txn().increment(key))
+
+    async def give_back(self):
+        await self.item.give_back()
+
+    async def view(self, prefix):
+        self.copy = self.db.view(prefix)
+        await self.copy.ready()
+
+    async def view_entries(self):
+        return [pair(entry) for entry in self.copy.entries().values()]
+
+    async def view_until(self, key, value):
+        while ((entry := self.copy.get(key)) and entry.text) != value:
+            await self.copy.changed()
+
+    async def close_view(self):
+        await self.copy.close()
 
     async def compact(self):
         """Drop all history."""

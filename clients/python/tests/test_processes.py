@@ -161,3 +161,42 @@ def test_two_of_three_nodes_serve_after_the_thread_that_started_them_has_ended()
             assert db.increment("n") == 1
     finally:
         cluster.stop()
+
+
+def test_a_forked_child_has_a_current_view_and_leaves_the_parents_item(endpoints):
+    source = """
+        view = db.view("viewed")
+        assert view.get("viewed") is None
+        queue = db.queue("forked")
+        queue.put("first")
+        with queue.take() as item:
+            if os.fork() == 0:
+                signal.alarm(30)
+                db.put("viewed", "1")
+                queue.put("second")
+                sys.exit(view.get("viewed").text != "1" or queue.take().text != "second")
+            assert os.wait()[1] == 0
+            item.acknowledge()
+    """
+    with program(endpoints, source):
+        pass
+
+
+def test_a_write_that_ctrl_c_interrupts_can_be_resolved():
+    with testing.Cluster() as cluster:
+        source = f"""
+            def interrupt():
+                while not db._client._session._sent:
+                    os.sched_yield()
+                signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+            node = {cluster._processes[1].pid}
+            os.kill(node, signal.SIGSTOP)
+            threading.Thread(target=interrupt).start()
+            try:
+                db.increment("n")
+            except KeyboardInterrupt as error:
+                os.kill(node, signal.SIGCONT)
+                print(bool(db.resolve(error.__cause__)) == bool(db.get("n")), flush=True)
+        """
+        with program(cluster.endpoints, source) as process:
+            assert process.stdout.readline() == "True\n"

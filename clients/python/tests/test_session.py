@@ -153,3 +153,32 @@ async def test_an_answer_of_more_than_64_mib_arrives():
 
     async with fake_node(answer) as address, quorate.connect(address, deadline=50) as db:
         assert len((await db.status())["value"]) == 65 << 20
+
+
+async def test_cancelled_writes_are_listed_and_resolved_after_many_more_calls(endpoints):
+    async with quorate.connect(endpoints) as db:
+        writing = asyncio.create_task(db.increment("listed"))
+        while not db._session._sent:
+            await asyncio.sleep(0)
+        writing.cancel()
+        await asyncio.gather(*[db.put("later", "") for _ in range(2_100)])
+        [unknown] = db.unresolved()
+        assert unknown.operation == "increment"
+        assert unknown.key == b"listed"
+        assert (await db.resolve(unknown))["number"] == 1
+        assert db.unresolved() == []
+
+
+async def test_garbage_or_fragments_in_a_running_session():
+    pings = []
+
+    def answer(message):
+        number = msgpack.unpackb(message)[0]
+        reply = msgpack.packb([number, {"ok": {"session": 0, "limits": {}, "cluster": "fake"}}])
+        if number == 0:
+            return reply
+        pings.append(number)
+        return reply[:-1] if len(pings) == 1 else [reply[:3], reply[3:]]
+
+    async with fake_server(answer) as address, quorate.connect(address):
+        assert pings == [1, 2]

@@ -1,0 +1,40 @@
+"""The blocking client, for scripts and threads.
+
+>>> from quorate import sync
+>>> with sync.connect("127.0.0.1:7101,127.0.0.1:7102") as db:
+...     db.put("config/limit", "10")
+...     for change in db.watch(prefix="config/"):
+...         print(change.kind, change.key)
+
+Threads may share a client. Its connection runs on a background thread.
+After a fork, the child opens its own connection at its first call.
+"""
+
+from ..errors import Lost, NotExecuted, Unknown
+from ..txn import Committed, Txn
+from ..watch import Change
+from ..wire import Entry
+from .client import Client, connect
+from .locks import Election, Lease, Lock
+from .streams import Follow, View, Watch
+from .work_queue import Item, Queue
+
+__all__ = [
+    "Change",
+    "Client",
+    "Committed",
+    "Election",
+    "Entry",
+    "Follow",
+    "Item",
+    "Lease",
+    "Lock",
+    "Lost",
+    "NotExecuted",
+    "Queue",
+    "Txn",
+    "Unknown",
+    "View",
+    "Watch",
+    "connect",
+]

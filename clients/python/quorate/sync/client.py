@@ -1,0 +1,242 @@
+"""The methods of the blocking client."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Generator, Iterable
+from types import TracebackType
+from typing import Any, TypeVar
+
+from .. import client as asynchronous
+from ..background import Background, PerProcess
+from ..client import Consistency
+from ..errors import Unknown
+from ..session import State
+from ..transport import FileName
+from ..txn import Committed, Txn
+from ..wire import Data, Entry, as_bytes
+from .direct import DirectClient, complete, iterate
+from .locks import Election, Lease, Lock
+from .streams import Follow, View, Watch
+from .work_queue import Queue
+
+T = TypeVar("T")
+
+
+class Client:
+    """A session with the cluster, made by `connect`. See `quorate.Client`."""
+
+    def __init__(self, backgrounds: PerProcess[Background], deadline: float) -> None:
+        self._backgrounds = backgrounds
+        self._views = PerProcess(lambda: backgrounds.get().client.within(deadline))
+        self._directs = PerProcess(lambda: DirectClient(backgrounds.get(), deadline))
+
+    @property
+    def _direct(self) -> DirectClient:
+        return self._directs.get()
+
+    @property
+    def _background(self) -> Background:
+        return self._backgrounds.get()
+
+    @property
+    def _client(self) -> asynchronous.Client:
+        return self._views.get()
+
+    def _run(self, work: Coroutine[Any, Any, T]) -> T:
+        return self._background.run(work)
+
+    @property
+    def state(self) -> State:
+        """`connecting`, `connected` or `closed`."""
+        if self._backgrounds.is_inherited:
+            return "closed" if self._backgrounds.is_closed else "connecting"
+        return self._client.state
+
+    def call(
+        self, name: str, arguments: dict[str, Any], deadline: float | None = None
+    ) -> dict[str, Any]:
+        """Send any operation of docs/protocol.md, and return its `ok` map."""
+        return complete(self._direct.call(name, arguments, deadline))
+
+    def get(
+        self, key: Data, *, consistency: Consistency = "linearizable", revision: int = 0
+    ) -> Entry | None:
+        """Read a key, now or at an old revision. Return `None` if it does not exist."""
+        return complete(self._direct.get(key, consistency=consistency, revision=revision))
+
+    def put(self, key: Data, value: Data, *, lease: int = 0, ttl: float | None = None) -> int:
+        """Set a key. Return the revision. The key ends with `lease`, or after `ttl` seconds."""
+        return complete(self._direct.put(key, value, lease=lease, ttl=ttl))
+
+    def append(self, key: Data, value: Data) -> int:
+        """Add bytes at the end of a value. Return its new length."""
+        return complete(self._direct.append(key, value))
+
+    def increment(self, key: Data, by: int = 1) -> int:
+        """Add to a decimal number. Return the sum."""
+        return complete(self._direct.increment(key, by))
+
+    def delete(self, key: Data) -> bool:
+        """Remove a key. Return whether it existed."""
+        return complete(self._direct.delete(key))
+
+    def delete_range(
+        self, *, prefix: Data | None = None, start: Data | None = None, end: Data | None = None
+    ) -> int:
+        """Remove a range of keys at once. Return how many there were."""
+        return complete(self._direct.delete_range(prefix=prefix, start=start, end=end))
+
+    def put_if(
+        self,
+        key: Data,
+        value: Data,
+        expect: Data | Entry | None,
+        *,
+        lease: int = 0,
+        ttl: float | None = None,
+    ) -> bool:
+        """Set a key if it is absent (`None`), has that value, or is unchanged since that entry."""
+        return complete(self._direct.put_if(key, value, expect, lease=lease, ttl=ttl))
+
+    def delete_if(self, key: Data, expect: Data | Entry) -> bool:
+        """Remove a key if it is as expected."""
+        return complete(self._direct.delete_if(key, expect))
+
+    def transaction(self, txn: Txn) -> Committed:
+        """Execute several operations together or not at all."""
+        return complete(self._direct.transaction(txn))
+
+    def unresolved(self) -> list[Unknown]:
+        """Return the last 4,096 writes that timed out or were interrupted, and await `resolve`."""
+        if self.state == "closed":
+            return self._client.unresolved()
+        return self._background.evaluate(self._client.unresolved)
+
+    def resolve(self, unknown: Unknown) -> dict[str, Any] | None:
+        """Find out whether a write was executed. See `quorate.Client.resolve`."""
+        return complete(self._direct.resolve(unknown))
+
+    def scan(
+        self,
+        prefix: Data | None = None,
+        *,
+        start: Data | None = None,
+        end: Data | None = None,
+        limit: int | None = None,
+        keys_only: bool = False,
+    ) -> Generator[Entry, None, None]:
+        """Yield the entries of a range in order. See `quorate.Client.scan`."""
+        return iterate(
+            self._direct.scan(prefix, start=start, end=end, limit=limit, keys_only=keys_only)
+        )
+
+    def watch(
+        self,
+        prefix: Data | None = None,
+        *,
+        key: Data | None = None,
+        start: Data | None = None,
+        end: Data | None = None,
+        from_revision: int = 0,
+        previous: bool = False,
+    ) -> Watch:
+        """Yield each change of a key or a range. See `quorate.Client.watch`."""
+        changes = self._client.watch(
+            key=key,
+            prefix=prefix,
+            start=start,
+            end=end,
+            from_revision=from_revision,
+            previous=previous,
+        )
+        return Watch(self._background, changes)
+
+    def follow(self, prefix: Data) -> Follow:
+        """Yield each existing key as a `put`, then each change."""
+        return Follow(self._background, self._client.follow(prefix))
+
+    def view(self, prefix: Data) -> View:
+        """Return a local copy of a prefix, for `with db.view("flags/") as flags`."""
+        return View(self, as_bytes(prefix))
+
+    def read_all(self, prefix: Data) -> tuple[list[Entry], int]:
+        """Return all entries of a prefix at one revision, and that revision."""
+        return self._run(self._client.read_all(prefix=prefix))
+
+    def lease(self, ttl: float = 10) -> Lease:
+        """Return a lease of `ttl` seconds, for `with db.lease() as lease`."""
+        return Lease(self, ttl)
+
+    def lock(
+        self, name: str, *, ttl: float = 10, holder: Data | None = None, wait: float | None = None
+    ) -> Lock:
+        """Return a lock, for `with db.lock("nightly") as lock`. See `quorate.Client.lock`."""
+        label = None if holder is None else as_bytes(holder)
+        return Lock(self, lambda: self._client.lock(name, ttl=ttl, holder=label, wait=wait))
+
+    def election(self, name: str, *, ttl: float = 10) -> Election:
+        """Return an election. `ttl` is how many seconds others wait for a leader that died."""
+        return Election(self, lambda: self._client.election(name, ttl=ttl))
+
+    def queue(self, name: str, *, ttl: float = 10) -> Queue:
+        """Return a work queue. The item of a worker that died returns after `ttl` seconds."""
+        return Queue(self, name, ttl)
+
+    def members(self) -> list[dict[str, Any]]:
+        """List the members: `id`, `peer`, `client` and `role`."""
+        return complete(self._direct.members())
+
+    def status(self) -> dict[str, Any]:
+        """Return the status of the node that this client is connected to."""
+        return complete(self._direct.status())
+
+    def within(self, deadline: float) -> Client:
+        """Return a view of this client with another deadline, as in `db.within(0.5).get("a")`."""
+        return Client(self._backgrounds, deadline)
+
+    def close(self) -> None:
+        """End the session and its thread. A forked child leaves its parent's session alone."""
+        self._backgrounds.is_closed = True
+        if not self._backgrounds.is_inherited:
+            self._background.close()
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
+    ) -> None:
+        self.close()
+
+
+def connect(
+    endpoints: str | Iterable[str] | None = None,
+    *,
+    token: str | Callable[[], str] | None = None,
+    token_file: FileName | None = None,
+    ca: FileName | None = None,
+    cert: FileName | None = None,
+    cert_key: FileName | None = None,
+    deadline: float = 10,
+    sessionless: bool = False,
+    on_state: Callable[[State], None] | None = None,
+) -> Client:
+    """Connect to a cluster. See `quorate.connect`. `on_state` runs on the background thread."""
+    connecting = asynchronous.connect(
+        endpoints,
+        token=token,
+        token_file=token_file,
+        ca=ca,
+        cert=cert,
+        cert_key=cert_key,
+        deadline=deadline,
+        sessionless=sessionless,
+        on_state=on_state,
+    )
+    client = Client(PerProcess(lambda: Background(connecting._make)), deadline)
+    try:
+        client.call("ping", {})
+    except BaseException:
+        client.close()
+        raise
+    return client

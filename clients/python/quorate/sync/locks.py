@@ -1,0 +1,211 @@
+"""Leases, locks and elections of the blocking client."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import Callable, Generator
+from types import TracebackType
+from typing import TYPE_CHECKING, TypeVar
+
+from ..background import PerProcess
+from ..election import Candidate
+from ..election import Election as AsyncElection
+from ..errors import Lost, NotExecuted
+from ..lease import Lease as AsyncLease
+from ..lock import Hold
+from ..lock import Lock as AsyncLock
+from ..txn import Committed, Txn
+from ..wire import Data, as_bytes
+from .direct import complete
+
+if TYPE_CHECKING:
+    from .client import Client
+
+T = TypeVar("T")
+
+
+class Lease:
+    """A lease that is renewed in the background while its block is open. See `quorate.Lease`."""
+
+    def __init__(
+        self, client: Client, ttl: float, make: Callable[[], AsyncLease] | None = None
+    ) -> None:
+        self.ttl: float = ttl
+        self._client = client
+        self._leases: PerProcess[AsyncLease] = PerProcess(
+            make or (lambda: client._client.lease(ttl))
+        )
+
+    @property
+    def number(self) -> int:
+        """The number to pass as `lease=`."""
+        return self._leases.latest().number
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether it has ended, or may end at any moment. This sends no request."""
+        return self._leases.is_inherited or self._leases.get().is_lost
+
+    def lost(self) -> None:
+        """Wait until it is lost or released."""
+        if not self.is_lost:
+            with contextlib.suppress(NotExecuted):
+                self._client._run(self._leases.get().lost())
+
+    def put(self, key: Data, value: Data) -> int:
+        """Set a key that is removed when the lease ends. Return the revision."""
+        return self._client.put(key, value, lease=self._granted_number())
+
+    def claim(self, key: Data, value: Data) -> bool:
+        """Like `put`, but only if the key is absent. Return whether it was."""
+        return self._client.put_if(key, value, None, lease=self._granted_number())
+
+    def during(self, work: Callable[[], T]) -> T:
+        """Call `work`, which is not interrupted. Raise `Lost` unless the lease outlasts it."""
+        if not self.is_lost:
+            result = work()
+            if not self.is_lost:
+                return result
+        raise Lost(f"lease {self.number} could not be renewed in time, or was revoked")
+
+    def _granted_number(self) -> int:
+        if self._leases.is_inherited:
+            raise Lost("this lease belongs to the parent process: nothing was done")
+        return self._leases.get()._granted_number()
+
+    def release(self) -> None:
+        """End the lease and remove its keys. A forked child leaves its parent's lease alone."""
+        if not self._leases.is_inherited:
+            # A client that was closed has released it already.
+            with contextlib.suppress(NotExecuted):
+                self._client._run(self._leases.get().release())
+
+    def __enter__(self) -> Lease:
+        self._client._background.run(self._leases.get().__aenter__(), undo=AsyncLease.release)
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
+    ) -> None:
+        self.release()
+
+
+class Lock:
+    """A lock for `with`. Threads may share one object. See `quorate.Lock`.
+
+    Losing the lock does not interrupt the block, which raises `Lost` at its end.
+    Inside the block, check `is_lost` or write through `transaction`.
+    """
+
+    def __init__(self, client: Client, make: Callable[[], AsyncLock]) -> None:
+        self._client = client
+        self._locks = PerProcess(make)
+
+    @property
+    def _lock(self) -> AsyncLock:
+        return self._locks.get()
+
+    @property
+    def _hold(self) -> Hold:
+        return self._locks.latest()._hold_of(threading.current_thread())
+
+    @property
+    def fence(self) -> int:
+        """A number above that of every earlier holder. Other systems can refuse lower ones."""
+        return self._hold.place.fence
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether it is no longer held, or may be lost at any moment. This sends no request."""
+        return self._locks.is_inherited or self._hold.place.is_lost
+
+    def transaction(self, txn: Txn) -> Committed:
+        """Execute a transaction only if the lock is held when it arrives. Else raise `Lost`."""
+        if self._locks.is_inherited:
+            raise Lost("this lock belongs to the parent process: nothing was done")
+        return complete(self._hold.place.transaction(txn, self._client._direct))
+
+    @property
+    def key(self) -> bytes:
+        """The holder's key in the line."""
+        return self._hold.place.key
+
+    @property
+    def lease(self) -> Lease:
+        """The lease of the holder's key."""
+        if self._locks.is_inherited:
+            raise Lost("this lock belongs to the parent process")
+        lease = self._hold.place.lease
+        return Lease(self._client, lease.ttl, lambda: lease)
+
+    def acquire(self) -> None:
+        """Wait for the lock. Call `release` afterwards."""
+        self._take(has_block=False)
+
+    def try_acquire(self) -> bool:
+        """Take the lock only if it is free. Return whether it was taken."""
+        try:
+            self._take(has_block=False, only_if_free=True)
+        except asyncio.TimeoutError:
+            return False
+        return True
+
+    def lost(self) -> None:
+        """Wait until the lock is lost or released."""
+        if not self.is_lost:
+            with contextlib.suppress(NotExecuted):
+                self._client._run(self._hold.lost())
+
+    def release(self) -> None:
+        """Pass the lock on. A forked child leaves its parent's lock alone."""
+        if not self._locks.is_inherited:
+            # A client that was closed has released it already.
+            with contextlib.suppress(NotExecuted):
+                self._client._run(self._lock._release(self._hold))
+
+    def _take(self, has_block: bool, only_if_free: bool = False) -> None:
+        lock = self._lock
+        taking = lock._take(threading.current_thread(), None, has_block, only_if_free)
+        self._client._background.run(taking, undo=lock._finish)
+
+    def __enter__(self) -> Lock:
+        self._take(has_block=True)
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
+    ) -> None:
+        was_lost = True
+        if not self._locks.is_inherited:
+            # A client that was closed has released it already.
+            with contextlib.suppress(NotExecuted):
+                was_lost = self._client._run(self._lock._finish(self._hold))
+        if was_lost and kind is None:
+            raise Lost("the lock was lost while it was held")
+
+
+class Election:
+    """An election among programs. See `quorate.Election`."""
+
+    def __init__(self, client: Client, make: Callable[[], AsyncElection]) -> None:
+        self._client = client
+        self._elections = PerProcess(make)
+
+    def campaign(self, value: Data, *, wait: float | None = None) -> Lock:
+        """Return the leadership as a lock, for `with`. Others can read `value`."""
+        label = as_bytes(value)
+        return Lock(self._client, lambda: self._elections.get().campaign(label, wait=wait))
+
+    def leader(self) -> Candidate | None:
+        """Return the current leader, if there is one."""
+        return self._client._run(self._elections.get().leader())
+
+    def candidates(self) -> list[Candidate]:
+        """Return the leader, then the waiting candidates in order."""
+        return self._client._run(self._elections.get().candidates())
+
+    def leaders(self) -> Generator[Candidate | None, None, None]:
+        """Yield the current leader, then each new one. Short-lived leaders may be skipped."""
+        return self._client._background.iterate(self._elections.get().leaders())
