@@ -12,6 +12,7 @@ import os
 import selectors
 import sys
 import threading
+from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from typing import Any, Generic, TypeAlias, TypeVar
 
@@ -123,6 +124,10 @@ class Background:
         self._is_stopped = False
         # Reentrant, because a signal handler or a finalizer may use the client.
         self._mutex = threading.RLock()
+        self._inbox: deque[Callable[[], None]] = deque()
+        self._round = 0
+        """How often the thread has begun to empty the inbox."""
+        self._woken_in_round = -1
         self._acquiring: set[Job[Any]] = set()
         # Not epoll, whose registrations a forked child shares with its parent.
         selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
@@ -231,8 +236,20 @@ class Background:
         with self._mutex:
             if self._is_stopped:
                 return False
-            self._loop.call_soon_threadsafe(callback)
-            return True
+            self._inbox.append(callback)
+        # One wake-up serves many threads. It is noted last, so that Ctrl-C cannot lose it.
+        current = self._round
+        if self._woken_in_round != current:
+            # If the loop has closed meanwhile, it ran this callback before its stop.
+            with contextlib.suppress(RuntimeError):
+                self._loop.call_soon_threadsafe(self._empty_inbox)
+            self._woken_in_round = current
+        return True
+
+    def _empty_inbox(self) -> None:
+        self._round += 1
+        while self._inbox:
+            self._inbox.popleft()()
 
     def _stop(self) -> None:
         if sys.is_finalizing():
