@@ -19,6 +19,7 @@ from typing import Any, Generic, TypeAlias, TypeVar
 from .client import Client
 from .errors import NotExecuted, Unknown, closed
 from .tasks import CLEANUP_SECONDS, cancel, ignore_outcome
+from .transport import log
 
 T = TypeVar("T")
 Undo: TypeAlias = Callable[[T], Coroutine[Any, Any, object]]
@@ -213,7 +214,7 @@ class Background:
         self._stop()
 
     def leave_lines(self) -> None:
-        """End every wait for a lock. The client stays usable for other exit handlers."""
+        """End every wait for a lock or an item. The client stays usable for other exit handlers."""
 
         async def abandon_all() -> None:
             await asyncio.gather(*[job.abandon() for job in list(self._acquiring)])
@@ -249,7 +250,10 @@ class Background:
     def _empty_inbox(self) -> None:
         self._round += 1
         while self._inbox:
-            self._inbox.popleft()()
+            try:
+                self._inbox.popleft()()
+            except Exception:  # Other threads wait for the rest of the inbox.
+                log.exception("the background thread could not start a call")
 
     def _stop(self) -> None:
         if sys.is_finalizing():

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import copy
+from abc import abstractmethod
 from collections import OrderedDict
 from dataclasses import dataclass
 from typing import Any, Protocol
@@ -49,6 +50,7 @@ HOUSEKEEPING = frozenset({"bye", "lease_grant", "lease_revoke"})
 class Answer(Protocol):
     """Where the outcome of a call goes: a future, or a thread that waits."""
 
+    @abstractmethod
     def done(self) -> bool:
         """Return whether it takes no outcome any more."""
 
@@ -84,7 +86,7 @@ def new_call(name: str, arguments: Arguments, answer: Answer, deadline: float) -
     """Check and encode a request. Any thread may do this."""
     if not deadline > 0:
         raise ValueError(f"a deadline must be more than 0 seconds, not {deadline}")
-    return Call(name, pack({name: arguments}), answer, deadline, name not in READS)
+    return Call(name, pack({name: arguments}), answer, float(deadline), name not in READS)
 
 
 @dataclass(slots=True)
