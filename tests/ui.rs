@@ -207,19 +207,25 @@ async fn the_page_is_small() {
     let mut bytes = 0;
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("actors/ui/page");
     let mut files = vec![String::new()];
-    for (folder, path) in [(folder.clone(), ""), (folder.join("client"), "client/")] {
-        let names = std::fs::read_dir(folder).unwrap();
-        let names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        // Files that only development tools use are not served.
-        let served = |name: &String| {
-            name.contains('.') && !["index.html", "index.js", "testing.js"].contains(&&**name)
-        };
-        files.extend(names.filter(served).map(|name| format!("{path}{name}")));
-    }
-    for file in files {
+    let names = std::fs::read_dir(folder).unwrap();
+    let names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    files.extend(names.filter(|name| name.contains('.') && name != "index.html"));
+    let mut known = files.clone();
+    while let Some(file) = files.pop() {
         let url = format!("http://{}/ui/{file}", cluster.endpoint(1));
-        bytes += ureq::get(&url).call().unwrap().body_mut().read_to_vec().unwrap().len();
+        let text = ureq::get(&url).call().expect(&url).body_mut().read_to_string().unwrap();
+        bytes += text.len();
+        // Of the client, only the files that the page imports are served.
+        let parent = if file.starts_with("client/") { "client/" } else { "" };
+        for rest in text.split(" from \"./").skip(1) {
+            let imported = format!("{parent}{}", rest.split('"').next().unwrap());
+            if !known.contains(&imported) {
+                known.push(imported.clone());
+                files.push(imported);
+            }
+        }
     }
+    assert!(known.iter().any(|file| file == "client/socket.js"), "{known:?}");
     assert!(bytes > 10_000 && bytes < 150_000, "{bytes} bytes");
 }
 

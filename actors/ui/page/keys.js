@@ -1,6 +1,6 @@
 // The Keys view. It reads and writes through the ordinary JavaScript client.
 
-import { Client } from "./client/client.js";
+import { openSession, Store } from "./client/store.js";
 import { asBytes } from "./client/wire.js";
 import { counted, element } from "./draw.js";
 import { editable, Editor, errorLine } from "./editor.js";
@@ -17,9 +17,9 @@ import { command, laidOut, marked, shown } from "./values.js";
 const OLDER = 20;
 
 export class Keys {
-  /** Reads from any node, also without a leader. @type {Client | undefined} */
+  /** Reads from any node, also without a leader. @type {Store | undefined} */
   #reader;
-  /** Writes, each at most once. @type {Client | undefined} */
+  /** Writes, each at most once. @type {Store | undefined} */
   #writer;
 
   /** @param {Scene} scene @param {Nodes} nodes */
@@ -59,11 +59,12 @@ export class Keys {
   /** @param {boolean} sessionless */
   #client(sessionless) {
     const addresses = [this.nodes.host, ...this.scene.members.map((member) => member.client)];
-    return new Client(addresses, {
+    const opened = openSession(addresses, {
       sessionless,
       token: this.nodes.token ?? undefined,
       tls: location.protocol === "https:",
     });
+    return new Store(opened);
   }
 
   get reader() {

@@ -3,7 +3,7 @@
 import { after, asBytes, Entry, prefixEnd } from "./client/wire.js";
 
 /**
- * @typedef {import("./client/client.js").Client} Client
+ * @typedef {import("./client/store.js").Store} Store
  * @typedef {Entry | {folder: string}} Row
  */
 
@@ -19,7 +19,7 @@ const folderOf = (key, prefix) => key.slice(0, key.indexOf(SLASH, prefix) + 1);
 
 /**
  * Returns the rows from `start` on, and the start of the next page if there is one.
- * @param {Client} db
+ * @param {Store} db
  * @param {string} prefix
  * @param {Uint8Array} start
  * @param {boolean} isTree

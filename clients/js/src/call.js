@@ -1,8 +1,11 @@
 // One request, from the moment it is made until it is answered or given up.
 
-import { encode, joined } from "./msgpack.js";
+import { encode } from "./encode.js";
 
-/** @import { Arguments } from "./wire.js" */
+/**
+ * @import { SharedDeadline } from "./deadlines.js"
+ * @import { Arguments } from "./wire.js"
+ */
 
 /** Operations that are safe to send any number of times. */
 const READS = new Set([
@@ -17,17 +20,24 @@ const READS = new Set([
   "status",
   "tokens",
 ]);
-const ARRAY_OF_TWO = Uint8Array.of(0x92);
-const ARRAY_OF_THREE = Uint8Array.of(0x93);
+const ignore = () => {};
 
 export class Call {
   id = 0;
   /** An earlier attempt may have been executed. */
   inDoubt = false;
+  /** Later writes are not sent until this read is answered. */
+  isBarrier = false;
+  /** A node has refused the token once, and the call has been tried with the current one. */
+  wasUnauthenticated = false;
+  /** @type {SharedDeadline | undefined} */
+  deadline;
+  deadlineIndex = 0;
+  stopListening = ignore;
   /** @type {(ok: Arguments) => void} */
-  succeed = () => {};
+  #resolve = ignore;
   /** @type {(error: unknown) => void} */
-  fail = () => {};
+  #reject = ignore;
 
   /**
    * @param {string} name
@@ -36,21 +46,29 @@ export class Call {
   constructor(name, args) {
     this.name = name;
     // Encoded at once: a bad argument fails this call alone, and each retry sends the same bytes.
-    this.op = encode({ [name]: args });
+    this.op = encode(args, name);
     this.isWrite = !READS.has(name);
     /** @type {Promise<Arguments>} */
     this.answer = new Promise((resolve, reject) => {
-      this.succeed = resolve;
-      this.fail = reject;
+      this.#resolve = resolve;
+      this.#reject = reject;
     });
   }
 
-  /**
-   * The bytes of the request.
-   * @param {number} acked the id up to which the node may forget its replies
-   */
-  request(acked) {
-    if (acked === 0) return joined([ARRAY_OF_TWO, encode(this.id), this.op]);
-    return joined([ARRAY_OF_THREE, encode(this.id), this.op, encode(acked)]);
+  /** @param {Arguments} ok */
+  succeed(ok) {
+    this.#finish();
+    this.#resolve(ok);
+  }
+
+  /** @param {unknown} error */
+  fail(error) {
+    this.#finish();
+    this.#reject(error);
+  }
+
+  #finish() {
+    this.deadline?.remove(this);
+    this.stopListening();
   }
 }

@@ -1,86 +1,70 @@
-// The client's public methods. Each checks and copies its arguments before it returns.
+// The client: a store with lists, watches, leases, locks, elections and queues.
 
-import { Unknown, checkOptions, closedError, errorFrom } from "./errors.js";
+import { CALL_OPTIONS, checkNameAndTtl, deferErrors, prefixOf } from "./arguments.js";
+import { Election } from "./election.js";
+import { checkOptions, closedError } from "./errors.js";
 import { Lease } from "./lease.js";
 import { RangeReader } from "./list.js";
-import { Contender, hold } from "./lock.js";
+import { Contender, hold, watchForLoss } from "./lock.js";
 import { addDisposeFallback } from "./platform.js";
-import { Route, addresses } from "./route.js";
-import { Session } from "./session.js";
-import { dial } from "./socket.js";
-import { untilStopped, watchChanges } from "./watch.js";
+import { Queue } from "./queue.js";
+import { Store, openSession } from "./store.js";
+import { stream, withStart } from "./stream.js";
+import { View } from "./view.js";
+import { Watch } from "./watch.js";
 import { WatchPool } from "./watch-pool.js";
-import { Entry, asBytes, entryOrNull, keysOf } from "./wire.js";
+import { keysOf, rangeOf } from "./wire.js";
 
 /**
  * @import { Listing } from "./list.js"
  * @import { Lock, LockOptions } from "./lock.js"
- * @import { State } from "./session.js"
- * @import { Dial } from "./socket.js"
- * @import { Committed, Txn } from "./txn.js"
- * @import { Change } from "./watch.js"
- * @import { Arguments, Data, Keys } from "./wire.js"
+ * @import { Settings } from "./settings.js"
+ * @import { Options } from "./store.js"
+ * @import { Changes } from "./watch.js"
+ * @import { Arguments, Data, Entry, Keys } from "./wire.js"
  */
-/** @typedef {"linearizable" | "lease" | "stale"} Consistency */
-/**
- * @typedef {object} Options
- * @property {number} [deadline] how long the call may take, in milliseconds
- * @property {AbortSignal} [signal] ends the call
- */
-/**
- * @typedef {object} Settings
- * @property {string} [token] for clusters that require one
- * @property {number} [deadline] how long each call may take, in milliseconds; 10,000 by default
- * @property {boolean} [sessionless] use any node; a write whose answer is lost is `Unknown`
- * @property {boolean} [tls] encrypt connections, as addresses with `wss://` do
- * @property {(state: State) => void} [onState] called when `Client.state` changes
- */
-
-const CALL_OPTIONS = ["deadline", "signal"];
-const LOCAL_CLUSTER = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";
 
 /**
  * A session with the cluster. Each call survives lost connections and leaders until its deadline.
  * It returns its result, or throws `NotExecuted` or `Unknown`.
  */
-export class Client {
+export class Client extends Store {
   #session;
   #watches;
   #security;
+  #isSessionless;
   #closed = new AbortController();
   /** @type {Set<Lease>} */
   #leases = new Set();
 
   /**
-   * @param {string | Iterable<string>} endpoints
+   * @param {string | Iterable<string>} [endpoints]
    * @param {Settings} [settings]
    */
   constructor(endpoints, settings = {}) {
-    const { token, deadline = 10_000, sessionless = false, tls, onState, ...rest } = settings;
-    const unknown = Object.keys(rest).join(", ");
-    if (unknown) throw new TypeError(`nothing is known of the setting ${unknown}`);
-    const { found, encrypted } = addresses(endpoints);
-    this.#security = { encrypted: tls || encrypted, token: checkedToken(token) };
-    /** The default deadline of each call, in milliseconds. */
-    this.deadline = deadline;
-    const route = new Route(found);
-    /** @type {Dial} */
-    const dialNode = (address, signal) => dial(address, this.#security, signal);
-    this.#session = new Session(route, dialNode, { sessionless, onState });
-    this.#watches = new WatchPool(route, dialNode, this.#closed.signal);
-  }
-
-  get state() {
-    return this.#session.state;
+    const opened = openSession(endpoints, settings);
+    super(opened);
+    this.#session = opened.session;
+    this.#security = opened.security;
+    this.#isSessionless = opened.sessionless;
+    this.#watches = new WatchPool(opened.route, opened.dialNode, this.#closed.signal, opened.log);
   }
 
   /** @deprecated Keep the token yourself. It is left out when a client is printed or copied. */
   get token() {
-    return this.#security.token;
+    return this.#security.fixedToken;
   }
 
   set token(token) {
-    this.#security.token = checkedToken(token);
+    this.#security.setToken(token);
+  }
+
+  /**
+   * Sets the token for new connections. Open ones switch to it when the old token ends.
+   * @param {Settings["token"]} token
+   */
+  setToken(token) {
+    this.#security.setToken(token);
   }
 
   /** @deprecated For the client's own use: the leases that `close` will release. */
@@ -88,24 +72,12 @@ export class Client {
     return this.#leases;
   }
 
-  /**
-   * Sends any operation of docs/protocol.md, and returns the `ok` of its answer.
-   * @param {string} name
-   * @param {Arguments} args
-   * @param {Options} [options]
-   */
-  async call(name, args, options = {}) {
-    checkOptions(options, CALL_OPTIONS);
-    const { deadline = this.deadline, signal } = options;
-    return await this.#session.call(name, args, deadline, signal);
-  }
-
   /** Ends the session with its calls, watches, leases and locks. It is safe to call this twice. */
   async close() {
     const releaseAll = () => Promise.all([...this.#leases].map((lease) => lease.release()));
     this.#closed.abort(closedError());
     await releaseAll();
-    await this.#session.close();
+    await super.close();
     // Stops the timers of leases that were granted in the meantime.
     await releaseAll();
   }
@@ -115,106 +87,15 @@ export class Client {
   }
 
   /**
-   * Reads a key, now or at an old revision. Returns null if it does not exist.
-   * @param {Data} key
-   * @param {Options & {consistency?: Consistency, revision?: number}} [options]
-   */
-  async get(key, options = {}) {
-    checkOptions(options, [...CALL_OPTIONS, "consistency", "revision"]);
-    const { consistency, revision, deadline, signal } = options;
-    const args = { key: asBytes(key), consistency, revision };
-    const { entry } = await this.call("get", args, { deadline, signal });
-    return entryOrNull(entry);
-  }
-
-  /**
-   * Sets a key.
-   * @param {Data} key
-   * @param {Data} value
-   * @param {Options & {lease?: number}} [options]
-   * @returns {Promise<number>} the revision of the write
-   */
-  async put(key, value, options = {}) {
-    checkOptions(options, [...CALL_OPTIONS, "lease"]);
-    const { lease, deadline, signal } = options;
-    const args = { key: asBytes(key), value: asBytes(value), lease: lease || undefined };
-    return (await this.call("put", args, { deadline, signal })).revision;
-  }
-
-  /**
-   * Adds bytes to the end of a value.
-   * @param {Data} key
-   * @param {Data} value
-   * @param {Options} [options]
-   * @returns {Promise<number>} the new length
-   */
-  async append(key, value, options) {
-    const args = { key: asBytes(key), value: asBytes(value) };
-    return (await this.call("append", args, options)).length;
-  }
-
-  /**
-   * Adds to a decimal number.
-   * @param {Data} key
-   * @param {number | bigint} [by]
-   * @param {Options} [options]
-   * @returns {Promise<number | bigint>} the sum; a `bigint` if a number would not be exact
-   */
-  async increment(key, by = 1, options) {
-    return (await this.call("increment", { key: asBytes(key), by }, options)).number;
-  }
-
-  /**
-   * Deletes a key, and returns whether it existed.
-   * @param {Data} key
-   * @param {Options} [options]
-   */
-  async delete(key, options) {
-    return (await this.call("delete", { key: asBytes(key) }, options)).deleted === 1;
-  }
-
-  /**
-   * Deletes a range of keys at one revision.
-   * @param {Keys & Options} options
-   * @returns {Promise<number>} the number of deleted keys
-   */
-  async deleteRange(options) {
-    const keys = keysOf(options, CALL_OPTIONS);
-    const { deadline, signal } = options;
-    return (await this.call("delete_range", keys, { deadline, signal })).deleted;
-  }
-
-  /**
-   * Sets a key if it is as expected, and returns whether it was.
-   * @param {Data} key
-   * @param {Data} value
-   * @param {Data | Entry | null} expect a value, an entry that is still current, or null for absent
-   * @param {Options} [options]
-   */
-  putIf(key, value, expect, options) {
-    return this.#swap(key, expect, asBytes(value), options);
-  }
-
-  /**
-   * Deletes a key if it is as expected, and returns whether it was.
-   * @param {Data} key
-   * @param {Data | Entry} expect a value, or an entry that is still current
-   * @param {Options} [options]
-   */
-  deleteIf(key, expect, options) {
-    return this.#swap(key, expect, null, options);
-  }
-
-  /**
    * Reads a range of any size, page by page, at the revision of the first page.
    * If that revision is compacted meanwhile, the scan continues at the current one.
    * With `revision`, it reads at exactly that revision or throws `Compacted`.
-   * @param {Keys & Options & {revision?: number}} options
+   * @param {Keys & Options & {revision?: number, limit?: number, keysOnly?: boolean}} options
    * @returns {AsyncGenerator<Entry, void>}
    */
   scan(options) {
     return deferErrors(() => {
-      const keys = keysOf(options, [...CALL_OPTIONS, "revision"]);
+      const keys = keysOf(options, [...CALL_OPTIONS, "revision", "limit", "keysOnly"]);
       return new RangeReader(this, keys, options).scan(options.revision);
     });
   }
@@ -225,63 +106,60 @@ export class Client {
    * @returns {Promise<Listing>}
    */
   async readAll(options) {
-    return this.#prefixReader(options).readAll(this.#watches);
+    return new RangeReader(this, prefixOf(options), options).readAll(this.#watches);
   }
 
   /**
-   * Executes all operations of a transaction, or none.
-   * @param {Txn} txn
-   * @param {Options} [options]
-   * @returns {Promise<Committed>}
-   */
-  async transaction(txn, options) {
-    const { succeeded, revision, results } = await this.call("transaction", txn.given, options);
-    return { succeeded, revision, results };
-  }
-
-  /**
-   * Finds out the outcome of a write that threw `Unknown`.
-   * Throws the write's own error if it failed, and `Unknown` if the cluster has forgotten it.
-   * @param {Unknown} unknown
-   * @param {Options} [options]
-   * @returns {Promise<Arguments | null>} its result, or null if it will never be executed
-   */
-  async resolve({ session, id }, options) {
-    const { state, reply } = await this.call("resolve", { session, id }, options);
-    if (state === "forgotten") {
-      throw new Unknown(session, id, "the cluster has forgotten what became of it");
-    }
-    this.#session.forget(session, id);
-    if (state === "not_executed") return null;
-    if (reply.error) throw errorFrom(reply.error);
-    return reply.ok;
-  }
-
-  /**
-   * Yields each change once and in order, from `fromRevision` or from when iteration starts.
+   * Yields each change once and in order, from `fromRevision` or from this call on.
    * Survives lost nodes. Throws `Compacted` if no reachable node still has the next change.
    * @param {Keys & {fromRevision?: number, previous?: boolean, signal?: AbortSignal}} options
-   * @returns {AsyncGenerator<Change, void>}
+   * @returns {Changes}
    */
   watch(options) {
     const keys = keysOf(options, ["fromRevision", "previous", "signal"]);
     const { fromRevision = 0, previous, signal } = options;
     const request = { ...keys, return_previous: previous ? true : undefined };
-    const changes = watchChanges(this.#watches, request, fromRevision, signal);
-    return untilStopped(changes, this.#closed.signal, signal);
+    /** @type {Watch} */
+    let watch;
+    const changes = stream((stopped) => {
+      const start = fromRevision === 0 ? this.#nextRevision(keys, stopped) : fromRevision;
+      watch = new Watch(this.#watches, request, start, stopped);
+      return watch.changes();
+    }, signal, this.#closed.signal);
+    return withStart(changes, () => watch.started());
   }
 
   /**
    * Yields each existing key as a `put`, then each change.
    * If it falls behind the history, it reads the keys again and yields the difference.
-   * @param {{prefix: Data} & Options} options
-   * @returns {AsyncGenerator<Change, void>}
+   * Calls `onCurrent` each time the loop has handled all keys of such a listing.
+   * @param {{prefix: Data, onCurrent?: (revision: number) => void} & Options} options
+   * @returns {Changes}
    */
   follow(options) {
-    return deferErrors(() => {
-      const changes = this.#prefixReader(options).follow(this.#watches);
-      return untilStopped(changes, this.#closed.signal, options.signal);
+    /** @type {RangeReader | undefined} Unset if the options are wrong, which `next` reports. */
+    let reader;
+    const changes = deferErrors(() => {
+      const keys = prefixOf(options, "onCurrent");
+      return stream((signal) => {
+        reader = new RangeReader(this, keys, { ...options, signal });
+        return reader.follow(this.#watches, options.onCurrent);
+      }, options.signal, this.#closed.signal);
     });
+    return withStart(changes, () => reader?.startFollowing(this.#watches) ?? changes.next());
+  }
+
+  /**
+   * Reads the keys with a prefix into a local copy, which stays current until it is closed.
+   * @param {{prefix: Data} & Options} options whose `signal` closes the view
+   * @returns {Promise<View>}
+   */
+  async view(options) {
+    const keys = prefixOf(options);
+    const { deadline } = options;
+    return View.open((signal) => {
+      return new RangeReader(this, keys, { deadline, signal }).listAndWatch(this.#watches);
+    }, options.signal, this.#closed.signal);
   }
 
   /**
@@ -307,43 +185,48 @@ export class Client {
   async lock(name, work, options = {}) {
     checkOptions(options, [...CALL_OPTIONS, "wait", "ttl", "holder"]);
     if (typeof work !== "function") throw new TypeError("the work of a lock is not a function");
-    const contender = new Contender(this, this.#session, name, options);
-    return hold(await contender.acquire(options.signal, this.#closed.signal), work);
+    const contender = new Contender(this, this.#session, "lock", name, options);
+    return hold(watchForLoss(await contender.acquire(options.signal, this.#closed.signal)), work);
   }
 
   /**
-   * The members of the cluster, each with `id`, `peer`, `client` and `role`.
-   * @param {Options} [options]
-   * @returns {Promise<Arguments[]>}
+   * The election with this name, shared by all clients.
+   * @param {string} name
+   * @param {{ttl?: number}} [options] how long others wait for a dead leader; 10,000 ms by default
+   * @returns {Election}
    */
-  async members(options) {
-    return (await this.call("members", {}, options)).members;
+  election(name, options = {}) {
+    const { ttl } = checkNameAndTtl(name, options);
+    return new Election(this, `election/${name}/`, (waiting) => {
+      const contender = new Contender(this, this.#session, "election", name, { ...waiting, ttl });
+      return contender.acquire(waiting.signal, this.#closed.signal);
+    });
   }
 
   /**
-   * The status of the node that this client is connected to.
-   * @param {Options} [options]
+   * The work queue with this name, shared by all clients.
+   * @param {string} name
+   * @param {{ttl?: number}} [options] how soon a dead worker's item returns; 10,000 ms by default
+   * @returns {Queue}
    */
-  status(options) {
-    return this.call("status", {}, options);
+  queue(name, options = {}) {
+    return new Queue(this, name, checkNameAndTtl(name, options).ttl, this.#closed.signal);
   }
 
   /**
-   * @param {Data} key
-   * @param {Data | Entry | null} expected
-   * @param {Uint8Array | null} value
-   * @param {Options} [options]
-   * @returns {Promise<boolean>}
+   * The revision at which a new watch starts. This client's later writes wait for the answer.
+   * @param {Arguments} keys
+   * @param {AbortSignal} signal
+   * @returns {Promise<number>}
    */
-  async #swap(key, expected, value, options) {
-    const args = { key: asBytes(key), expect: expectation(expected), value };
-    return (await this.call("compare_and_swap", args, options)).swapped;
-  }
-
-  /** @param {{prefix: Data} & Options} options */
-  #prefixReader(options) {
-    checkOptions(options, ["prefix", ...CALL_OPTIONS]);
-    return new RangeReader(this, { prefix: asBytes(options.prefix) }, options);
+  async #nextRevision(keys, signal) {
+    // Any key will do that the token may read. A key cannot be empty.
+    const { start } = rangeOf(keys);
+    const key = start.length > 0 ? start : Uint8Array.of(0);
+    const args = { key, consistency: this.#isSessionless ? "stale" : undefined };
+    const reading = this.#session.call("get", args, Infinity, signal, true);
+    // After a refusal, the watch's own request gets the more exact error.
+    return reading.then(({ revision }) => revision + 1, () => 0);
   }
 }
 
@@ -363,10 +246,11 @@ Object.defineProperty(Client.prototype, Symbol.for("nodejs.util.inspect.custom")
  *     const db = await connect("127.0.0.1:7101,127.0.0.1:7102");
  *     await db.put("config/limit", "10");
  *
- * @param {string | Iterable<string>} [endpoints] each as `host:port`
+ * @param {string | Iterable<string>} [endpoints] each as `host:port`; without them, the
+ *   environment supplies addresses, CA and token, as it does for the command line
  * @param {Settings} [settings]
  */
-export async function connect(endpoints = LOCAL_CLUSTER, settings = {}) {
+export async function connect(endpoints, settings = {}) {
   const client = new Client(endpoints, settings);
   try {
     // The first answer shows that there is a cluster, and that it accepts the token.
@@ -375,33 +259,5 @@ export async function connect(endpoints = LOCAL_CLUSTER, settings = {}) {
   } catch (error) {
     await client.close();
     throw error;
-  }
-}
-
-/** @param {string | undefined} token */
-function checkedToken(token) {
-  if (token === undefined || typeof token === "string") return token;
-  throw new TypeError(`a token is text, not ${typeof token}`);
-}
-
-/** @param {Data | Entry | null} expected */
-function expectation(expected) {
-  if (expected instanceof Entry) return { mod_revision: expected.modRevision };
-  return expected === null ? null : { value: asBytes(expected) };
-}
-
-/**
- * Lets a method copy its arguments at once, yet report mistakes at the first `next`.
- * @template T
- * @param {() => AsyncGenerator<T, void>} start
- * @returns {AsyncGenerator<T, void>}
- */
-function deferErrors(start) {
-  try {
-    return start();
-  } catch (error) {
-    return (async function* () {
-      yield await Promise.reject(error);
-    })();
   }
 }

@@ -81,6 +81,9 @@ export class Unknown extends QuorateError {
 /** A lease or a lock is no longer held: it was not renewed in time, or it was revoked. */
 export class Lost extends QuorateError {}
 
+/** A mistake on this machine, such as a missing file. Trying another node would not help. */
+export class SetupError extends Error {}
+
 /**
  * What an error code means for a write that was sent once (docs/protocol.md, section 3).
  * @param {string} code
@@ -128,8 +131,9 @@ export function checkOptions(options, known) {
   if (typeof options !== "object" || options === null) {
     throw new TypeError(`options must be an object with any of: ${known.join(", ")}`);
   }
-  for (const [name, value] of Object.entries(options)) {
-    if (value === undefined || known.includes(name)) continue;
+  for (const name in options) {
+    if (known.includes(name) || !Object.hasOwn(options, name)) continue;
+    if (Reflect.get(options, name) === undefined) continue;
     throw new TypeError(`nothing is known of ${name}: the options are ${known.join(", ")}`);
   }
 }

@@ -2,20 +2,25 @@
 // Quorate's client for Node.js and browsers.
 
 export { Client, connect } from "./client.js";
+export { Election } from "./election.js";
 export { Compacted, Lost, NotExecuted, QuorateError, Unknown } from "./errors.js";
 export { Lease } from "./lease.js";
 export { Lock } from "./lock.js";
+export { Queue, Taken } from "./queue.js";
 export { Txn } from "./txn.js";
+export { View } from "./view.js";
 export { Entry } from "./wire.js";
 
 /** @typedef {import("./wire.js").Arguments} Arguments */
 /** @typedef {import("./watch.js").Change} Change */
+/** @typedef {import("./watch.js").Changes} Changes */
 /** @typedef {import("./txn.js").Committed} Committed */
-/** @typedef {import("./client.js").Consistency} Consistency */
+/** @typedef {import("./store.js").Consistency} Consistency */
 /** @typedef {import("./wire.js").Data} Data */
 /** @typedef {import("./wire.js").Keys} Keys */
 /** @typedef {import("./list.js").Listing} Listing */
 /** @typedef {import("./lock.js").LockOptions} LockOptions */
-/** @typedef {import("./client.js").Options} Options */
-/** @typedef {import("./client.js").Settings} Settings */
+/** @typedef {import("./store.js").Options} Options */
+/** @typedef {import("./store.js").PutOptions} PutOptions */
+/** @typedef {import("./settings.js").Settings} Settings */
 /** @typedef {import("./session.js").State} State */

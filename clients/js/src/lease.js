@@ -1,11 +1,12 @@
 // Leases: keys that disappear when this program does.
 
-import { Lost, hasCode, isTemporary } from "./errors.js";
+import { Lost, NotExecuted, Unknown, hasCode, isTemporary } from "./errors.js";
 import { Stopwatch, addDisposeFallback } from "./platform.js";
 import { sleep, waitAtMost } from "./waiting.js";
 
 /**
- * @import { Client, Options } from "./client.js"
+ * @import { Client } from "./client.js"
+ * @import { Options, PutOptions, Store } from "./store.js"
  * @import { Data } from "./wire.js"
  */
 
@@ -13,6 +14,7 @@ import { sleep, waitAtMost } from "./waiting.js";
 const TRUSTED_SHARE = 0.9;
 /** The longest that `release` waits for the cluster. */
 const RELEASE_WAIT_MS = 5000;
+const MIN_TTL_MS = 1000;
 /** The pause before a failed request is made again. */
 export const RETRY_MS = 100;
 
@@ -82,6 +84,17 @@ export class Lease {
   }
 
   /**
+   * Creates a key that is deleted when the lease ends. Returns false if the key exists.
+   * @param {Data} key
+   * @param {Data} value
+   * @param {Options} [options]
+   * @returns {Promise<boolean>}
+   */
+  claim(key, value, options) {
+    return this.client.putIf(key, value, null, { ...options, lease: this.number });
+  }
+
+  /**
    * Ends the lease and deletes its keys. It is safe to call this twice.
    * During an outage this returns after five seconds at most, and keeps trying in the background.
    */
@@ -139,3 +152,40 @@ export class Lease {
 }
 
 addDisposeFallback(Lease.prototype, Lease.prototype.release);
+
+/** @param {number | undefined} ttl */
+export function checkTtl(ttl) {
+  if (ttl === undefined || (Number.isSafeInteger(ttl) && ttl >= MIN_TTL_MS)) return;
+  throw new RangeError(`ttl is a whole number of milliseconds, at least ${MIN_TTL_MS}, not ${ttl}`);
+}
+
+/**
+ * Makes a write with a new lease that is never renewed. The client chooses the lease's number, so
+ * the write need not wait for the grant, and keeps its place among the client's other writes.
+ * @template T
+ * @param {Store} client
+ * @param {PutOptions} options
+ * @param {(options: PutOptions) => Promise<T>} write returns false if it wrote nothing
+ * @returns {Promise<T>}
+ */
+export async function writeWithTtl(client, { ttl, lease: given, ...options }, write) {
+  checkTtl(ttl);
+  if (given) throw new TypeError("`ttl` makes a lease of its own: leave `lease` out");
+  const [high, low] = crypto.getRandomValues(new Uint32Array(2));
+  const lease = 2 ** 52 + (high >>> 12) * 2 ** 32 + low;
+  const granting = client.call("lease_grant", { lease, ttl_ms: ttl }, options);
+  const grantError = granting.then(() => undefined, (error) => error);
+  // If this fails, the unused lease expires by itself.
+  const revoke = () => granting.then(() => client.call("lease_revoke", { lease })).catch(() => {});
+  try {
+    const result = await write({ ...options, lease });
+    if (result === false) revoke();
+    return result;
+  } catch (error) {
+    if (!(error instanceof Unknown)) revoke();
+    if (!hasCode(error, "not_found")) throw error;
+    const cause = await grantError;
+    if (cause instanceof NotExecuted) throw cause;
+    throw new NotExecuted("timeout", "the ttl ran out before the key was written");
+  }
+}

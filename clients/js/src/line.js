@@ -1,8 +1,8 @@
-// How the line of a lock is stored.
+// How the line of a lock or an election is stored.
 //
-// Each contender has a place in the lock's line: the key `lock/NAME/LEASE`, which belongs to that
-// lease. The oldest place holds the lock. Revoking the lease leaves the line, even while the write
-// of the place is still on its way.
+// Each contender has a place in the line: the key `lock/NAME/LEASE` or `election/NAME/LEASE`, which
+// belongs to that lease. The oldest place holds the lock. Revoking the lease leaves the line, even
+// while the write of the place is still on its way.
 
 import { hasCode } from "./errors.js";
 import { RangeReader } from "./list.js";
@@ -22,45 +22,54 @@ const LEASE_DIGITS = 16;
 const readsInFlight = new WeakMap();
 
 /**
- * @param {string} name
+ * @param {string} prefix
  * @param {number} lease
  */
-export function placeKey(name, lease) {
-  return asBytes(`lock/${name}/${lease.toString(16).padStart(LEASE_DIGITS, "0")}`);
+export function placeKey(prefix, lease) {
+  return asBytes(`${prefix}${lease.toString(16).padStart(LEASE_DIGITS, "0")}`);
 }
 
 /**
  * Reads a line, or joins a read in flight. If a thousand contenders each read a thousand places,
  * the renewals of their leases would wait too long.
  * @param {Client} client
- * @param {string} name
+ * @param {string} prefix
  * @param {number} [deadline]
  * @returns {Promise<Line>}
  */
-export function readLine(client, name, deadline) {
+export function readLine(client, prefix, deadline) {
   const reads = readsInFlight.get(client) ?? new Map();
   readsInFlight.set(client, reads);
-  if (!reads.has(name)) {
-    reads.set(name, readPlaces(client, name, deadline).finally(() => reads.delete(name)));
+  if (!reads.has(prefix)) {
+    const reading = readPlaces(client, prefix, deadline);
+    reads.set(prefix, reading.finally(() => reads.delete(prefix)));
   }
-  return reads.get(name);
+  return reads.get(prefix);
 }
 
 /**
  * @param {Client} client
- * @param {string} name
+ * @param {string} prefix
  * @param {number} [deadline]
  */
-async function readPlaces(client, name, deadline) {
-  const prefix = asBytes(`lock/${name}/`);
-  const reader = new RangeReader(client, { prefix }, { deadline });
+async function readPlaces(client, prefix, deadline) {
+  const reader = new RangeReader(client, { prefix: asBytes(prefix) }, { deadline });
   // The pages may differ in revision: no place can appear ahead of an existing one.
   const { entries, firstRevision } = await reader.pages({ atOneRevision: false });
-  const places = entries
-    .filter((entry) => entry.key.length === prefix.length + LEASE_DIGITS)
+  return { places: placesIn(prefix, entries), revision: firstRevision };
+}
+
+/**
+ * The places among the entries, oldest first. Other entries belong to lines with longer names.
+ * @param {string} prefix
+ * @param {Entry[]} entries
+ */
+export function placesIn(prefix, entries) {
+  const keyLength = asBytes(prefix).length + LEASE_DIGITS;
+  return entries
+    .filter((entry) => entry.key.length === keyLength)
     .filter((entry) => entry.lease !== 0 || leaseInKey(entry) !== undefined)
     .sort((a, b) => a.createRevision - b.createRevision);
-  return { places, revision: firstRevision };
 }
 
 /**

@@ -2,10 +2,11 @@
 
 import { Compacted, hasCode, isTemporary } from "./errors.js";
 import { Watch } from "./watch.js";
-import { Entry, after, prefixEnd, sameBytes } from "./wire.js";
+import { Entry, after, rangeOf, sameBytes } from "./wire.js";
 
 /**
- * @import { Client, Options } from "./client.js"
+ * @import { Client } from "./client.js"
+ * @import { Options } from "./store.js"
  * @import { Change } from "./watch.js"
  * @import { WatchPool } from "./watch-pool.js"
  * @import { Arguments } from "./wire.js"
@@ -14,16 +15,30 @@ import { Entry, after, prefixEnd, sameBytes } from "./wire.js";
 
 /** Reads one range of keys. */
 export class RangeReader {
+  /** The revision of the first page of `scan`. */
+  firstRevision = 0;
   #client;
   #keys;
   #options;
+  #keysOnly;
+  #pageKeys;
+  #keysLeft;
+  /** @type {Promise<{listing: Listing, watch: Watch}> | undefined} */
+  #following;
 
   /**
    * @param {Client} client
    * @param {Arguments} keys
-   * @param {Options} options for each request
+   * @param {Options & {keysOnly?: boolean, limit?: number, pageKeys?: number}} options
    */
-  constructor(client, keys, { deadline = client.deadline, signal }) {
+  constructor(client, keys, options) {
+    const { deadline = client.deadline, signal, limit = Infinity, pageKeys = Infinity } = options;
+    if (limit !== Infinity && !(Number.isSafeInteger(limit) && limit >= 0)) {
+      throw new RangeError("`limit` is a whole number, 0 or more");
+    }
+    this.#keysOnly = options.keysOnly || undefined;
+    this.#pageKeys = pageKeys;
+    this.#keysLeft = limit;
     this.#client = client;
     this.#keys = keys;
     this.#options = { deadline, signal };
@@ -36,7 +51,9 @@ export class RangeReader {
    * @returns {AsyncGenerator<Entry, void>}
    */
   async *scan(chosenRevision) {
+    if (this.#keysLeft === 0) return;
     let page = await this.#page(undefined, chosenRevision);
+    this.firstRevision = page.revision;
     yield* page.entries;
     while (page.next) {
       try {
@@ -61,40 +78,63 @@ export class RangeReader {
     } catch (error) {
       if (!lacksHistory(error)) throw error;
     }
+    const { listing, watch } = await this.listAndWatch(pool);
+    watch.end();
+    return listing;
+  }
+
+  /**
+   * Reads all entries, and returns them with a watch that continues after them.
+   * @param {WatchPool} pool
+   * @param {Arguments} [request] of the watch
+   */
+  async listAndWatch(pool, request = this.#keys) {
     for (;;) {
-      const watch = new Watch(pool, this.#keys, 0, this.#options.signal);
+      const watch = new Watch(pool, request, 0, this.#options.signal);
       try {
-        return await this.#listBeside(watch);
+        return { listing: await this.#listBeside(watch), watch };
       } catch (error) {
-        if (!(error instanceof Compacted)) throw error;
-      } finally {
         watch.end();
+        if (!(error instanceof Compacted)) throw error;
       }
     }
   }
 
   /**
-   * Yields the entries, then their changes. After a gap, lists again and yields the difference.
+   * Makes the listing that `follow` yields, unless it is already made.
    * @param {WatchPool} pool
+   */
+  startFollowing(pool) {
+    this.#following ??= this.listAndWatch(pool, { ...this.#keys, return_previous: true });
+    return this.#following;
+  }
+
+  /**
+   * Yields the entries, then their changes. After a gap, lists again and yields the difference.
+   * The caller must abort the signal when it stops reading.
+   * @param {WatchPool} pool
+   * @param {(revision: number) => void} [onCurrent]
    * @returns {AsyncGenerator<Change, void>}
    */
-  async *follow(pool) {
-    const request = { ...this.#keys, return_previous: true };
+  async *follow(pool, onCurrent) {
     /** @type {Map<string, Entry>} */
     const known = new Map();
     let hasStarted = false;
     for (;;) {
       this.#options.signal?.throwIfAborted();
-      const watch = new Watch(pool, request, 0, this.#options.signal);
       try {
-        yield* track(known, difference(known, await this.#listBeside(watch)));
+        const { listing, watch } = await this.startFollowing(pool);
+        yield* track(known, difference(known, listing));
+        // Frees the values that later changes replace.
+        listing.entries = [];
+        onCurrent?.(listing.revision);
         hasStarted = true;
         yield* track(known, watch.changes());
       } catch (error) {
         const goesOn = error instanceof Compacted || (hasStarted && isTemporary(error));
         if (!goesOn) throw error;
-      } finally {
-        watch.end();
+        await this.#following?.then(({ watch }) => watch.end(), () => {});
+        this.#following = undefined;
       }
     }
   }
@@ -141,14 +181,16 @@ export class RangeReader {
    * @returns {Promise<Listing & {next?: Uint8Array}>}
    */
   async #page(start, revision) {
-    const { prefix } = this.#keys;
-    const range = prefix ? { start: prefix, end: prefixEnd(prefix) } : this.#keys;
-    const request = { ...range, start: start ?? range.start, revision };
+    const range = rangeOf(this.#keys);
+    const most = Math.min(this.#keysLeft, this.#pageKeys);
+    const paging = { limit: most < 2 ** 32 ? most : undefined, keys_only: this.#keysOnly };
+    const request = { ...range, ...paging, start: start ?? range.start, revision };
     const page = await this.#client.call("range", request, this.#options);
+    this.#keysLeft -= page.entries.length;
     return {
       entries: page.entries.map((/** @type {Arguments} */ row) => new Entry(row)),
       revision: revision || page.revision,
-      next: page.more ? after(page.entries.at(-1).key) : undefined,
+      next: page.more && this.#keysLeft > 0 ? after(page.entries.at(-1).key) : undefined,
     };
   }
 }
@@ -160,9 +202,9 @@ function lacksHistory(error) {
 
 /**
  * The key with one character per byte: usable in a Map, and sorted like the bytes.
- * @param {Entry} entry
+ * @param {{key: Uint8Array}} entry
  */
-function idOf(entry) {
+export function idOf(entry) {
   return Array.from(entry.key, (byte) => String.fromCharCode(byte)).join("");
 }
 
@@ -170,7 +212,7 @@ function idOf(entry) {
  * @param {Map<string, Entry>} entries
  * @param {Change} change
  */
-function apply(entries, { kind, entry }) {
+export function apply(entries, { kind, entry }) {
   if (kind === "put") entries.set(idOf(entry), entry);
   else entries.delete(idOf(entry));
 }
@@ -183,7 +225,12 @@ function merge(entries, changes) {
   if (changes.size === 0) return entries;
   const merged = new Map(entries.map((entry) => [idOf(entry), entry]));
   for (const change of changes.values()) apply(merged, change);
-  return [...merged].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, entry]) => entry);
+  return inKeyOrder(merged);
+}
+
+/** @param {Map<string, Entry>} entries */
+export function inKeyOrder(entries) {
+  return [...entries].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, entry]) => entry);
 }
 
 /**
@@ -204,7 +251,7 @@ async function* track(known, changes) {
  * @param {Listing} listing
  * @returns {Generator<Change, void>}
  */
-function* difference(known, { entries, revision }) {
+export function* difference(known, { entries, revision }) {
   const missing = new Map(known);
   for (const entry of entries) {
     const id = idOf(entry);

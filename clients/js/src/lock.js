@@ -3,12 +3,14 @@
 import { Compacted, Lost, hasCode, isTemporary } from "./errors.js";
 import { Lease, RETRY_MS, foundEmpty } from "./lease.js";
 import { placeKey, readLine, repairPlace } from "./line.js";
+import { addDisposeFallback } from "./platform.js";
 import { Txn } from "./txn.js";
 import { link, onAbort, sleep, startTimer, unlessAborted, waitAtMost } from "./waiting.js";
 import { asBytes, sameBytes } from "./wire.js";
 
 /**
- * @import { Client, Options } from "./client.js"
+ * @import { Client } from "./client.js"
+ * @import { Options } from "./store.js"
  * @import { Session } from "./session.js"
  * @import { Committed } from "./txn.js"
  * @import { Data } from "./wire.js"
@@ -23,11 +25,12 @@ import { asBytes, sameBytes } from "./wire.js";
  */
 
 /** The least time allowed for joining the line, so that a short `wait` still gets a free lock. */
-const JOIN_MS = 1000;
+export const JOIN_MS = 1000;
 /** How long a contender that gives up waits for the cluster to confirm that it has left. */
 const LEAVE_MS = 1000;
+export const DEFAULT_HOLDER = "a program in JavaScript";
 
-/** A lock that is held. `Client.lock` passes it to the work. */
+/** A lock, a leadership or an item of a queue, while this program holds it. */
 export class Lock {
   /**
    * @param {Lease} lease
@@ -36,6 +39,7 @@ export class Lock {
    */
   constructor(lease, key, fence) {
     this.lease = lease;
+    /** @type {Uint8Array} */
     this.key = key;
     /** Higher than that of every earlier holder, so other systems can refuse an outdated one. */
     this.fence = fence;
@@ -44,6 +48,20 @@ export class Lock {
   /** Aborted when the lock is lost. */
   get signal() {
     return this.lease.signal;
+  }
+
+  /** Whether it has ended or may end at any moment. This sends no request. */
+  get isLost() {
+    return this.lease.isLost;
+  }
+
+  /** Lets the next program have it. `Client.lock` and `Election.run` do this themselves. */
+  release() {
+    return this.lease.release();
+  }
+
+  [Symbol.asyncDispose]() {
+    return this.release();
   }
 
   /**
@@ -61,11 +79,20 @@ export class Lock {
   }
 }
 
+addDisposeFallback(Lock.prototype, Lock.prototype.release);
+
+/** @param {number} wait */
+export function checkWait(wait) {
+  if (typeof wait === "number" && wait >= 0) return;
+  throw new RangeError("`wait` is a number of milliseconds, 0 or more");
+}
+
 /** One attempt to get a lock. */
 export class Contender {
   #client;
   #session;
-  #name;
+  #prefix;
+  #title;
   #ttl;
   #holder;
   #wait;
@@ -77,17 +104,17 @@ export class Contender {
   /**
    * @param {Client} client
    * @param {Session} session
+   * @param {"lock" | "election"} kind
    * @param {string} name
    * @param {LockOptions} options
    */
-  constructor(client, session, name, options) {
-    const { ttl = 10_000, holder = "a program in JavaScript", wait = Infinity } = options;
-    if (typeof wait !== "number" || !(wait >= 0)) {
-      throw new RangeError("`wait` is a number of milliseconds, 0 or more");
-    }
+  constructor(client, session, kind, name, options) {
+    const { ttl = 10_000, holder = DEFAULT_HOLDER, wait = Infinity } = options;
+    checkWait(wait);
     this.#client = client;
     this.#session = session;
-    this.#name = `${name}`;
+    this.#prefix = `${kind}/${name}/`;
+    this.#title = `${kind} "${name}"`;
     this.#ttl = ttl;
     this.#holder = asBytes(holder);
     this.#wait = wait;
@@ -125,7 +152,7 @@ export class Contender {
     const stop = () => {
       const isCutOff = this.#client.state !== "connected";
       const cause = isCutOff ? ": the cluster does not answer" : "";
-      const message = `lock "${this.#name}" was not acquired within ${this.#wait} ms${cause}`;
+      const message = `${this.#title} was not acquired within ${this.#wait} ms${cause}`;
       this.#stopped.abort(new DOMException(message, "TimeoutError"));
     };
     this.#cancelTimer();
@@ -144,7 +171,7 @@ export class Contender {
     const granting = lease.begin(options);
     try {
       await unlessAborted(granting, signal);
-      const key = placeKey(this.#name, lease.number);
+      const key = placeKey(this.#prefix, lease.number);
       const fence = await unlessAborted(lease.put(key, this.#holder, options), signal);
       await this.#waitForTurn(key, fence, signal);
       signal.throwIfAborted();
@@ -168,7 +195,7 @@ export class Contender {
   async #waitForTurn(key, fence, signal) {
     for (;;) {
       try {
-        const reading = readLine(this.#client, this.#name, this.#deadline);
+        const reading = readLine(this.#client, this.#prefix, this.#deadline);
         const { places, revision } = await unlessAborted(reading, signal);
         // A shared read may be older than this place.
         if (revision < fence) continue;
@@ -214,8 +241,6 @@ export class Contender {
 export async function hold(lock, work) {
   const { lease } = lock;
   let stopListening = () => {};
-  // If the key cannot be watched, the renewals and the release still notice a loss.
-  releaseWhenDeleted(lock).catch(() => {});
   let result;
   try {
     result = await new Promise((resolve, reject) => {
@@ -230,6 +255,17 @@ export async function hold(lock, work) {
   }
   if (foundEmpty.has(lease)) throw lockLost();
   return result;
+}
+
+/**
+ * Aborts the lock's signal as soon as its key is deleted.
+ * @template {Lock} T
+ * @param {T} lock
+ */
+export function watchForLoss(lock) {
+  // If the key cannot be watched, the renewals and the release still notice a loss.
+  releaseWhenDeleted(lock).catch(() => {});
+  return lock;
 }
 
 /** @param {Lock} lock */

@@ -15,6 +15,8 @@ export class Outbox {
   #numbered = new Map();
   /** @type {Set<number>} The ids of the writes among them. */
   #writeIds = new Set();
+  /** @type {Set<Call>} The barriers among them. */
+  #barriers = new Set();
   #lastId = 0;
 
   /** @param {Call} call */
@@ -47,7 +49,8 @@ export class Outbox {
    */
   remove(call) {
     this.inFlight.delete(call);
-    this.#writeIds.delete(call.id);
+    if (call.isWrite) this.#writeIds.delete(call.id);
+    if (call.isBarrier) this.#barriers.delete(call);
     return this.#numbered.delete(call.id) || this.#queued.delete(call);
   }
 
@@ -57,6 +60,7 @@ export class Outbox {
     call.id = this.#lastId;
     this.#numbered.set(call.id, call);
     if (call.isWrite) this.#writeIds.add(call.id);
+    if (call.isBarrier) this.#barriers.add(call);
   }
 
   /** Gives ids to the queued calls that fit the window, and returns those calls. */
@@ -65,6 +69,7 @@ export class Outbox {
     let [oldestWrite = Infinity] = this.#writeIds;
     for (const call of this.#queued) {
       if (this.#lastId + 1 - oldestWrite >= this.window) break;
+      if (call.isWrite && this.#barriers.size > 0) break;
       this.#queued.delete(call);
       this.assignId(call);
       if (call.isWrite) oldestWrite = Math.min(oldestWrite, call.id);

@@ -1,4 +1,8 @@
-// What differs between Node.js and browsers: websockets, clocks and `await using`.
+// What differs between Node.js and browsers: websockets, files, clocks and `await using`.
+
+import { SetupError } from "./errors.js";
+
+/** @import { Certificates } from "./settings.js" */
 
 /** The longest message accepted from a node. The default of the package `ws` is too small. */
 const MAX_MESSAGE_BYTES = 160 << 20;
@@ -6,20 +10,42 @@ const MAX_MESSAGE_BYTES = 160 << 20;
 const MIN_SLEEP_MS = 100;
 
 /**
- * Opens websockets with the platform's own class, or else with the package `ws`.
- * @returns {Promise<(url: string) => WebSocket>}
+ * Imports a module of Node.js in a way that bundlers for browsers leave alone.
+ * @param {string} name
  */
-export async function webSocketOpener() {
-  if (globalThis.WebSocket) return (url) => new WebSocket(url);
-  try {
-    // The name is in a variable so that bundlers for browsers leave the package out.
-    const name = "ws";
-    const ws = await import(name);
-    return (url) => new ws.WebSocket(url, { maxPayload: MAX_MESSAGE_BYTES });
-  } catch {
-    const advice = "install the package `ws`, or use Node.js 22";
-    throw new TypeError(`this platform has no WebSocket: ${advice}`);
-  }
+function load(name) {
+  return import(/* webpackIgnore: true */ /* @vite-ignore */ name);
+}
+
+/**
+ * An empty variable counts as unset.
+ * @param {string} name
+ * @returns {string | undefined}
+ */
+export function environment(name) {
+  return /** @type {any} */ (globalThis).process?.env?.[name] || undefined;
+}
+
+/**
+ * @param {string} path
+ * @returns {Promise<string>}
+ */
+export async function readText(path) {
+  return (await load("node:fs/promises")).readFile(path, "utf8");
+}
+
+/**
+ * Opens websockets with the platform's own class if it can, or else with the package `ws`.
+ * @param {Certificates} [certificates]
+ * @returns {Promise<(url: string) => any>}
+ */
+export async function webSocketOpener(certificates) {
+  if (globalThis.WebSocket && !certificates) return (url) => new WebSocket(url);
+  const ws = await load("ws").catch(() => {
+    const lack = certificates ? "WebSocket that takes certificates" : "WebSocket";
+    throw new SetupError(`this platform has no ${lack}: install the package "ws"`);
+  });
+  return (url) => new ws.WebSocket(url, { maxPayload: MAX_MESSAGE_BYTES, ...certificates });
 }
 
 /** The system's uptime, which nobody can set. Without it, the time of day. */

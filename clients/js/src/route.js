@@ -11,6 +11,9 @@ const ADDRESS = /^(?:(?:http|ws)s?:\/\/)?([^/\s]+):(\d{1,5})((?:\/[^/\s]+)*)\/?$
  * @param {string | Iterable<string>} endpoints
  */
 export function addresses(endpoints) {
+  if (!endpoints?.[Symbol.iterator]) {
+    throw new TypeError("the endpoints come first: write host:port, or undefined for the default");
+  }
   const list = typeof endpoints === "string" ? endpoints.split(",") : [...endpoints];
   const words = list.map((word) => word.trim()).filter(Boolean);
   if (words.length === 0) throw new TypeError("no address was given: write host:port");
@@ -23,10 +26,27 @@ export function addresses(endpoints) {
 /** @param {string} word */
 function parseAddress(word) {
   const [, host, port, path] = ADDRESS.exec(word) ?? [];
-  if (host && Number(port) >= 1 && Number(port) <= 65535) return `${host}:${port}${path}`;
-  // A long word may be a token that was passed in the wrong place.
-  const shown = withoutCredentials(word).replace(/[\w+=-]{24,}/g, "[hidden]");
-  throw new TypeError(`"${shown}" is no address: write host:port`);
+  const address = `${host}:${port}${path}`;
+  if (host && Number(port) >= 1 && isUrl(`ws://${address}`)) return address;
+  const ipv6 = word.includes("::") ? ", or [host]:port for IPv6" : "";
+  throw new TypeError(`"${withoutSecrets(word)}" is no address: write host:port${ipv6}`);
+}
+
+/** @param {string} text */
+function isUrl(text) {
+  try {
+    return Boolean(new URL(text));
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Also hides long words, which may be tokens that were passed in the wrong place.
+ * @param {string} text
+ */
+export function withoutSecrets(text) {
+  return withoutCredentials(text).replace(/[\w+=-]{24,}/g, "[hidden]");
 }
 
 /**
@@ -63,8 +83,9 @@ export class Route {
   /** Forgets earlier failures. */
   succeeded() {
     this.#pauses = 0;
-    this.#followedHints.clear();
-    this.#tried.clear();
+    // This runs for each reply, and clearing allocates even if a set is empty.
+    if (this.#followedHints.size > 0) this.#followedHints.clear();
+    if (this.#tried.size > 0) this.#tried.clear();
   }
 
   /**

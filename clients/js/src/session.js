@@ -4,11 +4,13 @@
 // order (docs/protocol.md, sections 4 and 10).
 
 import { Call } from "./call.js";
-import { NotExecuted, Unknown, closedError, errorFrom, outcome } from "./errors.js";
+import { SharedDeadline } from "./deadlines.js";
+import { NotExecuted, SetupError, Unknown, closedError, errorFrom, outcome } from "./errors.js";
 import { Outbox } from "./outbox.js";
+import { Refusal } from "./refusal.js";
 import { withoutCredentials } from "./route.js";
-import { PATIENCE_MS, Refusal } from "./socket.js";
-import { onAbort, sleep, startTimer } from "./waiting.js";
+import { PATIENCE_MS } from "./socket.js";
+import { onAbort, sleep } from "./waiting.js";
 
 /**
  * @import { Failure } from "./errors.js"
@@ -34,6 +36,10 @@ export class Session {
   #route;
   #dial;
   #onState;
+  #log;
+  #isClosing = false;
+  /** @type {SharedDeadline | undefined} */
+  #latestDeadline;
   #running;
   #closed = new AbortController();
   #outbox = new Outbox();
@@ -53,14 +59,15 @@ export class Session {
   /**
    * @param {Route} route
    * @param {Dial} dial
-   * @param {{sessionless: boolean, onState?: (state: State) => void}} options
+   * @param {{sessionless: boolean, onState(state: State): void, log(text: string): void}} options
    */
-  constructor(route, dial, { sessionless, onState }) {
+  constructor(route, dial, { sessionless, onState, log }) {
     this.#isSessionless = sessionless;
     this.#number = sessionless ? 0 : null;
     this.#route = route;
     this.#dial = dial;
     this.#onState = onState;
+    this.#log = log;
     this.#running = this.#run();
   }
 
@@ -70,27 +77,27 @@ export class Session {
    * @param {Arguments} args
    * @param {number} deadline in milliseconds
    * @param {AbortSignal} [signal]
+   * @param {boolean} [isBarrier] whether later writes wait for the answer
    */
-  async call(name, args, deadline, signal) {
+  call(name, args, deadline, signal, isBarrier = false) {
     signal?.throwIfAborted();
     if (!(deadline > 0)) {
       throw new RangeError(`a deadline is a positive number of milliseconds, not ${deadline}`);
     }
     if (this.state === "closed") throw closedError();
     const call = new Call(name, args);
+    call.isBarrier = isBarrier;
+    if (signal) call.stopListening = onAbort(signal, () => this.#abort(call, signal.reason));
     this.#outbox.add(call);
     this.#scheduleFlush();
-    const cancelTimer = startTimer(deadline, () => {
-      const reasons = new Set([this.#turnedAway ?? this.#lastProblem, this.#lastProblem]);
-      this.#abandon(call, `no answer within ${deadline} ms: ${[...reasons].join("; ")}`);
-    });
-    const stopListening = onAbort(signal, () => this.#abort(call, signal?.reason));
-    try {
-      return await call.answer;
-    } finally {
-      cancelTimer();
-      stopListening();
+    if (!this.#latestDeadline?.accepts(deadline)) {
+      this.#latestDeadline = new SharedDeadline(deadline, (late) => {
+        const reasons = new Set([this.#turnedAway ?? this.#lastProblem, this.#lastProblem]);
+        this.#abandon(late, `no answer within ${deadline} ms: ${[...reasons].join("; ")}`);
+      });
     }
+    this.#latestDeadline.add(call);
+    return call.answer;
   }
 
   /**
@@ -104,6 +111,7 @@ export class Session {
 
   /** Ends the session and fails the calls that still wait. It is safe to call this twice. */
   async close() {
+    this.#isClosing = true;
     if (this.state !== "closed") {
       const canSayBye = this.#number && this.#socket && !this.#refusal;
       // Without a `bye`, the session expires by itself.
@@ -119,7 +127,7 @@ export class Session {
   #setState(state) {
     if (state === this.state || this.state === "closed") return;
     this.state = state;
-    this.#onState?.(state);
+    this.#onState(state);
   }
 
   /**
@@ -159,6 +167,8 @@ export class Session {
     const mayBeExecuted = this.#outbox.mayBeExecuted(call);
     if (this.#outbox.remove(call) && mayBeExecuted) this.#outbox.unresolved.add(call.id);
     call.fail(error);
+    // The call may have held others back.
+    this.#scheduleFlush();
   }
 
   async #run() {
@@ -168,10 +178,16 @@ export class Session {
         this.#socket = await this.#dial(address, this.#closed.signal);
         if (await this.#greet(this.#socket)) await this.#serve(this.#socket);
       } catch (error) {
-        const { message } = /** @type {Error} */ (error);
+        const message = error instanceof Error ? error.message : error;
         this.#lastProblem = withoutCredentials(`${address}: ${message}`);
         if (error instanceof Refusal) this.#turnedAway = this.#lastProblem;
+        if (error instanceof SetupError) {
+          this.#refuseAll({ code: "bad_request", message: error.message });
+        }
       }
+      const node = withoutCredentials(address);
+      const reason = this.#lastProblem.replace(`${node}: `, "");
+      if (!this.#isClosing) this.#log(`reconnecting: ${node}: ${this.#refusal ?? reason}`);
       const wasUnreachable = !this.#socket;
       this.#disconnect();
       await sleep(this.#route.pause(wasUnreachable), this.#closed.signal);
@@ -194,13 +210,16 @@ export class Session {
     }
     this.#lastProblem = `${error.code}: ${error.message}`;
     if (error.code === "session_expired") this.#expire();
-    if (FINAL_CODES.includes(error.code)) {
-      for (const call of this.#outbox.all()) {
-        if (!call.inDoubt) this.#fail(call, errorFrom(error));
-      }
-    }
+    if (FINAL_CODES.includes(error.code)) this.#refuseAll(error);
     this.#route.hint(error.leader?.address);
     return false;
+  }
+
+  /** @param {Failure} failure */
+  #refuseAll(failure) {
+    for (const call of this.#outbox.all()) {
+      if (!call.inDoubt) this.#fail(call, errorFrom(failure));
+    }
   }
 
   /**
@@ -208,6 +227,7 @@ export class Session {
    * @param {Socket} socket
    */
   async #serve(socket) {
+    this.#log(withoutCredentials(`connected to ${this.#route.current}`));
     this.#setState("connected");
     this.#lastWriteAt = performance.now();
     this.#resend();
@@ -244,7 +264,7 @@ export class Session {
   #scheduleFlush() {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
-    queueMicrotask(() => {
+    Promise.resolve().then(() => {
       this.#isFlushScheduled = false;
       this.#flush();
     });
@@ -267,6 +287,7 @@ export class Session {
     if (!this.#socket || calls.length === 0) return;
     const wasIdle = this.#outbox.inFlight.size === 0;
     const acked = this.#outbox.acked();
+    const now = performance.now();
     const requests = [];
     for (const call of calls) {
       const tooLarge = !call.inDoubt && this.#socket.sizeError(call.name, call.op.length);
@@ -275,10 +296,10 @@ export class Session {
         continue;
       }
       this.#outbox.inFlight.add(call);
-      requests.push(call.request(acked));
-      if (call.isWrite || call.name === "ping") this.#lastWriteAt = performance.now();
+      requests.push(call);
+      if (call.isWrite || call.name === "ping") this.#lastWriteAt = now;
     }
-    this.#socket.send(requests);
+    this.#socket.send(requests, acked);
     if (wasIdle) this.#silentSince = performance.now();
   }
 
@@ -305,7 +326,10 @@ export class Session {
   #receiveFailure(call, failure) {
     this.#outbox.inFlight.delete(call);
     this.#lastProblem = `${failure.code}: ${failure.message}`;
-    const meaning = outcome(failure.code);
+    // The next connection presents the current token, which may be a new one.
+    const needsNewToken = failure.code === "unauthenticated" && !call.wasUnauthenticated;
+    call.wasUnauthenticated ||= needsNewToken;
+    const meaning = needsNewToken ? "again" : outcome(failure.code);
     call.inDoubt ||= call.isWrite && (meaning === "again in doubt" || meaning === "unknown");
     if (meaning === "not executed" || meaning === "unknown") {
       this.#fail(call, call.inDoubt ? this.#unknown(call, this.#lastProblem) : errorFrom(failure));

@@ -1,11 +1,16 @@
 // A websocket to one node. Anything that is not a valid reply ends the connection.
 
+import { decode } from "./decode.js";
+import { Writer, encode } from "./encode.js";
 import { NotExecuted } from "./errors.js";
-import { decode, encode, joined } from "./msgpack.js";
 import { webSocketOpener } from "./platform.js";
-import { Wakeup, onAbort, waitAtMost } from "./waiting.js";
+import { connectionProblem, refusalAt, refusalIn } from "./refusal.js";
+import { Wakeup, onAbort, unlessAborted, waitAtMost } from "./waiting.js";
 
-/** @import { Failure } from "./errors.js" */
+/**
+ * @import { Failure } from "./errors.js"
+ * @import { Security } from "./settings.js"
+ */
 /** @typedef {{ok?: any, error?: Failure, event?: any}} Result */
 /** @typedef {[number, Result]} Reply */
 
@@ -15,58 +20,32 @@ export const PATIENCE_MS = 2000;
 const BATCH_BYTES = 1 << 20;
 /** The most that an id and an acknowledgement add to an operation. */
 const ENVELOPE_BYTES = 32;
-/** The most of a refusal's text that an error quotes. */
-const REFUSAL_CHARS = 300;
+const ARRAY_OF_TWO = 0x92;
+const ARRAY_OF_THREE = 0x93;
 const CLIENT_NAME = "quorate-js/0.2.0";
 const NOT_A_NODE = "the answer is not Quorate's protocol: does another program use this port?";
+
+/** Shared by all sockets, and empty between calls of `send`. */
+const batch = new Writer();
 
 /**
  * Connects to a node.
  * @param {string} address
- * @param {{encrypted: boolean, token?: string}} security
+ * @param {Security} security
  * @param {AbortSignal} signal closes the socket, also after it has opened
  */
-export async function dial(address, { encrypted, token }, signal) {
-  const open = await webSocketOpener();
+export async function dial(address, security, signal) {
+  const token = await unlessAborted(security.token(), signal);
+  const open = await webSocketOpener(await security.certificates());
   signal.throwIfAborted();
-  const url = `${encrypted ? "wss" : "ws"}://${address}/v1/session`;
+  const url = `${security.encrypted ? "wss" : "ws"}://${address}/v1/session`;
   const socket = new Socket(open(url), token, signal);
   try {
     await socket.opened();
   } catch (error) {
-    const reason = socket.mayBeRefused ? await refusalAt(url, signal) : undefined;
-    throw reason ? new Refusal(reason) : error;
+    throw (socket.mayBeRefused && (await refusalAt(url, PATIENCE_MS, signal))) || error;
   }
   return socket;
-}
-
-/** A node's own reason for refusing a connection. */
-export class Refusal extends Error {}
-
-/**
- * Asks again over plain HTTP, because WebSocket hides the body of a refusal. Sends no token.
- * @param {string} url
- * @param {AbortSignal} signal
- */
-async function refusalAt(url, signal) {
-  const request = new AbortController();
-  const timer = setTimeout(() => request.abort(), PATIENCE_MS);
-  const stopListening = onAbort(signal, () => request.abort());
-  try {
-    const response = await fetch(url.replace(/^ws/, "http"), {
-      headers: { connection: "close" },
-      redirect: "error",
-      signal: request.signal,
-    });
-    const { message } = await response.json();
-    const isRefusal = [403, 503].includes(response.status) && typeof message === "string";
-    return isRefusal ? message.slice(0, REFUSAL_CHARS) : undefined;
-  } catch {
-    return undefined;
-  } finally {
-    clearTimeout(timer);
-    stopListening();
-  }
 }
 
 /** @typedef {(address: string, signal: AbortSignal) => Promise<Socket>} Dial */
@@ -87,7 +66,7 @@ export class Socket {
   #closeReason;
 
   /**
-   * @param {WebSocket} socket
+   * @param {any} socket a WebSocket; programs for Node.js may not have that type
    * @param {string | undefined} token
    * @param {AbortSignal} signal
    */
@@ -95,16 +74,18 @@ export class Socket {
     this.#socket = socket;
     this.#token = token;
     this.#stopListening = onAbort(signal, () => this.close());
-    socket.binaryType = "arraybuffer";
-    socket.onopen = () => this.#changed.wake();
-    socket.onclose = ({ reason }) => this.close(reason || "closed");
-    socket.onmessage = ({ data }) => this.#receive(data);
+    this.#socket.binaryType = "arraybuffer";
+    // Only `ws` has this event.
+    socket.on?.("unexpected-response", this.#readRefusal.bind(this));
+    this.#socket.onopen = () => this.#changed.wake();
+    this.#socket.onclose = ({ reason }) => this.close(reason || "the connection was closed");
+    this.#socket.onmessage = ({ data }) => this.#receive(data);
     // Some platforms report a refused connection only here. Browsers give no reason.
-    socket.onerror = (event) => {
+    this.#socket.onerror = (event) => {
       const { message, error } = /** @type {ErrorEvent} */ (event);
       // Errors of the network and of TLS have a code.
       this.mayBeRefused ||= !this.#closeReason && message !== undefined && !error?.code;
-      this.close(message ? `no connection (${message})` : "no connection");
+      this.close(connectionProblem(message, error?.code));
     };
   }
 
@@ -122,7 +103,7 @@ export class Socket {
    */
   async hello(session) {
     const hello = { session, token: this.#token ?? null, client: CLIENT_NAME };
-    this.send([encode([0, { hello }])]);
+    this.send([{ id: 0, op: encode({ hello }) }]);
     const [reply] = await this.replies(PATIENCE_MS);
     if (!reply) return { error: { code: "timeout", message: "no answer to hello" } };
     const [, { ok, error }] = reply;
@@ -144,20 +125,25 @@ export class Socket {
     return new NotExecuted("too_large", message);
   }
 
-  /** @param {Uint8Array[]} requests */
-  send(requests) {
+  /**
+   * @param {{id: number, op: Uint8Array}[]} requests
+   * @param {number} [acked] the id up to which the node may forget its replies
+   */
+  send(requests, acked = 0) {
     if (this.#closeReason) return;
-    const batch = [];
-    let bytes = 0;
-    for (const request of requests) {
-      if (bytes > 0 && bytes + request.length > BATCH_BYTES) {
-        this.#socket.send(joined(batch.splice(0)));
-        bytes = 0;
-      }
-      batch.push(request);
-      bytes += request.length;
+    const limit = Math.min(BATCH_BYTES, this.limits.request_bytes ?? BATCH_BYTES);
+    for (const { id, op } of requests) {
+      if (batch.length + op.length + ENVELOPE_BYTES > limit) this.#sendBatch();
+      batch.byte(acked === 0 ? ARRAY_OF_TWO : ARRAY_OF_THREE);
+      batch.integer(id);
+      batch.raw(op);
+      if (acked !== 0) batch.integer(acked);
     }
-    if (bytes > 0) this.#socket.send(joined(batch));
+    this.#sendBatch();
+  }
+
+  #sendBatch() {
+    if (batch.length > 0) this.#socket.send(/** @type {Uint8Array<ArrayBuffer>} */ (batch.take()));
   }
 
   /**
@@ -172,10 +158,13 @@ export class Socket {
     return this.#received.splice(0);
   }
 
-  /** Closes the connection. A second call does nothing. */
+  /**
+   * Closes the connection. A second call does nothing.
+   * @param {string | Error} [reason]
+   */
   close(reason = "closed") {
     if (this.#closeReason) return;
-    this.#closeReason = new Error(this.#withoutToken(reason));
+    this.#closeReason = typeof reason === "string" ? new Error(this.#withoutToken(reason)) : reason;
     this.#stopListening();
     const socket = this.#socket;
     socket.onmessage = null;
@@ -189,12 +178,29 @@ export class Socket {
     this.#changed.wake();
   }
 
+  /**
+   * @param {unknown} _request
+   * @param {AsyncIterable<unknown> & {statusCode?: number}} response
+   */
+  async #readRefusal(_request, response) {
+    try {
+      let text = "";
+      for await (const chunk of response) {
+        text += chunk;
+        if (text.length > BATCH_BYTES) break;
+      }
+      this.close(refusalIn(response.statusCode, JSON.parse(text)));
+    } catch {
+      this.close(refusalIn(response.statusCode, null));
+    }
+  }
+
   /** @param {ArrayBuffer | string} data */
   #receive(data) {
     const replies = parseReplies(data);
     if (!replies) return this.close(NOT_A_NODE);
     for (const reply of replies) {
-      const [, { error }] = reply;
+      const { error } = reply[1];
       if (error) error.message = this.#withoutToken(error.message);
       this.#received.push(reply);
     }
@@ -206,7 +212,7 @@ export class Socket {
    * @param {string} text
    */
   #withoutToken(text) {
-    const token = this.#token?.trim() ?? "";
+    const token = this.#token ?? "";
     // A very short token would match ordinary words.
     return token.length < 8 ? text : text.replaceAll(token, "[hidden]");
   }

@@ -4,8 +4,8 @@
 // connection to a node is opened only when the first is full. The session's connection is not
 // used: a flood of events must not delay the renewal of a lease.
 
+import { encode } from "./encode.js";
 import { errorFrom } from "./errors.js";
-import { encode } from "./msgpack.js";
 import { Route } from "./route.js";
 import { PATIENCE_MS } from "./socket.js";
 import { onAbort, sleep, unlessAborted } from "./waiting.js";
@@ -36,8 +36,10 @@ export class WatchPool {
    * @param {Route} sessionRoute
    * @param {Dial} dial
    * @param {AbortSignal} closed aborted when the client is closed
+   * @param {(message: string) => void} log
    */
-  constructor(sessionRoute, dial, closed) {
+  constructor(sessionRoute, dial, closed, log) {
+    this.log = log;
     this.#sessionRoute = sessionRoute;
     this.#dial = dial;
     this.closed = closed;
@@ -165,6 +167,8 @@ class Connection {
     for (const [id, result] of replies) {
       // Only events count: a node that is cut off from its leader still accepts watches.
       if (result.event) this.#silentMs = 0;
+      // The next connection presents the current token. If that is refused too, the watches end.
+      if (result.error?.code === "unauthenticated") throw new Error(result.error.message);
       const subscriber = this.#subscribers.get(id);
       if (result.error) {
         this.#subscribers.delete(id);
@@ -185,10 +189,10 @@ class Connection {
    */
   #send(socket, name, args) {
     this.#lastId += 1;
-    const request = encode([this.#lastId, { [name]: args }]);
-    const tooLarge = socket.sizeError(name, request.length);
+    const op = encode(args, name);
+    const tooLarge = socket.sizeError(name, op.length);
     if (tooLarge) throw tooLarge;
-    socket.send([request]);
+    socket.send([{ id: this.#lastId, op }]);
     return this.#lastId;
   }
 }

@@ -3,8 +3,8 @@
 // A shared connection cannot wait for a slow reader. So a watch whose buffer is full unsubscribes,
 // and later continues from the history of the nodes.
 
+import { encode } from "./encode.js";
 import { Compacted, NotExecuted, hasCode } from "./errors.js";
-import { encode } from "./msgpack.js";
 import { withoutCredentials } from "./route.js";
 import { Wakeup, onAbort, sleep, startTimer } from "./waiting.js";
 import { Entry, entryOrNull } from "./wire.js";
@@ -21,6 +21,10 @@ import { Entry, entryOrNull } from "./wire.js";
  * @property {number} revision
  * @property {Entry | null} previous the entry before the change, if that was requested
  */
+/**
+ * @typedef {AsyncGenerator<Change, void> & {readonly started: Promise<void>}} Changes
+ * After `started`, no write of any client is missed.
+ */
 
 /** A watch pauses when its unread changes exceed this size, and continues at half of it. */
 const BUFFER_BYTES = 16 << 20;
@@ -31,9 +35,11 @@ const TEMPORARY_CODES = ["overloaded", "no_leader", "not_leader", "timeout", "in
 
 export class Watch {
   /** The first revision not yet received; 0 until a watch "from now" has started. */
-  nextRevision;
+  nextRevision = 0;
   /** @type {((change: Change) => void) | undefined} While set, takes changes unbuffered. */
   collector;
+  /** When a node last reported changes or progress. */
+  confirmedAt = 0;
   #pool;
   #route;
   #request;
@@ -43,6 +49,8 @@ export class Watch {
   #buffer = [];
   #bufferedBytes = 0;
   #received = new Wakeup();
+  #isAccepted = false;
+  #accepted = new Wakeup();
   #drained = new Wakeup();
   #ended = new AbortController();
   #subscription = new AbortController();
@@ -56,20 +64,17 @@ export class Watch {
    * Starts at once. The caller must call `end`.
    * @param {WatchPool} pool
    * @param {Arguments} request
-   * @param {number} fromRevision
+   * @param {number | Promise<number>} fromRevision
    * @param {AbortSignal} [signal]
    */
   constructor(pool, request, fromRevision, signal) {
-    // Throws here for a revision that cannot be sent. Later, that would look like a lost node.
-    encode(fromRevision);
-    this.nextRevision = fromRevision;
     this.#pool = pool;
     this.#route = pool.route();
     this.#request = request;
     for (const source of [signal, pool.closed]) {
       this.#cleanups.push(onAbort(source, () => this.end(source?.reason)));
     }
-    this.#run();
+    this.#run(fromRevision).catch((error) => this.end(error));
   }
 
   /** @param {unknown} [reason] thrown to the reader after the buffered changes */
@@ -77,6 +82,7 @@ export class Watch {
     this.#ended.abort(reason);
     this.#subscription.abort(this.#ended.signal.reason);
     for (const cleanup of this.#cleanups) cleanup();
+    this.#accepted.wake();
     this.#received.wake();
     this.#drained.wake();
   }
@@ -114,7 +120,33 @@ export class Watch {
     }
   }
 
-  async #run() {
+  /** Waits until a node has accepted the watch. */
+  async started() {
+    const { signal } = this.#ended;
+    while (!this.#isAccepted && !signal.aborted) await this.#accepted.wait();
+    if (!this.#isAccepted) throw signal.reason;
+  }
+
+  /** Waits for changes or progress. Throws once the watch has ended. */
+  async waitForNews() {
+    const { signal } = this.#ended;
+    if (this.#buffer.length === 0 && !signal.aborted) await this.#received.wait();
+    signal.throwIfAborted();
+  }
+
+  /** Takes all changes before `nextRevision`. Use either this or `changes`. */
+  takeAll() {
+    this.#bufferedBytes = 0;
+    this.#drained.wake();
+    return this.#buffer.splice(0);
+  }
+
+  /** @param {number | Promise<number>} fromRevision */
+  async #run(fromRevision) {
+    this.nextRevision = await fromRevision;
+    // Throws here for a revision that cannot be sent. Later, that would look like a lost node.
+    encode(this.nextRevision);
+    this.#route = this.#pool.route();
     const { signal } = this.#ended;
     while (!signal.aborted) {
       const address = this.#route.next();
@@ -145,6 +177,8 @@ export class Watch {
       return;
     }
     this.#store ||= store;
+    this.#isAccepted = true;
+    this.#accepted.wake();
     if (event) this.#advance(revision, event.events);
     else this.nextRevision ||= revision + 1;
     this.#received.wake();
@@ -157,6 +191,7 @@ export class Watch {
   #advance(revision, events) {
     this.#route.succeeded();
     this.#failures.clear();
+    if (revision + 1 >= this.nextRevision) this.confirmedAt = performance.now();
     if (revision < this.nextRevision) return;
     for (const { kind, entry, previous } of events) {
       const change = { kind, entry: new Entry(entry), revision, previous: entryOrNull(previous) };
@@ -180,6 +215,7 @@ export class Watch {
     this.#lastProblem = withoutCredentials(`${address}: ${error.message}`);
     const dependsOnNode = hasCode(error, "compacted", "unsupported", ...TEMPORARY_CODES);
     if (error instanceof NotExecuted && !dependsOnNode) return this.end(error);
+    this.#pool.log(`a watch is reconnecting: ${this.#lastProblem}`);
     this.#failures.set(address, error);
     if (!this.#route.endpoints.every((other) => this.#failures.has(other))) return;
     const failures = [...this.#failures.values()];
@@ -188,41 +224,6 @@ export class Watch {
     const compacted = failures.filter((failure) => failure instanceof Compacted);
     if (compacted.length > 0) this.end(compacted.sort((a, b) => b.revision - a.revision)[0]);
     else if (failures.every((failure) => hasCode(failure, "unsupported"))) this.end(error);
-  }
-}
-
-/**
- * Watches from the first call of `next` until the reader stops.
- * @param {WatchPool} pool
- * @param {Arguments} request
- * @param {number} fromRevision
- * @param {AbortSignal} [signal]
- */
-export async function* watchChanges(pool, request, fromRevision, signal) {
-  const watch = new Watch(pool, request, fromRevision, signal);
-  try {
-    yield* watch.changes();
-  } finally {
-    watch.end();
-  }
-}
-
-/**
- * Ends a stream quietly when the caller aborts it, and with an error when the client is closed.
- * @param {AsyncGenerator<Change, void>} changes
- * @param {AbortSignal} closed
- * @param {AbortSignal} [signal]
- * @returns {AsyncGenerator<Change, void>}
- */
-export async function* untilStopped(changes, closed, signal) {
-  try {
-    for await (const change of changes) {
-      signal?.throwIfAborted();
-      closed.throwIfAborted();
-      yield change;
-    }
-  } catch (error) {
-    if (!signal?.aborted) throw closed.aborted ? closed.reason : error;
   }
 }
 

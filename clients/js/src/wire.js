@@ -1,7 +1,7 @@
 // Keys, values and entries (docs/protocol.md, section 5).
 
+import { Utf8, isBytes, utf8 } from "./encode.js";
 import { checkOptions } from "./errors.js";
-import { utf8 } from "./msgpack.js";
 
 // By default, a decoder drops U+FEFF at the start of a text.
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
@@ -25,8 +25,18 @@ const KEY_OPTIONS = ["key", "prefix", "start", "end"];
  */
 export function asBytes(data) {
   if (typeof data === "string") return utf8(data);
-  if (data instanceof Uint8Array) return new Uint8Array(data);
+  if (isBytes(data)) return new Uint8Array(data);
   throw new TypeError(`keys and values are text or Uint8Array, not ${typeof data}`);
+}
+
+/**
+ * Like `asBytes` without the copy, for a request that is encoded at once.
+ * @param {Data} data
+ * @returns {Uint8Array | Utf8}
+ */
+export function asField(data) {
+  if (typeof data === "string") return new Utf8(data);
+  return isBytes(data) ? data : asBytes(data);
 }
 
 /** A key and its value at some revision. */
@@ -64,6 +74,27 @@ export class Entry {
   json() {
     return JSON.parse(this.text.replace(/^\uFEFF/, ""));
   }
+
+  /** A plain object. Key and value are text if they are UTF-8, and arrays of bytes if not. */
+  toJSON() {
+    const { createRevision, modRevision, version, lease } = this;
+    const contents = { key: printable(this.key), value: printable(this.value) };
+    return { ...contents, createRevision, modRevision, version, lease };
+  }
+
+  toString() {
+    return `${this.name}=${this.text}`;
+  }
+}
+
+Object.defineProperty(Entry.prototype, Symbol.for("nodejs.util.inspect.custom"), {
+  value: Entry.prototype.toJSON,
+});
+
+/** @param {Uint8Array} bytes */
+function printable(bytes) {
+  const text = decoder.decode(bytes);
+  return !text.includes("\uFFFD") || sameBytes(utf8(text), bytes) ? text : [...bytes];
 }
 
 /** @param {Record<string, any> | null | undefined} row */
@@ -93,8 +124,19 @@ export function keysOf(keys, otherOptions = []) {
 }
 
 /**
+ * A selection of keys as a range.
+ * @param {Arguments} keys
+ * @returns {{start: Uint8Array, end?: Uint8Array}}
+ */
+export function rangeOf({ key, prefix, start, end }) {
+  if (key) return { start: key, end: after(key) };
+  return prefix ? { start: prefix, end: prefixEnd(prefix) } : { start, end };
+}
+
+/**
  * The first key after all keys with the prefix, if there is one.
  * @param {Uint8Array} prefix
+ * @returns {Uint8Array | undefined}
  */
 export function prefixEnd(prefix) {
   const last = prefix.findLastIndex((byte) => byte < 0xff);
@@ -108,6 +150,7 @@ export function prefixEnd(prefix) {
 /**
  * The first possible key after a key.
  * @param {Uint8Array} key
+ * @returns {Uint8Array}
  */
 export function after(key) {
   const next = new Uint8Array(key.length + 1);

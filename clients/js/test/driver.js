@@ -14,6 +14,26 @@ let lock;
 let lease;
 let held;
 let release;
+let leading;
+let leaders;
+let item;
+let view;
+const logged = [];
+
+const log = (line) => logged.push(line);
+const pairs = (entries) => entries.map((entry) => `${entry.name}=${entry.text}`);
+
+const takeLock = (name, options) => new Promise((taken, refused) => {
+  const holding = db.lock(name, async (one) => {
+    held = holding;
+    lock = one;
+    taken(null);
+    await new Promise((resolve) => {
+      release = resolve;
+    });
+  }, options);
+  holding.catch(refused);
+});
 
 const resolveUnknown = async (error) => {
   for (;;) {
@@ -27,8 +47,12 @@ const resolveUnknown = async (error) => {
 
 const steps = {
   open: async (deadline = 10_000) => {
-    db = await connect(endpoints, { deadline });
+    db = await connect(endpoints, { deadline, log });
   },
+  "open from environment": async (deadline = 10_000) => {
+    db = await connect(undefined, { deadline, log });
+  },
+  reconnects: () => logged.splice(0).filter((line) => line.includes("reconnecting")),
   close: () => db.close(),
   put: async (key, value) => {
     await db.put(key, value);
@@ -45,9 +69,13 @@ const steps = {
     return db.putIf(key, value, entry);
   },
   "delete if": (key, expect) => db.deleteIf(key, expect),
-  scan: async (prefix) => {
-    const entries = await collect(db.scan({ prefix }));
-    return entries.map((entry) => `${entry.name}=${entry.text}`);
+  "put for": (key, value, ttl) => db.put(key, value, { ttl }).then(() => null),
+  scan: async (prefix) => pairs(await collect(db.scan({ prefix }))),
+  "scan first": async (prefix, limit) => pairs(await collect(db.scan({ prefix, limit }))),
+  "count first": async (prefix, limit) => (await collect(db.scan({ prefix, limit }))).length,
+  "scan keys": async (prefix) => {
+    const entries = await collect(db.scan({ prefix, keysOnly: true }));
+    return entries.map((entry) => entry.name + entry.text);
   },
   fill: async (prefix, count) => {
     await together(count, (index) => db.put(prefix + String(index).padStart(5, "0"), `${index}`));
@@ -81,11 +109,13 @@ const steps = {
     await together(count, (index) => db.append(key, `${index},`));
   },
   resolve: async () => ((await resolveUnknown(unknown)) === null ? "not executed" : "executed"),
-  watch: (prefix, fromRevision) => {
+  watch: async (prefix, fromRevision) => {
     changes = db.watch({ prefix, fromRevision });
+    await changes.started.catch(() => {}); // `next` reports the failure
   },
-  follow: (prefix) => {
+  follow: async (prefix) => {
     changes = db.follow({ prefix });
+    await changes.started.catch(() => {});
   },
   next: async () => {
     const { value } = await changes.next();
@@ -94,15 +124,12 @@ const steps = {
   unwatch: async () => {
     await changes.return();
   },
-  "take lock": (name, ttl = 10_000, wait = undefined) => new Promise((taken, refused) => {
-    held = db.lock(name, async (one) => {
-      lock = one;
-      taken(null);
-      await new Promise((resolve) => {
-        release = resolve;
-      });
-    }, { ttl, signal: wait ? AbortSignal.timeout(wait) : undefined });
-    held.catch(refused);
+  "take lock": (name, ttl = 10_000, wait = undefined) => {
+    return takeLock(name, { ttl, signal: wait ? AbortSignal.timeout(wait) : undefined });
+  },
+  "try lock": (name) => takeLock(name, { wait: 0 }).then(() => true, (error) => {
+    if (error.name !== "TimeoutError") throw error;
+    return false;
   }),
   "release lock": async () => {
     release();
@@ -120,6 +147,42 @@ const steps = {
     await lease.put(key, value);
   },
   "release lease": () => lease.release(),
+  claim: (key, value) => lease.claim(key, value),
+  campaign: async (name, value) => {
+    leading = await db.election(name).campaign(value);
+  },
+  resign: () => leading.release(),
+  leader: async (name) => (await db.election(name).leader())?.text,
+  observe: (name) => {
+    leaders = db.election(name).leaders();
+  },
+  "next leader": async () => (await leaders.next()).value?.text,
+  unobserve: async () => {
+    await leaders.return();
+  },
+  enqueue: (name, value) => db.queue(name).put(value),
+  take: async (name) => {
+    item = await db.queue(name).take();
+    return item.text;
+  },
+  "try take": async (name) => {
+    const taken = await db.queue(name).take({ wait: 0 });
+    item = taken ?? item;
+    return taken?.text;
+  },
+  "queue count": async (name) => Object.values(await db.queue(name).count()),
+  acknowledge: async (key) => {
+    await item.acknowledge(key ? new Txn().increment(key) : undefined);
+  },
+  "give back": () => item.release(),
+  view: async (prefix) => {
+    view = await db.view({ prefix });
+  },
+  "view entries": () => pairs(view.entries()),
+  "view until": async (key, value) => {
+    while ((view.get(key)?.text ?? null) !== value) await view.changed();
+  },
+  "close view": () => view.close(),
   compact: async () => {
     await db.call("compact", { revision: await db.put("compact", "") });
   },

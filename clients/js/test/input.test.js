@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { inspect } from "node:util";
 
 import { NotExecuted, Txn, Unknown, connect } from "../src/index.js";
-import { encode } from "../src/msgpack.js";
+import { encode } from "../src/encode.js";
 import { collect, eventually, mockNode, mockServer, setUp } from "./support.js";
 
 const token = "0123456789abcdef0123456789abcdef";
@@ -70,7 +70,7 @@ test("a retry sends the same bytes, and only within a session", async (t) => {
 test("text comes back unchanged, and bad text or options write nothing", async (t) => {
   const { db } = await setUp(t);
   await assert.rejects(db.put("🔑".slice(0, 1), ""), /surrogate/);
-  await assert.rejects(db.put("a", "", { ttl: 1000 }), /ttl/);
+  await assert.rejects(db.put("a", "", { expire: 1000 }), /expire/);
   await assert.rejects(db.put("a", "", 1000), /options/);
   await assert.rejects(db.putIf("a", "", null, { lease: 5 }), /lease/);
   await assert.rejects(db.lock("a", () => {}, { timeout: 5 }), /timeout/);

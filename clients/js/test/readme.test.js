@@ -28,8 +28,9 @@ test("there are examples", () => assert.ok(examples.length >= 6));
 for (const [index, example] of examples.entries()) {
   test(`example ${index + 1} runs`, () => {
     const file = `${folder}/${index}.js`;
-    writeFileSync(file, example.replaceAll(/127\.0\.0\.1:7101[\d.:,]*/g, cluster.endpoints));
-    const options = { encoding: "utf8", timeout: 60_000 };
+    writeFileSync(file, example);
+    const env = { ...process.env, QUORATE_ENDPOINTS: cluster.endpoints };
+    const options = { env, encoding: "utf8", timeout: 60_000 };
     const { status, stdout, stderr } = spawnSync(process.execPath, [file], options);
     assert.equal(status, 0, stdout + stderr);
   });

@@ -7,7 +7,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { WebSocketServer } from "ws";
 
 import { connect } from "../src/index.js";
-import { decode, encode } from "../src/msgpack.js";
+import { decode } from "../src/decode.js";
+import { encode } from "../src/encode.js";
 import { startCluster } from "../src/testing.js";
 
 /** Starts a cluster and a client that end with the test. `config` continues `[storage]`. */

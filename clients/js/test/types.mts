@@ -15,5 +15,12 @@ export const entries: Entry[] = (await db.readAll({ prefix: "a" })).entries;
 export const changes: AsyncIterable<Change> = db.follow({ prefix: "a" });
 export const done: Committed = await db.lock("a", (lock) => lock.transaction(new Txn()), tryOnce);
 
+await using view = await db.view({ prefix: "a" });
+await using leading = await db.election("a").campaign("me");
+await using item = await db.queue("a").take();
+export const texts: (string | undefined)[] = [view.get(leading.key)?.text, item.text];
+
+// @ts-expect-error: with `wait`, there may be no item.
+(await db.queue("a").take({ wait: 0 })).text;
 // @ts-expect-error: `put` has no such option.
-await db.put("a", "1", { ttl: 1000 });
+await db.put("a", "1", { expire: 1000 });

@@ -5,7 +5,8 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
 import { outcome } from "../src/errors.js";
-import { decode, encode } from "../src/msgpack.js";
+import { decode } from "../src/decode.js";
+import { encode } from "../src/encode.js";
 import { Route, addresses } from "../src/route.js";
 import { prefixEnd } from "../src/wire.js";
 

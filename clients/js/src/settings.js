@@ -1,0 +1,187 @@
+// A client's settings, from the program and from the environment.
+
+import { SetupError } from "./errors.js";
+import { environment, readText } from "./platform.js";
+import { addresses, withoutSecrets } from "./route.js";
+
+/** @import { State } from "./session.js" */
+/**
+ * @typedef {object} Settings Files need Node.js, and are read again for each connection.
+ * @property {string | (() => string | Promise<string>)} [token] for clusters that require one
+ * @property {string} [tokenFile] a file with the token
+ * @property {boolean} [tls] encrypt connections, as addresses with `wss://` do
+ * @property {string} [ca] a file with the cluster's CA; turns `tls` on
+ * @property {string} [cert] a file with a client certificate; turns `tls` on
+ * @property {string} [certKey] a file with its key; by default the same name, ending in `.key`
+ * @property {number} [deadline] how long each call may take, in milliseconds; 10,000 by default
+ * @property {boolean} [sessionless] use any node; a write whose answer is lost is `Unknown`
+ * @property {(state: State) => void} [onState] called when `Client.state` changes
+ * @property {(message: string) => void} [log] called with the reason for each reconnect
+ */
+/** @typedef {{ca?: string, cert?: string, key?: string}} Certificates The files' contents. */
+
+const LOCAL_CLUSTER = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";
+const FILES = /** @type {const} */ (["tokenFile", "ca", "cert", "certKey"]);
+const NAMES = [...FILES, "token", "tls", "deadline", "sessionless", "onState", "log"];
+
+/**
+ * Checks the settings. Without endpoints, the environment fills in those that are missing.
+ * @param {string | Iterable<string> | undefined} endpoints
+ * @param {Settings} given
+ */
+export function configure(endpoints, given) {
+  if (typeof given !== "object") throw new TypeError("the settings must be an object");
+  const unknown = Object.keys(given).filter((name) => !NAMES.includes(name)).join(", ");
+  if (unknown) throw new TypeError(`nothing is known of the setting ${unknown}`);
+  const settings = endpoints === undefined ? withEnvironment(given) : given;
+  const { found, encrypted } = addresses(endpoints === undefined ? defaultEndpoints() : endpoints);
+  const log = guarded("log", settings.log ?? debugLog);
+  return {
+    found,
+    security: new Security(settings, encrypted, log),
+    deadline: settings.deadline ?? 10_000,
+    sessionless: settings.sessionless ?? false,
+    onState: guarded("onState", settings.onState),
+    log,
+  };
+}
+
+function defaultEndpoints() {
+  return environment("QUORATE_ENDPOINTS")?.split(/[\s,]+/) ?? LOCAL_CLUSTER;
+}
+
+/** @param {Settings} given */
+function withEnvironment(given) {
+  const settings = { ...given };
+  if (given.token === undefined) settings.tokenFile ??= environment("QUORATE_TOKEN_FILE");
+  if (given.tls === false) return settings;
+  settings.ca ??= environment("QUORATE_CA");
+  if (given.cert === undefined) {
+    settings.cert = environment("QUORATE_CERT");
+    settings.certKey ??= environment("QUORATE_CERT_KEY");
+  }
+  return settings;
+}
+
+/** @param {string} message */
+function debugLog(message) {
+  if (/\bquorate\b/i.test(environment("NODE_DEBUG") ?? "")) console.error(`quorate: ${message}`);
+}
+
+/**
+ * A mistake in a callback must not stop the client from reconnecting.
+ * @template T
+ * @param {string} name
+ * @param {((value: T) => void) | undefined} callback
+ * @returns {(value: T) => void}
+ */
+function guarded(name, callback) {
+  if (callback && typeof callback !== "function") throw new TypeError(`${name} is not a function`);
+  return (value) => {
+    try {
+      callback?.(value);
+    } catch (error) {
+      console.error(`quorate: ${name} threw`, error);
+    }
+  };
+}
+
+/** The token and the certificates, which may change while the program runs. */
+export class Security {
+  /** @type {Settings["token"]} */
+  #token;
+  #files;
+  #log;
+  /** @type {Map<string, string | undefined>} The last usable contents of each file. */
+  #contents = new Map();
+
+  /**
+   * @param {Settings} settings
+   * @param {boolean} encrypted whether an address asks for TLS
+   * @param {(message: string) => void} log
+   */
+  constructor(settings, encrypted, log) {
+    const { token, tokenFile, tls, ca, cert, certKey } = settings;
+    for (const name of FILES) checkFileName(name, settings[name]);
+    if (token !== undefined && tokenFile) throw new TypeError("give `token` or `tokenFile`");
+    if (certKey && !cert) throw new TypeError("`certKey` needs `cert`");
+    if (tls === false && (ca || cert)) throw new TypeError("`ca` and `cert` need `tls`");
+    this.encrypted = Boolean(encrypted || tls || ca || cert);
+    this.#files = { tokenFile, ca, cert, key: certKey ?? cert?.replace(/(\.\w+)?$/, ".key") };
+    this.#log = log;
+    this.setToken(token);
+  }
+
+  get fixedToken() {
+    return typeof this.#token === "string" ? this.#token : undefined;
+  }
+
+  /** @param {Settings["token"]} token */
+  setToken(token) {
+    if (!["undefined", "string", "function"].includes(typeof token)) {
+      throw new TypeError(`a token is text, not ${typeof token}`);
+    }
+    this.#token = token;
+  }
+
+  async token() {
+    const source = this.#token ?? (await this.#read("tokenFile", this.#files.tokenFile));
+    if (typeof source !== "function") return source?.trim();
+    const token = await source();
+    if (typeof token !== "string") throw new SetupError("the function `token` returned no text");
+    return token.trim();
+  }
+
+  /** @returns {Promise<Certificates | undefined>} */
+  async certificates() {
+    const { ca, cert, key } = this.#files;
+    if (!ca && !cert) return undefined;
+    return {
+      ca: await this.#read("ca", ca, "CERTIFICATE"),
+      cert: await this.#read("cert", cert, "CERTIFICATE"),
+      key: await this.#read("certKey", key, "PRIVATE KEY"),
+    };
+  }
+
+  /**
+   * Keeps the earlier contents of a file that is missing or empty while it is being replaced.
+   * @param {string} name
+   * @param {string | undefined} path
+   * @param {string} [label]
+   */
+  async #read(name, path, label) {
+    try {
+      this.#contents.set(name, await read(name, path, label));
+    } catch (error) {
+      if (!this.#contents.has(name)) throw error;
+      this.#log(`${/** @type {Error} */ (error).message}: using its earlier contents`);
+    }
+    return this.#contents.get(name);
+  }
+}
+
+/**
+ * @param {string} name
+ * @param {unknown} path
+ */
+function checkFileName(name, path) {
+  if (path === undefined) return;
+  if (typeof path === "string" && path !== "" && !/\n|-----BEGIN/.test(path)) return;
+  throw new TypeError(`the setting ${name} must be the name of a file`);
+}
+
+/**
+ * @param {string} name the setting
+ * @param {string | undefined} path
+ * @param {string} [label] the kind of PEM block that the file must have
+ */
+async function read(name, path, label) {
+  if (path === undefined) return undefined;
+  const file = `${name}: ${withoutSecrets(path)}`;
+  const text = await readText(path).catch((error) => {
+    throw new SetupError(`${file} cannot be read (${error.code ?? "files need Node.js"})`);
+  });
+  if (text.trim() === "") throw new SetupError(`${file} is empty`);
+  if (label && !text.includes(`${label}-----`)) throw new SetupError(`${file} has no ${label}`);
+  return text;
+}

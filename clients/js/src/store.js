@@ -1,0 +1,238 @@
+// Reads, writes and transactions. The nodes' web page loads only this part of the client.
+
+import { CALL_OPTIONS, expectation, onlyIf } from "./arguments.js";
+import { Unknown, checkOptions, errorFrom } from "./errors.js";
+import { writeWithTtl } from "./lease.js";
+import { Route } from "./route.js";
+import { Session } from "./session.js";
+import { configure } from "./settings.js";
+import { dial } from "./socket.js";
+import { asBytes, asField, entryOrNull, keysOf } from "./wire.js";
+
+/**
+ * @import { Settings } from "./settings.js"
+ * @import { Dial } from "./socket.js"
+ * @import { Committed, Txn } from "./txn.js"
+ * @import { Arguments, Data, Entry, Keys } from "./wire.js"
+ */
+/** @typedef {"linearizable" | "lease" | "stale"} Consistency */
+/**
+ * @typedef {object} Options
+ * @property {number} [deadline] how long the call may take, in milliseconds
+ * @property {AbortSignal} [signal] ends the call
+ */
+/**
+ * @typedef {object} Lifetime When a key is deleted; by default, never.
+ * @property {number} [lease] when the lease with this number ends
+ * @property {number} [ttl] after this many milliseconds, at least 1,000
+ */
+/** @typedef {Options & Lifetime} PutOptions */
+
+const GET_OPTIONS = [...CALL_OPTIONS, "consistency", "revision"];
+const PUT_OPTIONS = [...CALL_OPTIONS, "lease", "ttl"];
+
+/**
+ * Checks the settings, and starts connecting in the background.
+ * @param {string | Iterable<string> | undefined} endpoints
+ * @param {Settings} settings
+ */
+export function openSession(endpoints, settings) {
+  const checked = configure(endpoints, settings);
+  const route = new Route(checked.found);
+  /** @type {Dial} */
+  const dialNode = (address, signal) => dial(address, checked.security, signal);
+  return { ...checked, route, dialNode, session: new Session(route, dialNode, checked) };
+}
+
+/** Each method checks and copies its arguments before it returns. */
+export class Store {
+  #session;
+
+  /** @param {{session: Session, deadline: number}} opened */
+  constructor({ session, deadline }) {
+    this.#session = session;
+    /** The default deadline of each call, in milliseconds. */
+    this.deadline = deadline;
+  }
+
+  get state() {
+    return this.#session.state;
+  }
+
+  /** Ends the session with its calls. */
+  close() {
+    return this.#session.close();
+  }
+
+  /**
+   * Sends any operation of docs/protocol.md, and returns the `ok` of its answer.
+   * @param {string} name
+   * @param {Arguments} args
+   * @param {Options} [options]
+   */
+  async call(name, args, options = {}) {
+    checkOptions(options, CALL_OPTIONS);
+    const { deadline = this.deadline, signal } = options;
+    return await this.#session.call(name, args, deadline, signal);
+  }
+
+  /**
+   * Reads a key, now or at an old revision. Returns null if it does not exist.
+   * @param {Data} key
+   * @param {Options & {consistency?: Consistency, revision?: number}} [options]
+   */
+  async get(key, options = {}) {
+    checkOptions(options, GET_OPTIONS);
+    const { consistency, revision, deadline = this.deadline, signal } = options;
+    const args = { key: asField(key), consistency, revision };
+    const { entry } = await this.#session.call("get", args, deadline, signal);
+    return entryOrNull(entry);
+  }
+
+  /**
+   * Sets a key.
+   * @param {Data} key
+   * @param {Data} value
+   * @param {PutOptions} [options]
+   * @returns {Promise<number>} the revision of the write
+   */
+  async put(key, value, options = {}) {
+    checkOptions(options, PUT_OPTIONS);
+    if (options.ttl !== undefined) {
+      return writeWithTtl(this, options, (leased) => this.put(key, value, leased));
+    }
+    const { lease, deadline = this.deadline, signal } = options;
+    const args = { key: asField(key), value: asField(value), lease: lease || undefined };
+    return (await this.#session.call("put", args, deadline, signal)).revision;
+  }
+
+  /**
+   * Adds bytes to the end of a value.
+   * @param {Data} key
+   * @param {Data} value
+   * @param {Options} [options]
+   * @returns {Promise<number>} the new length
+   */
+  async append(key, value, options) {
+    const args = { key: asField(key), value: asField(value) };
+    return (await this.call("append", args, options)).length;
+  }
+
+  /**
+   * Adds to a decimal number.
+   * @param {Data} key
+   * @param {number | bigint} [by]
+   * @param {Options} [options]
+   * @returns {Promise<number | bigint>} the sum; a `bigint` if a number would not be exact
+   */
+  async increment(key, by = 1, options) {
+    return (await this.call("increment", { key: asField(key), by }, options)).number;
+  }
+
+  /**
+   * Deletes a key, and returns whether it existed.
+   * @param {Data} key
+   * @param {Options} [options]
+   */
+  async delete(key, options) {
+    return (await this.call("delete", { key: asField(key) }, options)).deleted === 1;
+  }
+
+  /**
+   * Deletes a range of keys at one revision.
+   * @param {Keys & Options} options
+   * @returns {Promise<number>} the number of deleted keys
+   */
+  async deleteRange(options) {
+    const keys = keysOf(options, CALL_OPTIONS);
+    const { deadline, signal } = options;
+    return (await this.call("delete_range", keys, { deadline, signal })).deleted;
+  }
+
+  /**
+   * Sets a key if it is as expected, and returns whether it was.
+   * @param {Data} key
+   * @param {Data} value
+   * @param {Data | Entry | null} expect a value, an entry that is still current, or null for absent
+   * @param {PutOptions} [options]
+   * @returns {Promise<boolean>}
+   */
+  async putIf(key, value, expect, options = {}) {
+    checkOptions(options, PUT_OPTIONS);
+    const { lease, ttl, ...rest } = options;
+    if (ttl !== undefined) {
+      return writeWithTtl(this, options, (leased) => this.putIf(key, value, expect, leased));
+    }
+    if (!lease) return this.#swap(key, expect, asBytes(value), rest);
+    const txn = onlyIf(key, expect).put(key, value, { lease });
+    return (await this.transaction(txn, rest)).succeeded;
+  }
+
+  /**
+   * Deletes a key if it is as expected, and returns whether it was.
+   * @param {Data} key
+   * @param {Data | Entry} expect a value, or an entry that is still current
+   * @param {Options} [options]
+   */
+  deleteIf(key, expect, options) {
+    return this.#swap(key, expect, null, options);
+  }
+
+  /**
+   * Executes all operations of a transaction, or none.
+   * @param {Txn} txn
+   * @param {Options} [options]
+   * @returns {Promise<Committed>}
+   */
+  async transaction(txn, options) {
+    const { succeeded, revision, results } = await this.call("transaction", txn.given, options);
+    return { succeeded, revision, results };
+  }
+
+  /**
+   * Finds out the outcome of a write that threw `Unknown`.
+   * Throws the write's own error if it failed, and `Unknown` if the cluster has forgotten it.
+   * @param {Unknown} unknown
+   * @param {Options} [options]
+   * @returns {Promise<Arguments | null>} its result, or null if it will never be executed
+   */
+  async resolve({ session, id }, options) {
+    const { state, reply } = await this.call("resolve", { session, id }, options);
+    if (state === "forgotten") {
+      throw new Unknown(session, id, "the cluster has forgotten what became of it");
+    }
+    this.#session.forget(session, id);
+    if (state === "not_executed") return null;
+    if (reply.error) throw errorFrom(reply.error);
+    return reply.ok;
+  }
+
+  /**
+   * The members of the cluster, each with `id`, `peer`, `client` and `role`.
+   * @param {Options} [options]
+   * @returns {Promise<Arguments[]>}
+   */
+  async members(options) {
+    return (await this.call("members", {}, options)).members;
+  }
+
+  /**
+   * The status of the node that this client is connected to.
+   * @param {Options} [options]
+   */
+  status(options) {
+    return this.call("status", {}, options);
+  }
+
+  /**
+   * @param {Data} key
+   * @param {Data | Entry | null} expected
+   * @param {Uint8Array | null} value
+   * @param {Options} [options]
+   * @returns {Promise<boolean>}
+   */
+  async #swap(key, expected, value, options) {
+    const args = { key: asField(key), expect: expectation(expected), value };
+    return (await this.call("compare_and_swap", args, options)).swapped;
+  }
+}
