@@ -41,7 +41,7 @@ use serde::{Deserialize, Serialize};
 
 use super::digest;
 use super::item::{FIRST_REVISION, Item};
-use super::record::{HistoryHead, KeyRecord, RecordError};
+use super::record::{HistoryHead, KeyRecord, RawBytes, RecordError};
 use super::small_bytes::SmallBytes;
 use crate::wire::client::{ErrorCode, Event, EventKind, Failure, KeyValue};
 
@@ -136,6 +136,13 @@ impl KeyChange {
         previous + self.now.as_ref().map_or(self.key.len() + ENTRY_BYTES, |now| entry(now))
     }
 
+    /// The stored form borrows the key and the value, because sharing either would allocate.
+    fn to_stored(&self) -> ChangeRecord<RawBytes<'_>> {
+        let Self { revision, kind, ended, key, before, .. } = self;
+        let before = before.as_ref().map(Item::to_stored);
+        ChangeRecord(*revision, *kind == EventKind::Delete, *ended, RawBytes(key), before)
+    }
+
     /// The estimated memory of this change. The new value is not included: it counts towards the
     /// state, or towards the later change that replaces it.
     fn bytes(&self) -> u64 {
@@ -163,12 +170,7 @@ impl Chunk {
 
     /// Encodes the chunk for a checkpoint or snapshot.
     pub(super) fn encode(&self) -> Bytes {
-        let change = |change: &KeyChange| {
-            let KeyChange { revision, kind, ended, key, before, .. } = change;
-            let before = before.as_ref().map(Item::to_stored);
-            ChangeRecord(*revision, *kind == EventKind::Delete, *ended, key.bytes(), before)
-        };
-        let changes: Vec<ChangeRecord> = self.changes.iter().map(change).collect();
+        let changes: Vec<_> = self.changes.iter().map(KeyChange::to_stored).collect();
         super::record::encode_with_room(&changes, usize::try_from(self.bytes).unwrap_or(0))
     }
 }
@@ -206,7 +208,7 @@ pub struct History {
 /// The stored form of a change: its revision, whether it is a delete, the lease that ended, the
 /// key, and the replaced item.
 #[derive(Serialize, Deserialize)]
-struct ChangeRecord(u64, bool, u64, Bytes, Option<KeyRecord<Bytes>>);
+struct ChangeRecord<B>(u64, bool, u64, B, Option<KeyRecord<B>>);
 
 impl History {
     /// Creates an empty local history that starts after `revision` and holds about `bound` bytes.
@@ -364,7 +366,10 @@ impl History {
         };
         let counts = self.chunks.len() > self.evicted;
         if !counts || self.chunks.back().is_none_or(|chunk| is_full(chunk)) {
-            self.chunks.push_back(Arc::default());
+            // Chunks are mostly of equal length, and growing one would copy it several times.
+            let expected = self.chunks.back().map_or(0, |last| last.changes.len());
+            let changes = Vec::with_capacity(expected);
+            self.chunks.push_back(Arc::new(Chunk { changes, ..Chunk::default() }));
         }
         self.bytes += bytes;
         let position = self.dropped + self.chunks.len() - 1;
@@ -460,7 +465,7 @@ impl History {
             return Err(RecordError(format!("chunk {number} of the history is out of order")));
         }
         let mut chunk = Chunk::default();
-        for change in super::record::decode::<Vec<ChangeRecord>>(record)? {
+        for change in super::record::decode::<Vec<ChangeRecord<Bytes>>>(record)? {
             let ChangeRecord(revision, is_gone, ended, key, before) = change;
             let kind = if is_gone { EventKind::Delete } else { EventKind::Put };
             let before = before.map(|before| Item::of_stored(&key, before));

@@ -54,10 +54,10 @@ impl Item {
         self
     }
 
-    /// Converts the item to its stored form, for a history chunk.
-    pub(super) fn to_stored(&self) -> KeyRecord<Bytes> {
+    /// Converts the item to its stored form.
+    pub(super) fn to_stored(&self) -> KeyRecord<RawBytes<'_>> {
         let Self { create_revision, mod_revision, version, lease, .. } = *self;
-        KeyRecord { value: self.value.bytes(), create_revision, mod_revision, version, lease }
+        KeyRecord { value: RawBytes(&self.value), create_revision, mod_revision, version, lease }
     }
 
     /// Builds the item of `key` from its stored form.
@@ -68,14 +68,7 @@ impl Item {
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        let record = KeyRecord {
-            value: RawBytes(&self.value),
-            create_revision: self.create_revision,
-            mod_revision: self.mod_revision,
-            version: self.version,
-            lease: self.lease,
-        };
-        record::encode_with_room(&record, self.value.len())
+        record::encode_with_room(&self.to_stored(), self.value.len())
     }
 
     pub(super) fn tally(&self, key: &[u8]) -> Tally {

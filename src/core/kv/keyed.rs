@@ -32,6 +32,9 @@ const AHEAD: usize = 32;
 /// Prefetching starts at this number of keys. A smaller map fits in the processor's caches anyway.
 pub(super) const PREFETCH_MIN_KEYS: usize = 1 << 15;
 
+/// The same for batches of writes. The log and the history push even a small map out of the caches.
+pub(super) const PREFETCH_MIN_KEYS_FOR_WRITES: usize = 1 << 11;
+
 /// A slot's number.
 pub(super) type Slot = u32;
 

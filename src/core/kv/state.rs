@@ -7,7 +7,7 @@ use super::changes::Changes;
 use super::command::{Command, CommandError};
 use super::data::Data;
 use super::digest::{self, Tally};
-use super::keyed::PREFETCH_MIN_KEYS;
+use super::keyed::PREFETCH_MIN_KEYS_FOR_WRITES;
 use super::sessions::Sessions;
 use super::write::WriteOp;
 use crate::levels::of_command;
@@ -116,7 +116,7 @@ impl StateMachine {
     /// # Panics
     /// See [`apply`](Self::apply).
     pub fn apply_all(&mut self, entries: &[Entry], mut done: impl FnMut(&Entry, Option<OpResult>)) {
-        if self.data.map().len() < PREFETCH_MIN_KEYS {
+        if self.data.map().len() < PREFETCH_MIN_KEYS_FOR_WRITES {
             return entries.iter().for_each(|entry| done(entry, self.apply(entry)));
         }
         let mut commands = Vec::with_capacity(AHEAD.min(entries.len()));
