@@ -4,8 +4,8 @@
 mod table;
 
 use table::{
-    LOADS, LONG, LONG_SECONDS, MEMORY, Runs, Sample, markdown, median, memory, quantile, report,
-    verdicts,
+    LOADS, LONG, LONG_SECONDS, Runs, SHORT_HISTORY, Sample, markdown, median, memory, quantile,
+    report, verdicts,
 };
 
 fn runs(ours: f64, theirs: f64) -> Runs {
@@ -61,15 +61,22 @@ fn the_longest_wait_is_compared_with_the_best_rival() {
 
 #[test]
 fn memory_is_judged_after_a_long_run_of_the_heaviest_puts() {
-    assert_eq!((LONG.operation, LONG.outstanding, MEMORY), ("put", 1_000, 0.25));
-    let said = |ours, what: &str| {
+    assert_eq!((LONG.operation, LONG.outstanding), ("put", 1_000));
+    let judged = |by_default, with_short_history| {
+        let mut runs = runs(by_default, 200.0);
+        runs.add(SHORT_HISTORY, Sample { memory: with_short_history, ..Sample::default() });
+        memory(&runs)
+    };
+    let said = |name: &str, ours, share: &str, target: &str| {
         format!(
-            "memory after {LONG_SECONDS} s of puts at 1000 outstanding: {ours} MiB, {what} of \
-             etcd's 200, 0.25 asked for"
+            "{name} after {LONG_SECONDS} s of puts at 1000 outstanding: {ours} MiB, {share} of \
+             etcd's 200, {target} asked for"
         )
     };
-    assert_eq!(memory(&runs(50.0, 200.0)), Some((true, said(50, "0.25"))));
-    assert_eq!(memory(&runs(52.0, 200.0)), Some((false, said(52, "0.26"))));
+    let long = |ours, share| said("Quorate", ours, share, "1");
+    let short = |ours, share| said(SHORT_HISTORY, ours, share, "0.25");
+    assert_eq!(judged(200.0, 52.0), [(true, long(200, "1.00")), (false, short(52, "0.26"))]);
+    assert_eq!(judged(202.0, 50.0), [(false, long(202, "1.01")), (true, short(50, "0.25"))]);
 }
 
 #[test]

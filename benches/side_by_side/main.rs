@@ -5,21 +5,25 @@
 //! $ apt-get install etcd-server golang-go golang-etcd-server-dev libzookeeper-java default-jre-headless redis-server
 //! $ cargo bench --features jemalloc --bench side_by_side                       # 5 rounds of 5 seconds
 //! $ cargo bench --features jemalloc --bench side_by_side -- 1 2 --json out.json
+//! $ cargo bench --features jemalloc --bench side_by_side -- etcd-api 3 2       # etcd's clients on both
+//! $ cargo bench --features jemalloc --bench side_by_side -- memory
 //! ```
 //!
 //! In each round, all stores run and are loaded one at a time. etcd's load comes from a program
 //! that uses its Go client (`etcd_load/`) and mimics its own load tool. Quorate's comes from
 //! `quorate bench`, and the others' over plain sockets (`wire/`). Data goes under `TMPDIR`.
+//! `BENCH_BINARY` names another build of Quorate to measure.
 
 #![expect(clippy::print_stdout, reason = "it prints what it measures")]
 
+mod etcd_api;
 mod servers;
 mod stores;
 mod table;
 mod wire;
 
 use std::io;
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -34,22 +38,27 @@ const KEYS: u64 = 10_000;
 /// The warm-up for ZooKeeper, which is slow until the JVM has compiled its hot code.
 const HEAT_SECONDS: u64 = 8;
 
-fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
+fn quorate() -> PathBuf {
+    std::env::var_os("BENCH_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into()).into()
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> io::Result<()> {
     let words: Vec<String> = std::env::args().skip(1).filter(|word| word != "--bench").collect();
-    if let Some(("wire", words)) = words.split_first().map(|(first, words)| (first.as_str(), words))
-    {
-        return ask_over_the_wire(words).await;
+    let number = |place: usize| words.get(place).and_then(|word| word.parse().ok()).unwrap_or(5);
+    let mode = words.first().map(String::as_str);
+    if mode == Some("wire") {
+        return ask_over_the_wire(&words[1..]).await;
     }
-    let number = |place: usize, otherwise: u64| {
-        words.get(place).and_then(|word| word.parse().ok()).unwrap_or(otherwise)
-    };
-    let rounds = number(0, 5);
-    let seconds = number(1, 5);
+    println!("{}", machine());
+    match mode {
+        Some("etcd-api") => etcd_api::compare(number(1), number(2)).await,
+        Some("memory") => compare_memory().await,
+        _ => compare_all(&words, number(0), number(1)).await,
+    }
+}
+
+async fn compare_all(words: &[String], rounds: u64, seconds: u64) -> io::Result<()> {
     let json = words.iter().skip_while(|word| *word != "--json").nth(1);
     let mut stores = Store::ALL.to_vec();
     stores.retain(|store| {
@@ -57,26 +66,39 @@ async fn main() -> io::Result<()> {
         missing.iter().for_each(|how| println!("without {}: {how}", store.name()));
         missing.is_none()
     });
-    println!("{}", machine());
     let mut all: Vec<(Load, Runs)> =
         LOADS.into_iter().map(|load| (load, Runs::default())).collect();
     for round in 1..=rounds {
         measure_round(&stores, &mut all, seconds).await?;
         println!("round {round} of {rounds}:\n{}", table::markdown(&all));
     }
-    let mut long = Runs::default();
-    for store in stores.into_iter().filter(|store| matches!(store, Store::Quorate | Store::Etcd)) {
-        let servers = store.start().await?;
-        long.add(store.name(), loaded(store, &servers, LONG, LONG_SECONDS, true));
-    }
-    let mut verdicts = table::verdicts(&all);
-    verdicts.extend(table::memory(&long));
-    for (holds, what) in verdicts {
-        println!("{}  {what}", if holds { "holds" } else { "SHORT" });
+    print_verdicts(table::verdicts(&all));
+    if stores.contains(&Store::Etcd) {
+        compare_memory().await?;
     }
     match json {
         Some(path) => std::fs::write(path, table::report(&all).to_string()),
         None => Ok(()),
+    }
+}
+
+/// Compares etcd's memory with Quorate's, for both default sizes of the history.
+async fn compare_memory() -> io::Result<()> {
+    Store::Etcd.require()?;
+    let mut long = Runs::default();
+    for store in [Store::Quorate, Store::Etcd] {
+        let servers = store.start().await?;
+        long.add(store.name(), loaded(store, &servers, LONG, LONG_SECONDS, true));
+    }
+    let servers = Servers::quorate(&quorate(), "[etcd]\nenabled = false\n").await;
+    long.add(table::SHORT_HISTORY, loaded(Store::Quorate, &servers, LONG, LONG_SECONDS, true));
+    print_verdicts(table::memory(&long));
+    Ok(())
+}
+
+fn print_verdicts(verdicts: Vec<(bool, String)>) {
+    for (holds, what) in verdicts {
+        println!("{}  {what}", if holds { "holds" } else { "SHORT" });
     }
 }
 
@@ -104,8 +126,13 @@ async fn measure_round(stores: &[Store], all: &mut [(Load, Runs)], seconds: u64)
 /// Warms up for a second, then measures.
 fn loaded(store: Store, servers: &Servers, load: Load, seconds: u64, first: bool) -> Sample {
     json_of(store.load(servers, load, 1, first));
+    sample(servers, store.load(servers, load, seconds, false), seconds)
+}
+
+/// Runs a load generator, and measures what the servers use meanwhile.
+fn sample(servers: &Servers, generator: Command, seconds: u64) -> Sample {
     let before = servers.used();
-    let found = json_of(store.load(servers, load, seconds, false));
+    let found = json_of(generator);
     let after = servers.used();
     let number = |place: &str| {
         let number = found.pointer(place).and_then(Value::as_f64);
@@ -152,6 +179,10 @@ async fn ask_over_the_wire(words: &[String]) -> io::Result<()> {
         }
         "NATS KV" => {
             wire::load::<wire::Nats>(address, what, connections, outstanding, length).await
+        }
+        "gRPC" => wire::load::<wire::Grpc>(address, what, connections, outstanding, length).await,
+        "JSON" => {
+            wire::load::<wire::Gateway>(address, what, connections, outstanding, length).await
         }
         "Valkey" => {
             wire::load::<wire::Valkey>(address, what, connections, outstanding, length).await

@@ -54,8 +54,8 @@ fn await_port(address: &str) {
 }
 
 impl Servers {
-    pub(crate) async fn quorate(program: &Path) -> Self {
-        let cluster = Cluster::start(program, 3, "");
+    pub(crate) async fn quorate(program: &Path, settings: &str) -> Self {
+        let cluster = Cluster::start(program, 3, settings);
         cluster.leader().await;
         let pid = |id: u64| u32::try_from(cluster.pid(id).as_raw_nonzero().get()).unwrap_or(0);
         let pids = cluster.ids().into_iter().map(pid).collect();

@@ -70,10 +70,16 @@ impl Store {
         }
     }
 
+    /// Fails if the store cannot run on this machine.
+    pub(crate) fn require(self) -> io::Result<()> {
+        let Some(how) = self.missing() else { return Ok(()) };
+        Err(io::Error::other(format!("{} is missing: {how}", self.name())))
+    }
+
     /// Starts the store and prepares it for the load.
     pub(crate) async fn start(self) -> io::Result<Servers> {
         match self {
-            Self::Quorate => Ok(Servers::quorate(quorate()).await),
+            Self::Quorate => Ok(Servers::quorate(&quorate(), "").await),
             Self::Etcd => etcd(),
             Self::ZooKeeper => zookeeper().await,
             Self::Nats => nats().await,
@@ -86,11 +92,11 @@ impl Store {
     /// store is still empty.
     pub(crate) fn load(self, servers: &Servers, load: Load, seconds: u64, first: bool) -> Command {
         let keys = KEYS.to_string();
-        let seconds = seconds.to_string();
+        let length = seconds.to_string();
         let outstanding = load.outstanding.to_string();
         let connections = load.connections.to_string();
         let endpoints = servers.endpoints.join(",");
-        let asks = ["--endpoints", &endpoints, "--seconds", &seconds, "--clients", &connections];
+        let asks = ["--endpoints", &endpoints, "--seconds", &length, "--clients", &connections];
         match self {
             Self::Quorate => {
                 let mut command = Command::new(quorate());
@@ -116,20 +122,23 @@ impl Store {
                     .args(["-outstanding", &outstanding]);
                 command
             }
-            Self::ZooKeeper | Self::Nats | Self::Valkey | Self::Redis => {
-                let this = std::env::current_exe().expect("this program has a path");
-                // Valkey and Redis are not pipelined. Waiting for a replica blocks the connection,
-                // and a pipeline would share one sync in a way that a client waiting for each
-                // answer cannot.
-                let pipelines = matches!(self, Self::ZooKeeper | Self::Nats);
-                let connections = if pipelines { &connections } else { &outstanding };
-                let mut command = Command::new(this);
-                command.args(["wire", self.name(), load.operation, &endpoints]);
-                command.args([connections, &outstanding, &seconds]);
-                command
+            Self::ZooKeeper | Self::Nats => wire_load(self.name(), servers, load, seconds),
+            // Valkey and Redis are not pipelined. Waiting for a replica blocks the connection, and
+            // a pipeline would share one sync in a way that a client waiting for each answer cannot.
+            Self::Valkey | Self::Redis => {
+                let load = Load { connections: load.outstanding, ..load };
+                wire_load(self.name(), servers, load, seconds)
             }
         }
     }
+}
+
+/// The command that runs this program as the load generator for a protocol.
+pub(crate) fn wire_load(protocol: &str, servers: &Servers, load: Load, seconds: u64) -> Command {
+    let mut command = Command::new(std::env::current_exe().expect("this program has a path"));
+    command.args(["wire", protocol, load.operation, &servers.endpoints.join(",")]);
+    command.args([load.connections.to_string(), load.outstanding.to_string(), seconds.to_string()]);
+    command
 }
 
 fn etcd_load() -> PathBuf {

@@ -2,6 +2,8 @@
 //! fixed number of requests in flight on each. It runs as a separate process, so that its CPU time
 //! is measured separately.
 
+mod gateway;
+mod grpc;
 mod nats;
 mod resp;
 mod zookeeper;
@@ -16,6 +18,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
+pub(crate) use gateway::Gateway;
+pub(crate) use grpc::Grpc;
 pub(crate) use nats::Nats;
 pub(crate) use resp::{Redis, Valkey};
 pub(crate) use zookeeper::ZooKeeper;
