@@ -34,7 +34,7 @@ fn a_range_larger_than_any_page_is_complete_now_and_at_an_old_revision() {
         for revision in [0, 101] {
             scope.spawn(move || check(revision, 0, 0));
             scope.spawn(move || {
-                (0..12_000).step_by(500).for_each(|from| check(revision, from, 500))
+                (0..12_000).step_by(500).for_each(|from| check(revision, from, 500));
             });
         }
     });
