@@ -13,7 +13,7 @@ from http import HTTPStatus
 from typing import TypeAlias, cast
 
 from websockets.asyncio.client import ClientConnection, connect
-from websockets.exceptions import InvalidMessage, InvalidStatus
+from websockets.exceptions import ConnectionClosed, InvalidMessage, InvalidStatus
 from websockets.frames import Frame, Opcode
 from websockets.protocol import Event, State
 
@@ -178,6 +178,8 @@ def explain(error: Exception, is_encrypted: bool) -> str:
             return f"{text}: the node requires TLS, pass `ca=`"
         body = bytes(error.response.body or b"")[:300].decode(errors="replace")
         return " ".join([text, *body.split()])
+    if isinstance(error, ConnectionClosed) and not error.rcvd and not error.sent:
+        return f"the connection was lost: {error.__cause__ or 'the other side closed it'}"
     if isinstance(error, InvalidMessage):
         hint = " Does it require `cert=`?" if is_encrypted else ""
         return f"{text}: is this the client address of a Quorate node?{hint}"

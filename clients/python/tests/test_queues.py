@@ -60,3 +60,17 @@ async def test_an_unknown_counter_is_not_reported_as_an_unknown_item():
         with pytest.raises(quorate.NotExecuted):
             await db.queue("a").put("job")
         assert db.unresolved() == []
+
+
+async def test_a_worker_finds_an_item_whose_change_has_left_the_history(endpoints):
+    async with quorate.connect(endpoints) as db:
+        queue = db.queue("gap")
+        wait_for_item = queue._wait_for_item
+
+        async def wait_too_late(revision):
+            await queue.put("job")
+            await db.call("compact", {"revision": await db.put("later", "")})
+            await wait_for_item(revision)
+
+        queue._wait_for_item = wait_too_late
+        assert (await queue.take(wait=30)).text == "job"
