@@ -44,22 +44,7 @@ fn token_in(bytes: &[u8]) -> Result<&str, &'static str> {
         return Err("it is UTF-16: save it as UTF-8");
     }
     let text = std::str::from_utf8(bytes).map_err(|_| "it is not text")?;
-    let text = text.trim_start_matches('\u{feff}').trim();
-    // The token may be in quotes, in NAME=TOKEN, or in the JSON that `token create --json` prints.
-    if let Some(token) = secrets::find_token(text)
-        && !text.starts_with("qt_")
-        && !text[..token.start].contains('#')
-        && secrets::find_token(&text[token.end..]).is_none()
-    {
-        return Ok(&text[token]);
-    }
-    if text.is_empty() {
-        return Err("it is empty");
-    }
-    if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err("it has more than one word");
-    }
-    Ok(text)
+    secrets::token_of_file(text)
 }
 
 /// The output for a new token. It is opened before the token is created, because a token that

@@ -1,5 +1,6 @@
 //! Configuring and starting a client.
 
+use std::env::var_os;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -13,7 +14,9 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use crate::driver::Driver;
-use crate::secure::TlsOptions;
+use crate::link::Credentials;
+use crate::secure::{TlsOptions, refuse_secret};
+use crate::token_file::TokenFile;
 use crate::watching::Watches;
 use crate::{Client, Error};
 
@@ -29,6 +32,9 @@ pub struct Builder {
     config: Config,
     deadline: Duration,
     tls: TlsOptions,
+    token_file: Option<TokenFile>,
+    /// Whether `QUORATE_ENDPOINTS` applies if no endpoint is added.
+    uses_environment: bool,
 }
 
 impl Default for Builder {
@@ -36,11 +42,43 @@ impl Default for Builder {
         let client_name = Some(concat!("quorate-client/", env!("CARGO_PKG_VERSION")).to_owned());
         let seed = RandomState::new().build_hasher().finish();
         let config = Config { client_name, seed, ..Config::default() };
-        Self { config, deadline: Duration::from_secs(10), tls: TlsOptions::default() }
+        Self {
+            config,
+            deadline: Duration::from_secs(10),
+            tls: TlsOptions::default(),
+            token_file: None,
+            uses_environment: false,
+        }
     }
 }
 
 impl Builder {
+    /// Returns a builder with the settings that the `quorate` command takes from the environment.
+    /// An empty variable counts as unset, and the builder's methods override the variables.
+    ///
+    /// | variable | setting |
+    /// |---|---|
+    /// | `QUORATE_ENDPOINTS` | [`endpoints`](Self::endpoints), separated by commas |
+    /// | `QUORATE_CA` | [`ca`](Self::ca) |
+    /// | `QUORATE_TOKEN_FILE` | [`token_file`](Self::token_file) |
+    /// | `QUORATE_CERT`, `QUORATE_CERT_KEY` | [`certificate`](Self::certificate) |
+    ///
+    /// The key defaults to the certificate's file with the extension `key`.
+    #[must_use]
+    pub fn from_env() -> Self {
+        let file = |name| var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+        let own = file("QUORATE_CERT").map(|certificate| {
+            let key = file("QUORATE_CERT_KEY").unwrap_or_else(|| certificate.with_extension("key"));
+            Pair { certificate, key }
+        });
+        Self {
+            tls: TlsOptions { ca: file("QUORATE_CA"), own, security: None },
+            token_file: file("QUORATE_TOKEN_FILE").map(TokenFile::at),
+            uses_environment: true,
+            ..Self::default()
+        }
+    }
+
     /// Adds a node's client address, `host:port`. The prefix `https://` or `wss://` is optional:
     /// [`Builder::ca`] turns TLS on without it.
     #[must_use]
@@ -114,7 +152,23 @@ impl Builder {
     /// Sets the access token, from `quorate token create` or [`Client::create_token`].
     #[must_use]
     pub fn token(mut self, token: impl Into<String>) -> Self {
-        self.config.token = Some(token.into());
+        let token: String = token.into();
+        // A generated token has no white space, but the file that it was read from does.
+        let is_generated = token.trim().starts_with("qt_");
+        self.config.token = Some(if is_generated { token.trim().to_owned() } else { token });
+        self.token_file = None;
+        self
+    }
+
+    /// Reads the access token from a file, and switches to a new token when the file is replaced.
+    /// Calls, watches, leases and locks continue. If the file becomes unusable, the token stays.
+    ///
+    /// Revoke the old token a few seconds after replacing the file. Writes that are in flight when
+    /// their token is revoked may end as [`Error::Unknown`], and cannot be resolved.
+    #[must_use]
+    pub fn token_file(mut self, file: impl Into<PathBuf>) -> Self {
+        self.config.token = None;
+        self.token_file = Some(TokenFile::at(file.into()));
         self
     }
 
@@ -164,10 +218,9 @@ impl Builder {
     /// See [`Builder::connect`].
     pub async fn connect_now(self) -> Result<Client, Error> {
         let mut reason = String::new();
-        for endpoint in &self.config.endpoints {
-            let address = endpoint.trim().trim_end_matches('/');
-            let address = address.split_once("://").map_or(address, |(_, address)| address);
-            match TcpStream::connect(address).await {
+        let (endpoints, _) = self.checked_endpoints()?;
+        for endpoint in &endpoints {
+            match TcpStream::connect(endpoint).await {
                 Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
                     reason = format!("{endpoint}: {error}");
                 }
@@ -196,24 +249,52 @@ impl Builder {
     /// client is connected.
     ///
     /// # Errors
-    /// When there is no endpoint, or the files of [`Builder::ca`] cannot be used.
+    /// If there is no valid endpoint, or a certificate or token file cannot be used.
     ///
     /// # Panics
     /// See [`Builder::connect`].
     pub fn start(mut self) -> Result<Client, Error> {
-        // Endpoints often come from a comma-separated environment variable.
-        let written = std::mem::take(&mut self.config.endpoints);
-        let written = written.iter().map(|address| address.trim().to_owned());
-        self.config.endpoints = written.filter(|address| !address.is_empty()).collect();
-        if self.config.endpoints.is_empty() {
-            return Err(Error::refused(ErrorCode::BadRequest, "the client has no endpoint"));
-        }
-        let security = self.tls.security(&mut self.config.endpoints)?;
+        let (endpoints, security) = self.checked_endpoints()?;
+        let token_file = self.token_file.map(TokenFile::open).transpose()?;
+        let credentials = Credentials { security, token_file };
+        self.config.endpoints = endpoints;
         self.config.wall_clock = wall_clock();
         let (sender, receiver) = mpsc::channel(self.config.queue.max(1));
-        let watches = Watches::new(self.config.clone(), security.clone());
+        let watches = Watches::new(self.config.clone(), credentials.clone());
         let session = Session::new(self.config, Moment(0));
-        tokio::spawn(Driver::new(session, security, receiver).run());
+        tokio::spawn(Driver::new(session, credentials, receiver).run());
         Ok(Client::new(sender, self.deadline, watches))
     }
+
+    /// The endpoints as `host:port`, and the TLS settings for them.
+    fn checked_endpoints(&self) -> Result<(Vec<String>, Security), Error> {
+        let refused = |text: &str| Err(Error::refused(ErrorCode::BadRequest, text));
+        let mut written = self.config.endpoints.clone();
+        if written.is_empty() && self.uses_environment {
+            written.extend(var_os("QUORATE_ENDPOINTS").map(|all| all.to_string_lossy().into()));
+        }
+        // A secret is recognized only before it is split into words.
+        written.iter().try_for_each(|text| refuse_secret(text))?;
+        let words = written.iter().flat_map(|text| text.split(',')).flat_map(str::split_whitespace);
+        let mut endpoints: Vec<String> = words.map(str::to_owned).collect();
+        let security = self.tls.security(&mut endpoints)?;
+        match endpoints.first() {
+            None if self.uses_environment => {
+                refused("the client has no endpoint: set QUORATE_ENDPOINTS to HOST:PORT")
+            }
+            None => refused("the client has no endpoint"),
+            // One valid endpoint is enough to find the cluster.
+            Some(first) if !endpoints.iter().any(|endpoint| is_address(endpoint)) => {
+                refused(&format!("\"{first}\" is not an address: write HOST:PORT or [IPV6]:PORT"))
+            }
+            Some(_) => Ok((endpoints, security)),
+        }
+    }
+}
+
+fn is_address(endpoint: &str) -> bool {
+    endpoint.rsplit_once(':').is_some_and(|(host, port)| {
+        let lacks_brackets = host.contains(':') && !host.starts_with('[');
+        !host.is_empty() && !lacks_brackets && port.parse::<u16>().is_ok()
+    })
 }

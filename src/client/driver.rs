@@ -3,20 +3,17 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use log::{debug, info};
 use quorate_core::client::{Action, Outcome, Resume, Session};
 use quorate_core::types::{Moment, NodeId};
 use quorate_core::wire::client::{Limits, Op};
-use quorate_net::tls::Security;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+use crate::error::FORGOTTEN;
+use crate::link::{Credentials, Link, reason_to_leave};
 use crate::outcomes::Reply;
-use crate::socket::{Event, Socket};
-
-/// Why `resolve` fails if the session has ended, or too many newer writes have been sent.
-const FORGOTTEN: &str =
-    "the outcome is no longer recorded: read the keys to see whether the write happened";
+use crate::rotation::Rotation;
+use crate::socket::Event;
 
 /// A request from a client handle to the task.
 #[derive(Debug)]
@@ -49,13 +46,11 @@ pub struct Connection {
 /// The state of the background task.
 pub(crate) struct Driver {
     session: Session,
-    security: Security,
-    socket: Socket,
+    link: Link,
+    rotation: Rotation,
     commands: mpsc::Receiver<Command>,
     waiting: HashMap<u64, Reply>,
     origin: Instant,
-    /// The number of connection attempts so far.
-    turn: usize,
 }
 
 enum Wake {
@@ -67,34 +62,44 @@ enum Wake {
 impl Driver {
     pub(crate) fn new(
         session: Session,
-        security: Security,
+        credentials: Credentials,
         commands: mpsc::Receiver<Command>,
     ) -> Self {
-        let socket = Socket::Closed;
+        let link = Link::new("connection", credentials);
+        let rotation = Rotation::new();
         let waiting = HashMap::new();
-        Self { session, security, socket, commands, waiting, origin: Instant::now(), turn: 0 }
+        Self { session, link, rotation, commands, waiting, origin: Instant::now() }
     }
 
     /// Runs until no handle is left and every call has ended.
     pub(crate) async fn run(mut self) {
         let mut handles = true;
-        self.carry_out();
+        self.carry_out(None);
         while handles || !self.waiting.is_empty() {
             let wake_at = self.session.wake_at().map(|at| self.instant(at));
+            let rotate_at = self.link.token_file().map(|_| self.rotation.due);
+            let wake_at = wake_at.into_iter().chain(rotate_at).min();
+            let takes_calls = handles && !self.rotation.is_draining;
             let wake = tokio::select! {
-                command = self.commands.recv(), if handles => Wake::Command(command),
-                event = self.socket.event() => Wake::Socket(event),
+                command = self.commands.recv(), if takes_calls => Wake::Command(command),
+                event = self.link.event() => Wake::Socket(event),
                 () = sleep_until(wake_at) => Wake::Due,
             };
+            let mut frame = None;
             match wake {
                 Wake::Command(None) => handles = false,
                 Wake::Command(Some(command)) => self.handle_commands(command),
-                Wake::Socket(event) => self.handle_event(event),
+                Wake::Socket(Event::Connected) => self.session.connected(self.now()),
+                Wake::Socket(Event::Frame(bytes)) => {
+                    self.session.frame(self.now(), frame.insert(bytes));
+                }
+                Wake::Socket(Event::Lost(reason)) => self.session.disconnected(self.now(), &reason),
                 Wake::Due => self.session.tick(self.now()),
             }
-            self.carry_out();
+            self.carry_out(frame.as_ref());
+            self.rotate_token();
         }
-        self.socket.close().await;
+        self.link.close().await;
     }
 
     fn now(&self) -> Moment {
@@ -138,40 +143,34 @@ impl Driver {
         }
     }
 
-    fn handle_event(&mut self, event: Event) {
-        let now = self.now();
-        match event {
-            Event::Connected => self.session.connected(now),
-            Event::Frame(frame) => self.session.frame(now, &frame),
-            Event::Lost(reason) => {
-                info!("connection to {} lost: {reason}", self.session.address().unwrap_or("?"));
-                self.session.disconnected(now, &reason);
-            }
+    fn rotate_token(&mut self) {
+        if let Some(file) = self.link.token_file()
+            && self.rotation.step(file, self.waiting.is_empty())
+        {
+            let reason = "the token has been replaced";
+            self.link.leave(reason);
+            self.session.disconnected(self.now(), reason);
+            self.carry_out(None);
         }
     }
 
-    fn carry_out(&mut self) {
+    /// Executes the session's actions. `frame` is the message that caused them, if any.
+    fn carry_out(&mut self, frame: Option<&Bytes>) {
         while let Some(action) = self.session.poll() {
             match action {
-                Action::Connect { address } => {
-                    debug!("connecting to {address}");
-                    self.socket.leave();
-                    self.socket = Socket::open(address, self.turn, self.security.clone());
-                    self.turn += 1;
-                }
-                Action::Disconnect => self.socket.leave(),
-                Action::Send(message) => self.send(message),
+                Action::Connect { address } => self.link.connect(address),
+                Action::Disconnect => self.link.leave(&reason_to_leave(frame)),
+                Action::Send(message) => self.link.send(message),
                 Action::Complete { token, outcome } => {
+                    if matches!(outcome, Outcome::Unknown { .. }) {
+                        self.rotation = Rotation::postponed();
+                    }
                     if let Some(reply) = self.waiting.remove(&token) {
                         reply.send(outcome);
                     }
                 }
             }
         }
-    }
-
-    fn send(&mut self, message: Bytes) {
-        self.socket.send(message);
     }
 
     fn describe(&self) -> Connection {

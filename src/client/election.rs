@@ -70,13 +70,26 @@ impl Election {
     /// first, `work` is cancelled at its current `await`.
     ///
     /// # Errors
-    /// [`LockError::Lost`] if the work was cancelled; [`LockError::Client`] if it never started.
+    /// [`LockError::Lost`] if the role was lost; [`LockError::Client`] if the work never started.
     pub async fn run<T>(
         &self,
         value: impl Into<Bytes>,
         work: impl AsyncFnOnce(&Held) -> T,
     ) -> Result<T, LockError> {
         Ok(self.campaign(value).await?.run(work).await?)
+    }
+
+    /// Like [`run`](Self::run) for work that can fail, with one error type for everything. The work
+    /// can use `?` on any call of this crate.
+    ///
+    /// # Errors
+    /// The error of `work`, or else see [`run`](Self::run).
+    pub async fn run_fallible<T>(
+        &self,
+        value: impl Into<Bytes>,
+        work: impl AsyncFnOnce(&Held) -> Result<T, LockError>,
+    ) -> Result<T, LockError> {
+        self.run(value, work).await?
     }
 
     /// Returns the current leader, if there is one.

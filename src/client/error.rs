@@ -3,6 +3,10 @@
 use quorate_core::client::Outcome;
 use quorate_core::wire::client::{ErrorCode, Failure, Leader, Success};
 
+/// Why `resolve` fails if the session has ended, or too many newer writes have been sent.
+pub(crate) const FORGOTTEN: &str =
+    "the outcome is no longer recorded: read the keys to see whether the write happened";
+
 /// Why a call did not succeed. Only [`Error::Unknown`] leaves open whether it was executed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -65,6 +69,22 @@ impl Error {
                     | ErrorCode::SessionExpired
             ),
             Error::Compacted { .. } | Error::Unknown { .. } => false,
+        }
+    }
+
+    /// Whether the outcome is unknown and [`Client::resolve`](crate::Client::resolve) is worth
+    /// trying. This is false once `resolve` has found that the outcome is no longer recorded.
+    #[must_use]
+    pub fn may_resolve(&self) -> bool {
+        matches!(self, Error::Unknown { session: 1.., reason, .. } if reason != FORGOTTEN)
+    }
+
+    /// Reports an unknown outcome of a preparatory write as "not executed". Otherwise the caller
+    /// could resolve that write and wrongly conclude that the main write was executed.
+    pub(crate) fn before_main_write(self) -> Self {
+        match self {
+            Error::Unknown { reason, .. } => Error::Unreachable { reason },
+            certain => certain,
         }
     }
 

@@ -262,8 +262,8 @@ impl Client {
     /// ```no_run
     /// # async fn example(client: &quorate_client::Client) -> Result<(), quorate_client::Error> {
     /// let mut added = client.increment("orders", 1).await.map(drop);
-    /// while let Err(error @ quorate_client::Error::Unknown { .. }) = added {
-    ///     added = client.resolve(&error).await.map(drop); // never increments twice
+    /// while let Err(error) = &added && error.may_resolve() {
+    ///     added = client.resolve(error).await.map(drop); // never increments twice
     /// }
     /// # added
     /// # }

@@ -138,7 +138,7 @@ impl Held {
     /// expire.
     ///
     /// # Errors
-    /// [`Lost`] if the work was cancelled.
+    /// [`Lost`] if the work was cancelled, or blocked its thread until the lease had run out.
     pub async fn run<T>(self, work: impl AsyncFnOnce(&Self) -> T) -> Result<T, Lost> {
         let done = self.lease.during(work(&self)).await?;
         self.leave().await;

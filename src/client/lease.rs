@@ -10,12 +10,14 @@ use bytes::Bytes;
 use quorate_core::wire::client::{ErrorCode, Event, EventKind, LeaseOp, Op, Put};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
+use crate::clock::{self, sleep_until};
 use crate::error::stopped;
+use crate::store::copied;
 use crate::task::Task;
 use crate::waiting::is_temporary;
-use crate::{Client, Error, LeaseInfo, Written, answers};
+use crate::{Client, Error, Expect, LeaseInfo, Txn, Written, answers};
 
 /// The default time to live of a lease.
 pub const LEASE_TTL: Duration = Duration::from_secs(10);
@@ -58,7 +60,8 @@ pub struct Lost;
 /// * A program that is paused between checking [`is_lost`](Self::is_lost) and acting does not
 ///   notice the loss. Protect writes to the store with [`Held::guard`](crate::Held::guard), and
 ///   writes to other systems with [`Held::fence`](crate::Held::fence).
-/// * The clock of a suspended machine may stop.
+/// * Time in which the machine is suspended counts on Linux and macOS. The clock of a paused
+///   virtual machine may stop.
 /// * Another client can revoke the lease at any time. The holder notices at the next renewal.
 /// * A task renews the lease, so code that blocks the runtime for long can lose it.
 #[derive(Debug)]
@@ -75,7 +78,7 @@ pub struct Lease {
 
 impl Lease {
     pub(crate) async fn begin(client: &Client, ttl: Duration) -> Result<Self, Error> {
-        let sent = Instant::now();
+        let sent = clock::now();
         let LeaseInfo { lease: number, ttl_ms, .. } = client.lease_grant(ttl).await?;
         let ttl = Duration::from_millis(ttl_ms);
         let validity = Validity::new(sent + safe_ttl(ttl));
@@ -120,14 +123,20 @@ impl Lease {
     /// Runs `work`. If the lease is lost first, `work` is cancelled at its current `await`.
     ///
     /// # Errors
-    /// [`Lost`] if the work was cancelled.
+    /// [`Lost`] if the work was cancelled, or blocked its thread until the lease had run out.
     pub async fn during<T>(&self, work: impl Future<Output = T>) -> Result<T, Lost> {
         let mut lost = pin!(self.lost());
         let mut work = pin!(work);
         // A timer can fire late, as after a process pause, so check the clock before each poll.
-        let step = poll_fn(|context| match lost.as_mut().poll(context) {
-            Poll::Pending if !self.is_lost() => work.as_mut().poll(context).map(Ok),
-            Poll::Pending | Poll::Ready(()) => Poll::Ready(Err(Lost)),
+        let step = poll_fn(|context| {
+            let until = self.validity.until();
+            if lost.as_mut().poll(context).is_ready() || self.is_lost() {
+                return Poll::Ready(Err(Lost));
+            }
+            work.as_mut().poll(context).map(|done| {
+                let ran_out = until <= clock::now() && self.is_lost();
+                if ran_out { Err(Lost) } else { Ok(done) }
+            })
         });
         step.await
     }
@@ -147,6 +156,26 @@ impl Lease {
         value: impl Into<Bytes>,
     ) -> Result<Written, Error> {
         self.client.put_on(self.number, key, value).await
+    }
+
+    /// Like [`put`](Self::put), but only if the key matches `expect`. Returns whether it did. With
+    /// [`Expect::Absent`] this claims a key for as long as the lease lasts.
+    ///
+    /// # Errors
+    /// See [`put`](Self::put).
+    pub async fn put_if(
+        &self,
+        key: impl AsRef<[u8]>,
+        expect: Expect,
+        value: impl AsRef<[u8]>,
+    ) -> Result<bool, Error> {
+        let key = copied(key);
+        let txn = match expect {
+            Expect::Absent => Txn::new().if_absent(key.clone()),
+            Expect::Value(value) => Txn::new().if_value(key.clone(), value),
+            Expect::ModRevision(revision) => Txn::new().if_mod_revision(key.clone(), revision),
+        };
+        Ok(self.client.transaction(txn.put_on(self.number, key, copied(value))).await?.succeeded)
     }
 
     /// Revokes the lease and deletes its keys. Dropping the lease does the same without waiting.
@@ -310,11 +339,11 @@ fn safe_ttl(ttl: Duration) -> Duration {
 }
 
 /// Renews a lease until it is lost.
-async fn renew(client: Client, number: u64, ttl: Duration, validity: Validity, granted: Instant) {
+async fn renew(client: Client, number: u64, ttl: Duration, validity: Validity, granted: Duration) {
     let mut renewed = granted;
     while !validity.is_over() {
         sleep_until(renewed + ttl / 3).await;
-        let sent = Instant::now();
+        let sent = clock::now();
         let op = Op::Lease(LeaseOp::KeepAlive(number));
         match client.call(op, Some(ttl / 3)).await {
             Ok(_) => {
@@ -330,22 +359,26 @@ async fn renew(client: Client, number: u64, ttl: Duration, validity: Validity, g
     }
 }
 
-/// The time until which a lease is certainly held. It cannot be extended once it has passed.
+/// The [`clock`] time until which a lease is certainly held. It cannot be extended once it has passed.
 #[derive(Clone, Debug)]
-pub(crate) struct Validity(Arc<watch::Sender<Instant>>);
+pub(crate) struct Validity(Arc<watch::Sender<Duration>>);
 
 impl Validity {
-    fn new(until: Instant) -> Self {
+    fn new(until: Duration) -> Self {
         Self(Arc::new(watch::Sender::new(until)))
     }
 
-    fn is_over(&self) -> bool {
-        *self.0.borrow() <= Instant::now()
+    fn until(&self) -> Duration {
+        *self.0.borrow()
     }
 
-    fn extend(&self, to: Instant) {
+    fn is_over(&self) -> bool {
+        self.until() <= clock::now()
+    }
+
+    fn extend(&self, to: Duration) {
         self.0.send_if_modified(|until| {
-            let lasts = *until > Instant::now();
+            let lasts = *until > clock::now();
             if lasts {
                 *until = to;
             }
@@ -354,7 +387,7 @@ impl Validity {
     }
 
     pub(crate) fn end(&self) {
-        self.0.send_modify(|until| *until = (*until).min(Instant::now()));
+        self.0.send_modify(|until| *until = (*until).min(clock::now()));
     }
 
     async fn over(self) {
@@ -377,18 +410,18 @@ mod tests {
 
     #[test]
     fn an_expired_lease_cannot_be_extended() {
-        let validity = Validity::new(Instant::now() + LONG);
-        validity.extend(Instant::now() + 2 * LONG);
+        let validity = Validity::new(clock::now() + LONG);
+        validity.extend(clock::now() + 2 * LONG);
         assert!(!validity.is_over());
-        let validity = Validity::new(Instant::now());
+        let validity = Validity::new(clock::now());
         assert!(validity.is_over());
-        validity.extend(Instant::now() + LONG);
+        validity.extend(clock::now() + LONG);
         assert!(validity.is_over(), "a late renewal does not bring it back");
     }
 
     #[tokio::test]
     async fn an_early_end_wakes_waiters() {
-        let validity = Validity::new(Instant::now() + LONG);
+        let validity = Validity::new(clock::now() + LONG);
         let over = tokio::spawn(validity.clone().over());
         tokio::task::yield_now().await;
         assert!(!over.is_finished());

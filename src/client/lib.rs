@@ -13,7 +13,7 @@
 //! let greeting = store.get("greeting").await?.expect("it was just written");
 //! assert_eq!(greeting.value, "hello");
 //!
-//! match store.add("visits", 1).await {
+//! match store.increment("visits", 1).await {
 //!     Ok(sum) => println!("visit {sum}"),
 //!     Err(Error::Unknown { .. }) => println!("the visit may or may not have been counted"),
 //!     Err(certain) => println!("not counted, and never will be: {certain}"),
@@ -59,7 +59,8 @@
 //! | [`Client::queue`] | work items that return to the queue if their worker dies |
 //!
 //! # Security
-//! [`Builder::token`] sets the access token, and [`Builder::ca`] turns TLS on.
+//! [`Builder::token_file`] names the access token, and [`Builder::ca`] turns TLS on. Both files may
+//! be replaced while the program runs. [`Builder::from_env`] takes them from the environment.
 //! [`Client::create_token`] creates tokens for other clients, for some keys or for all.
 //!
 //! # The three outcomes of a call
@@ -74,6 +75,7 @@
 mod access;
 mod answers;
 mod builder;
+mod clock;
 mod driver;
 mod election;
 mod error;
@@ -82,18 +84,21 @@ mod handle;
 mod held;
 mod lease;
 mod line;
+mod link;
 mod lock;
 mod outcomes;
 mod pages;
 mod past;
 mod present;
 mod queue;
+mod rotation;
 mod secure;
 mod socket;
 mod store;
 mod task;
 #[cfg(test)]
 mod tests;
+mod token_file;
 mod txn;
 mod view;
 mod waiting;
@@ -129,3 +134,8 @@ pub use store::{Scan, Store};
 pub use txn::{Committed, Txn};
 pub use view::View;
 pub use watching::Watching;
+
+/// Compiles the examples of the README.
+#[cfg(doctest)]
+#[doc = include_str!("README.md")]
+struct Readme;

@@ -16,10 +16,10 @@ use crate::{Client, Error};
 /// # async fn example(client: &quorate_client::Client) -> Result<(), quorate_client::LockError> {
 /// use quorate_client::Txn;
 ///
-/// client.lock("nightly").run(async |held| {
+/// client.lock("nightly").run_fallible(async |held| {
 ///     // Cancelled if the lock is lost.
 ///     held.transaction(Txn::new().put("report", "done")).await
-/// }).await??;
+/// }).await?;
 /// # Ok(())
 /// # }
 /// ```
@@ -108,9 +108,21 @@ impl Lock {
     /// cancelled at its current `await`.
     ///
     /// # Errors
-    /// [`LockError::Lost`] if the work was cancelled; [`LockError::Client`] if it never started.
+    /// [`LockError::Lost`] if the lock was lost; [`LockError::Client`] if the work never started.
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&Held) -> T) -> Result<T, LockError> {
         Ok(self.acquire().await?.run(work).await?)
+    }
+
+    /// Like [`run`](Self::run) for work that can fail, with one error type for everything. The work
+    /// can use `?` on any call of this crate.
+    ///
+    /// # Errors
+    /// The error of `work`, or else see [`run`](Self::run).
+    pub async fn run_fallible<T>(
+        &self,
+        work: impl AsyncFnOnce(&Held) -> Result<T, LockError>,
+    ) -> Result<T, LockError> {
+        self.run(work).await?
     }
 
     /// Waits for the lock without a time limit. Dropping the future leaves the line.

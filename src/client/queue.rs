@@ -80,7 +80,12 @@ impl Queue {
     /// See [`Client::call`]. After an unknown outcome, [`Client::resolve`] adds the item exactly
     /// once.
     pub async fn put(&self, value: impl Into<Bytes>) -> Result<u64, Error> {
-        let number = self.client.increment(self.name.clone(), 1).await.map_err(not_put)?.number;
+        let number = self
+            .client
+            .increment(self.name.clone(), 1)
+            .await
+            .map_err(Error::before_main_write)?
+            .number;
         let number = u64::try_from(number).unwrap_or(0);
         self.client.put(format!("{}/{number:0NUMBER$}", self.name), value).await?;
         Ok(number)
@@ -225,15 +230,6 @@ impl Queue {
     }
 }
 
-/// Reports an unknown outcome of the counter's increment as "not executed". Otherwise the caller
-/// could resolve the increment and wrongly conclude that the item was added.
-fn not_put(error: Error) -> Error {
-    match error {
-        Error::Unknown { reason, .. } => Error::Unreachable { reason },
-        certain => certain,
-    }
-}
-
 /// The kind of a key under the queue's prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
@@ -297,7 +293,7 @@ impl Taken {
     }
 
     /// Removes the item and executes `txn` atomically, and returns the result of `txn`. The item is
-    /// removed even if the conditions of `txn` are false.
+    /// removed even if the conditions of `txn` are false; see [`Taken::acknowledge_if`].
     ///
     /// # Errors
     /// See [`acknowledge`](Self::acknowledge); nothing was written then.
@@ -307,6 +303,25 @@ impl Taken {
         let both = Txn::new().delete(item).delete(taker).transaction(txn);
         let done = self.held.transaction(both).await?;
         Ok(done.nested().unwrap_or(done))
+    }
+
+    /// Executes `txn`, and removes the item in the same step only if the conditions of `txn` hold.
+    /// Otherwise the item returns to the queue. Use this with [`Held::guard`] to record a result
+    /// under a lock.
+    ///
+    /// # Errors
+    /// See [`acknowledge_with`](Self::acknowledge_with). A false condition is not an error: check
+    /// [`Committed::succeeded`].
+    pub async fn acknowledge_if(self, txn: Txn) -> Result<Committed, LockError> {
+        let txn = txn.on_success().delete(self.entry.key.clone()).delete(self.held.key().clone());
+        let mut done = self.held.transaction(txn).await?;
+        if done.succeeded {
+            // The two deletes are not the caller's operations.
+            done.results.truncate(done.results.len().saturating_sub(2));
+        } else {
+            self.held.leave().await;
+        }
+        Ok(done)
     }
 
     /// Returns the item to the queue. Dropping it does the same without waiting.

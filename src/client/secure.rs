@@ -26,7 +26,7 @@ impl std::fmt::Debug for TlsOptions {
 }
 
 /// Refuses an endpoint with a secret in it, which every later error would repeat.
-fn refuse_secret(endpoint: &str) -> Result<(), Error> {
+pub(crate) fn refuse_secret(endpoint: &str) -> Result<(), Error> {
     let kind = secrets::kind_in(endpoint).or(endpoint.contains('@').then_some("a password"));
     let Some(kind) = kind else { return Ok(()) };
     let text = format!("an endpoint holds {kind}: write HOST:PORT, and use Builder::token");
@@ -41,7 +41,6 @@ impl TlsOptions {
         let mut encrypted = false;
         let mut clear = false;
         for endpoint in endpoints {
-            refuse_secret(endpoint)?;
             let Some((scheme, address)) = endpoint.split_once("://") else { continue };
             match scheme {
                 "https" | "wss" => encrypted = true,

@@ -4,12 +4,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt, try_unfold};
 use quorate_core::wire::client::{
-    Delete, Expect, Get, KeyRange, KeyValue, Op, Put, Range, Transaction, Watch, Watched,
+    Delete, Expect, Get, KeyRange, KeyValue, LeaseOp, Op, Put, Range, Transaction, Watch, Watched,
 };
 
 use crate::following::Following;
@@ -48,7 +49,7 @@ impl From<Client> for Store {
     }
 }
 
-fn copied(bytes: impl AsRef<[u8]>) -> Bytes {
+pub(crate) fn copied(bytes: impl AsRef<[u8]>) -> Bytes {
     Bytes::copy_from_slice(bytes.as_ref())
 }
 
@@ -75,6 +76,29 @@ impl Store {
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<u64, Error> {
         let written = self.client.put(copied(key), copied(value)).await?;
         Ok(written.revision)
+    }
+
+    /// Sets a key that is deleted after `ttl`, unless it is put again before. Returns the store's
+    /// new revision.
+    ///
+    /// Each call creates a lease that lasts the whole `ttl`. For a heartbeat, use one
+    /// [`Client::lease`] instead.
+    ///
+    /// # Errors
+    /// See [`Client::call`]. `bad_request` if `ttl` is less than a second, and `not_found` if it
+    /// ran out before the key could be written.
+    pub async fn put_with_ttl(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        ttl: Duration,
+    ) -> Result<u64, Error> {
+        let lease = self.client.lease_grant(ttl).await.map_err(Error::before_main_write)?.lease;
+        let written = self.client.put_on(lease, copied(key), copied(value)).await;
+        if written.as_ref().is_err_and(Error::is_certain) {
+            drop(self.client.submit(Op::Lease(LeaseOp::Revoke(lease)), None));
+        }
+        Ok(written?.revision)
     }
 
     /// Sets a key and returns its previous entry.
@@ -171,8 +195,16 @@ impl Store {
     ///
     /// # Errors
     /// See [`Client::increment`].
+    pub async fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64, Error> {
+        Ok(self.client.increment(copied(key), by).await?.number)
+    }
+
+    /// Another name for [`increment`](Self::increment).
+    ///
+    /// # Errors
+    /// See [`Client::increment`].
     pub async fn add(&self, key: impl AsRef<[u8]>, number: i64) -> Result<i64, Error> {
-        Ok(self.client.increment(copied(key), number).await?.number)
+        self.increment(key, number).await
     }
 
     /// Executes a transaction, such as a [`Txn`](crate::Txn).
@@ -213,7 +245,7 @@ impl Store {
         Scan::new(self.client.clone(), Range { revision, ..Range::of(keys.into()) })
     }
 
-    /// Watches a range for changes from now on.
+    /// Watches a range. The watch has begun when this returns, and reports every later write.
     ///
     /// # Errors
     /// See [`Client::watch`].
@@ -247,6 +279,8 @@ pub struct Scan {
     at: Arc<ScanRevision>,
     client: Client,
     range: Range,
+    /// Whether the limit is zero, which a [`Range`] cannot express.
+    is_empty: bool,
 }
 
 /// The revision of the entries read so far.
@@ -272,12 +306,27 @@ impl Scan {
             at.is_torn.store(pages.is_torn(), Ordering::Relaxed);
             Ok(Some((futures_util::stream::iter(entries.into_iter().map(Ok)), (pages, at))))
         });
-        Self { entries: pages.try_flatten().boxed(), at, client, range }
+        Self { entries: pages.try_flatten().boxed(), at, client, range, is_empty: false }
+    }
+
+    /// Reads at most `count` entries. A scan that has begun starts again from its first key.
+    #[must_use]
+    pub fn limit(self, count: u64) -> Self {
+        let range = Range { limit: count, ..self.range };
+        Self { is_empty: count == 0, ..Self::new(self.client, range) }
+    }
+
+    /// Leaves the values empty, so that nodes do not send them. A scan that has begun starts again
+    /// from its first key.
+    #[must_use]
+    pub fn keys_only(self) -> Self {
+        let range = Range { keys_only: true, ..self.range };
+        Self { is_empty: self.is_empty, ..Self::new(self.client, range) }
     }
 
     /// The next entry, or `None` after the last.
     pub async fn next(&mut self) -> Option<Result<KeyValue, Error>> {
-        self.entries.next().await
+        StreamExt::next(self).await
     }
 
     /// Collects all remaining entries. If none has been taken yet, they all come from one revision
@@ -286,10 +335,10 @@ impl Scan {
     /// # Errors
     /// See [`Client::call`].
     pub async fn all(self) -> Result<Vec<KeyValue>, Error> {
-        if self.revision() == 0 {
+        if self.revision() == 0 && !self.is_empty {
             return Ok(self.client.read_whole_range(self.range).await?.0);
         }
-        self.entries.try_collect().await
+        self.try_collect().await
     }
 
     /// The revision of the first page, or 0 before it is read. A watch from the next revision
@@ -311,6 +360,9 @@ impl Stream for Scan {
     type Item = Result<KeyValue, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.is_empty {
+            return Poll::Ready(None);
+        }
         self.entries.poll_next_unpin(context)
     }
 }

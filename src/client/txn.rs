@@ -85,6 +85,11 @@ impl Txn {
         Self { otherwise: true, ..self }
     }
 
+    /// Returns to the branch that runs if all conditions hold.
+    pub(crate) fn on_success(self) -> Self {
+        Self { otherwise: false, ..self }
+    }
+
     /// Adds any operation that is allowed in a transaction.
     pub fn op(mut self, op: Op) -> Self {
         let Transaction { success, failure, .. } = &mut self.transaction;

@@ -8,20 +8,21 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::Stream;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use quorate_core::client::{Config, Watcher, WatcherAction};
 use quorate_core::types::Moment;
 use quorate_core::wire::client::{Begin, Events};
-use quorate_net::tls::Security;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
 use crate::Error;
 use crate::driver::sleep_until;
 use crate::error::stopped;
+use crate::link::{Credentials, Link, reason_to_leave};
 use crate::pages::memory_of;
-use crate::socket::{Event, Socket};
+use crate::socket::Event;
 
 /// The most replies buffered for one watch. When the buffer is full, the watch pauses until the
 /// program has taken half of them.
@@ -133,14 +134,14 @@ fn bytes_of(events: &Events) -> usize {
 #[derive(Debug)]
 pub(crate) struct Watches {
     config: Config,
-    security: Security,
+    credentials: Credentials,
     next: AtomicU64,
     commands: OnceLock<mpsc::UnboundedSender<Command>>,
 }
 
 impl Watches {
-    pub(crate) fn new(config: Config, security: Security) -> Arc<Self> {
-        Arc::new(Self { config, security, next: AtomicU64::new(1), commands: OnceLock::new() })
+    pub(crate) fn new(config: Config, credentials: Credentials) -> Arc<Self> {
+        Arc::new(Self { config, credentials, next: AtomicU64::new(1), commands: OnceLock::new() })
     }
 
     pub(crate) async fn begin(
@@ -151,7 +152,9 @@ impl Watches {
     ) -> Result<Watching, Error> {
         let commands = self.commands.get_or_init(|| {
             let (sender, receiver) = mpsc::unbounded_channel();
-            tokio::spawn(Driver::new(self.config.clone(), self.security.clone(), receiver).run());
+            tokio::spawn(
+                Driver::new(self.config.clone(), self.credentials.clone(), receiver).run(),
+            );
             sender
         });
         let token = self.next.fetch_add(1, Ordering::Relaxed);
@@ -187,15 +190,12 @@ type Room = Pin<Box<dyn Future<Output = u64> + Send>>;
 /// The task that owns the connection for a client's watches.
 struct Driver {
     watcher: Watcher,
-    security: Security,
-    socket: Socket,
+    link: Link,
     commands: mpsc::UnboundedReceiver<Command>,
     listeners: HashMap<u64, Listener>,
     /// One future per paused watch, which completes when its buffer has room again.
     paused: FuturesUnordered<Room>,
     origin: Instant,
-    /// The number of connection attempts so far.
-    turn: usize,
 }
 
 enum Wake {
@@ -206,13 +206,17 @@ enum Wake {
 }
 
 impl Driver {
-    fn new(config: Config, security: Security, commands: mpsc::UnboundedReceiver<Command>) -> Self {
+    fn new(
+        config: Config,
+        credentials: Credentials,
+        commands: mpsc::UnboundedReceiver<Command>,
+    ) -> Self {
         let listeners = HashMap::new();
         let paused = FuturesUnordered::new();
         let watcher = Watcher::new(config, Moment(0));
         let origin = Instant::now();
-        let socket = Socket::Closed;
-        Self { watcher, security, socket, commands, listeners, paused, origin, turn: 0 }
+        let link = Link::new("watch connection", credentials);
+        Self { watcher, link, commands, listeners, paused, origin }
     }
 
     /// Runs until no client and no watch is left.
@@ -224,26 +228,24 @@ impl Driver {
                 wake_at.map(|at| self.origin + at.since(Moment(0)) + Duration::from_micros(1));
             let wake = tokio::select! {
                 command = self.commands.recv() => Wake::Command(command),
-                event = self.socket.event() => Wake::Socket(event),
+                event = self.link.event() => Wake::Socket(event),
                 Some(token) = self.paused.next() => Wake::Room(token),
                 () = sleep_until(wake_at) => Wake::Due,
             };
             let now = Moment(0) + self.origin.elapsed();
+            let mut frame = None;
             match wake {
                 Wake::Command(None) => break,
                 Wake::Command(Some(command)) => self.handle_commands(now, command),
                 Wake::Room(token) => self.watcher.resume(token),
                 Wake::Due => self.watcher.tick(now),
                 Wake::Socket(Event::Connected) => self.watcher.connected(now),
-                Wake::Socket(Event::Frame(frame)) => self.watcher.frame(now, &frame),
-                Wake::Socket(Event::Lost(reason)) => {
-                    log::info!("the connection of the watches is lost: {reason}");
-                    self.watcher.disconnected(now);
-                }
+                Wake::Socket(Event::Frame(bytes)) => self.watcher.frame(now, frame.insert(bytes)),
+                Wake::Socket(Event::Lost(_)) => self.watcher.disconnected(now),
             }
-            self.carry_out();
+            self.carry_out(frame.as_ref());
         }
-        self.socket.close().await;
+        self.link.close().await;
     }
 
     /// Handles all queued commands, so that their requests are sent in one batch.
@@ -269,16 +271,22 @@ impl Driver {
         }
     }
 
-    fn carry_out(&mut self) {
+    /// Executes the watcher's actions. `frame` is the message that caused them, if any.
+    fn carry_out(&mut self, frame: Option<&Bytes>) {
         while let Some(action) = self.watcher.poll() {
             match action {
                 WatcherAction::Connect { address } => {
-                    self.socket.leave();
-                    self.socket = Socket::open(address, self.turn, self.security.clone());
-                    self.turn += 1;
+                    // Watches have no session, so any connection may use a new token.
+                    if let Some(file) = self.link.token_file() {
+                        file.reload();
+                    }
+                    self.link.connect(address);
                 }
-                WatcherAction::Disconnect => self.socket.leave(),
-                WatcherAction::Send(message) => self.socket.send(message),
+                WatcherAction::Disconnect if self.listeners.is_empty() => {
+                    self.link.leave("no watch is left");
+                }
+                WatcherAction::Disconnect => self.link.leave(&reason_to_leave(frame)),
+                WatcherAction::Send(message) => self.link.send(message),
                 WatcherAction::Told { token, events } => self.deliver(token, events),
                 WatcherAction::Began { token, revision } => self.begin(token, Ok(revision)),
                 WatcherAction::Ended { token, failure } => self.end(token, failure.into()),

@@ -47,6 +47,29 @@ pub fn find_token(text: &str) -> Option<Range<usize>> {
     })
 }
 
+/// Extracts the token from the text of a token file.
+///
+/// # Errors
+/// If the text does not hold exactly one token.
+pub fn token_of_file(text: &str) -> Result<&str, &'static str> {
+    let text = text.trim_start_matches('\u{feff}').trim();
+    // The token may be in quotes, in NAME=TOKEN, or in the JSON that `token create --json` prints.
+    if let Some(token) = find_token(text)
+        && !text.starts_with("qt_")
+        && !text[..token.start].contains('#')
+        && find_token(&text[token.end..]).is_none()
+    {
+        return Ok(&text[token]);
+    }
+    if text.is_empty() {
+        return Err("it is empty");
+    }
+    if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err("it has more than one word");
+    }
+    Ok(text)
+}
+
 fn find_pem_key(text: &str) -> Option<Range<usize>> {
     const LABEL: &str = "PRIVATE KEY";
     let label = text.find(LABEL)?;

@@ -1,0 +1,105 @@
+//! A task's connection to one node after another. It presents the credentials, and logs why each
+//! connection ends.
+
+use bytes::Bytes;
+use quorate_core::wire::client::{Hello, Op, Replies, Success, decode_success};
+use quorate_net::tls::Security;
+
+use crate::socket::{Event, Socket};
+use crate::token_file::TokenFile;
+
+/// What a client needs to be accepted by a node.
+#[derive(Clone, Debug)]
+pub(crate) struct Credentials {
+    pub(crate) security: Security,
+    pub(crate) token_file: Option<TokenFile>,
+}
+
+/// The connection of a session, or of a client's watches.
+pub(crate) struct Link {
+    /// The connection's name in the log.
+    name: &'static str,
+    credentials: Credentials,
+    socket: Socket,
+    address: String,
+    /// The number of connection attempts so far.
+    turn: usize,
+    has_greeted: bool,
+}
+
+impl Link {
+    pub(crate) fn new(name: &'static str, credentials: Credentials) -> Self {
+        let socket = Socket::Closed;
+        Self { name, credentials, socket, address: String::new(), turn: 0, has_greeted: false }
+    }
+
+    pub(crate) fn token_file(&mut self) -> Option<&mut TokenFile> {
+        self.credentials.token_file.as_mut()
+    }
+
+    pub(crate) fn connect(&mut self, address: String) {
+        log::debug!("opening a {} to {address}", self.name);
+        self.socket.leave();
+        self.socket = Socket::open(address.clone(), self.turn, self.credentials.security.clone());
+        self.address = address;
+        self.turn += 1;
+        self.has_greeted = false;
+    }
+
+    pub(crate) fn send(&mut self, mut message: Bytes) {
+        if !std::mem::replace(&mut self.has_greeted, true)
+            && let Some(file) = self.token_file()
+        {
+            message = file.present(message);
+        }
+        self.socket.send(message);
+    }
+
+    /// Writes the queued messages and waits for the next event. Safe to cancel.
+    pub(crate) async fn event(&mut self) -> Event {
+        let event = self.socket.event().await;
+        if let Event::Lost(reason) = &event {
+            log::info!("{} to {} lost: {reason}", self.name, self.address);
+        }
+        match (event, self.token_file()) {
+            (Event::Frame(frame), Some(file)) => Event::Frame(file.make_retryable(frame)),
+            (event, _) => event,
+        }
+    }
+
+    /// Closes the connection at once, and logs the reason.
+    pub(crate) fn leave(&mut self, reason: &str) {
+        if !matches!(self.socket, Socket::Closed) {
+            log::info!("{} to {} closed: {reason}", self.name, self.address);
+        }
+        self.socket.leave();
+    }
+
+    pub(crate) async fn close(self) {
+        self.socket.close().await;
+    }
+}
+
+/// Explains why the core leaves a node: because of the message just received, or else a timer.
+pub(crate) fn reason_to_leave(frame: Option<&Bytes>) -> String {
+    let Some(frame) = frame else {
+        return "the node did not answer in time, or is cut off from the cluster".to_owned();
+    };
+    let reason = Replies::new(frame).find_map(|reply| match reply {
+        Err(malformed) => Some(format!("the reply is not valid: {malformed}")),
+        Ok(reply) => match reply.result {
+            Err(failure) => Some(failure.message),
+            Ok(welcome) if reply.id == 0 => redirect_in(&welcome),
+            Ok(_) => None,
+        },
+    });
+    reason.unwrap_or_else(|| "the session has ended, or cannot continue on this node".to_owned())
+}
+
+fn redirect_in(welcome: &[u8]) -> Option<String> {
+    let Ok(Success::Hello(welcome)) = decode_success(&Op::Hello(Hello::default()), welcome) else {
+        return None;
+    };
+    let leader = welcome.leader.filter(|leader| leader.id != welcome.node)?;
+    Some(format!("the leader is at {}", leader.address))
+}
