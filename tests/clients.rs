@@ -15,12 +15,22 @@ use serde_json::{Value, json};
 
 #[path = "clients/driver.rs"]
 mod driver;
+#[path = "clients/features.rs"]
+mod features;
 #[path = "clients/rust.rs"]
 mod rust;
+#[path = "clients/rust_coordination.rs"]
+mod rust_coordination;
+#[path = "clients/rust_only.rs"]
+mod rust_only;
+#[path = "clients/rust_process.rs"]
+mod rust_process;
 #[path = "clients/scenarios.rs"]
 mod scenarios;
+#[path = "clients/secured.rs"]
+mod secured;
 
-use driver::{Driver, Process};
+use driver::Driver;
 
 /// Short timeouts, so that a test can wait for a session to expire.
 const QUICK: &str =
@@ -61,23 +71,30 @@ fn node() -> Option<Command> {
     command("QUORATE_NODE", "node", &["-e", &check], "js/test/driver.js")
 }
 
+/// Returns the command that runs a language's driver, if the language is installed.
+type Language = fn() -> Option<Command>;
+
+const RUST: Language = || Some(rust_process::command());
+
 #[tokio::test]
 async fn the_rust_client_passes_every_scenario() {
-    scenarios::play(&|cluster| Driver::Rust(rust::Rust::new(cluster.endpoints()))).await;
+    scenarios::play(RUST).await;
 }
 
 #[tokio::test]
 async fn the_python_client_passes_every_scenario() {
-    if python().is_some() {
-        scenarios::play(&|cluster| Driver::Process(Process::start(python().unwrap(), cluster)))
-            .await;
-    }
+    scenarios::play(python).await;
 }
 
 #[tokio::test]
 async fn the_javascript_client_passes_every_scenario() {
-    if node().is_some() {
-        scenarios::play(&|cluster| Driver::Process(Process::start(node().unwrap(), cluster))).await;
+    scenarios::play(node).await;
+}
+
+#[tokio::test]
+async fn different_languages_share_locks_elections_queues_and_claims() {
+    for languages in [[RUST, python], [python, node], [node, RUST]] {
+        scenarios::play_mixed(languages).await;
     }
 }
 
@@ -91,10 +108,9 @@ async fn each_increment_of_each_language_is_counted_once() {
     cluster.leader().await;
     let each = 1_000;
     let kills = 20;
-    let commands = (0..4).flat_map(|_| [python(), node()]).flatten();
+    let commands = (0..4).flat_map(|_| [RUST(), python(), node()]).flatten();
     let mut drivers: Vec<Driver> =
-        commands.map(|command| Driver::Process(Process::start(command, &cluster))).collect();
-    drivers.extend((0..4).map(|_| Driver::Rust(rust::Rust::new(cluster.endpoints()))));
+        commands.map(|command| Driver::start(command, &cluster)).collect();
     let mut ends = Vec::new();
     for driver in &mut drivers {
         driver.does(&json!(["open", 1_000])).await.unwrap();

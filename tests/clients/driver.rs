@@ -1,5 +1,4 @@
-//! A driver runs scenario steps with one client: either a child process or the in-process Rust
-//! client.
+//! A driver is a child process that runs scenario steps with one client.
 
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Write};
@@ -12,52 +11,20 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
-use crate::rust::Rust;
-
 /// The result of a step: a value or an error.
 pub(crate) type Came = Result<Value, String>;
-
-pub(crate) enum Driver {
-    Process(Process),
-    Rust(Rust),
-}
-
-impl Driver {
-    /// Starts a step.
-    pub(crate) fn begin(&mut self, what: &Value) -> oneshot::Receiver<Came> {
-        match self {
-            Driver::Process(process) => process.begin(what),
-            Driver::Rust(rust) => rust.begin(what),
-        }
-    }
-
-    pub(crate) async fn does(&mut self, what: &Value) -> Came {
-        let came = tokio::time::timeout(Duration::from_secs(20), self.begin(what)).await;
-        came.unwrap_or_else(|_| panic!("{what} does not end")).unwrap()
-    }
-
-    /// Pauses the driver for `time`. Returns `false` if it cannot be paused.
-    pub(crate) async fn pause(&self, time: Duration) -> bool {
-        let Driver::Process(Process { child, .. }) = self else { return false };
-        let pid = Pid::from_raw(i32::try_from(child.id()).unwrap()).unwrap();
-        kill_process(pid, Signal::STOP).unwrap();
-        tokio::time::sleep(time).await;
-        kill_process(pid, Signal::CONT).unwrap();
-        true
-    }
-}
 
 type Waiting = Arc<Mutex<HashMap<u64, oneshot::Sender<Came>>>>;
 
 /// A child process that reads steps and writes their results, one JSON line each.
-pub(crate) struct Process {
+pub(crate) struct Driver {
     child: Child,
     input: ChildStdin,
     waiting: Waiting,
     last: u64,
 }
 
-impl Process {
+impl Driver {
     pub(crate) fn start(mut command: Command, cluster: &Cluster) -> Self {
         command.arg(cluster.endpoints().join(",")).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap();
@@ -66,7 +33,8 @@ impl Process {
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let answers = Arc::clone(&waiting);
         std::thread::spawn(move || {
-            for line in lines.map_while(Result::ok) {
+            // The Rust driver's test harness prints lines of its own.
+            for line in lines.map_while(Result::ok).filter(|line| line.starts_with('{')) {
                 let told: Value = serde_json::from_str(&line).unwrap();
                 let failed = told["fails"].as_str().map(str::to_owned);
                 let came = failed.map_or_else(|| Ok(told["ok"].clone()), Err);
@@ -80,7 +48,20 @@ impl Process {
         Self { child, input, waiting, last: 0 }
     }
 
-    fn begin(&mut self, what: &Value) -> oneshot::Receiver<Came> {
+    pub(crate) async fn does(&mut self, what: &Value) -> Came {
+        let came = tokio::time::timeout(Duration::from_secs(20), self.begin(what)).await;
+        came.unwrap_or_else(|_| panic!("{what} does not end")).unwrap()
+    }
+
+    pub(crate) async fn pause(&self, time: Duration) {
+        let pid = Pid::from_child(&self.child);
+        kill_process(pid, Signal::STOP).unwrap();
+        tokio::time::sleep(time).await;
+        kill_process(pid, Signal::CONT).unwrap();
+    }
+
+    /// Starts a step.
+    pub(crate) fn begin(&mut self, what: &Value) -> oneshot::Receiver<Came> {
         let (sender, came) = oneshot::channel();
         self.last += 1;
         self.waiting.lock().unwrap().insert(self.last, sender);
@@ -89,7 +70,7 @@ impl Process {
     }
 }
 
-impl Drop for Process {
+impl Drop for Driver {
     fn drop(&mut self) {
         self.child.kill().ok();
         self.child.wait().ok();

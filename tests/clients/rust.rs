@@ -4,18 +4,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::{
-    Client, Error, Expect, Held, KeyRange, KeyValue, Lease, LockError, Txn, Watch, Watched,
+    Builder, Client, Error, Expect, Held, KeyRange, KeyValue, Lease, LockError, Txn, Watch, Watched,
 };
+use quorate_harness::wait_for;
 use serde_json::{Value, json};
-use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio::sync::{Mutex, mpsc};
 use tokio::task::{JoinHandle, JoinSet};
 
+use super::PATIENCE;
 use super::driver::Came;
+use super::rust_coordination::Coordination;
+use super::rust_process::LOG;
 
 /// A client and its open watches, leases and locks.
 #[derive(Clone)]
 pub(crate) struct Rust {
-    endpoints: Vec<String>,
+    endpoints: String,
+    coordination: Arc<Mutex<Coordination>>,
     state: Arc<Mutex<State>>,
     changes: Arc<Mutex<mpsc::UnboundedReceiver<Came>>>,
 }
@@ -38,7 +43,18 @@ fn how(error: &Error) -> String {
     }
 }
 
-fn text(entry: &KeyValue) -> String {
+fn lost(error: LockError) -> String {
+    match error {
+        LockError::Client(error) => how(&error),
+        _ => "lost".to_owned(),
+    }
+}
+
+pub(crate) fn pair(entry: &KeyValue) -> String {
+    format!("{}={}", name(entry), text(entry))
+}
+
+pub(crate) fn text(entry: &KeyValue) -> String {
     String::from_utf8(entry.value.to_vec()).unwrap()
 }
 
@@ -52,25 +68,22 @@ fn expect(value: &Value) -> Expect {
 }
 
 impl Rust {
-    pub(crate) fn new(endpoints: Vec<String>) -> Self {
+    pub(crate) fn new(endpoints: String) -> Self {
         let (_, nothing) = mpsc::unbounded_channel();
-        Self { endpoints, state: Arc::default(), changes: Arc::new(Mutex::new(nothing)) }
+        Self {
+            endpoints,
+            coordination: Arc::default(),
+            state: Arc::default(),
+            changes: Arc::new(Mutex::new(nothing)),
+        }
     }
 
-    pub(crate) fn begin(&self, what: &Value) -> oneshot::Receiver<Came> {
-        let (sender, came) = oneshot::channel();
-        let this = self.clone();
-        let what = what.clone();
-        tokio::spawn(async move {
-            let deed = what[0].as_str().unwrap().to_owned();
-            let done = match this.lasting(&deed, &what).await {
-                Some(done) => done,
-                None => this.plain(&deed, &what).await,
-            };
-            // The caller may have stopped waiting.
-            drop(sender.send(done));
-        });
-        came
+    pub(crate) async fn run(&self, step: &Value) -> Came {
+        let name = step[0].as_str().unwrap();
+        match self.lasting(name, step).await {
+            Some(done) => done,
+            None => self.plain(name, step).await,
+        }
     }
 
     async fn client(&self) -> Result<Client, String> {
@@ -92,7 +105,7 @@ impl Rust {
             "append" => client.append(word(1), word(2)).await.map(|done| json!(done.length)),
             "increment" => {
                 let by = what[2].as_str().map_or(1, |by| by.parse().unwrap());
-                store.add(word(1), by).await.map(|sum| json!(sum.to_string()))
+                store.increment(word(1), by).await.map(|sum| json!(sum.to_string()))
             }
             "delete" => store.delete(word(1)).await.map(|entry| json!(entry.is_some())),
             "delete prefix" => {
@@ -113,12 +126,12 @@ impl Rust {
             "delete if" => {
                 store.delete_if(word(1), expect(&what[2])).await.map(|swap| json!(swap.swapped))
             }
-            "scan" => store.scan(KeyRange::prefix(word(1))).all().await.map(|all| {
-                json!(all.iter().map(|it| format!("{}={}", name(it), text(it))).collect::<Vec<_>>())
-            }),
-            "count" => {
-                let all = store.scan(KeyRange::prefix(word(1))).all().await;
-                all.map(|all| json!(all.len()))
+            "scan" | "scan first" | "scan keys" | "count" | "count first" => {
+                scan(&client, deed, what).await
+            }
+            "put for" => {
+                let ttl = Duration::from_millis(what[3].as_u64().unwrap());
+                store.put_with_ttl(word(1), word(2), ttl).await.map(|_| Value::Null)
             }
             "transfer" => {
                 let txn = Txn::new().if_value(word(1), word(3)).increment(word(1), -number(4));
@@ -132,7 +145,10 @@ impl Rust {
                 client.call(op, None).await.map(|_| Value::Null)
             }
             "resolve" => return self.resolve(&client).await,
-            _ => return self.many(deed, client, word(1), number(2)).await,
+            "fill" | "order" | "increments" => {
+                return self.many(deed, client, word(1), number(2)).await;
+            }
+            _ => return self.coordination.lock().await.run(&client, what).await.map_err(lost),
         };
         if let Err(error @ Error::Unknown { .. }) = &came {
             self.state.lock().await.unknown = Some(error.clone());
@@ -192,13 +208,18 @@ impl Rust {
         let done = match deed {
             "open" => {
                 let time = Duration::from_millis(what[1].as_u64().unwrap_or(10_000));
-                let builder = Client::builder().endpoints(self.endpoints.clone()).deadline(time);
+                let builder = Client::builder().endpoint(&self.endpoints).deadline(time);
                 let client = builder.connect().await;
                 self.state.lock().await.client = Some(client.ok()?);
                 Ok(Value::Null)
             }
+            "open from environment" => {
+                self.state.lock().await.client = Some(Builder::from_env().connect().await.unwrap());
+                Ok(Value::Null)
+            }
+            "reconnects" => Ok(json!(std::mem::take(&mut *LOG.lock().unwrap()))),
             "close" => {
-                let client = self.state.lock().await.client.take()?;
+                let client = std::mem::take(&mut *self.state.lock().await).client?;
                 client.close().await.map(|()| Value::Null).map_err(|error| how(&error))
             }
             "close while" => {
@@ -212,11 +233,14 @@ impl Rust {
                 let open = self.state.lock().await.client.is_some();
                 Ok(json!(if open { "connected" } else { "closed" }))
             }
-            // The Rust client owns its tasks, and they end when it is dropped.
-            "tasks" => Ok(json!(0)),
+            "tasks" => {
+                let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
+                wait_for("no task", PATIENCE, async || (tasks() == 0).then_some(())).await;
+                Ok(json!(tasks()))
+            }
             "open and close" => {
                 for _ in 0..what[1].as_u64()? {
-                    let client = Client::builder().endpoints(self.endpoints.clone());
+                    let client = Client::builder().endpoint(&self.endpoints);
                     client.connect().await.ok()?.close().await.ok()?;
                 }
                 Ok(Value::Null)
@@ -238,18 +262,14 @@ impl Rust {
                 let prefix = what[1].as_str()?.to_owned();
                 let follows = deed == "follow";
                 let from = what[2].as_u64().unwrap_or(0);
-                let telling = tokio::spawn(report_changes(client, prefix, from, follows, sender));
-                self.state.lock().await.watching = Some(telling);
+                let reporting = report_changes(client, prefix, from, follows, sender).await;
+                self.state.lock().await.watching = Some(reporting);
             }
         }
         Some(Ok(Value::Null))
     }
 
     async fn holding(&self, deed: &str, what: &Value) -> Option<Came> {
-        let lost = |error: LockError| match error {
-            LockError::Client(error) => how(&error),
-            _ => "lost".to_owned(),
-        };
         let held = self.state.lock().await.held.clone();
         let done = match deed {
             "take lock" => {
@@ -262,6 +282,18 @@ impl Rust {
                     Err(error) => return Some(Err(how(&error))),
                 }
                 Ok(Value::Null)
+            }
+            "try lock" => {
+                let held = self.client().await.ok()?.lock(what[1].as_str()?).try_acquire().await;
+                let Some(held) = held.unwrap() else { return Some(Ok(json!(false))) };
+                self.state.lock().await.held = Some(Arc::new(held));
+                Ok(json!(true))
+            }
+            "claim" => {
+                let state = self.state.lock().await;
+                let lease = state.lease.as_ref()?;
+                let claimed = lease.put_if(what[1].as_str()?, Expect::Absent, what[2].as_str()?);
+                claimed.await.map(Value::Bool).map_err(|error| how(&error))
             }
             "release lock" => {
                 drop(held);
@@ -300,6 +332,18 @@ impl Rust {
     }
 }
 
+async fn scan(client: &Client, kind: &str, step: &Value) -> Result<Value, Error> {
+    let mut scan = client.store().scan(step[1].as_str().unwrap());
+    if let Some(limit) = step[2].as_u64() {
+        scan = scan.limit(limit);
+    }
+    Ok(match kind {
+        "scan keys" => scan.keys_only().all().await?.iter().map(name).collect(),
+        "count" | "count first" => json!(scan.all().await?.len()),
+        _ => scan.all().await?.iter().map(pair).collect(),
+    })
+}
+
 fn put(key: String, value: i64) -> quorate_client::Op {
     quorate_client::Op::Put(quorate_client::Put {
         key: key.into(),
@@ -328,34 +372,38 @@ async fn increments(client: &Client, key: &str, count: i64) -> Result<(), Error>
     Ok(())
 }
 
-/// Reports each change in the format that scenarios expect.
+/// Begins a watch, and returns a task that reports each change in the format that scenarios expect.
 async fn report_changes(
     client: Client,
     prefix: String,
     from: u64,
     follows: bool,
     to: mpsc::UnboundedSender<Came>,
-) {
+) -> JoinHandle<()> {
     let row = |kind: &str, entry: &KeyValue| Ok(json!([kind, name(entry), text(entry)]));
     if follows {
         let mut following = client.store().follow(KeyRange::prefix(prefix)).await.unwrap();
         let there = following.entries().values().map(|entry| row("put", entry));
         there.for_each(|told| drop(to.send(told)));
-        while let Ok(changes) = following.changed().await {
-            let told = changes.iter().map(|event| row(event.kind.as_str(), &event.entry));
-            told.for_each(|told| drop(to.send(told)));
-        }
-        return;
+        return tokio::spawn(async move {
+            while let Ok(changes) = following.changed().await {
+                let told = changes.iter().map(|event| row(event.kind.as_str(), &event.entry));
+                told.for_each(|told| drop(to.send(told)));
+            }
+        });
     }
     let watch = Watch { from_revision: from, ..Watch::of(Watched::Prefix(prefix.into())) };
-    let told = async {
-        let mut watching = client.watch(watch).await?;
-        loop {
-            for event in watching.next().await?.events {
-                drop(to.send(row(event.kind.as_str(), &event.entry)));
+    let begun = client.watch(watch).await;
+    tokio::spawn(async move {
+        let told = async {
+            let mut watching = begun?;
+            loop {
+                for event in watching.next().await?.events {
+                    drop(to.send(row(event.kind.as_str(), &event.entry)));
+                }
             }
-        }
-    };
-    let ended: Result<(), Error> = told.await;
-    drop(to.send(Err(how(&ended.unwrap_err()))));
+        };
+        let ended: Result<(), Error> = told.await;
+        drop(to.send(Err(how(&ended.unwrap_err()))));
+    })
 }

@@ -3,55 +3,122 @@
 
 use std::collections::HashMap;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_harness::Cluster;
 use rustix::process::Signal;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
 use super::driver::{Came, Driver};
-use super::{QUICK, clients};
+use super::{Language, PATIENCE, QUICK, clients, secured};
 
 struct Stage<'a> {
     cluster: Cluster,
-    /// The client under test, and a second client in the same language.
-    drivers: [Driver; 2],
+    /// The client under test, and a second client.
+    drivers: Vec<Driver>,
     begun: HashMap<&'a str, (oneshot::Receiver<Came>, bool)>,
+    /// The address of the leader that was last killed or paused.
+    failed_leader: String,
 }
 
-/// Runs all scenarios with drivers made by `driver`.
-pub(crate) async fn play(driver: &dyn Fn(&Cluster) -> Driver) {
+pub(crate) fn all() -> Vec<Value> {
     let text = std::fs::read_to_string(clients().join("scenarios.json")).unwrap();
     let scenarios: Vec<Value> = serde_json::from_str(&text).unwrap();
-    assert!(scenarios.len() >= 40, "{}", scenarios.len());
-    let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, QUICK);
-    cluster.leader().await;
-    let drivers = [driver(&cluster), driver(&cluster)];
-    let mut stage = Stage { cluster, drivers, begun: HashMap::new() };
-    for driver in &mut stage.drivers {
-        driver.does(&serde_json::json!(["open"])).await.unwrap();
+    assert!(scenarios.len() >= 60, "{}", scenarios.len());
+    scenarios
+}
+
+fn steps(scenario: &Value) -> &[Value] {
+    scenario["steps"].as_array().unwrap()
+}
+
+/// Runs all scenarios in one language.
+pub(crate) async fn play(language: Language) {
+    if language().is_none() {
+        return;
     }
-    let mut failed = Vec::new();
-    let only = std::env::var("QUORATE_SCENARIO").unwrap_or_default();
-    for scenario in &scenarios {
-        let name = scenario["name"].as_str().unwrap();
-        if !name.contains(&only) {
-            continue;
-        }
-        println!("-- {name}");
-        for step in scenario["steps"].as_array().unwrap() {
-            if let Err(why) = stage.does(step).await {
-                failed.push(format!("{name}: {step}: {why}"));
-                break;
-            }
-        }
-        stage.mend().await;
+    let (secure, plain): (Vec<_>, Vec<_>) =
+        all().into_iter().partition(|scenario| scenario["secure"] == true);
+    Stage::plain([language; 2]).await.play(&plain).await;
+    Stage::secure(language).await.play(&secure).await;
+}
+
+/// Runs the scenarios for two clients, each in its own language.
+pub(crate) async fn play_mixed(languages: [Language; 2]) {
+    if languages.iter().all(|language| language().is_some()) {
+        let mut scenarios = all();
+        scenarios.retain(|scenario| steps(scenario).iter().any(|step| step["other"] == true));
+        Stage::plain(languages).await.play(&scenarios).await;
     }
-    assert!(failed.is_empty(), "{} of {}:\n{}", failed.len(), scenarios.len(), failed.join("\n"));
 }
 
 impl<'a> Stage<'a> {
+    async fn plain(languages: [Language; 2]) -> Self {
+        let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, QUICK);
+        cluster.leader().await;
+        let drivers = languages.map(|language| Driver::start(language().unwrap(), &cluster));
+        Self::open(cluster, drivers.into(), "open").await
+    }
+
+    /// A node with TLS and tokens, and one client that is configured by its environment.
+    async fn secure(language: Language) -> Self {
+        let cluster = secured::start().await;
+        let mut command = language().unwrap();
+        command.env("QUORATE_ENDPOINTS", format!(" {}, ", cluster.endpoint(1)));
+        command.env("QUORATE_CA", secured::ca(&cluster));
+        command.env("QUORATE_TOKEN_FILE", secured::token_file(&cluster));
+        command.env("QUORATE_CERT", "");
+        let driver = Driver::start(command, &cluster);
+        Self::open(cluster, vec![driver], "open from environment").await
+    }
+
+    async fn open(cluster: Cluster, mut drivers: Vec<Driver>, step: &str) -> Self {
+        for driver in &mut drivers {
+            driver.does(&json!([step])).await.unwrap();
+        }
+        Self { cluster, drivers, begun: HashMap::new(), failed_leader: String::new() }
+    }
+
+    async fn play(mut self, scenarios: &'a [Value]) {
+        let mut failed = Vec::new();
+        let only = std::env::var("QUORATE_SCENARIO").unwrap_or_default();
+        for scenario in scenarios {
+            let name = scenario["name"].as_str().unwrap();
+            if !name.contains(&only) {
+                continue;
+            }
+            println!("-- {name}");
+            for step in steps(scenario) {
+                if let Err(why) = self.passes(step).await {
+                    println!("   {step}: {why}");
+                    failed.push(name);
+                    break;
+                }
+            }
+            self.mend().await;
+        }
+        assert!(failed.is_empty(), "{} of {}: {failed:#?}", failed.len(), scenarios.len());
+    }
+
+    /// Runs a step. One marked `eventually` is repeated until it has the expected result.
+    async fn passes(&mut self, step: &'a Value) -> Result<(), String> {
+        let began = Instant::now();
+        loop {
+            let result = self.does(step).await;
+            if result.is_ok() || step["eventually"] != true || began.elapsed() > PATIENCE {
+                return result;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Whether a log line has the failed leader's address, and enough words for a reason.
+    fn explains_failover(&self, log: &Came) -> bool {
+        let mut lines = log.iter().filter_map(Value::as_array).flatten().filter_map(Value::as_str);
+        lines.any(|line| line.contains(&self.failed_leader) && line.split(' ').count() > 4)
+    }
+
     async fn does(&mut self, step: &'a Value) -> Result<(), String> {
         if let Some(words) = step["cluster"].as_str() {
             self.happens(words).await;
@@ -75,6 +142,9 @@ impl<'a> Stage<'a> {
             }
             None => self.drivers[other].does(&step["do"]).await,
         };
+        if step["explains failover"] == true && !self.explains_failover(&came) {
+            return Err(format!("no reason for leaving {}: {came:?}", self.failed_leader));
+        }
         let wanted = match (&step["fails"], &step["gives"]) {
             (Value::String(how), _) => Err(how.clone()),
             (_, gives) => Ok(expected(gives)),
@@ -87,11 +157,12 @@ impl<'a> Stage<'a> {
 
     /// Injects a fault, given as a `quorate playground` command.
     async fn happens(&mut self, words: &str) {
-        let (what, time) = words.rsplit_once(' ').unwrap_or((words, ""));
-        let time = Duration::from_millis(time.parse().unwrap_or(0));
+        let (what, argument) = words.rsplit_once(' ').unwrap_or((words, ""));
+        let time = Duration::from_millis(argument.parse().unwrap_or(0));
         match (words, what) {
             ("kill leader", _) => {
                 let leader = self.cluster.leader().await;
+                self.failed_leader = self.cluster.endpoint(leader).to_owned();
                 self.cluster.kill(leader);
             }
             ("stop leader", _) => {
@@ -110,7 +181,10 @@ impl<'a> Stage<'a> {
             ("settle", _) => drop(self.cluster.settled().await),
             (_, "pause leader") => self.pause(time, true).await,
             (_, "pause followers") => self.pause(time, false).await,
-            (_, "pause client") => drop(self.drivers[0].pause(time).await),
+            (_, "pause client") => self.drivers[0].pause(time).await,
+            (_, "issue token") => secured::issue_token(&self.cluster, argument).await,
+            (_, "revoke token") => secured::revoke_token(&self.cluster, argument).await,
+            ("replace CA", _) => secured::replace_ca(&mut self.cluster).await,
             (_, "wait") => tokio::time::sleep(time).await,
             _ => panic!("nothing is known of \"{words}\""),
         }
@@ -119,6 +193,7 @@ impl<'a> Stage<'a> {
     /// Pauses the leader, or all followers, and resumes them after `time`.
     async fn pause(&mut self, time: Duration, leader: bool) {
         let leads = self.cluster.leader().await;
+        self.failed_leader = self.cluster.endpoint(leads).to_owned();
         for id in self.cluster.ids().into_iter().filter(|id| (*id == leads) == leader) {
             let pid = self.cluster.pid(id);
             self.cluster.signal(id, Signal::STOP);

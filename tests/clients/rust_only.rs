@@ -1,0 +1,152 @@
+//! Behaviour of the Rust client that the shared scenarios cannot express.
+
+use std::cell::Cell;
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_client::{Builder, Client, Error, ErrorCode, LockError, Txn};
+use quorate_harness::{Cluster, free_addresses, wait_for, wait_until};
+
+use super::{PATIENCE, QUICK, secured};
+
+fn node() -> Cluster {
+    Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, QUICK)
+}
+
+fn secure_builder(cluster: &Cluster) -> Builder {
+    let builder = Client::builder().endpoints(cluster.endpoints()).ca(secured::ca(cluster));
+    builder.token_file(secured::token_file(cluster))
+}
+
+#[tokio::test]
+async fn no_write_fails_or_is_doubled_while_the_token_is_replaced() {
+    let cluster = secured::start().await;
+    let client = secure_builder(&cluster).connect().await.unwrap();
+    let count = Cell::new(0);
+    let is_done = Cell::new(false);
+    let writers = join_all((0..32).map(async |_| {
+        while !is_done.get() {
+            client.increment("sum", 1).await.unwrap();
+            count.set(count.get() + 1);
+        }
+    }));
+    let operator = async {
+        let session = async || client.connection().await.unwrap().session.map(|it| it.session);
+        let old = session().await;
+        secured::issue_token(&cluster, "second").await;
+        wait_for("a new session", PATIENCE, async || (session().await != old).then_some(())).await;
+        secured::revoke_token(&cluster, "first").await;
+        is_done.set(true);
+    };
+    tokio::join!(writers, operator);
+    assert_eq!(client.store().increment("sum", 0).await.unwrap(), count.get());
+}
+
+#[tokio::test]
+async fn no_write_is_doubled_if_the_old_token_is_revoked_at_once() {
+    let cluster = secured::start().await;
+    let client = secure_builder(&cluster).connect().await.unwrap();
+    let store = client.store();
+    let next = Cell::new(0);
+    let is_done = Cell::new(false);
+    let writers = join_all((0..32).map(async |_| {
+        while !is_done.get() {
+            match store.increment(format!("k/{}", next.replace(next.get() + 1)), 1).await {
+                Ok(sum) => assert_eq!(sum, 1),
+                Err(error) => assert!(!error.is_certain(), "{error}"),
+            }
+        }
+    }));
+    let operator = async {
+        for names in ["first", "second", "third", "fourth"].windows(2) {
+            secured::issue_token(&cluster, names[1]).await;
+            secured::revoke_token(&cluster, names[0]).await;
+            store.get("k/0").await.unwrap();
+        }
+        is_done.set(true);
+    };
+    tokio::join!(writers, operator);
+    assert!(store.scan("k/").all().await.unwrap().iter().all(|entry| entry.value == "1"));
+}
+
+#[tokio::test]
+async fn an_emptied_token_file_keeps_the_token_and_a_revoked_one_is_reported() {
+    let cluster = secured::start().await;
+    let client = secure_builder(&cluster).connect().await.unwrap();
+    let with_newline = std::fs::read_to_string(secured::token_file(&cluster)).unwrap();
+    assert!(!format!("{client:?}").contains(with_newline.trim()));
+    secure_builder(&cluster).token(with_newline).connect().await.unwrap();
+    std::fs::write(secured::token_file(&cluster), "").unwrap();
+    client.store().watch("a").await.unwrap();
+    secured::revoke_token(&cluster, "first").await;
+    let error = client.get("a").await.unwrap_err();
+    assert!(
+        matches!(error, Error::NotExecuted { code: ErrorCode::Unauthenticated, .. }),
+        "{error}"
+    );
+    secured::issue_token(&cluster, "second").await;
+    client.get("a").await.unwrap();
+}
+
+/// There is no runtime here, so no address can be dialled.
+#[test]
+fn unusable_settings_are_refused_at_once() {
+    let refusal = |builder: Builder| builder.start().unwrap_err().to_string();
+    for endpoint in ["::1:7101", "localhost", ":7101", "localhost:71010"] {
+        assert!(refusal(Client::builder().endpoint(endpoint)).contains("HOST:PORT"), "{endpoint}");
+    }
+    let builder = || Client::builder().endpoints(free_addresses(1));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    assert!(refusal(builder().token_file(file.path())).contains("it is empty"));
+    let token = format!("qt_{}", "ab".repeat(32));
+    assert!(!format!("{:?}", builder().token_file(&token)).contains(&token));
+    assert!(!refusal(builder().token_file(&token)).contains(&token));
+}
+
+#[tokio::test]
+async fn work_that_blocks_beyond_its_lease_reports_the_loss() {
+    let cluster = node();
+    let lock = cluster.client().await.lock("a").ttl(Duration::from_secs(2));
+    let done = lock.run(async |held| wait_until("the lease's end", || held.is_lost())).await;
+    assert!(matches!(done, Err(LockError::Lost(_))), "{done:?}");
+}
+
+#[tokio::test]
+async fn an_item_stays_queued_if_the_lock_for_its_result_is_lost() {
+    let cluster = node();
+    let client = cluster.client().await;
+    let queue = client.queue("jobs");
+    queue.put("job").await.unwrap();
+    let count = || Txn::new().increment("done", 1);
+    let lock = client.lock("a");
+    let stale = lock.run(async |held| held.guard(count())).await.unwrap();
+    assert!(!queue.take().await.unwrap().acknowledge_if(stale).await.unwrap().succeeded);
+    let done = lock.run_fallible(async |held| {
+        queue.take().await?.acknowledge_if(held.guard(count()).otherwise().get("done")).await
+    });
+    assert!(done.await.unwrap().nested().unwrap().succeeded);
+    assert_eq!(queue.count().await.unwrap(), (0, 0));
+    assert_eq!(client.store().increment("done", 0).await.unwrap(), 1);
+}
+
+#[tokio::test]
+async fn a_forgotten_write_ends_a_loop_that_resolves_it() {
+    let cluster = node();
+    let unknown = Error::Unknown { session: 7, id: 1, reason: "no answer".to_owned() };
+    assert!(unknown.may_resolve());
+    let error = cluster.client().await.resolve(&unknown).await.unwrap_err();
+    assert!(!error.is_certain() && !error.may_resolve() && !error.may_retry(), "{error}");
+}
+
+#[tokio::test]
+async fn a_refused_put_leaves_no_lease_and_a_scan_reads_only_what_is_asked_for() {
+    let cluster = node();
+    let client = cluster.client().await;
+    let store = client.store();
+    store.put_with_ttl("", "x", Duration::from_secs(3_600)).await.unwrap_err();
+    store.put("a", "x").await.unwrap();
+    assert_eq!(client.leases().await.unwrap(), []);
+    assert_eq!(store.scan("a").limit(0).keys_only().all().await.unwrap(), []);
+    assert_eq!(store.scan("a").keys_only().limit(1).next().await.unwrap().unwrap().value, "");
+}

@@ -1,0 +1,58 @@
+//! A node that requires TLS and a token, and the operator's steps to replace both.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorate_client::{Grant, Security};
+use quorate_harness::{Cluster, Setup};
+use quorate_net::tls::{Files, Keyring, Role};
+
+use super::QUICK;
+
+pub(crate) fn ca(cluster: &Cluster) -> PathBuf {
+    cluster.dir.path().join("certs/ca.pem")
+}
+
+pub(crate) fn token_file(cluster: &Cluster) -> PathBuf {
+    cluster.dir.path().join("app.token")
+}
+
+/// Starts the node. The token file holds a token named `first`.
+pub(crate) async fn start() -> Cluster {
+    let settings = format!("{QUICK}[tls]\nmode = \"require\"\n");
+    let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut cluster = Setup::new(program, 1).more(&settings).prepare();
+    cluster.quorate(&["certs", "init"]).success();
+    cluster.quorate(&["certs", "node", "1"]).success();
+    let keyring = Keyring::open(Files { ca: ca(&cluster), own: None }, Role::Client).unwrap();
+    cluster.dial(Security::Tls { keyring: Arc::new(keyring), or_clear: false });
+    cluster.start_node(1);
+    cluster.leader().await;
+    let root = cluster.quorate(&["auth", "init"]).success();
+    cluster.show(root.trim());
+    issue_token(&cluster, "first").await;
+    cluster
+}
+
+/// Creates a token and replaces the token file.
+pub(crate) async fn issue_token(cluster: &Cluster, name: &str) {
+    let grant = Grant::of(quorate_client::Role::Writer);
+    let token = cluster.client().await.create_token(name, grant, None).await.unwrap();
+    let staged = cluster.dir.path().join("staged.token");
+    fs::write(&staged, format!("{token}\n")).unwrap();
+    fs::rename(staged, token_file(cluster)).unwrap();
+}
+
+pub(crate) async fn revoke_token(cluster: &Cluster, name: &str) {
+    cluster.client().await.revoke_token(name).await.unwrap();
+}
+
+/// Restarts the node with a certificate that only the new CA file accepts.
+pub(crate) async fn replace_ca(cluster: &mut Cluster) {
+    cluster.quorate(&["certs", "init", "--renew"]).success();
+    cluster.quorate(&["certs", "node", "1", "--renew"]).success();
+    cluster.kill(1);
+    cluster.start_node(1);
+    cluster.leader().await;
+}
