@@ -46,6 +46,7 @@ export class Call {
   constructor(name, args) {
     this.name = name;
     // Encoded at once: a bad argument fails this call alone, and each retry sends the same bytes.
+    /** @type {Uint8Array} */
     this.op = encode(args, name);
     this.isWrite = !READS.has(name);
     /** @type {Promise<Arguments>} */

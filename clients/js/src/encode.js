@@ -216,6 +216,7 @@ let idleWriter;
 /**
  * @param {Data} value
  * @param {string} [name] wraps the value in a map with this one field
+ * @returns {Uint8Array}
  */
 export function encode(value, name) {
   const writer = idleWriter ?? new Writer();

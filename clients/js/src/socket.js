@@ -5,7 +5,7 @@ import { Writer, encode } from "./encode.js";
 import { NotExecuted } from "./errors.js";
 import { webSocketOpener } from "./platform.js";
 import { connectionProblem, refusalAt, refusalIn } from "./refusal.js";
-import { Wakeup, onAbort, unlessAborted, waitAtMost } from "./waiting.js";
+import { Wakeup, onAbort, startTimer, unlessAborted, waitAtMost } from "./waiting.js";
 
 /**
  * @import { Failure } from "./errors.js"
@@ -20,6 +20,7 @@ export const PATIENCE_MS = 2000;
 const BATCH_BYTES = 1 << 20;
 /** The most that an id and an acknowledgement add to an operation. */
 const ENVELOPE_BYTES = 32;
+const TOKEN_WAIT_MS = 10_000;
 const ARRAY_OF_TWO = 0x92;
 const ARRAY_OF_THREE = 0x93;
 const CLIENT_NAME = "quorate-js/0.2.0";
@@ -35,7 +36,7 @@ const batch = new Writer();
  * @param {AbortSignal} signal closes the socket, also after it has opened
  */
 export async function dial(address, security, signal) {
-  const token = await unlessAborted(security.token(), signal);
+  const token = await currentToken(security, signal);
   const open = await webSocketOpener(await security.certificates());
   signal.throwIfAborted();
   const url = `${security.encrypted ? "wss" : "ws"}://${address}/v1/session`;
@@ -46,6 +47,19 @@ export async function dial(address, security, signal) {
     throw (socket.mayBeRefused && (await refusalAt(url, PATIENCE_MS, signal))) || error;
   }
   return socket;
+}
+
+/**
+ * A token function that never returns must not stop the client from trying again.
+ * @param {Security} security
+ * @param {AbortSignal} signal
+ * @returns {Promise<string | undefined>}
+ */
+function currentToken(security, signal) {
+  return new Promise((resolve, reject) => {
+    const cancel = startTimer(TOKEN_WAIT_MS, () => reject(new Error("the token took too long")));
+    unlessAborted(security.token(), signal).finally(cancel).then(resolve, reject);
+  });
 }
 
 /** @typedef {(address: string, signal: AbortSignal) => Promise<Socket>} Dial */

@@ -45,7 +45,7 @@ async function* untilStopped(items, stop, closed) {
 }
 
 /**
- * Adds the promise `started`. It is made on first use, so that no rejection goes unhandled.
+ * Adds the promise `started`, which is made on first use.
  * @template {object} T
  * @param {T} changes
  * @param {() => Promise<unknown>} start
@@ -53,7 +53,12 @@ async function* untilStopped(items, stop, closed) {
 export function withStart(changes, start) {
   /** @type {Promise<void> | undefined} */
   let started;
-  const wait = async () => void (await start());
-  Object.defineProperty(changes, "started", { get: () => (started ??= wait()) });
+  const get = () => {
+    started ??= start().then(() => {});
+    // A debugger may read the property without awaiting it. `next` reports the error as well.
+    started.catch(() => {});
+    return started;
+  };
+  Object.defineProperty(changes, "started", { get });
   return /** @type {T & {readonly started: Promise<void>}} */ (changes);
 }

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
+import { readFileSync, readdirSync } from "node:fs";
 import { test } from "node:test";
 
 function tsc(...args) {
@@ -14,4 +15,10 @@ test("`await using` and the exported types compile without further libraries", (
   tsc();
   const flags = "--ignoreConfig --noEmit --strict --module nodenext --target es2022";
   tsc(...flags.split(" "), "test/types.mts");
+  // Before version 5.7, TypeScript refuses a type argument here.
+  const folder = new URL("../types/", import.meta.url);
+  for (const name of readdirSync(new URL("../src/", import.meta.url))) {
+    const types = readFileSync(new URL(name.replace(/js$/, "d.ts"), folder), "utf8");
+    assert.doesNotMatch(types, /Uint8Array</, name);
+  }
 });
