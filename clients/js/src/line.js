@@ -24,6 +24,7 @@ const readsInFlight = new WeakMap();
 /**
  * @param {string} prefix
  * @param {number} lease
+ * @returns {Uint8Array}
  */
 export function placeKey(prefix, lease) {
   return asBytes(`${prefix}${lease.toString(16).padStart(LEASE_DIGITS, "0")}`);
