@@ -112,3 +112,26 @@ fn an_observer_sees_each_leader_and_its_proclamations() {
     let (_, refusal) = gateway.post("/election/proclaim", &proclamation);
     assert_eq!(refusal["message"], "election: not leader");
 }
+
+#[tokio::test]
+async fn an_abandoned_call_does_not_release_a_lock_that_its_retry_got_at_once() {
+    let (cluster, _) = start(3, "");
+    let leader = cluster.leader().await;
+    let follower = leader % 3 + 1;
+    let gateway = Gateway::at(cluster.endpoint(leader));
+    let slow = Gateway::at(cluster.endpoint(follower));
+    let held = gateway.ok("/lock/lock", &contender(&gateway, 1));
+    let request = contender(&gateway, 2);
+    let abandoned = Chunks::post(cluster.endpoint(follower), "/lock/lock", &request);
+    wait_for_watches(&slow, 2);
+    cluster.pause(follower);
+    drop(abandoned);
+    gateway.ok("/lock/unlock", &held);
+    let held = gateway.ok("/lock/lock", &request);
+    cluster.resume(follower);
+    wait_for_watches(&slow, 0);
+    put(&slow, "after the abandoned call has left", "v");
+    assert_eq!(gateway.ok("/kv/range", &json!({"key": held["key"]}))["count"], "1");
+    let revision = || gateway.ok("/lock/lock", &request)["header"]["revision"].take();
+    assert_eq!(revision(), revision(), "a holder that asks again writes nothing");
+}

@@ -75,24 +75,37 @@ impl Waiter {
         let existing = response.responses.pop().and_then(|part| part.response_range?.kvs.pop());
         let Some(existing) = existing else {
             self.place.rev = requests::revision(response.header);
-            self.written = Some(self.place.rev);
-            return Ok(());
+            return self.note_write(self.place.rev).await;
         };
         self.place.rev = existing.create_revision;
         let value = value.unwrap_or_else(|| existing.value.clone());
-        self.take_over(value != existing.value, value).await
+        // As in etcd, a holder that asks again makes no revision.
+        if value == existing.value && self.was_first_at(existing.mod_revision).await {
+            return Ok(());
+        }
+        self.take_over(value).await
     }
 
-    /// Continues with the key of an earlier call. If it still waits, it is written again, so that
+    /// Whether the key is known to have been first at this revision, so its writer did not wait.
+    async fn was_first_at(&self, revision: i64) -> bool {
+        let mut then = requests::with_predecessor(&self.place);
+        then.revision = revision;
+        kv::range(&self.call, then).await.is_ok_and(|response| response.kvs.len() == 1)
+    }
+
+    /// Continues with the key of an earlier call. It is written again even if it is first, so that
     /// the earlier call does not remove it when its node notices that the client has left.
-    async fn take_over(&mut self, is_new_value: bool, value: Bytes) -> Result<(), Error> {
+    async fn take_over(&mut self, value: Bytes) -> Result<(), Error> {
+        let put = requests::if_created(&self.place, requests::put(&self.place, value));
+        let response = kv::txn(&self.call, put).await?;
+        self.note_write(requests::revision(response.header)).await
+    }
+
+    /// Only a key that still waited after it was written may be removed when this call gives up. A
+    /// retry on another node uses any other key as it is, and may hold the lock with it by then.
+    async fn note_write(&mut self, revision: i64) -> Result<(), Error> {
         let (_, predecessor) = self.predecessor().await?;
-        if predecessor.is_some() || is_new_value {
-            let put = requests::if_created(&self.place, requests::put(&self.place, value));
-            let response = kv::txn(&self.call, put).await?;
-            let waits = response.succeeded && predecessor.is_some();
-            self.written = waits.then(|| requests::revision(response.header));
-        }
+        self.written = predecessor.map(|_| revision);
         Ok(())
     }
 
