@@ -24,10 +24,12 @@ use crate::peer::dial::Dialler;
 use crate::shared::levels::{draw, numbers_sessions};
 use crate::shared::refusals::leaving;
 
+mod gathering;
 pub(crate) mod lane;
 mod leader;
 mod link;
 
+use gathering::{Gathering, LONGEST_WAIT};
 use link::Links;
 pub use quorate_core::forward::{Call, is_out_of_space};
 
@@ -65,6 +67,9 @@ pub struct ForwardActor {
     /// Receives the answers from this node's own actors.
     connection: Arc<Connection>,
     is_drain_due: bool,
+    gathering: Gathering,
+    /// Ends the wait of the calls that are being gathered.
+    gathering_timer: Option<SpawnHandle>,
     /// The one timer for all calls, and the pause that it was set for.
     timer: Option<(SpawnHandle, Duration)>,
 }
@@ -88,6 +93,8 @@ impl ForwardActor {
             connection: leader::return_address(shared.forward.clone().recipient()),
             shared,
             is_drain_due: false,
+            gathering: Gathering::default(),
+            gathering_timer: None,
             timer: None,
         }
     }
@@ -100,11 +107,30 @@ impl ForwardActor {
         self.shared.view.clock.now()
     }
 
+    /// Like [`Self::wake`], but a busy node waits for more calls.
+    fn gather(&mut self, calls: usize, ctx: &mut Context<Self>) -> Moment {
+        self.gathering.arrived(calls);
+        if self.is_drain_due || !self.gathering.should_wait() {
+            return self.wake(ctx);
+        }
+        self.gathering_timer.get_or_insert_with(|| {
+            ctx.run_later(LONGEST_WAIT, |actor, ctx| {
+                actor.gathering_timer = None;
+                actor.act(ctx);
+            })
+        });
+        self.shared.view.clock.now()
+    }
+
     fn act(&mut self, ctx: &mut Context<Self>) {
+        if let Some(timer) = self.gathering_timer.take() {
+            ctx.cancel_future(timer);
+        }
         let now = self.shared.view.clock.now();
         let route = self.links.route(now, || self.forwarder.needs_leader());
         let session_number = || if numbers_sessions(&self.shared.view) { draw() } else { 0 };
         let effects = self.forwarder.drain(now, route, session_number);
+        self.gathering.drained(effects.finished.len());
         match route.filter(|_| !effects.requests.is_empty()) {
             Some(Route { connection: link::LOCAL, .. }) => {
                 leader::execute(&self.shared, &self.connection, effects.requests);
@@ -170,7 +196,7 @@ impl Handler<Submit> for ForwardActor {
         if self.shared.view.stopping.load(Ordering::Relaxed) {
             return calls.into_iter().for_each(|(_, reply)| reply.fail(leaving()));
         }
-        let now = self.wake(ctx);
+        let now = self.gather(calls.len(), ctx);
         for (call, reply) in calls {
             self.forwarder.submit(now, call, reply);
         }
