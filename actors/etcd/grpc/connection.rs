@@ -11,7 +11,6 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use h2::server::{Builder, Connection};
 use quorate_net::tls::certificate::common_name;
-use tokio::io::BufWriter;
 use tokio::task::coop::unconstrained;
 use tokio::time::timeout;
 
@@ -19,6 +18,7 @@ use super::backlog::Backlog;
 use super::exchange::{Client, exchange};
 use super::liveness::{FIRST_PATIENCE, Liveness};
 use super::responses::Piece;
+use super::socket::Socket;
 use crate::etcd::{Api, Credentials};
 use crate::server::authority::AnyAuthority;
 use crate::server::connections::{Counted, PeerCertificate};
@@ -33,14 +33,12 @@ const SHORT_FRAME_BYTES: usize = 8 << 20;
 const HEADER_BYTES: u32 = 16 << 10;
 /// A stream with this many unsent bytes produces no further response.
 const STREAM_BUFFER_BYTES: usize = 64 << 10;
-/// Without a buffer, `h2` makes a system call for each response of 256 bytes or more.
-const WRITE_BUFFER_BYTES: usize = 32 << 10;
 /// The most calls that start before the node's other tasks get a turn.
 const CALLS_PER_TURN: usize = 256;
 /// Streams beyond the node's limits, so that a client gets an error instead of waiting for one.
 const SPARE_STREAMS: usize = 16;
 
-type Http2 = Connection<BufWriter<AnyAuthority<Observed>>, Piece>;
+type Http2 = Connection<Socket<AnyAuthority<Observed>>, Piece>;
 
 /// Serves a connection until it ends. After `stop`, it finishes its calls and takes no new ones.
 pub(crate) async fn serve(
@@ -61,7 +59,7 @@ pub(crate) async fn serve(
         backlog: Backlog::new(&api),
         api,
     };
-    let socket = BufWriter::with_capacity(WRITE_BUFFER_BYTES, AnyAuthority::new(socket));
+    let socket = Socket::new(AnyAuthority::new(socket));
     let ended = match timeout(FIRST_PATIENCE, builder(&client.api).handshake(socket)).await {
         Ok(Ok(connection)) => run(connection, &client, stop).await,
         Ok(Err(error)) => Err(error.to_string()),

@@ -14,6 +14,7 @@ mod metadata;
 mod queue;
 mod requests;
 mod responses;
+mod socket;
 
 pub(crate) use connection::serve;
 
