@@ -29,6 +29,39 @@ use crate::types::Moment;
 /// between retries and the time that it waits for a silent node.
 pub const PATIENCE: Duration = Duration::from_secs(3);
 
+/// A gap of this length between two writes may mean that the node stood still.
+const STALL: Duration = Duration::from_secs(1);
+
+/// The time during which an awaited write has blocked later ones.
+#[derive(Debug)]
+struct Hold {
+    since: Moment,
+    /// When the latest blocked write arrived.
+    latest: Moment,
+    may_have_stalled: bool,
+    restarted: bool,
+}
+
+impl Hold {
+    fn new(now: Moment) -> Self {
+        Self { since: now, latest: now, may_have_stalled: false, restarted: false }
+    }
+
+    /// Notes a blocked write, and returns whether [`PATIENCE`] has run out. A node that stood still
+    /// reads old writes late. So after a gap, the wait restarts once, unless the client `repeats`.
+    fn is_over(&mut self, repeats: bool, now: Moment) -> bool {
+        self.may_have_stalled |= now.since(self.latest) >= STALL;
+        self.latest = now;
+        let over = now.since(self.since) >= PATIENCE;
+        if over && !repeats && self.may_have_stalled && !self.restarted {
+            self.since = now;
+            self.restarted = true;
+            return false;
+        }
+        over
+    }
+}
+
 /// A write's position among the writes of its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
@@ -47,7 +80,7 @@ pub struct Order {
     awaited: BTreeMap<u64, u64>,
     refusals: u64,
     /// Since when the lowest awaited id has blocked other writes.
-    holds_up: Option<Moment>,
+    holds_up: Option<Hold>,
     /// Whether the client has resent any write.
     repeats: bool,
     /// The most ids that are awaited. A client with more unanswered writes has given up the lowest.
@@ -122,9 +155,9 @@ impl Order {
     /// But clients see refusals in order and resend in id order. So a client that resends a write
     /// with a later refusal has skipped the earlier one.
     fn is_given_up(&mut self, refusal: u64, own: Option<u64>, now: Moment) -> bool {
-        let since = *self.holds_up.get_or_insert(now);
+        let over = self.holds_up.get_or_insert_with(|| Hold::new(now)).is_over(self.repeats, now);
         let left_out = own.map_or(!self.repeats, |own| own > refusal);
-        left_out && now.since(since) >= PATIENCE
+        left_out && over
     }
 }
 

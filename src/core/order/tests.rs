@@ -87,6 +87,14 @@ fn a_client_that_never_sends_again_is_held_up_for_a_while_only() {
     }
 }
 
+#[test]
+fn a_node_that_stood_still_lets_no_buffered_write_pass() {
+    let mut order = refusing(&[5]);
+    assert!(!order.takes(place(6), at(0)));
+    assert!([7, 8].iter().all(|id| !order.takes(place(*id), at(60_000))));
+    assert!(order.takes(place(9), at(63_000)), "the wait restarts only once");
+}
+
 fn never_sends_again(mut order: Order) {
     order.refused(place(5), FULL);
     for id in 6..36 {

@@ -38,6 +38,6 @@ fn a_seed_gives_the_same_run_on_every_machine() {
     });
     assert_eq!(
         format!("{:016x} {hash:016x}", run.watch.trace),
-        "dc530d2a844787fe 1706495e5ca0d37a"
+        "e15363eaa7e958dc 6d059565c0fa1511"
     );
 }
