@@ -1,6 +1,7 @@
 //! Collects and prints the findings of `doctor`, as text or JSON.
 
 use std::fmt::Display;
+use std::io::IsTerminal;
 
 use serde_json::{Value, json};
 
@@ -41,7 +42,8 @@ impl Findings {
         } else if ok {
             print_line(fine)?;
         }
-        let separator = if self.json { "; " } else { "\n" };
+        // Scripts split the message at semicolons.
+        let separator = if !self.json && std::io::stderr().is_terminal() { "\n" } else { "; " };
         if ok { Ok(()) } else { Err(Failed::new(code, "unhealthy", self.problems.join(separator))) }
     }
 }
