@@ -43,7 +43,9 @@ pub async fn middleware(
         Ok(conditions) if reads => judged(&conditions, next.call(request).await?),
         _ => next.call(request).await?,
     };
-    answer.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    if !answer.headers().contains_key(CACHE_CONTROL) {
+        answer.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    }
     if is_head {
         return Ok(without_body(answer));
     }

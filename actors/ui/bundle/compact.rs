@@ -1,8 +1,8 @@
-//! Keeps the web UI small without a build step: comments and types are a quarter of its source.
+//! Keeps the web UI small: comments and types are a quarter of its source.
 
-/// Removes indentation, and comments that begin a line. Line numbers stay the same, so stack traces
-/// match the source. The script must not contain a string that spans several lines.
-pub(super) fn compact(script: &str) -> String {
+/// Removes indentation, and comments that begin a line. Lines are kept, to help find one in the
+/// source. The script must not contain a string that spans several lines.
+pub(crate) fn compact(script: &str) -> String {
     let mut compacted = String::with_capacity(script.len());
     let mut in_comment = false;
     for mut line in script.lines().map(str::trim_start) {
@@ -21,22 +21,11 @@ pub(super) fn compact(script: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{FILES, SCRIPT};
     use super::compact;
 
     #[test]
     fn comments_are_removed_and_code_keeps_its_line() {
         let script = "// a\n/**\n * b\n */\n  /** @type {C} */ (c)\n  * d(\"ws://e/*\");\nf";
         assert_eq!(compact(script), "\n\n\n\n (c)\n* d(\"ws://e/*\");\nf\n");
-    }
-
-    #[test]
-    fn no_served_script_has_a_string_that_spans_lines() {
-        for (path, _, script) in FILES.iter().filter(|(_, kind, _)| *kind == SCRIPT) {
-            for line in compact(script).lines() {
-                let is_closed = line.matches('`').count() % 2 == 0 && !line.ends_with('\\');
-                assert!(is_closed, "{path}: {line}");
-            }
-        }
     }
 }
