@@ -2,12 +2,18 @@
 
 import { clock, colour, counted, element } from "./draw.js";
 import { effectOf } from "./events.js";
+import { behind, recordGrowth } from "./lag.js";
 import { drawRing, messagesOf } from "./ring.js";
 
 /** @typedef {import("./main.js").Scene} Scene */
-/** @typedef {import("./main.js").Member} Member */
+/**
+ * @typedef {import("./main.js").Member & {silent?: number, disk?: string, vouched?: boolean,
+ *   trips?: Record<string, number>}} Member
+ */
 
 const CELLS = 14;
+/** @type {Record<string, string>} */
+const DISK_SIGNS = { slow: "slow disk", full: "full disk", hangs: "disk hangs" };
 
 /**
  * Returns each node as the leader's report describes it. The nodes report at slightly different
@@ -22,6 +28,7 @@ export function together(scene) {
   const leader = nodes.find(([, node]) => node.role === "leader" && !node.away)?.[1];
   if (!leader) return nodes;
   const { last = 0, terms = [], commit } = leader;
+  recordGrowth(last);
   return nodes.map(([id, node]) => {
     const [match, state] = leader.peers?.[id] ?? [];
     // A follower's log matches the leader's only while replication runs without conflict.
@@ -40,14 +47,13 @@ export function together(scene) {
 
 /** How far a node is behind, in words. @param {Member} node @param {number} last */
 export function lag(node, last) {
+  if (node.vouched) return "not seen from here";
   if (node.away) return "does not answer";
+  if (node.silent) return `silent for ${(node.silent / 1000).toFixed(1)} s`;
   if (node.receiving !== null && node.receiving !== undefined)
     return `receiving a snapshot, ${node.receiving}%`;
-  const behind = last - (node.last ?? 0);
-  if (node.role === "leader") return `commit ${counted(node.commit ?? 0)}`;
-  return behind <= 0
-    ? "up to date"
-    : `${counted(behind)} ${behind === 1 ? "entry" : "entries"} behind`;
+  if (node.role === "leader") return `${counted(node.commit ?? 0)} agreed`;
+  return behind(node.last ?? 0, last);
 }
 
 /** @param {Scene} scene */
@@ -59,11 +65,13 @@ function ring(scene) {
     id: node.id,
     role: node.role ?? "unknown",
     term: node.term ?? 0,
-    gone: Boolean(node.away),
+    gone: Boolean(node.away) && !node.vouched,
+    silent: Boolean(node.silent || node.vouched),
+    signs: node.disk && !node.away ? [DISK_SIGNS[node.disk] ?? node.disk] : [],
     timer: 1 - (node.heard ?? 0) / Math.max(1, scene.timeout),
     notes:
       node === leader
-        ? [`term ${node.term}`, `${counted(scene.rates.writes)} entries a second`]
+        ? [`term ${node.term}`, `${counted(scene.rates.writes)} writes/s`]
         : [lag(node, last)],
   }));
   const links = nodes.flatMap((from) =>
@@ -72,14 +80,15 @@ function ring(scene) {
       .map((to) => {
         const [head, other] = to === leader ? [to, from] : [from, to];
         const flows = head === leader;
-        const cut = flows && (Boolean(other.away) || leader?.peers?.[other.id]?.[2] === false);
+        const isAbsent = Boolean(other.away || other.silent) && !other.vouched;
+        const cut = flows && (isAbsent || leader?.peers?.[other.id]?.[2] === false);
         return {
           from: head.id,
           to: other.id,
           flow: flows && !cut ? scene.rates.writes : 0,
           cut,
           faint: !flows,
-          note: trip(scene, head, other),
+          note: flows && !cut ? trip(head, other.id) : "",
         };
       }),
   );
@@ -96,14 +105,13 @@ function ring(scene) {
 }
 
 /**
- * The round-trip time of a link, if one end is the node that this page is connected to.
- * @param {Scene} scene
- * @param {Member & {id: number}} a
- * @param {Member & {id: number}} b
+ * The round-trip time that the leader measures to a node.
+ * @param {Member} leader
+ * @param {number} id
  */
-function trip(scene, a, b) {
-  const other = a.id === scene.here ? b : b.id === scene.here ? a : undefined;
-  return other?.trip && !other.away ? `${(other.trip / 1000).toFixed(1)} ms` : "";
+function trip(leader, id) {
+  const micros = leader.trips?.[id];
+  return micros ? `${(micros / 1000).toFixed(micros < 10_000 ? 1 : 0)} ms` : "";
 }
 
 /** @param {Member} node @param {number} newest */
@@ -115,7 +123,7 @@ function cells(node, newest) {
     const term = terms[index - first];
     if (term === undefined) return element("b", { class: "cell none" }, "\u00a0");
     const open = index > (node.commit ?? 0);
-    const title = `entry ${index}, term ${term}${open ? ", not committed yet" : ""}`;
+    const title = `term ${term}, ${open ? "not agreed yet" : "agreed by a majority"}`;
     return element(
       "b",
       { class: `cell ${colour(term)} ${open ? "open" : ""}`, title },
@@ -138,7 +146,15 @@ function logs(scene) {
         `n${id}`,
         ...(node.role === "leader" && !node.away ? [element("i", {}, "leader")] : []),
       ),
-      element("td", { class: "cells" }, ...cells(node, newest)),
+      element(
+        "td",
+        {},
+        element(
+          "div",
+          { class: "cells", role: "img", "aria-label": `${counted(node.last ?? 0)} entries` },
+          ...cells(node, newest),
+        ),
+      ),
       element("td", { class: "lag" }, lag(node, newest)),
     ),
   );
@@ -176,7 +192,7 @@ export function drawCluster(scene) {
     element(
       "section",
       { class: "scrolls" },
-      element("h2", {}, "Logs", element("small", {}, "newest entries, a colour for each term")),
+      element("h2", {}, "Logs", element("small", {}, "newest writes, dashed until agreed")),
       logs(scene),
       element("h2", {}, "Events"),
       eventList(scene.events.slice(0, 6)),

@@ -53,6 +53,7 @@ export function shape(tag, attributes = {}, ...children) {
  * @param {ChildNode} drawn
  */
 export function morph(there, drawn) {
+  if (there.isEqualNode(drawn)) return;
   if (there instanceof Text && drawn instanceof Text) {
     if (there.data !== drawn.data) there.data = drawn.data;
     return;
@@ -61,11 +62,12 @@ export function morph(there, drawn) {
     there.replaceWith(drawn);
     return;
   }
-  for (const { name } of [...there.attributes]) {
+  for (const name of there.getAttributeNames()) {
     // The user sets `open`, by expanding a section.
     if (!drawn.hasAttribute(name) && name !== "open") there.removeAttribute(name);
   }
-  for (const { name, value } of drawn.attributes) {
+  for (const name of drawn.getAttributeNames()) {
+    const value = drawn.getAttribute(name) ?? "";
     if (there.getAttribute(name) !== value) there.setAttribute(name, value);
   }
   const old = [...there.childNodes];
@@ -77,11 +79,14 @@ export function morph(there, drawn) {
   old.slice(fresh.length).forEach((child) => child.remove());
 }
 
+const NUMBERS = new Intl.NumberFormat("en");
+const TIMES = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
+
 /** @param {number} number */
-export const counted = (number) => number.toLocaleString("en");
+export const counted = (number) => NUMBERS.format(number);
 
 /** @param {number} ms since 1970 */
-export const clock = (ms) => new Date(ms).toLocaleTimeString("en-GB");
+export const clock = (ms) => (Number.isNaN(new Date(ms).getTime()) ? "?" : TIMES.format(ms));
 
 /** @param {number} term */
 export const colour = (term) => `t${term % 6}`;

@@ -2,19 +2,24 @@
 
 import { colour, shape } from "./draw.js";
 import { effectOf } from "./events.js";
+import { layOut, towards, wrap } from "./layout.js";
 
 /**
  * @typedef {{id: number, role: string, term: number, gone?: boolean, notes?: string[],
- *   timer?: number}} Placed
+ *   timer?: number, silent?: boolean, signs?: string[], caption?: string}} Placed
+ *   `signs`: faults, in a word or two each. `caption`: shown instead of the role
  * @typedef {{from: number, to: number, cut?: boolean, faint?: boolean, flow?: number,
- *   note?: string}} Link
+ *   note?: string, blocked?: "both" | "forth" | "back"}} Link
  * @typedef {{from: number, to: number, kind: string}} Message
  * @typedef {{label: string, nodes: Placed[], links: Link[], messages?: Message[],
  *   answers?: boolean}} Ring `answers`: whether something happens when a node or a link is clicked
- * @typedef {{x: number, y: number}} Point
+ * @typedef {import("./layout.js").Point} Point
  */
 
-const MIDDLE = { x: 380, y: 300 };
+/** The height of a line of notes. */
+const LINE = 18;
+/** How far from a node's middle its links end. */
+const RIM = 60;
 
 /**
  * The messages to draw for an event.
@@ -29,15 +34,9 @@ export function messagesOf({ what, nodes, other }, all) {
   return kind ? nodes.map((from) => ({ from, to: other, kind })) : [];
 }
 
-/** @param {number} place @param {number} count @returns {Point} */
-function position(place, count) {
-  const angle = (place / count) * 2 * Math.PI - Math.PI / 2;
-  return { x: MIDDLE.x + 250 * Math.cos(angle), y: MIDDLE.y + 205 * Math.sin(angle) };
-}
-
 /** The arc that shows a timer's remaining time. @param {Point} at @param {number} left */
 function arc({ x, y }, left) {
-  const angle = Math.min(0.98, Math.max(0.02, left)) * 2 * Math.PI;
+  const angle = Math.min(0.995, Math.max(0.02, left)) * 2 * Math.PI;
   const endX = (x + 49 * Math.sin(angle)).toFixed(1);
   const endY = (y - 49 * Math.cos(angle)).toFixed(1);
   return `M${x},${y - 49} A49,49 0 ${angle > Math.PI ? 1 : 0} 1 ${endX},${endY}`;
@@ -73,58 +72,95 @@ function drawBody(node, { x, y }, leads) {
 /** @param {Placed} node */
 function roleOf(node) {
   if (node.gone) return "away";
+  if (node.silent) return "silent";
+  if (node.caption) return node.caption;
   return node.role === "pre-candidate" ? "asks" : node.role;
 }
 
+/** @param {string} label */
+const button = (label) => ({ role: "button", tabindex: 0, "aria-label": label });
+
 /** @param {Placed} node @param {Point} at @param {boolean} answers */
 function drawNode(node, at, answers) {
-  const leads = node.role === "leader" && !node.gone;
+  const leads = node.role === "leader" && !node.gone && !node.silent;
   const role = roleOf(node);
   const asks = node.role.endsWith("candidate") ? "asks" : "";
-  const kind = `${node.gone ? "gone" : ""} ${asks} ${colour(node.term)}`;
-  const button = answers
-    ? { "data-node": node.id, role: "button", tabindex: 0, "aria-label": `n${node.id}, ${role}` }
-    : {};
-  const notes = (node.notes ?? []).map((note, line) =>
-    shape("text", { class: "note", x: at.x, y: at.y + 76 + 18 * line }, note),
-  );
+  const absent = node.gone ? "gone" : node.silent ? "silent" : "";
+  const label = [`n${node.id}`, role, ...(node.signs ?? [])].join(", ");
   return shape(
     "g",
-    { class: kind, ...button },
+    {
+      class: `${absent} ${asks} ${colour(node.term)}`,
+      ...(answers && { "data-node": node.id, ...button(label) }),
+    },
     ...drawBody(node, at, leads),
-    shape("text", { class: "name", x: at.x, y: at.y + (leads ? 8 : 2) }, `n${node.id}`),
-    shape("text", { class: "role", x: at.x, y: at.y + (leads ? 24 : 18) }, role),
-    ...notes,
+    shape("text", { class: "name", x: at.x, y: at.y + (leads ? 8 : 0) }, `n${node.id}`),
+    shape("text", { class: "role", x: at.x, y: at.y + (leads ? 25 : 17) }, role),
   );
+}
+
+/** Draws text on a plate. @param {string} kind @param {string} text @param {Point} at */
+function drawPlate(kind, text, { x, y }) {
+  const width = 7.6 * text.length + 14;
+  return shape(
+    "g",
+    { class: `plate ${kind}` },
+    shape("rect", { x: x - width / 2, y: y - 10, width, height: 20, rx: 10 }),
+    shape("text", { x, y: y + 4.5 }, text),
+  );
+}
+
+/**
+ * Draws a node's notes outside the ring, clear of the links, and its signs inside.
+ * @param {Placed} node
+ * @param {Point} at
+ */
+function drawNotes({ notes = [], signs = [] }, { x, y }) {
+  const lines = notes.flatMap(wrap);
+  const first = y < 0 ? y - 68 - LINE * (lines.length - 1) : y + 77;
+  const inwards = y < 0 ? 1 : -1;
+  return shape(
+    "g",
+    {},
+    ...lines.map((line, row) => shape("text", { class: "note", x, y: first + LINE * row }, line)),
+    ...signs.map((sign, row) => drawPlate("sign", sign, { x, y: y + inwards * (48 + 22 * row) })),
+  );
+}
+
+/** Says which directions of a link are blocked. @param {Link} link */
+function blockage({ from, to, blocked }) {
+  if (!blocked) return "";
+  return { both: "cut", forth: `cut n${from}→n${to}`, back: `cut n${to}→n${from}` }[blocked];
 }
 
 /** @param {Link} link @param {Point} a @param {Point} b @param {boolean} answers */
 function drawLink(link, a, b, answers) {
-  const length = Math.hypot(b.x - a.x, b.y - a.y);
-  const dx = (b.x - a.x) / length;
-  const dy = (b.y - a.y) / length;
-  const ends = { x1: a.x + 62 * dx, y1: a.y + 62 * dy, x2: b.x - 56 * dx, y2: b.y - 56 * dy };
-  const kind = `link ${link.cut ? "cut" : ""} ${link.faint ? "faint" : ""}`;
-  const button = answers
-    ? {
-        "data-link": `${link.from} ${link.to}`,
-        role: "button",
-        tabindex: 0,
-        "aria-label": `The link between n${link.from} and n${link.to}`,
-      }
-    : {};
-  const group = shape("g", button, shape("line", { class: kind, ...ends }));
-  // The element survives redraws, so its animation does not restart.
-  if (link.flow)
-    group.append(shape("line", { class: link.flow > 100 ? "flow much" : "flow", ...ends }));
+  const start = towards(a, b, RIM);
+  const end = towards(b, a, RIM);
+  const ends = { x1: start.x, y1: start.y, x2: end.x, y2: end.y };
+  const state = link.blocked ? "cut blocked" : link.cut ? "cut" : "";
+  const label = `The link between n${link.from} and n${link.to} ${blockage(link)}`.trim();
+  const group = shape(
+    "g",
+    answers ? { "data-link": `${link.from} ${link.to}`, ...button(label) } : {},
+    shape("line", { class: `link ${state} ${link.faint ? "faint" : ""}`, ...ends }),
+  );
   if (answers) group.append(shape("line", { class: "wide", ...ends }));
-  if (link.note) {
-    const side = dx < 0 ? -1 : 1;
-    const x = (a.x + b.x) / 2 + 26 * dy * side;
-    const y = (a.y + b.y) / 2 - 26 * dx * side;
-    group.append(shape("text", { class: "note", x, y }, link.note));
+  if (link.flow && !link.blocked) {
+    const kind = link.flow > 500 ? "flow much" : "flow";
+    const offset = -((performance.now() / 50) % 28).toFixed(0);
+    group.append(shape("line", { class: kind, "stroke-dashoffset": offset, ...ends }));
   }
   return group;
+}
+
+/** @param {Link} link @param {Point} a @param {Point} b */
+function drawLinkLabel(link, a, b) {
+  const middle = { x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 };
+  // Between close neighbours the label would touch both.
+  if (a.y === b.y && Math.abs(b.x - a.x) < 3 * RIM) middle.y -= 50;
+  if (link.blocked) return drawPlate("sign", blockage(link), middle);
+  return drawPlate("trip", link.note ?? "", middle);
 }
 
 /** @param {Message} message @param {Point} a @param {Point} b */
@@ -136,15 +172,16 @@ function drawMessage(message, a, b) {
   const sign = { yes: "✓", no: "✗", ask: "?" }[message.kind] ?? "";
   return shape(
     "g",
-    {},
-    shape("circle", { class: message.kind, r: 10, ...at }, title),
-    shape("text", { class: "role", x: at.cx, y: at.cy + 4 }, sign),
+    { class: "message" },
+    shape("circle", { class: message.kind, r: 13, ...at }, title),
+    shape("text", { x: at.cx, y: at.cy + 6 }, sign),
   );
 }
 
 /** @param {Ring} ring */
 export function drawRing({ label, nodes, links, messages = [], answers = false }) {
-  const places = new Map(nodes.map((node, place) => [node.id, position(place, nodes.length)]));
+  const { points, viewBox } = layOut(nodes.length);
+  const places = new Map(nodes.map((node, place) => [node.id, points[place]]));
   /**
    * @param {{from: number, to: number}} between
    * @param {(a: Point, b: Point) => SVGElement} draw
@@ -155,19 +192,19 @@ export function drawRing({ label, nodes, links, messages = [], answers = false }
     return a && b ? [draw(a, b)] : [];
   };
   // Separate groups let `morph` keep the elements of one kind when another kind grows.
+  // The nodes are first, so that Tab reaches them before the many links.
+  const groups = [
+    nodes.map((node, place) => drawNode(node, points[place], answers)),
+    links.flatMap((link) => between(link, (a, b) => drawLink(link, a, b, answers))),
+    links
+      .filter((link) => link.note || link.blocked)
+      .flatMap((link) => between(link, (a, b) => drawLinkLabel(link, a, b))),
+    nodes.map((node, place) => drawNotes(node, points[place])),
+    messages.flatMap((message) => between(message, (a, b) => drawMessage(message, a, b))),
+  ];
   return shape(
     "svg",
-    { viewBox: "0 0 760 640", role: answers ? "group" : "img", "aria-label": label },
-    shape(
-      "g",
-      {},
-      ...links.flatMap((link) => between(link, (a, b) => drawLink(link, a, b, answers))),
-    ),
-    shape("g", {}, ...nodes.map((node) => drawNode(node, places.get(node.id) ?? MIDDLE, answers))),
-    shape(
-      "g",
-      {},
-      ...messages.flatMap((message) => between(message, (a, b) => drawMessage(message, a, b))),
-    ),
+    { viewBox, role: answers ? "group" : "img", "aria-label": label },
+    ...groups.map((group) => shape("g", {}, ...group)),
   );
 }

@@ -7,21 +7,26 @@ import { lag, together } from "./cluster.js";
 /** @typedef {import("./main.js").Member} Member */
 /** @typedef {import("./main.js").MemberRow} MemberRow */
 
-/** @param {string[]} heads @param {(string | Node)[][]} rows */
+/**
+ * A table whose first column names the rows. On a phone, each row becomes a card.
+ * @param {string[]} heads
+ * @param {(string | Node)[][]} rows
+ */
 function table(heads, rows) {
+  const columns = heads.map((head) => element("th", { scope: "col" }, head));
+  const body = rows.map(([name, ...cells]) =>
+    element(
+      "tr",
+      {},
+      element("th", { scope: "row" }, name),
+      ...cells.map((cell, place) => element("td", { "data-head": heads[place + 1] }, cell)),
+    ),
+  );
   return element(
     "table",
-    { class: "rows" },
-    element(
-      "thead",
-      {},
-      element("tr", {}, ...heads.map((head) => element("th", { scope: "col" }, head))),
-    ),
-    element(
-      "tbody",
-      {},
-      ...rows.map((row) => element("tr", {}, ...row.map((cell) => element("td", {}, cell)))),
-    ),
+    { class: "rows cards" },
+    element("thead", {}, element("tr", {}, ...columns)),
+    element("tbody", {}, ...body),
   );
 }
 
@@ -93,7 +98,7 @@ export function drawMembers(scene) {
   const rows = scene.members.map((member) => {
     const node = nodes[member.id] ?? { away: "not seen yet" };
     const state = node.away
-      ? element("span", { class: "bad", title: node.away }, "does not answer")
+      ? element("span", { class: "bad", title: node.away }, lag(node, last))
       : element("span", {}, node.role ?? "");
     const page = element(
       "a",
@@ -104,7 +109,7 @@ export function drawMembers(scene) {
       `n${member.id}`,
       member.role,
       state,
-      lag(node, last),
+      node.away ? "–" : lag(node, last),
       page,
       member.peer,
       node.version ?? "",
@@ -119,7 +124,7 @@ export function drawMembers(scene) {
       { class: "soft" },
       `${voters} voters: ${quorum(voters)}. ${scene.health?.[2] ?? ""}`,
     ),
-    table(["node", "vote", "state", "log", "clients", "nodes", "version"], rows),
+    table(["node", "vote", "state", "log", "client address", "peer address", "version"], rows),
     ...scene.members.map((member) =>
       element(
         "details",
@@ -238,7 +243,7 @@ export function drawMetrics(scene) {
     "section",
     {},
     table(
-      ["", ...nodes.map(([id]) => `n${id}`)],
+      ["metric", ...nodes.map(([id]) => `n${id}`)],
       rows.map(([name, value]) => [
         name,
         ...nodes.map(([, node]) => (node.away ? "–" : value(node))),
