@@ -33,3 +33,23 @@ impl Gathering {
         self.in_flight >= BUSY && self.new < self.in_flight
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_wait_only_while_many_more_are_in_flight() {
+        let mut gathering = Gathering::default();
+        gathering.arrived(BUSY);
+        assert!(!gathering.should_wait());
+        gathering.drained(0);
+        gathering.arrived(1);
+        assert!(gathering.should_wait());
+        gathering.arrived(BUSY - 1);
+        assert!(!gathering.should_wait(), "the batch is full");
+        gathering.drained(BUSY + 1);
+        gathering.arrived(1);
+        assert!(!gathering.should_wait(), "the node has time to spare");
+    }
+}
