@@ -11,8 +11,6 @@ use crate::messages::{
     HandOver, Installed, Introduced, LeaseRead, Operation, Persisted, Read, Received, Silenced,
     SnapshotComes, SnapshotFailed, SnapshotReceived, SnapshotSent, SnapshotStarted, Stop, Tick,
 };
-use crate::shared::event_kind::EventKind;
-use crate::shared::events::Event;
 use crate::shared::refusals::leaving;
 
 impl Handler<Drain> for RaftActor {
@@ -59,6 +57,7 @@ impl Handler<LeaseRead> for RaftActor {
 impl Handler<Received> for RaftActor {
     type Result = ();
     fn handle(&mut self, Received { from, messages }: Received, ctx: &mut Self::Context) {
+        self.witness.received(from, &messages);
         for message in messages {
             self.absorb(Input::Received { from, message }, ctx);
         }
@@ -228,7 +227,7 @@ impl Handler<Silenced> for RaftActor {
     type Result = ();
     fn handle(&mut self, Silenced { peer }: Silenced, ctx: &mut Self::Context) {
         self.silenced(peer);
-        self.view.events.add(self.view.clock.now(), Event::about(EventKind::Lost, peer));
+        self.witness.lost(peer);
         self.absorb(Input::Silenced { peer }, ctx);
     }
 }

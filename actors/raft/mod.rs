@@ -32,10 +32,12 @@ mod handlers;
 mod members;
 mod outbound;
 mod upkeep;
+mod witness;
 mod writes;
 
 pub use members::PeerFactory;
 use upkeep::Renewals;
+use witness::Witness;
 use writes::Awaited;
 
 /// The actors that RaftActor sends commands to.
@@ -65,6 +67,7 @@ pub struct RaftActor {
     node: raft::Node,
     below: Below,
     view: Arc<View>,
+    witness: Witness,
     metrics: Metrics,
     tickets: HashMap<Ticket, Waiting>,
     next_ticket: u64,
@@ -113,6 +116,7 @@ impl RaftActor {
         Self {
             node,
             below,
+            witness: Witness::new(Arc::clone(&view)),
             view,
             metrics,
             tickets: HashMap::new(),
@@ -174,7 +178,7 @@ impl RaftActor {
         for note in &effects.notes {
             log_note(note);
             self.metrics.elections.count(note);
-            self.view.events.note(self.view.clock.now(), note);
+            self.witness.note(note);
         }
         transmit(std::mem::take(&mut effects.messages), &self.below.peers);
         if let Some(persist) = effects.persist.take() {

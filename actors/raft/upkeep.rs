@@ -40,7 +40,9 @@ impl RaftActor {
         self.absorb(Input::Tick, ctx);
         self.awaited.forget();
         self.disconnect_former_members();
-        self.view.update(self.node.status());
+        let status = self.node.status();
+        self.witness.tick(self.last_tick, &status);
+        self.view.update(status);
         self.metrics.record_tick(&self.view, self.tickets.len());
         levels::follow_members(&self.view, &self.below.peer_factory.dialler.incarnations);
     }

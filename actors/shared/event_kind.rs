@@ -1,5 +1,5 @@
-//! The kinds of event that the web UI shows. A new kind also needs a sentence in `ui/film.rs` and a
-//! row in `ui/page/events.js`.
+//! The kinds of event that the web UI shows. A new kind also needs a sentence in
+//! `ui/story/sentences.rs` and a row in `ui/page/events.js`.
 
 use serde::{Deserialize, Serialize};
 
@@ -60,6 +60,35 @@ event_kinds! {
     Dropped = "dropped",
     /// The membership changed.
     Members = "members",
+    /// The node's process started.
+    Starts = "starts",
+    /// The node's process runs again after a pause.
+    StoodStill = "stood still",
+    /// The leader has not heard from a follower for an election timeout.
+    Misses = "misses",
+    /// The leader heard from a follower for the first time, or again after missing it.
+    Hears = "hears",
+    /// The leader asked the node to succeed it.
+    TakesOver = "takes over from",
+    /// The old leader's last sign of life. Only replays contain it.
+    LastHeard = "last heard",
+}
+
+impl EventKind {
+    /// Whether the event asks for votes or pre-votes.
+    pub(crate) fn is_request(&self) -> bool {
+        matches!(self, Self::AsksPreVotes | Self::Campaigns)
+    }
+
+    /// Whether the event refuses a vote or pre-vote.
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self, Self::WouldNotVote | Self::NoVote)
+    }
+
+    /// Whether the event is a request for votes or an answer to one.
+    pub(crate) fn is_about_votes(&self) -> bool {
+        self.is_request() || self.is_refusal() || matches!(self, Self::WouldVote | Self::Votes)
+    }
 }
 
 impl Default for EventKind {

@@ -28,6 +28,16 @@ pub struct Event {
     pub other: u64,
     /// Human-readable details.
     pub why: String,
+    /// The last sign of life before a silence, on the node's clock. In an election it is that of
+    /// the previous leader.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<u64>,
+    /// In an election, the last index in the node's log.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_index: Option<u64>,
+    /// The number of voters in an election, or of entries removed from the log.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub count: Option<u64>,
 }
 
 impl Event {
@@ -50,7 +60,7 @@ impl Event {
     }
 
     /// Converts a note from the core.
-    fn of(note: &Note) -> Self {
+    pub(crate) fn of(note: &Note) -> Self {
         match note {
             Note::Follows { term, leader } => {
                 Self::in_term(EventKind::Follows, *term).with(leader.unwrap_or_default())
@@ -72,8 +82,10 @@ impl Event {
                 let what = if *would { EventKind::WouldNotVote } else { EventKind::NoVote };
                 Self::in_term(what, *term).with(*candidate).because(&refusal_reason(why))
             }
-            Note::Truncated { from, count } => Self::about(EventKind::Truncates, NodeId(0))
-                .because(&format!("{count}, starting at index {from}")),
+            Note::Truncated { from, count } => {
+                Self { what: EventKind::Truncates, count: Some(*count), ..Self::default() }
+                    .because(&format!("{count}, starting at index {from}"))
+            }
             Note::Dropped { from, what } => Self::about(EventKind::Dropped, *from).because(what),
             Note::NeedsSnapshot { peer } => Self::about(EventKind::SendsSnapshot, *peer),
             Note::SnapshotSent { peer, index } => {
@@ -130,11 +142,6 @@ struct Kept {
 }
 
 impl EventLog {
-    /// Adds a note from the core as an event.
-    pub fn note(&self, now: Moment, note: &Note) {
-        self.add(now, Event::of(note));
-    }
-
     /// Adds an event.
     pub fn add(&self, now: Moment, event: Event) {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -163,7 +170,7 @@ mod tests {
     fn the_newest_events_are_kept_in_order() {
         let events = EventLog::default();
         for term in 1..=KEPT as u64 + 5 {
-            events.note(Moment(term), &Note::Campaigns { term: Term(term) });
+            events.add(Moment(term), Event::of(&Note::Campaigns { term: Term(term) }));
         }
         let first = events.since(0, 3);
         assert_eq!(first.iter().map(|event| event.number).collect::<Vec<_>>(), [6, 7, 8]);

@@ -7,9 +7,9 @@ use quorate_core::types::NodeId;
 use serde_json::{Map, Value, json};
 
 use super::collector::{Collector, NodeState, Viewer};
-use super::film::{Film, film, sentence};
 use super::health::headline;
 use super::report::Report;
+use super::story::{Film, Story, replay, sentence};
 use crate::shared::view::{View, millis};
 
 /// The most events in one update.
@@ -20,6 +20,7 @@ pub(crate) struct Feed {
     collector: Collector,
     known: Value,
     last_sent: BTreeMap<NodeId, u64>,
+    story: Story,
     _viewer: Viewer,
 }
 
@@ -29,7 +30,13 @@ impl Feed {
         let viewer = collector.add_viewer()?;
         let collector = collector.clone();
         let last_sent = BTreeMap::new();
-        Some(Self { collector, known: json!({}), last_sent, _viewer: viewer })
+        Some(Self {
+            collector,
+            known: json!({}),
+            last_sent,
+            story: Story::default(),
+            _viewer: viewer,
+        })
     }
 
     /// The changes since the last call, if any.
@@ -45,6 +52,7 @@ impl Feed {
             "members": view.members(),
             "health": headline(&states, view),
             "nodes": nodes,
+            "story": self.story.update(&states, view),
             "proof": proof.as_ref().map(|proof| &proof.said),
             "holds": proof.as_ref().map(|proof| proof.ok),
         });
@@ -59,11 +67,9 @@ impl Feed {
         changed.as_object().is_some_and(|fields| !fields.is_empty()).then_some(changed)
     }
 
-    /// The last failover, if there was one.
-    pub(crate) fn film(&self, view: &View) -> Option<Film> {
-        let mut film = film(&self.collector.states())?;
-        film.began_ms = since_1970(film.from, view);
-        Some(film)
+    /// The replay of the election in `term`, or else of the last one.
+    pub(crate) fn film(&self, view: &View, term: Option<u64>) -> Option<Film> {
+        replay(&self.collector.states(), view, term)
     }
 
     fn events(&mut self, states: &BTreeMap<NodeId, NodeState>, view: &View) -> Vec<Value> {

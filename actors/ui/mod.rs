@@ -1,17 +1,15 @@
 //! The web UI, which every node serves at `/ui/`.
 //!
 //! `report` describes one node, and `collector` gathers the reports of all nodes while a page is
-//! open. From them, `live` builds the updates for a browser, `health` the headline, and `film` the
-//! replay of a failover. The browser's files are in `page/`, and the routes in `http/ui/`.
+//! open. From them, `live` builds the updates for a browser, `health` the headline, and `story` the
+//! account of the past. The browser's files are in `page/`, and the routes in `http/ui/`.
 
 mod collector;
-mod film;
 mod health;
 mod live;
 mod playground;
 mod report;
-#[cfg(test)]
-mod tests;
+mod story;
 
 pub use collector::Collector;
 pub(crate) use live::Feed;

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::crowded;
-use crate::http::params::nothing;
+use crate::http::params::{Params, no_body, nothing};
 use crate::http::{Answer, Web, respond};
 use crate::messages::{Command, Holdings, Operation, Query, Question};
 use crate::ui::Feed;
@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The most keys listed for one lease.
 const KEYS: usize = 20;
 
-/// Returns the last failover, after collecting the events of all nodes.
+/// Returns the last failover or that of `?term=`, after collecting the events of all nodes.
 pub(super) async fn film(
     request: HttpRequest,
     web: web::Data<Web>,
@@ -33,7 +33,8 @@ pub(super) async fn film(
 }
 
 async fn film_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
-    nothing(request, body).await?;
+    let term = Params::of(request, &["term"])?.number("term")?;
+    no_body(body).await?;
     let guest = web.guest(request).await?;
     guest.permit(&Op::Status)?;
     let mut feed = Feed::open(&web.collector).ok_or_else(crowded)?;
@@ -49,8 +50,12 @@ async fn film_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
             break;
         }
     }
-    let none = || Failure::new(ErrorCode::NotFound, "no leader was elected since the nodes' start");
-    Ok(HttpResponse::Ok().json(feed.film(view).ok_or_else(none)?))
+    let why = match term {
+        Some(term) => format!("no node remembers an election in term {term}"),
+        None => "no leader was elected since the nodes' start".to_owned(),
+    };
+    let none = || Failure::new(ErrorCode::NotFound, why);
+    Ok(HttpResponse::Ok().json(feed.film(view, term).ok_or_else(none)?))
 }
 
 /// Lists sessions, leases and watches.

@@ -31,6 +31,12 @@ const EFFECTS = new Map([
   ["installed a snapshot", {}],
   ["dropped", {}],
   ["members", {}],
+  ["starts", { role: "follower", note: "has started" }],
+  ["stood still", {}],
+  ["misses", {}],
+  ["hears", {}],
+  ["takes over from", { note: "is asked to take over" }],
+  ["last heard", {}],
 ]);
 
 /** A kind that only another version knows has no effect on the drawing. @param {string} kind */

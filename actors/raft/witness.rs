@@ -1,0 +1,128 @@
+//! Records events for the web UI, including the ones that the core has no notes for: when a node
+//! was last heard, when it came back, and when this process stood still. Raft never reads them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_core::raft::{Message, Note, RoleKind, Status, StepDownReason};
+use quorate_core::types::{Moment, NodeId};
+
+use crate::shared::event_kind::EventKind;
+use crate::shared::events::Event;
+use crate::shared::view::View;
+
+/// A longer gap between two ticks means that the process did not run.
+const STANDSTILL: Duration = Duration::from_millis(500);
+
+pub(super) struct Witness {
+    view: Arc<View>,
+    /// The last other node that this node followed, and when it was last heard as the leader.
+    leader: Option<(NodeId, Moment)>,
+    /// On a leader, when a quorum was last heard.
+    quorum_heard: Option<Moment>,
+    followers: BTreeMap<NodeId, Contact>,
+    last_tick: Option<Moment>,
+}
+
+#[derive(Clone, Copy)]
+enum Contact {
+    /// No answer since this node began to lead.
+    Awaited(Moment),
+    Heard(Moment),
+    Missed(Moment),
+}
+
+impl Witness {
+    pub(super) fn new(view: Arc<View>) -> Self {
+        view.events.add(view.clock.now(), Event::about(EventKind::Starts, NodeId(0)));
+        Self { view, leader: None, quorum_heard: None, followers: BTreeMap::new(), last_tick: None }
+    }
+
+    pub(super) fn received(&mut self, from: NodeId, messages: &[Message]) {
+        let now = self.view.clock.now();
+        for message in messages {
+            match message {
+                Message::AppendEntries { .. } | Message::Heartbeat { .. } => {
+                    if self.leader.is_some_and(|(leader, _)| leader == from) {
+                        self.leader = Some((from, now));
+                    }
+                }
+                Message::HeartbeatReply { .. } | Message::AppendEntriesReply { .. } => {
+                    self.answered(from, now);
+                }
+                Message::TimeoutNow { .. } => self.add(EventKind::TakesOver, from, None),
+                _ => {}
+            }
+        }
+    }
+
+    fn answered(&mut self, follower: NodeId, now: Moment) {
+        match self.followers.insert(follower, Contact::Heard(now)) {
+            Some(Contact::Heard(_)) => {}
+            Some(Contact::Missed(since)) => self.add(EventKind::Hears, follower, Some(since)),
+            Some(Contact::Awaited(_)) | None => self.add(EventKind::Hears, follower, None),
+        }
+    }
+
+    pub(super) fn lost(&mut self, peer: NodeId) {
+        if let Some(contact) = self.followers.get_mut(&peer) {
+            *contact = Contact::Missed(self.view.clock.now());
+        }
+        self.add(EventKind::Lost, peer, None);
+    }
+
+    pub(super) fn tick(&mut self, now: Moment, status: &Status) {
+        let before = self.last_tick.replace(now).unwrap_or(now);
+        if now.since(before) > STANDSTILL.max(status.election_timeout) {
+            self.add(EventKind::StoodStill, NodeId(0), Some(before));
+            // The silence was this node's own.
+            self.followers.retain(|_, contact| matches!(contact, Contact::Missed(_)));
+        }
+        if status.role != RoleKind::Leader {
+            return;
+        }
+        self.quorum_heard = status.leader_contact.map(|contact| contact.min(now));
+        for follower in &status.followers {
+            let contact = self.followers.entry(follower.id).or_insert(Contact::Awaited(now));
+            if let Contact::Awaited(since) | Contact::Heard(since) = *contact
+                && now.since(since) > status.election_timeout
+            {
+                *contact = Contact::Missed(since);
+                self.add(EventKind::Misses, follower.id, Some(since));
+            }
+        }
+    }
+
+    /// Records a note of the core, together with what this node knew at the time.
+    pub(super) fn note(&mut self, note: &Note) {
+        let now = self.view.clock.now();
+        let mut event = Event::of(note);
+        match note {
+            Note::Follows { leader: Some(leader), .. } => self.leader = Some((*leader, now)),
+            Note::Leads { .. } => {
+                self.leader = None;
+                self.quorum_heard = Some(now);
+                self.followers.clear();
+            }
+            Note::SteppedDown { why: StepDownReason::NoQuorum, .. } => {
+                event.since = self.quorum_heard.map(|heard| heard.0);
+            }
+            _ => {}
+        }
+        if event.what.is_about_votes() {
+            let status = self.view.raft();
+            event.since = self.leader.map(|(_, heard)| heard.0);
+            event.last_index = Some(status.last_index.0);
+            event.count = Some(status.membership.voters().count() as u64);
+        }
+        self.view.events.add(now, event);
+    }
+
+    fn add(&self, what: EventKind, other: NodeId, since: Option<Moment>) {
+        // A version that does not know the kind shows its name followed by `why`.
+        let why = if other == NodeId(0) { String::new() } else { format!("n{other}") };
+        let event = Event { since: since.map(|since| since.0), why, ..Event::about(what, other) };
+        self.view.events.add(self.view.clock.now(), event);
+    }
+}
