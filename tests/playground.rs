@@ -5,6 +5,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use quorate_harness::bare::http;
 use quorate_harness::playground::Playground;
 use quorate_harness::{Finished, run, wait_until};
 
@@ -122,4 +123,56 @@ fn a_script_that_names_a_missing_node_fails() {
     let Finished { code, err: errors, .. } = play("kill n9\n");
     assert_eq!(code, Some(2));
     assert!(errors.contains("there is no n9"), "{errors}");
+}
+
+/// Waits until the status line satisfies a condition, and returns the line.
+fn status_until(playground: &mut Playground, condition: impl Fn(&str) -> bool) -> String {
+    let mut line = String::new();
+    wait_until("the status line", || {
+        playground.say("status");
+        line = playground.hear("acknowledged ");
+        condition(&line)
+    });
+    line
+}
+
+/// The number after `name` in a status line.
+fn number(line: &str, name: &str) -> Option<u64> {
+    line.split_once(name)?.1.split_whitespace().next()?.replace(',', "").parse().ok()
+}
+
+#[test]
+fn each_lost_or_doubled_token_of_an_old_key_counts_once() {
+    let mut playground = Playground::start(quorate(), &["--nodes", "1"]);
+    let address = playground.page["http://".len()..].replace("/ui/", "");
+    let succeeds = |method: &str, key: &str, body: &str| {
+        let request = format!("{method} /v1/kv/playground/{key}");
+        http(&address, &request, body.as_bytes()).unwrap().0 == 200
+    };
+    playground.say("load 2000");
+    wait_until("the second keys", || succeeds("GET", "0/1", "") && succeeds("GET", "1/1", ""));
+    playground.say("load 0");
+    assert!(succeeds("PUT", "0/0", "7,7,"));
+    status_until(&mut playground, |line| line.contains(" lost 199 · doubled 1 "));
+    // The final check reads both keys, and has to start the node for that.
+    assert!(succeeds("DELETE", "1/0", ""));
+    playground.say("kill n1");
+    let (code, last) = playground.end();
+    assert!(last.contains(" lost 399 · doubled 1 ") && last.contains(", stale 0 "), "{last}");
+    assert_eq!(code, Some(70));
+}
+
+#[test]
+fn an_outage_is_shown_while_it_lasts_and_remembered_afterwards() {
+    let mut playground = Playground::start(quorate(), &["--nodes", "1"]);
+    playground.say("kill n1");
+    status_until(&mut playground, |line| number(line, "no write for") > Some(1_500));
+    playground.say("start");
+    let line = status_until(&mut playground, |line| !line.contains("no write for"));
+    let longest = number(&line, "longest");
+    assert!(longest > Some(1_500), "{line}");
+    playground.say("pause n1 300ms");
+    let line = status_until(&mut playground, |line| number(line, "last outage") != longest);
+    assert!(number(&line, "longest") >= longest, "{line}");
+    assert_eq!(playground.end().0, Some(0));
 }

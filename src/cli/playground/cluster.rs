@@ -8,13 +8,17 @@ use std::hash::{BuildHasher, RandomState};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate_proxy::{Net, Place};
+use quorate_proxy::{Delay, Net, Place, Way};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
+use tokio::task::JoinHandle;
 
+use super::faults::Faults;
+use super::lock;
 use crate::cli::args::MAX_NODES;
 use crate::cli::node::staged::{dial_file, disk_file};
 use crate::cli::output::{Failed, exit};
@@ -34,7 +38,10 @@ pub(super) struct Cluster {
     /// Declared first, so that the processes are killed before their folder is removed.
     running: BTreeMap<u64, Child>,
     /// The proxies between the nodes.
-    pub(super) net: Net,
+    net: Net,
+    pub(super) faults: Arc<Mutex<Faults>>,
+    /// The process of each paused node, and the timer that resumes it.
+    pauses: BTreeMap<u64, (Pid, JoinHandle<()>)>,
     /// The addresses of all possible nodes, including those not added yet.
     addresses: BTreeMap<u64, Addresses>,
     /// The current nodes; true for a node that was added later and must join.
@@ -63,7 +70,15 @@ impl Cluster {
             write(&dial_file(dir.path(), id), &text)?;
         }
         let nodes = (1..=size).map(|id| (id, false)).collect();
-        let cluster = Self { dir, net, addresses, nodes, running: BTreeMap::new() };
+        let cluster = Self {
+            dir,
+            net,
+            addresses,
+            nodes,
+            running: BTreeMap::new(),
+            faults: Arc::default(),
+            pauses: BTreeMap::new(),
+        };
         cluster.write_config()?;
         Ok(cluster)
     }
@@ -120,11 +135,55 @@ impl Cluster {
     /// Removes a killed node from the configuration.
     pub(super) fn remove(&mut self, id: u64) -> Result<(), Failed> {
         self.nodes.remove(&id);
+        lock(&self.faults).forget(id);
         self.write_config()
+    }
+
+    /// The ids of all nodes except `id`.
+    pub(super) fn others(&self, id: u64) -> Vec<u64> {
+        self.ids().into_iter().filter(|other| *other != id).collect()
+    }
+
+    /// Blocks the traffic in one direction.
+    pub(super) fn cut(&self, from: u64, to: u64) {
+        self.net.change(Way::nodes(from, to), |rules| rules.cut = true);
+        lock(&self.faults).cuts.insert((from, to));
+    }
+
+    /// Delays the messages that a node sends.
+    pub(super) fn delay(&self, id: u64, time: Duration) {
+        for other in self.others(id) {
+            self.net.change(Way::nodes(id, other), |rules| rules.delay = Delay::Fixed(time));
+        }
+        lock(&self.faults).delays_ms.insert(id, time.as_millis());
+    }
+
+    /// Repairs all network and disk faults.
+    pub(super) fn heal(&self) -> Result<(), Failed> {
+        self.net.heal();
+        lock(&self.faults).cuts.clear();
+        lock(&self.faults).delays_ms.clear();
+        self.ids().into_iter().try_for_each(|id| self.set_disk_fault(id, None))
+    }
+
+    /// Repairs all faults, and resumes or starts every node.
+    pub(super) fn restore(&mut self) -> Result<(), Failed> {
+        self.heal()?;
+        for id in self.ids() {
+            if let Some(pid) = self.cancel_pause(id) {
+                let _ = kill_process(pid, Signal::CONT);
+            }
+            self.start(id)?;
+        }
+        Ok(())
     }
 
     /// Sets or clears the fault of a node's disk.
     pub(super) fn set_disk_fault(&self, id: u64, fault: Option<&str>) -> Result<(), Failed> {
+        match fault {
+            Some(fault) => lock(&self.faults).disks.insert(id, fault.to_owned()),
+            None => lock(&self.faults).disks.remove(&id),
+        };
         let file = disk_file(self.dir.path(), id);
         match fault {
             Some(fault) => write(&file, fault),
@@ -160,6 +219,7 @@ impl Cluster {
             Failed::new(exit::INTERNAL, "spawn", format!("cannot start node {id}: {error}"))
         })?;
         self.running.insert(id, child);
+        lock(&self.faults).running.insert(id);
         Ok(true)
     }
 
@@ -175,7 +235,7 @@ impl Cluster {
         let mut ended = Vec::new();
         for id in ids {
             if !self.runs(id) {
-                self.running.remove(&id);
+                self.take_process(id);
                 let log = std::fs::read_to_string(self.dir.path().join(format!("n{id}.log")));
                 let line = log.unwrap_or_default().lines().last().unwrap_or_default().to_owned();
                 ended.push((id, line));
@@ -187,11 +247,25 @@ impl Cluster {
     /// Kills a node, as a crash would. Returns whether it was running.
     pub(super) async fn kill(&mut self, id: u64) -> bool {
         let ran = self.runs(id);
-        if let Some(mut child) = self.running.remove(&id) {
+        if let Some(mut child) = self.take_process(id) {
             // The process may have exited already.
             let _ = child.kill().await;
         }
         ran
+    }
+
+    /// Records that a node no longer runs, and returns its process.
+    fn take_process(&mut self, id: u64) -> Option<Child> {
+        self.cancel_pause(id);
+        lock(&self.faults).running.remove(&id);
+        self.running.remove(&id)
+    }
+
+    /// Stops the timer of a node's pause. Returns the process if it is still frozen.
+    fn cancel_pause(&mut self, id: u64) -> Option<Pid> {
+        let (pid, timer) = self.pauses.remove(&id)?;
+        timer.abort();
+        lock(&self.faults).paused.remove(&id).then_some(pid)
     }
 
     /// Freezes a node's process for `time`. Returns whether it was running.
@@ -204,10 +278,15 @@ impl Cluster {
         let Some(pid) = pid else { return false };
         // Either signal may fail because the process has exited.
         let _ = kill_process(pid, Signal::STOP);
-        tokio::spawn(async move {
+        self.cancel_pause(id);
+        let faults = Arc::clone(&self.faults);
+        lock(&faults).paused.insert(id);
+        let timer = tokio::spawn(async move {
             tokio::time::sleep(time).await;
             let _ = kill_process(pid, Signal::CONT);
+            lock(&faults).paused.remove(&id);
         });
+        self.pauses.insert(id, (pid, timer));
         true
     }
 

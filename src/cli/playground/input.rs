@@ -1,18 +1,24 @@
 //! Reads commands from standard input and from the web UI. The nodes forward the page's commands
-//! over a socket in the playground's folder.
+//! over a socket in the playground's folder, unless the page is connected to `remote`.
 
 use std::io::BufRead;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use quorate_actors::ui::{PROOF, PlaygroundReply, SOCKET};
+use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 
+use super::faults::Faults;
 use super::proof::Proof;
 use super::words::{Action, parse};
+use super::{lock, remote};
 use crate::cli::output::Failed;
+
+/// The page's request for the URL of the playground's own websocket.
+const REMOTE: &str = "remote";
 
 /// A command from the user.
 pub(super) struct Request {
@@ -43,42 +49,67 @@ pub(super) fn listen_to_stdin(sender: Sender) {
     });
 }
 
-/// Accepts the commands that nodes forward from the page.
-pub(super) fn listen_to_pages(
-    folder: &Path,
-    proof: &Arc<Proof>,
-    sender: Sender,
-) -> Result<(), Failed> {
+/// What a page can see and do.
+#[derive(Clone)]
+pub(super) struct Controls {
+    pub(super) proof: Arc<Proof>,
+    pub(super) faults: Arc<Mutex<Faults>>,
+    pub(super) sender: Sender,
+}
+
+impl Controls {
+    /// The results of the checks, and the faults that are in effect.
+    pub(super) fn state(&self) -> Value {
+        let mut state = self.proof.to_json();
+        state["faults"] = json!(*lock(&self.faults));
+        state
+    }
+
+    /// Executes one command.
+    pub(super) async fn execute(&self, line: &str) -> PlaygroundReply {
+        let action = match parse(line) {
+            Ok(Some(action)) => action,
+            Ok(None) => return PlaygroundReply::new(String::new(), true),
+            Err(why) => return PlaygroundReply::new(why, false),
+        };
+        let (reply, answer) = oneshot::channel();
+        let _ = self.sender.send(Request { action: Ok(action), reply: Some(reply) });
+        // The reply is dropped if the playground ends first, which only `quit` intends.
+        let said = "the playground is stopping".to_owned();
+        answer.await.unwrap_or(PlaygroundReply::new(said, action == Action::Quit))
+    }
+}
+
+/// Accepts the page's commands, both through the nodes and directly.
+pub(super) async fn listen_to_pages(folder: &Path, controls: Controls) -> Result<(), Failed> {
+    let url = remote::listen(folder, controls.clone()).await;
+    let url = url.map_err(|error| Failed::file("the playground's websocket", &error))?;
     let path = folder.join(SOCKET);
     let listener = UnixListener::bind(&path)
         .map_err(|error| Failed::file(&path.display().to_string(), &error))?;
-    let proof = Arc::clone(proof);
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
-            tokio::spawn(answer(socket, Arc::clone(&proof), sender.clone()));
+            tokio::spawn(answer(socket, controls.clone(), url.clone()));
         }
     });
     Ok(())
 }
 
-async fn answer(socket: UnixStream, proof: Arc<Proof>, sender: Sender) {
+async fn answer(socket: UnixStream, controls: Controls, remote_url: String) {
     let mut socket = BufReader::new(socket);
     let mut line = String::new();
     if socket.read_line(&mut line).await.is_err() {
         return;
     }
-    let answer = match parse(&line) {
-        _ if line.trim() == PROOF => PlaygroundReply { said: proof.line(), ok: proof.holds() },
-        Ok(None) => PlaygroundReply { said: String::new(), ok: true },
-        Err(why) => PlaygroundReply { said: why, ok: false },
-        Ok(Some(action)) => {
-            let (reply, answer) = oneshot::channel();
-            let _ = sender.send(Request { action: Ok(action), reply: Some(reply) });
-            // The reply is dropped if the playground ends first, which only `quit` intends.
-            let said = "the playground is stopping".to_owned();
-            answer.await.unwrap_or(PlaygroundReply { said, ok: action == Action::Quit })
-        }
+    let answer = match line.trim() {
+        PROOF => PlaygroundReply {
+            said: controls.proof.line(),
+            ok: controls.proof.holds(),
+            state: Some(controls.state()),
+        },
+        REMOTE => PlaygroundReply::new(remote_url, true),
+        command => controls.execute(command).await,
     };
     // The command may have killed the node that sent it.
-    let _ = socket.write_all(serde_json::json!(answer).to_string().as_bytes()).await;
+    let _ = socket.write_all(json!(answer).to_string().as_bytes()).await;
 }

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_core::raft::Random;
@@ -14,16 +15,20 @@ use super::args::PlaygroundArgs;
 use super::output::{Failed, exit};
 use super::records::start::is_utf16;
 use cluster::{Cluster, random_port};
-use input::{Request, listen_to_pages, listen_to_stdin};
+use input::{Controls, Request, listen_to_pages, listen_to_stdin};
 use play::Play;
 use words::{Action, Target, parse};
 
 mod chaos;
 mod cluster;
+mod faults;
 mod input;
+mod ledger;
 mod members;
+mod outages;
 mod play;
 mod proof;
+mod remote;
 mod words;
 
 /// Runs `quorate playground`.
@@ -39,8 +44,18 @@ pub async fn playground(args: &PlaygroundArgs) -> Result<(), Failed> {
     };
     let (cluster, first, took) = started?;
     let mut play = Play::of(cluster);
+    let (sender, requests) = mpsc::unbounded_channel();
+    let controls = Controls {
+        proof: Arc::clone(&play.proof),
+        faults: Arc::clone(&play.cluster.faults),
+        sender: sender.clone(),
+    };
+    listen_to_pages(play.cluster.folder(), controls).await?;
+    if script.is_none() {
+        listen_to_stdin(sender);
+    }
     greet(&play, first, took);
-    let ended = run(&mut play, args, script).await;
+    let ended = run(&mut play, args, script, requests).await;
     play.end().await.and(ended)
 }
 
@@ -102,12 +117,8 @@ async fn run(
     play: &mut Play,
     args: &PlaygroundArgs,
     script: Option<VecDeque<Action>>,
+    mut requests: mpsc::UnboundedReceiver<Request>,
 ) -> Result<(), Failed> {
-    let (sender, mut said) = mpsc::unbounded_channel();
-    listen_to_pages(play.cluster.folder(), &play.proof, sender.clone())?;
-    if script.is_none() {
-        listen_to_stdin(sender);
-    }
     let stop = crate::signals::stop();
     tokio::pin!(stop);
     let mut random = Random::new(RandomState::new().hash_one(0));
@@ -121,7 +132,7 @@ async fn run(
         }
         tokio::select! {
             () = &mut stop => return Ok(()),
-            Some(Request { action, reply }) = said.recv() => {
+            Some(Request { action, reply }) = requests.recv() => {
                 match action {
                     Ok(Action::Quit) => return Ok(()),
                     Ok(action) => {
@@ -145,6 +156,10 @@ async fn run(
             },
         }
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Stops a script that names a node which does not exist.

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_actors::ui::PlaygroundReply;
 use quorate_core::wire::client::Status;
-use quorate_proxy::{Delay, Place, Way};
 
 use super::cluster::Cluster;
 use super::proof::Proof;
@@ -101,7 +100,7 @@ impl Play {
 
     /// Returns and resets the output and the result of the commands since the last call.
     pub(super) fn take_reply(&self) -> PlaygroundReply {
-        PlaygroundReply { said: self.output.take().join("\n"), ok: !self.failed.take() }
+        PlaygroundReply::new(self.output.take().join("\n"), !self.failed.take())
     }
 
     /// Executes an action and prints its result.
@@ -111,10 +110,7 @@ impl Play {
     pub(super) async fn act(&mut self, action: Action) -> Result<(), Failed> {
         match action {
             Action::Heal => {
-                self.cluster.net.heal();
-                for id in self.cluster.ids() {
-                    self.cluster.set_disk_fault(id, None)?;
-                }
+                self.cluster.heal()?;
                 self.print("nothing is cut, slow or spoilt any more");
             }
             Action::Load(rate) => {
@@ -128,7 +124,7 @@ impl Play {
                     }
                 }
             }
-            Action::Cost => self.print(match self.proof.take_outage() {
+            Action::Cost => self.print(match self.proof.take_cost() {
                 Some(gap) => format!("that cost {} ms without a write", gap.as_millis()),
                 None => "that cost nothing".to_owned(),
             }),
@@ -181,16 +177,13 @@ impl Play {
                 }
             }
             NodeAction::Isolate => {
-                for other in self.others(id) {
+                for other in self.cluster.others(id) {
                     self.cut_link(id, other, true);
                 }
                 self.print(format!("nothing goes between n{id} and the others"));
             }
             NodeAction::Slow(time) => {
-                for other in self.others(id) {
-                    let way = Way::new(Place::Node(id), Place::Node(other));
-                    self.cluster.net.change(way, |rules| rules.delay = Delay::Fixed(time));
-                }
+                self.cluster.delay(id, time);
                 self.print(format!("messages from n{id} are delayed by {time:?}"));
             }
             NodeAction::Disk(fault) => {
@@ -201,10 +194,6 @@ impl Play {
             NodeAction::Remove => self.remove(id).await?,
         }
         Ok(())
-    }
-
-    fn others(&self, id: u64) -> Vec<u64> {
-        self.cluster.ids().into_iter().filter(|other| *other != id).collect()
     }
 
     async fn cut(&self, from: Target, to: Target, both: bool) {
@@ -222,9 +211,9 @@ impl Play {
     }
 
     fn cut_link(&self, from: u64, to: u64, both: bool) {
-        self.cluster.net.change(Way::nodes(from, to), |rules| rules.cut = true);
+        self.cluster.cut(from, to);
         if both {
-            self.cluster.net.change(Way::nodes(to, from), |rules| rules.cut = true);
+            self.cluster.cut(to, from);
         }
     }
 
@@ -284,10 +273,16 @@ impl Play {
     }
 
     /// Stops the clients and nodes, and prints the result of the checks.
-    pub(super) async fn end(self) -> Result<(), Failed> {
-        self.proof.end().await;
+    pub(super) async fn end(mut self) -> Result<(), Failed> {
+        self.proof.stop().await;
+        // The final check needs a majority. If this fails, the unread keys are reported below.
+        let _ = self.cluster.restore();
+        let unread = self.proof.check_all(&self.cluster.clients()).await;
         self.bar.finish_and_clear();
         self.cluster.clear().await?;
+        if unread > 0 {
+            print_line(format!("the final check is incomplete: {unread} keys could not be read"))?;
+        }
         print_line(self.proof.line())?;
         if self.proof.holds() {
             return Ok(());

@@ -1,66 +1,60 @@
 //! Clients that write and read continuously, and check the answers.
 //!
-//! Each client appends numbered tokens to its own key, and reads the key after every few writes. An
-//! acknowledged token must appear exactly once in every read that begins after the acknowledgement.
+//! Each writer appends numbered tokens to its own key, and reads the key after every few writes.
+//! Another client reads all keys in rounds. An acknowledged token must appear exactly once in every
+//! read that begins after the acknowledgement.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use quorate_client::{Client, Error};
+use futures_util::{StreamExt, stream};
+use quorate_client::Client;
+use serde_json::{Value, json};
 use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
-/// The number of clients.
-const CLIENTS: u64 = 4;
-/// How many tokens a key gets before the client starts a new key. This keeps reads small.
+use super::ledger::{Counts, Ledger};
+use super::lock;
+use super::outages::Outages;
+
+/// The number of writers.
+const WRITERS: u64 = 4;
+/// How many tokens a key gets before the writer starts a new key. This keeps reads small.
 const TOKENS: u64 = 200;
 /// How many writes come between two reads.
 const READ_EVERY: u64 = 5;
 /// The initial number of writes a second.
 const RATE: u64 = 100;
-/// A longer gap between two acknowledgements counts as an outage.
-const GAP: Duration = Duration::from_millis(100);
+/// The pause of a client that has nothing to write, or cannot connect.
+const IDLE_PAUSE: Duration = Duration::from_millis(100);
+/// The pause between two rounds over all keys.
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+/// The pause between two keys of a round, which bounds the load that the rounds add.
+const KEY_PAUSE: Duration = Duration::from_millis(10);
+/// How long the final check waits for an answer. Nodes may have to start and elect a leader.
+const FINAL_PATIENCE: Duration = Duration::from_secs(10);
+/// How many reads the final check has in flight.
+const FINAL_READS: usize = 32;
 
-/// How long the clients have for their final check.
-const FINAL_CHECK_TIME: Duration = Duration::from_secs(2);
-
-/// The combined counts of all clients.
+/// The clients and their combined results.
+#[derive(Default)]
 pub(super) struct Proof {
     rate: AtomicU64,
-    stops: AtomicBool,
     clients: Mutex<JoinSet<()>>,
-    acknowledged: AtomicU64,
-    lost: AtomicU64,
-    doubled: AtomicU64,
-    read: AtomicU64,
-    stale: AtomicU64,
-    last: Mutex<(Instant, Option<Duration>)>,
+    ledger: Mutex<Ledger>,
+    outages: Mutex<Outages>,
 }
 
 impl Proof {
     /// Starts the clients.
     pub(super) fn begin(endpoints: &[String]) -> Arc<Self> {
-        let zero = || AtomicU64::new(0);
-        let proof = Arc::new(Self {
-            rate: AtomicU64::new(RATE),
-            stops: AtomicBool::new(false),
-            clients: Mutex::default(),
-            acknowledged: zero(),
-            lost: zero(),
-            doubled: zero(),
-            read: zero(),
-            stale: zero(),
-            last: Mutex::new((Instant::now(), None)),
-        });
-        for number in 0..CLIENTS {
-            let client = Arc::clone(&proof).prove(number, endpoints.to_vec());
-            proof.clients().spawn(client);
+        let proof = Arc::new(Self { rate: AtomicU64::new(RATE), ..Self::default() });
+        for writer in 0..WRITERS {
+            lock(&proof.clients).spawn(Arc::clone(&proof).write(writer, endpoints.to_vec()));
         }
+        lock(&proof.clients).spawn(Arc::clone(&proof).read_in_rounds(endpoints.to_vec()));
         proof
-    }
-
-    fn clients(&self) -> MutexGuard<'_, JoinSet<()>> {
-        self.clients.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sets the number of writes a second.
@@ -70,126 +64,144 @@ impl Proof {
 
     /// Whether nothing was lost, doubled or stale.
     pub(super) fn holds(&self) -> bool {
-        [&self.lost, &self.doubled, &self.stale]
-            .iter()
-            .all(|count| count.load(Ordering::Relaxed) == 0)
+        matches!(lock(&self.ledger).counts(), Counts { lost: 0, doubled: 0, stale: 0, .. })
     }
 
-    /// Returns and clears the length of the last outage.
-    pub(super) fn take_outage(&self) -> Option<Duration> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).1.take()
+    /// The longest outage since the last call.
+    pub(super) fn take_cost(&self) -> Option<Duration> {
+        lock(&self.outages).take_cost(Instant::now())
     }
 
-    /// Formats the counts as the status line.
+    /// Formats the results as the status line.
     pub(super) fn line(&self) -> String {
-        let count = |count: &AtomicU64| grouped(count.load(Ordering::Relaxed));
-        let outage = self.last.lock().unwrap_or_else(PoisonError::into_inner).1;
-        let outage = outage.map_or("none".to_owned(), |gap| format!("{} ms", gap.as_millis()));
+        let counts = lock(&self.ledger).counts();
+        let outages = lock(&self.outages);
+        let now = Instant::now();
+        let part = |name: &str, length: Option<Duration>| {
+            length.map(|length| format!("{name}{} ms", length.as_millis()))
+        };
         format!(
-            "acknowledged {} · lost {} · doubled {} · reads checked {}, stale {} · last outage {outage}",
-            count(&self.acknowledged),
-            count(&self.lost),
-            count(&self.doubled),
-            count(&self.read),
-            count(&self.stale),
+            "acknowledged {} · lost {} · doubled {} · reads checked {}, stale {} · last outage {}{}{}",
+            grouped(counts.acknowledged),
+            grouped(counts.lost),
+            grouped(counts.doubled),
+            grouped(counts.reads),
+            grouped(counts.stale),
+            part("", outages.last()).as_deref().unwrap_or("none"),
+            part(" · longest ", outages.longest(now)).unwrap_or_default(),
+            part(" · no write for ", outages.current(now)).unwrap_or_default(),
         )
     }
 
-    fn acknowledge(&self) {
-        self.acknowledged.fetch_add(1, Ordering::Relaxed);
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        let gap = last.0.elapsed();
-        last.0 = Instant::now();
-        // At a low rate, long gaps between writes are normal.
-        let usual = Duration::from_millis(3_000 / self.rate.load(Ordering::Relaxed).max(1));
-        if gap > GAP.max(usual) {
-            last.1 = Some(gap);
-        }
+    /// The results and the rate, for the page.
+    pub(super) fn to_json(&self) -> Value {
+        let counts = lock(&self.ledger).counts();
+        let outages = lock(&self.outages);
+        let now = Instant::now();
+        let millis = |length: Option<Duration>| length.map(|length| length.as_millis());
+        json!({
+            "rate": self.rate.load(Ordering::Relaxed),
+            "acknowledged": counts.acknowledged,
+            "lost": counts.lost,
+            "doubled": counts.doubled,
+            "reads": counts.reads,
+            "stale": counts.stale,
+            "outage_ms": millis(outages.current(now)),
+            "last_outage_ms": millis(outages.last()),
+            "longest_outage_ms": millis(outages.longest(now)),
+        })
     }
 
-    async fn prove(self: Arc<Self>, number: u64, endpoints: Vec<String>) {
-        let client = Client::builder().endpoints(endpoints).deadline(Duration::from_secs(60));
-        let Ok(client) = client.connect().await else { return };
-        let mut sent = SentTokens::default();
+    async fn write(self: Arc<Self>, writer: u64, endpoints: Vec<String>) {
+        lock(&self.outages).begin_wait(writer, Instant::now());
+        let client = connect(&endpoints).await;
         for token in 0.. {
-            let rate = self.rate.load(Ordering::Relaxed);
-            if self.stops.load(Ordering::Relaxed) {
-                break;
-            }
-            if rate == 0 {
-                tokio::time::sleep(GAP).await;
-                continue;
-            }
+            let rate = self.wait_for_load(writer).await;
             let began = Instant::now();
-            if token % TOKENS == 0 {
-                sent = SentTokens {
-                    key: format!("playground/{number}/{}", token / TOKENS),
-                    ..SentTokens::default()
-                };
+            let key = format!("playground/{writer}/{}", token / TOKENS);
+            // The wait includes the read, because an outage may catch every writer in its read.
+            lock(&self.outages).begin_wait(writer, began);
+            if token % READ_EVERY == READ_EVERY - 1 {
+                self.check(&client, &key).await;
             }
-            match client.append(sent.key.clone(), format!("{token},")).await {
-                Ok(_) => {
-                    self.acknowledge();
-                    sent.acknowledged.push(token);
-                }
-                Err(Error::Unknown { .. }) => sent.unknown.push(token),
-                Err(_) => {}
+            if let Ok(appended) = client.append(key.clone(), format!("{token},")).await {
+                lock(&self.ledger).acknowledge(&key, token, appended.revision);
+                lock(&self.outages).end_wait(writer, Instant::now());
             }
-            if token % READ_EVERY == 0 {
-                self.check(&client, &sent).await;
-            }
-            let pause = Duration::from_micros(1_000_000 * CLIENTS / rate);
-            tokio::time::sleep(pause.saturating_sub(began.elapsed())).await;
+            let pause = Duration::from_micros(1_000_000 * WRITERS / rate);
+            sleep(pause.saturating_sub(began.elapsed())).await;
         }
-        self.check(&client, &sent).await;
-        let _ = client.close().await;
     }
 
-    /// Reads a key and counts lost tokens, doubled tokens and stale reads.
-    async fn check(&self, client: &Client, sent: &SentTokens) {
-        let Ok(read) = client.get(sent.key.clone()).await else { return };
+    /// Returns the rate as soon as it is above zero.
+    async fn wait_for_load(&self, writer: u64) -> u64 {
+        loop {
+            match self.rate.load(Ordering::Relaxed) {
+                0 => lock(&self.outages).end_wait(writer, Instant::now()),
+                rate => return rate,
+            }
+            sleep(IDLE_PAUSE).await;
+        }
+    }
+
+    async fn read_in_rounds(self: Arc<Self>, endpoints: Vec<String>) {
+        let client = connect(&endpoints).await;
+        loop {
+            sleep(ROUND_PAUSE).await;
+            let keys = lock(&self.ledger).keys();
+            for key in keys {
+                self.check(&client, &key).await;
+                sleep(KEY_PAUSE).await;
+            }
+        }
+    }
+
+    /// Compares a key with the ledger. Returns whether it could be read.
+    async fn check(&self, client: &Client, key: &str) -> bool {
+        let expected = lock(&self.ledger).expected(key);
+        let Ok(read) = client.get(key.to_owned()).await else { return false };
         let value = read.entry.map(|entry| entry.value).unwrap_or_default();
-        let text = String::from_utf8_lossy(&value);
-        let mut there: Vec<u64> =
-            text.split_terminator(',').filter_map(|token| token.parse().ok()).collect();
-        let all = there.len();
-        there.sort_unstable();
-        there.dedup();
-        self.read.fetch_add(1, Ordering::Relaxed);
-        self.doubled.fetch_add((all - there.len()) as u64, Ordering::Relaxed);
-        let missing: Vec<u64> = sent
-            .acknowledged
-            .iter()
-            .copied()
-            .filter(|token| there.binary_search(token).is_err())
-            .collect();
-        // A missing token is lost if a later one is present. Otherwise the read may only be stale.
-        let newest = there.last().copied().unwrap_or(0);
-        let lost = missing.iter().filter(|token| **token < newest).count();
-        self.lost.fetch_add(lost as u64, Ordering::Relaxed);
-        self.stale.fetch_add(u64::from(missing.len() > lost), Ordering::Relaxed);
+        lock(&self.ledger).compare(key, &expected, &String::from_utf8_lossy(&value), read.revision);
+        true
     }
 
-    /// Stops the clients, each after a final check of its writes.
-    pub(super) async fn end(&self) {
-        self.stops.store(true, Ordering::Relaxed);
-        let mut clients = std::mem::take(&mut *self.clients());
-        let all = async { while clients.join_next().await.is_some() {} };
-        // Without a majority, the final reads would never be answered.
-        let _ = tokio::time::timeout(FINAL_CHECK_TIME, all).await;
+    /// Stops the clients.
+    pub(super) async fn stop(&self) {
+        let mut clients = std::mem::take(&mut *lock(&self.clients));
+        clients.shutdown().await;
+        let now = Instant::now();
+        for writer in 0..WRITERS {
+            lock(&self.outages).end_wait(writer, now);
+        }
+    }
+
+    /// Checks every key once more. Returns how many could not be read.
+    pub(super) async fn check_all(&self, endpoints: &[String]) -> usize {
+        let keys = lock(&self.ledger).keys();
+        let mut unread = keys.len();
+        let Ok(client) = timeout(FINAL_PATIENCE, connect(endpoints)).await else { return unread };
+        let checks = stream::iter(&keys).map(|key| self.check(&client, key));
+        let mut checks = checks.buffer_unordered(FINAL_READS);
+        while let Ok(Some(was_read)) = timeout(FINAL_PATIENCE, checks.next()).await {
+            unread -= usize::from(was_read);
+        }
+        unread
     }
 }
 
-/// What one client has sent to its newest key.
-#[derive(Default)]
-struct SentTokens {
-    key: String,
-    acknowledged: Vec<u64>,
-    unknown: Vec<u64>,
+/// Keeps trying, because a client that gave up would check nothing.
+async fn connect(endpoints: &[String]) -> Client {
+    loop {
+        let builder = Client::builder().endpoints(endpoints.to_vec());
+        if let Ok(client) = builder.deadline(Duration::from_secs(60)).connect().await {
+            return client;
+        }
+        sleep(IDLE_PAUSE).await;
+    }
 }
 
 /// Formats a number with commas as thousands separators.
-fn grouped(number: u64) -> String {
+fn grouped(number: usize) -> String {
     let digits = number.to_string();
     let groups: Vec<&str> = digits
         .as_bytes()

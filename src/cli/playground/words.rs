@@ -87,7 +87,7 @@ pub(super) enum Action {
     Wait(Duration),
     /// Starts all stopped nodes.
     StartAll,
-    /// Prints the length of the last outage.
+    /// Prints the longest outage since the last `Cost`.
     Cost,
     Status,
     Replay,
