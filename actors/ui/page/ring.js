@@ -127,6 +127,22 @@ function drawNotes({ notes = [], signs = [] }, { x, y }) {
   );
 }
 
+/**
+ * Draws writes as a row of dots, which the styles shift by up to one gap.
+ * @param {number} rate
+ * @param {Point} a
+ * @param {Point} b
+ */
+function drawDots(rate, a, b) {
+  const degrees = (Math.atan2(b.y - a.y, b.x - a.x) * 180) / Math.PI;
+  const length = Math.max(1, Math.hypot(b.x - a.x, b.y - a.y) - 18);
+  return shape(
+    "g",
+    { transform: `translate(${a.x} ${a.y}) rotate(${degrees})` },
+    shape("line", { class: rate > 500 ? "flow much" : "flow", x2: length }),
+  );
+}
+
 /** Says which directions of a link are blocked. @param {Link} link */
 function blockage({ from, to, blocked }) {
   if (!blocked) return "";
@@ -146,11 +162,7 @@ function drawLink(link, a, b, answers) {
     shape("line", { class: `link ${state} ${link.faint ? "faint" : ""}`, ...ends }),
   );
   if (answers) group.append(shape("line", { class: "wide", ...ends }));
-  if (link.flow && !link.blocked) {
-    const kind = link.flow > 500 ? "flow much" : "flow";
-    const offset = -((performance.now() / 50) % 28).toFixed(0);
-    group.append(shape("line", { class: kind, "stroke-dashoffset": offset, ...ends }));
-  }
+  if (link.flow && !link.blocked) group.append(drawDots(link.flow, start, end));
   return group;
 }
 
