@@ -28,10 +28,12 @@ mod gathering;
 pub(crate) mod lane;
 mod leader;
 mod link;
+mod relay;
 
 use gathering::{Gathering, LONGEST_WAIT};
 use link::Links;
 pub use quorate_core::forward::{Call, is_out_of_space};
+use relay::Relayed;
 
 /// How many calls may wait in addition to `limits.http_requests`, for streams and locks.
 const STREAM_CALLS: usize = 16_384;
@@ -64,6 +66,7 @@ pub struct ForwardActor {
     forwarder: Forwarder<Reply>,
     shared: Shared,
     links: Links,
+    relayed: Relayed,
     /// Receives the answers from this node's own actors.
     connection: Arc<Connection>,
     is_drain_due: bool,
@@ -90,6 +93,7 @@ impl ForwardActor {
         Self {
             forwarder: Forwarder::new(config),
             links: Links::new(dialler, shared.forward.clone()),
+            relayed: Relayed::default(),
             connection: leader::return_address(shared.forward.clone().recipient()),
             shared,
             is_drain_due: false,
@@ -220,7 +224,7 @@ impl Handler<Returned> for ForwardActor {
     type Result = ();
     fn handle(&mut self, Returned { term, answers }: Returned, ctx: &mut Self::Context) {
         let now = self.wake(ctx);
-        for answer in answers {
+        for answer in answers.into_iter().filter_map(|answer| self.relayed.deliver(answer)) {
             self.forwarder.answered(now, answer, Some(term));
         }
     }

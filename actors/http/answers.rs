@@ -9,11 +9,16 @@ use serde_json::json;
 
 use super::Answer;
 use crate::server::connections::Scheme;
+use crate::server::origin::is_cross_origin;
 
 /// The response for a failure. A redirect keeps the request's path and query.
 fn failed(request: &HttpRequest, failure: &Failure) -> HttpResponse {
+    // The leader would refuse another origin's page after a redirect: see `forwarding.rs`.
+    let can_follow = !is_cross_origin(request.uri(), request.headers());
     let status = match failure.code {
-        ErrorCode::NotLeader if failure.leader.is_some() => StatusCode::TEMPORARY_REDIRECT,
+        ErrorCode::NotLeader if failure.leader.is_some() && can_follow => {
+            StatusCode::TEMPORARY_REDIRECT
+        }
         ErrorCode::NotLeader | ErrorCode::NoLeader | ErrorCode::Overloaded => {
             StatusCode::SERVICE_UNAVAILABLE
         }

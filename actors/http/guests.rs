@@ -19,6 +19,7 @@ use crate::shared::caller::Caller;
 pub(super) struct Guest {
     caller: Caller,
     from: Option<IpAddr>,
+    is_forwarded: bool,
     _place: OwnedSemaphorePermit,
 }
 
@@ -52,7 +53,7 @@ impl Web {
             self.outcome(newest).await?.result?;
             caller.authenticate(view).inspect_err(|_| strangers.failed(from, view.clock.now()))?;
         }
-        Ok(Guest { caller, from, _place: place })
+        Ok(Guest { caller, from, is_forwarded: self.should_forward(request), _place: place })
     }
 }
 
@@ -80,6 +81,11 @@ impl Permit<'_> {
     /// The token's number, for the log.
     pub(super) fn token(&self) -> u64 {
         self.0.caller.token()
+    }
+
+    /// Whether this node answers in the leader's place, instead of redirecting.
+    pub(super) fn is_forwarded(&self) -> bool {
+        self.0.is_forwarded
     }
 
     /// Checks the token again once the answer is ready: this node may have been behind at first.

@@ -15,6 +15,7 @@ use super::conditions::entry_tag;
 use super::params::{Params, bad_request, key_of, no_body, text_or_base64};
 use super::{ANSWER_TIME, Answer, Permit, Web, respond};
 use crate::messages::{Query, Question, Read};
+use crate::server::browsers::is_unmarked_navigation;
 use crate::shared::age::Way;
 use crate::shared::refusals;
 
@@ -43,7 +44,7 @@ async fn get_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
     let params = Params::of(request, &[&FRESHNESS[..], &["revision"]].concat())?;
     let consistency = params.consistency()?;
     let revision = params.number("revision")?.unwrap_or(0);
-    let way = way(&params, web)?;
+    let way = way(request, &params, web)?;
     let min_revision = params.number("min_revision")?.unwrap_or(0);
     web.check_sizes(&key, 0)?;
     let get = Get { key, consistency, min_revision, revision, ..Get::default() };
@@ -74,13 +75,18 @@ async fn get_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
     response.insert_header(("X-Mod-Revision", entry.mod_revision.to_string()));
     response.insert_header(("X-Create-Revision", entry.create_revision.to_string()));
     response.insert_header(("X-Version", entry.version.to_string()));
-    response.insert_header((CONTENT_TYPE, "application/octet-stream"));
+    // A foreign page can tell whether a window that it opened became a download, and so whether
+    // the key exists.
+    let as_text = is_unmarked_navigation(request.headers());
+    let content_type =
+        if as_text { "text/plain; charset=utf-8" } else { "application/octet-stream" };
+    response.insert_header((CONTENT_TYPE, content_type));
     Ok(response.body(entry.value))
 }
 
 /// Decides where a read is answered. A follower redirects linearizable HTTP reads to the leader,
-/// although it answers them itself over a websocket.
-fn way(params: &Params, web: &Web) -> Result<Way, Failure> {
+/// although it answers them itself over a websocket and for browsers.
+fn way(request: &HttpRequest, params: &Params, web: &Web) -> Result<Way, Failure> {
     let view = &web.shared.view;
     let max_age_ms = params.number("max_age_ms")?;
     let way = match params.consistency()? {
@@ -92,7 +98,11 @@ fn way(params: &Params, web: &Web) -> Result<Way, Failure> {
                     return Err(Failure::new(ErrorCode::BadRequest, text));
                 }
             }
-            if view.leads() { Way::Confirmed } else { Way::Elsewhere }
+            if view.leads() || web.should_forward(request) {
+                Way::Confirmed
+            } else {
+                Way::Elsewhere
+            }
         }
     };
     if way == Way::Elsewhere { Err(refusals::not_leader(view)) } else { Ok(way) }
@@ -138,7 +148,7 @@ async fn list_keys(request: &HttpRequest, web: &Web, body: web::Payload) -> Answ
         revision,
         reply: sender,
     };
-    send(web, &permit, way(&params, web)?, question);
+    send(web, &permit, way(request, &params, web)?, question);
     let listing = match timeout(ANSWER_TIME, answer).await {
         Ok(Ok(listing)) => listing?,
         Ok(Err(_)) | Err(_) => {

@@ -17,6 +17,7 @@ use serde_json::json;
 
 use super::conditions::Conditions;
 use super::respond;
+use crate::server::browsers::forbid_embedding;
 
 /// Answers HEAD like GET without the body (RFC 9110 §9.3.2), evaluates the conditions of reads, and
 /// forbids caching so that reads are current (RFC 9111 §4.2.2).
@@ -43,6 +44,7 @@ pub async fn middleware(
         Ok(conditions) if reads => judged(&conditions, next.call(request).await?),
         _ => next.call(request).await?,
     };
+    forbid_embedding(answer.headers_mut());
     if !answer.headers().contains_key(CACHE_CONTROL) {
         answer.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     }

@@ -26,6 +26,7 @@ mod answers;
 mod backup;
 mod conditions;
 mod exposition;
+mod forwarding;
 mod guests;
 mod keys;
 mod middleware;
@@ -139,6 +140,9 @@ impl Web {
     }
 
     async fn propose(&self, permit: &Permit<'_>, command: &Command) -> Result<Outcome, Failure> {
+        if permit.is_forwarded() {
+            return self.forward(permit, command.clone()).await;
+        }
         let mut encoded = BytesMut::new();
         command.encode_by(permit.token(), &mut encoded);
         let command = encoded.freeze();

@@ -151,7 +151,9 @@ impl Web {
         op: Op,
     ) -> Result<Guarded, Failure> {
         let revisions = self.revisions(request, params)?;
-        self.shared.view.write_refusal().map_or(Ok(()), Err)?;
+        if !permit.is_forwarded() {
+            self.shared.view.write_refusal().map_or(Ok(()), Err)?;
+        }
         levels::too_new(&op, &self.shared.view).map_or(Ok(()), Err)?;
         let (session, id) = idempotency(request.headers())?;
         let Some(op) = WriteOp::from_op(&revisions.guard(key, op)) else {

@@ -1,11 +1,13 @@
 //! Messages about calls that a node passes to its leader.
 
 use actix::Message;
+use bytes::Bytes;
 use quorate_core::forward::Call;
 use quorate_core::types::{Position, Term};
 use quorate_core::wire::forward::Answer;
+use tokio::sync::oneshot;
 
-use crate::messages::reply::Reply;
+use crate::messages::reply::{Outcome, Reply};
 
 /// Execute these calls, whichever node leads.
 #[derive(Message)]
@@ -26,3 +28,13 @@ pub struct Returned {
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Committed(pub Position);
+
+/// Send this command to the leader, once.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Relay {
+    /// The encoded command.
+    pub command: Bytes,
+    /// Gets the leader's answer, if one comes.
+    pub reply: oneshot::Sender<Outcome>,
+}

@@ -5,7 +5,8 @@
 //! | [`Tick`] | clock → raft |
 //! | [`Propose`], [`Read`], [`LeaseRead`] | client session, HTTP, forward → raft |
 //! | [`Renew`] | client session, forward → raft |
-//! | [`Submit`] | etcd's API → forward |
+//! | [`Submit`] | etcd's API, HTTP → forward |
+//! | [`Relay`] | HTTP → forward |
 //! | [`Returned`] | connection to the leader → forward |
 //! | [`Committed`] | forward → raft |
 //! | [`Received`], [`Silenced`] | accepted peer connection → raft |

@@ -95,13 +95,8 @@ impl Door {
 /// closing a socket with unread bytes would discard the reply.
 async fn refuse(tcp: &mut TcpStream) -> io::Result<()> {
     let mut request = [0; 4_096];
-    let _ = tcp.read(&mut request).await?;
-    let body = r#"{"code":"tls_required","message":"this address takes encrypted connections only: use https:// or wss://, and name the CA's file (--ca, QUORATE_CA)"}"#;
-    let answer = format!(
-        "HTTP/1.1 426 Upgrade Required\r\nupgrade: TLS/1.2\r\nconnection: upgrade, close\r\n\
-         content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
-        body.len()
-    );
+    let length = tcp.read(&mut request).await?;
+    let answer = super::tls_required::response(&String::from_utf8_lossy(&request[..length]));
     tcp.write_all(answer.as_bytes()).await?;
     tcp.shutdown().await
 }

@@ -24,6 +24,7 @@ use crate::shared::settings::Settings;
 use crate::ui::Collector;
 
 pub(crate) mod authority;
+pub(crate) mod browsers;
 pub mod clients;
 pub mod connections;
 mod cors;
@@ -34,6 +35,7 @@ pub mod listening;
 pub mod origin;
 pub mod peers;
 mod snapshots;
+mod tls_required;
 
 /// The state that the server's handlers need.
 #[derive(Clone)]
@@ -164,13 +166,13 @@ async fn admitted(
 
 /// Middleware for health checks, metrics and etcd's paths, whose clients come by the names of
 /// services. Only POSTs and websockets reach data here, and a browser sends `Origin` with those, so
-/// a request without it may name any host.
+/// a request without it may name any host, unless it looks like a browser's.
 async fn by_any_name(
     parts: web::Data<Parts>,
     request: ServiceRequest,
     next: Next<BoxBody>,
 ) -> Result<ServiceResponse, Error> {
-    if request.headers().contains_key(ORIGIN)
+    if (request.headers().contains_key(ORIGIN) || browsers::is_browser(request.headers()))
         && let Some(refused) = origin_refusal(&parts, &request, false)
     {
         return Ok(request.into_response(refused));
@@ -197,7 +199,11 @@ fn surplus(parts: &Parts, request: &ServiceRequest) -> Option<String> {
 }
 
 fn origin_refusal(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<HttpResponse> {
-    let clients = || parts.shared.view.members().into_iter().map(|member| member.client).collect();
+    let view = &parts.shared.view;
+    let clients = || {
+        let current = view.members().into_iter().map(|member| member.client);
+        current.chain(view.former.recent(view.clock.now())).collect()
+    };
     let uri = request.uri();
     let headers = request.headers();
     let web = &parts.settings.web;

@@ -12,6 +12,7 @@ use actix_web::HttpResponse;
 use actix_web::http::Uri;
 use actix_web::http::header::{HOST, HeaderMap, HeaderValue, ORIGIN};
 
+use super::browsers;
 use crate::shared::settings::Web;
 
 /// The reason to refuse a request, if any. `clients` returns the members' client addresses. With
@@ -34,6 +35,9 @@ pub fn refusal(
     {
         return Some(format!("Host \"{host}\" is not allowed: add it to http.allowed_hosts"));
     }
+    if let Some(why) = browsers::refusal(uri.path(), headers) {
+        return Some(why.to_owned());
+    }
     let mut origins = headers.get_all(ORIGIN).map(|origin| origin.to_str().unwrap_or("?"));
     let strange = origins.find(|origin| {
         !origin_allowed(origin, &host, &web.allowed_origins)
@@ -41,6 +45,12 @@ pub fn refusal(
     });
     strange
         .map(|origin| format!("Origin \"{origin}\" is not allowed: add it to http.allowed_origins"))
+}
+
+/// Whether the request names an origin other than its own host.
+pub(crate) fn is_cross_origin(uri: &Uri, headers: &HeaderMap) -> bool {
+    let origin = headers.get(ORIGIN).and_then(|origin| origin.to_str().ok());
+    origin.is_some_and(|origin| !is_at(origin, &host_of(uri, headers)))
 }
 
 /// The request's host and port, or an empty string. An absolute URI overrides the `Host` header
@@ -88,10 +98,15 @@ fn without_port(host: &str) -> &str {
     }
 }
 
-/// Whether the origin has this host and port.
+/// Whether the origin has this host and port. An origin leaves out its scheme's default port.
 fn is_at(origin: &str, authority: &str) -> bool {
-    let same = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
-    same.is_some_and(|of_page| of_page.eq_ignore_ascii_case(authority))
+    let (of_page, default_port) = match origin.split_once("://") {
+        Some(("http", rest)) => (rest, ":80"),
+        Some(("https", rest)) => (rest, ":443"),
+        _ => return false,
+    };
+    let short = authority.strip_suffix(default_port).unwrap_or(authority);
+    of_page.eq_ignore_ascii_case(authority) || of_page.eq_ignore_ascii_case(short)
 }
 
 fn origin_allowed(origin: &str, host: &str, allowed: &[String]) -> bool {
@@ -154,6 +169,14 @@ mod tests {
         assert!(!check("n2.db.internal:7101", Some("http://n3.db.internal:7101")));
         assert!(check("10.0.0.5:7101", Some("http://n2.db.internal:7101")), "a member's page");
         assert!(!check("10.0.0.5:7101", Some("http://n2.db.internal:8080")));
+    }
+
+    #[test]
+    fn an_origin_without_a_port_is_at_the_port_of_its_scheme() {
+        assert!(is_at("http://a", "a:80"));
+        assert!(is_at("https://[::1]", "[::1]:443"));
+        assert!(!is_at("http://a", "a:443"));
+        assert!(!is_at("http://a", "a:8080"));
     }
 
     #[test]

@@ -3,8 +3,7 @@
 use std::sync::OnceLock;
 
 use actix_web::http::header::{
-    AcceptEncoding, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG,
-    Encoding, REFERRER_POLICY, VARY,
+    AcceptEncoding, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, Encoding, VARY,
 };
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, Resource, web};
 use sha2::{Digest, Sha256};
@@ -52,10 +51,9 @@ impl File {
     fn response(&self, request: &HttpRequest, web: &Web) -> HttpResponse {
         let tag = self.tag.get_or_init(|| format!("{:.16x}", Sha256::digest(self.gzip)));
         let mut response = HttpResponse::Ok();
+        policy::add_headers(&mut response, request, &web.shared.view);
         response
             .insert_header((CONTENT_TYPE, self.content_type))
-            .insert_header((CONTENT_SECURITY_POLICY, policy(request, web)))
-            .insert_header((REFERRER_POLICY, "no-referrer"))
             .insert_header((CACHE_CONTROL, "no-cache"))
             .insert_header((VARY, "accept-encoding"));
         if accepts_gzip(request) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use actix_web::{HttpRequest, HttpResponse, web};
 use actix_ws::{CloseCode, Message, MessageStream, Session};
 use futures_util::StreamExt;
-use quorate_core::wire::client::{ErrorCode, Failure, Op};
+use quorate_core::wire::client::{ErrorCode, Failure, MemberInfo, Op};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
@@ -16,11 +16,8 @@ use super::crowded;
 use crate::http::{Web, respond};
 use crate::ui::Feed;
 
-/// How often changes are sent.
+/// How often an update is sent. Even an empty one is, or the page would switch to another node.
 const PAUSE: Duration = Duration::from_millis(250);
-/// After this many intervals without a change, an empty update is sent. Otherwise the page would
-/// switch to another node.
-const SILENCE: u32 = 4;
 /// How long a page has to send its token.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The size limit of the message that carries the token.
@@ -57,11 +54,18 @@ async fn show(
 ) {
     let ended = show_until(&request, &web, &mut session, &mut stream).await;
     if let Err(failure) = ended {
-        let refusal =
-            json!({"refused": {"code": failure.code.as_str(), "message": failure.message}});
-        drop(session.text(refusal.to_string()).await);
+        drop(session.text(refusal(&failure, &[])).await);
     }
     drop(session.close(Some(CloseCode::Normal.into())).await);
+}
+
+/// The last message to a page that is not served. It may try the `members` instead.
+fn refusal(failure: &Failure, members: &[MemberInfo]) -> String {
+    let mut refused = json!({"code": failure.code.as_str(), "message": failure.message});
+    if !members.is_empty() {
+        refused["members"] = json!(members);
+    }
+    json!({"refused": refused}).to_string()
 }
 
 async fn show_until(
@@ -77,18 +81,15 @@ async fn show_until(
         .map_err(|error| Failure::new(ErrorCode::BadRequest, error.to_string()))?;
     let guest = web.guest_with_token(request, greeting.token.as_deref()).await?;
     let permit = guest.permit(&Op::Status)?;
-    let mut feed = Feed::open(&web.collector).ok_or_else(crowded)?;
-    let mut silent = 0;
+    let Some(mut feed) = Feed::open(&web.collector) else {
+        drop(session.text(refusal(&crowded(), &web.shared.view.members())).await);
+        return Ok(());
+    };
     loop {
         permit.holds(web)?;
-        let changes = feed.changes(&web.shared.view);
-        silent = if changes.is_some() { 0 } else { silent + 1 };
-        if changes.is_some() || silent == SILENCE {
-            silent = 0;
-            let changes = changes.unwrap_or_else(|| json!({}));
-            if session.text(changes.to_string()).await.is_err() {
-                return Ok(());
-            }
+        let changes = feed.changes(&web.shared.view).unwrap_or_else(|| json!({}));
+        if session.text(changes.to_string()).await.is_err() {
+            return Ok(());
         }
         tokio::select! {
             () = sleep(PAUSE) => {}

@@ -2,14 +2,14 @@
 //! `requests`.
 
 use actix_web::http::header::LOCATION;
-use actix_web::{HttpRequest, HttpResponse, Resource};
+use actix_web::{HttpResponse, Resource};
 use quorate_core::wire::client::{ErrorCode, Failure};
 
-use super::{READ, Web, at};
-use crate::server::connections::Scheme;
+use super::{READ, at};
 
 mod files;
 mod live;
+mod policy;
 mod requests;
 
 /// The routes under `/ui/`.
@@ -35,25 +35,6 @@ pub(crate) fn front_page() -> Resource {
     });
     let to_page = || async { HttpResponse::Found().insert_header((LOCATION, "ui/")).finish() };
     at("/", READ).guard(wants_html).get(to_page)
-}
-
-/// The content security policy. The page may connect only to the members, which it needs for
-/// failover. Inline code is forbidden, so a key or value can never run as a script.
-fn policy(request: &HttpRequest, web: &Web) -> String {
-    let is_plain = |address: &String| {
-        address.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".:-[]_".contains(&byte))
-    };
-    let scheme = request.conn_data::<Scheme>().map_or("http", |scheme| scheme.0);
-    let socket = if scheme == "https" { "wss" } else { "ws" };
-    let members = web.shared.view.members().into_iter().map(|member| member.client);
-    let members: String = members
-        .filter(is_plain)
-        .map(|address| format!(" {scheme}://{address} {socket}://{address}"))
-        .collect();
-    format!(
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; \
-         connect-src 'self'{members}; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
-    )
 }
 
 fn crowded() -> Failure {

@@ -24,6 +24,7 @@ use crate::shared::tls::Tls;
 mod access;
 mod conflicts;
 mod disk;
+mod former;
 mod rows;
 
 pub(crate) use quorate_core::health::member_rows;
@@ -80,6 +81,8 @@ pub struct View {
     pub round_trips: RoundTrips,
     /// The peers that belong to another cluster, or to another founding of this one.
     pub(crate) conflicts: conflicts::Conflicts,
+    /// The client addresses of recently removed members.
+    pub(crate) former: former::FormerAddresses,
     cluster: String,
     cluster_id: u64,
     version: String,
@@ -110,6 +113,7 @@ impl View {
             pulses: Pulses::default(),
             round_trips: RoundTrips::default(),
             conflicts: conflicts::Conflicts::default(),
+            former: former::FormerAddresses::default(),
             cluster: settings.cluster.clone(),
             cluster_id: settings.cluster_id,
             version: settings.version.clone(),
@@ -129,8 +133,9 @@ impl View {
         let same = raft.membership_committed == status.membership_committed
             && leads(&raft) == leads(&status)
             && raft.membership == status.membership;
-        *raft = status;
+        let old = std::mem::replace(&mut *raft, status);
         if !same {
+            self.former.remember(&old.membership, self.clock.now());
             self.members_changed.fetch_add(1, Ordering::SeqCst);
         }
     }

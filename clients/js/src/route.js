@@ -25,11 +25,20 @@ export function addresses(endpoints) {
 
 /** @param {string} word */
 function parseAddress(word) {
-  const [, host, port, path] = ADDRESS.exec(word) ?? [];
+  const [, host, port, path] = ADDRESS.exec(withDefaultPort(word)) ?? [];
   const address = `${host}:${port}${path}`;
   if (host && Number(port) >= 1 && isUrl(`ws://${address}`)) return address;
   const ipv6 = word.includes("::") ? ", or [host]:port for IPv6" : "";
   throw new TypeError(`"${withoutSecrets(word)}" is no address: write host:port${ipv6}`);
+}
+
+/**
+ * Adds the scheme's port to a URL that has none, such as `location.origin` behind a proxy.
+ * @param {string} word
+ */
+function withDefaultPort(word) {
+  const portless = /^(?:http|ws)(s?):\/\/(?:[^/:@?#]+|\[[^/]+\])(?=\/|$)/;
+  return word.replace(portless, (start, secure) => `${start}:${secure ? 443 : 80}`);
 }
 
 /** @param {string} text */

@@ -47,6 +47,11 @@ test("an invalid address is refused before anything is dialled", () => {
   }
 });
 
+test("a URL without a port means the port of its scheme", () => {
+  const { found } = addresses("https://a/below,http://[::1],wss://b:7");
+  assert.deepEqual(found, ["a:443/below", "[::1]:80", "b:7"]);
+});
+
 test("each address is tried before there is a pause, and each leader that is named", () => {
   const route = new Route(addresses(" a:1, ws://b:2/,").found);
   assert.deepEqual([route.next(), route.pause(true), route.next()], ["a:1", 0, "b:2"]);

@@ -1,0 +1,53 @@
+//! Executes a browser's requests through the leader. Other clients are redirected, but a browser
+//! follows a redirect to another node without its token and with `Origin: null`, which is refused.
+
+use actix_web::HttpRequest;
+use actix_web::http::header::ORIGIN;
+use bytes::BytesMut;
+use quorate_core::kv::Command;
+use quorate_core::levels::V0_3;
+use quorate_core::wire::client::Failure;
+
+use super::{Permit, Web};
+use crate::forward::Call;
+use crate::messages::reply::Outcome;
+use crate::server::browsers::is_browser;
+
+impl Web {
+    /// Whether this node answers the request in the leader's place.
+    pub(super) fn should_forward(&self, request: &HttpRequest) -> bool {
+        let headers = request.headers();
+        (headers.contains_key(ORIGIN) || is_browser(headers))
+            && !self.shared.view.leads()
+            && !self.has_old_leader()
+    }
+
+    /// Whether the leader is known to be of a version that accepts no forwarded requests.
+    fn has_old_leader(&self) -> bool {
+        let view = &self.shared.view;
+        let status = view.raft();
+        let levels = view.levels.rows(&status.membership);
+        let leader = levels.iter().find(|row| Some(row.id) == status.leader);
+        leader.is_some_and(|row| row.level < V0_3)
+    }
+
+    pub(super) async fn forward(
+        &self,
+        permit: &Permit<'_>,
+        command: Command,
+    ) -> Result<Outcome, Failure> {
+        let token = permit.token();
+        let call = match command {
+            Command::Write { session: 0, op, .. } => Call::Write { token, op },
+            Command::Write { session, id, acked, op, .. } => {
+                Call::SessionWrite { token, session, id, acked, op }
+            }
+            other => {
+                let mut encoded = BytesMut::new();
+                other.encode_by(token, &mut encoded);
+                return self.shared.relay(encoded.freeze()).await;
+            }
+        };
+        Ok(self.shared.execute(call).await)
+    }
+}
