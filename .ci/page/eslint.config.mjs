@@ -1,4 +1,4 @@
-// Lint rules for the web UI. There is no build step: browsers run the files as they are.
+// Lint rules for the web UI. actors/build.rs joins the files, but does not transpile them.
 
 import js from "@eslint/js";
 import globals from "globals";
