@@ -19,6 +19,8 @@ mod doors;
 mod keys;
 #[path = "ui/playing.rs"]
 mod playing;
+#[path = "ui/verdicts.rs"]
+mod verdicts;
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
@@ -73,6 +75,8 @@ async fn without_a_quorum_the_page_says_why_and_what_to_do() {
     browser.picture("no-quorum").await;
     cluster.start_node(2);
     browser.until(&format!("{HEALTH} === 'degraded'")).await;
+    // The page has asked the stopped nodes itself, which the browser logs.
+    browser.complaints.retain(|it| !it.contains("ERR_CONNECTION_"));
     assert!(browser.complaints.is_empty(), "{:#?}", browser.complaints);
 }
 
@@ -84,6 +88,9 @@ async fn an_isolated_node_reports_only_its_own_status() {
     browser.open(&format!("http://{}/ui/", cluster.endpoint(1))).await;
     browser.until(&format!("{HEALTH} === 'healthy'")).await;
     cluster.net().split(&[1], &[2, 3]);
+    // The others must not answer the browser either, or the page would move to them.
+    cluster.pause(2);
+    cluster.pause(3);
     browser.until(&format!("{HEALTH} === 'cut off'")).await;
     let said = browser.value("document.getElementById('say').textContent").await;
     assert_eq!(said, "n1 does not reach n2, n3: they may be down, or serve without it");

@@ -11,8 +11,9 @@ use quorate_core::wire::peer::{decode_picture, encode_picture};
 use tokio::time::{sleep, timeout};
 use tokio_tungstenite::tungstenite::Message;
 
+use super::pace::Pace;
 use super::playground::{PROOF, Playground, PlaygroundReply};
-use super::report::{Report, ReportRequest, Reporter};
+use super::report::{EVENTS, Report, ReportRequest, Reporter};
 use crate::peer::dial::{Dial, Dialler};
 use crate::peer::link::{Socket, connect};
 use crate::shared::events::Event;
@@ -41,6 +42,7 @@ struct Inner {
 #[derive(Default)]
 struct Cache {
     viewers: usize,
+    is_polling: bool,
     states: BTreeMap<NodeId, NodeState>,
     /// The latest result of the playground's checks.
     proof: Option<PlaygroundReply>,
@@ -52,10 +54,13 @@ pub(super) struct NodeState {
     pub(super) report: Option<Report>,
     /// Why the node is unreachable, if it is.
     pub(super) away: Option<String>,
+    /// How long the node has not answered, if it has missed two polls.
+    pub(super) silent_ms: Option<u64>,
+    pub(super) pace: Pace,
     /// The last round-trip time, in microseconds.
     pub(super) trip: u64,
     /// How far the node's clock is ahead of the local clock, in microseconds.
-    ahead: i64,
+    pub(super) ahead: i64,
     uncertainty: u64,
     pub(super) events: VecDeque<Event>,
 }
@@ -88,15 +93,20 @@ impl Collector {
             return None;
         }
         cache.viewers += 1;
-        if cache.viewers == 1 {
+        if !std::mem::replace(&mut cache.is_polling, true) {
             drop(actix_rt::spawn(self.clone().collect()));
         }
         Some(Viewer(self.clone()))
     }
 
-    /// The latest state of each node.
+    /// The latest state of each node, except those that have only just been asked.
     pub(super) fn states(&self) -> BTreeMap<NodeId, NodeState> {
-        self.lock().states.clone()
+        let mut states = self.lock().states.clone();
+        states.retain(|_, state| {
+            state.silent_ms = state.pace.silent_ms(Duration::from_micros(state.trip));
+            state.report.is_some() || state.away.is_some() || state.silent_ms.is_some()
+        });
+        states
     }
 
     /// The playground that this node is a part of.
@@ -114,17 +124,23 @@ impl Collector {
         millis(self.0.dialler.settings.raft.election_timeout)
     }
 
-    fn has_viewers(&self) -> bool {
-        self.lock().viewers > 0
+    /// Empties the cache if the last viewer has left. The next viewer then starts polling again.
+    fn keeps_polling(&self) -> bool {
+        let mut cache = self.lock();
+        if cache.viewers == 0 {
+            *cache = Cache::default();
+        }
+        cache.is_polling
     }
 
     /// Polls this node, and keeps one polling task running for each peer.
     async fn collect(self) {
         let mut tasks = BTreeMap::new();
         let own = self.0.dialler.settings.id;
-        while self.has_viewers() {
+        while self.keeps_polling() {
             let since = self.lock().states.get(&own).map_or(0, NodeState::last_event);
-            if let Some(report) = self.0.reporter.report(ReportRequest { since }).await {
+            if let Some(mut report) = self.0.reporter.report(ReportRequest { since }).await {
+                report.events = self.0.dialler.view.events.since(since, KEPT);
                 self.lock().states.entry(own).or_default().update(report, 0, 0);
             }
             if let Some(playground) = &self.0.playground {
@@ -149,10 +165,10 @@ impl Collector {
             sleep(PAUSE).await;
         }
         tasks.into_values().for_each(|task| task.abort());
-        self.lock().states.clear();
     }
 
     async fn poll_peer(self, mut dial: Dial) {
+        self.lock().states.entry(dial.peer).or_default();
         loop {
             let why = match connect(&mut dial, TIMEOUT).await {
                 Ok(mut socket) => self.poll_socket(dial.peer, &mut socket).await,
@@ -176,8 +192,11 @@ impl Collector {
                 Err(_) => return "no answer".to_owned(),
             };
             let answered = self.0.dialler.view.clock.now().0;
+            let has_more = report.events.len() >= EVENTS;
             self.lock().states.entry(peer).or_default().update(report, asked, answered);
-            sleep(PAUSE).await;
+            if !has_more {
+                sleep(PAUSE).await;
+            }
         }
     }
 }
@@ -196,6 +215,11 @@ async fn ask(socket: &mut Socket, ask: ReportRequest) -> Result<Report, String> 
 }
 
 impl NodeState {
+    /// The node's report, unless that is out of date.
+    pub(super) fn current(&self) -> Option<&Report> {
+        self.report.as_ref().filter(|_| self.away.is_none() && self.silent_ms.is_none())
+    }
+
     fn last_event(&self) -> u64 {
         self.events.back().map_or(0, |event| event.number)
     }
@@ -204,8 +228,10 @@ impl NodeState {
     fn update(&mut self, mut report: Report, asked: u64, answered: u64) {
         if self.report.as_ref().is_some_and(|known| report.now < known.now) {
             // The node has restarted, which resets its clock and its event numbers.
-            *self = Self::default();
+            *self = Self { pace: self.pace, ..Self::default() };
+            report.events.clear();
         }
+        self.pace.record(self.report.as_ref().map(|known| &known.status), &report.status);
         let trip = answered - asked;
         // Shorter round trips give better offsets. An old estimate gets worse as the clocks drift.
         self.uncertainty += 100;

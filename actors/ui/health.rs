@@ -1,38 +1,158 @@
-//! The line at the top of the page: the cluster's health as this node sees it.
+//! The header of the page: the cluster's health as this node sees it.
 
 use std::collections::BTreeMap;
 
 use quorate_core::health::{Condition, Health, Verdict, assess, names, quorum};
 use quorate_core::types::NodeId;
-use quorate_core::wire::client::Status;
+use quorate_core::wire::client::{LOW_SPACE, Status};
 use serde_json::{Value, json};
 
 use super::collector::NodeState;
-use crate::shared::space::LOW_SPACE;
+use super::pace::{has_alarm, has_contact};
+use super::signs;
 use crate::shared::view::View;
 
-type Nodes = BTreeMap<NodeId, NodeState>;
+pub(super) type Nodes = BTreeMap<NodeId, NodeState>;
 
-/// Returns the verdict, its severity and an explanation.
-pub(super) fn headline(states: &Nodes, view: &View) -> Value {
+/// A shorter gap between writes is not shown.
+const STALL_MS: u64 = 1_000;
+
+/// Adds the verdict, the alarms and each node's signs to the state that the page gets.
+pub(super) fn add_health(scene: &mut Value, states: &Nodes, view: &View) {
     let reports = reports(states, view);
     let health = assess(&reports.iter().collect::<Vec<_>>());
-    let is_asking = view.members().iter().any(|member| !states.contains_key(&member.id));
-    let is_full = |it: &Status| it.role == "leader" && it.alarms.iter().any(|it| it == LOW_SPACE);
-    let sentence = sentence(health.clone());
-    match health.verdict {
-        Verdict::Split => json!(["two clusters", "bad", health.split]),
-        _ if reports.iter().any(is_full) => {
-            json!(["no writes", "bad", format!("the leader is short of disk space; {sentence}")])
-        }
-        Verdict::Healthy => json!(["healthy", "good", sentence]),
-        Verdict::Degraded => json!(["degraded", "warn", sentence]),
-        Verdict::Stalled => json!(["stalled", "bad", sentence]),
-        _ if is_asking => json!(["unknown", "warn", "the other nodes are being asked"]),
-        Verdict::Unknown => json!(["unknown", "warn", health.summary()]),
-        Verdict::NoLeader => json!(["no leader", "warn", "the voters are electing one"]),
-        Verdict::NoQuorum => without_quorum(&health, states, view.node()),
+    let sight = Sight { states, health, own: view.node() };
+    let current = states.values().filter_map(NodeState::current);
+    let alarms: Vec<String> = current.flat_map(signs::warnings).collect();
+    let crown = sight.leader().map(|leader| NodeId(leader.node));
+    scene["health"] = sight.headline(view);
+    scene["alarms"] = json!(alarms);
+    scene["stalled"] = json!(sight.stalled_ms().map(signs::rounded));
+    scene["missing"] = json!(sight.is_in_minority().then(|| sight.missing()));
+    for id in states.keys() {
+        signs::add(&mut scene["nodes"][id.to_string()], *id, states, crown);
     }
+}
+
+fn reports(states: &Nodes, view: &View) -> Vec<Status> {
+    let current = states.values().filter_map(NodeState::current);
+    let mut reports: Vec<Status> = current.map(|report| report.status.clone()).collect();
+    // Older versions do not report the members.
+    for report in reports.iter_mut().filter(|report| report.members.is_empty()) {
+        report.members = view.members();
+    }
+    reports
+}
+
+/// What one node can see of the cluster.
+struct Sight<'a> {
+    states: &'a Nodes,
+    health: Health,
+    own: NodeId,
+}
+
+impl Sight<'_> {
+    fn status(&self, id: NodeId) -> Option<&Status> {
+        Some(&self.states.get(&id)?.current()?.status)
+    }
+
+    /// The voters that were asked and do not answer.
+    fn missing(&self) -> Vec<NodeId> {
+        let voters = self.health.members.iter().filter(|it| it.votes).map(|it| it.member.id);
+        voters.filter(|id| self.states.contains_key(id) && self.status(*id).is_none()).collect()
+    }
+
+    /// Whether the nodes in sight are too few to speak for the cluster.
+    fn is_in_minority(&self) -> bool {
+        let missing = self.missing().len();
+        let are_few = self.health.voters - missing < quorum(self.health.voters);
+        let is_led = self.health.verdict != Verdict::Stalled
+            && self.health.leader.is_some_and(|id| self.status(id).is_none_or(has_contact));
+        missing > 0 && (self.health.verdict == Verdict::NoQuorum || (are_few && !is_led))
+    }
+
+    /// Nodes count as down only if they refuse connections. Silent nodes may have a quorum of
+    /// their own.
+    fn are_missing_down(&self) -> bool {
+        let why = |id| self.states.get(id).and_then(|state| state.away.as_deref());
+        self.missing().iter().all(|id| why(id) == Some("connection refused"))
+    }
+
+    /// The leader of the highest term, if it answers and has not lost its quorum.
+    fn leader(&self) -> Option<&Status> {
+        let leader = self.status(self.health.leader?)?;
+        (leader.role == "leader" && !self.is_in_minority()).then_some(leader)
+    }
+
+    /// How long writes have been stopped. An idle cluster is not stalled, and neither is one that
+    /// may be writing out of sight.
+    fn stalled_ms(&self) -> Option<u64> {
+        let is_stopped = match self.leader() {
+            Some(leader) => !self.states.get(&NodeId(leader.node))?.pace.is_progressing(),
+            None if self.is_in_minority() => self.are_missing_down(),
+            None => self.health.verdict == Verdict::NoLeader,
+        };
+        let shortest = self.states.values().filter_map(|it| it.pace.stalled_ms()).min()?;
+        (is_stopped && shortest >= STALL_MS).then_some(shortest)
+    }
+
+    /// Returns the verdict, its severity and an explanation.
+    fn headline(&self, view: &View) -> Value {
+        let own = self.own;
+        let members = view.members();
+        let is_asking = members.iter().any(|member| !self.states.contains_key(&member.id));
+        match self.health.verdict {
+            Verdict::Split => json!(["two clusters", "bad", self.health.split]),
+            _ if members.is_empty() => unknown(&format!("n{own} has not joined a cluster yet")),
+            _ if members.iter().all(|member| member.id != own) => {
+                json!(["not a member", "warn", format!("n{own} is not a member of the cluster")])
+            }
+            _ if self.leader().is_some() => self.with_leader(),
+            _ if is_asking || self.status(own).is_none() => unknown("the nodes are being asked"),
+            _ if self.is_in_minority() => self.without_quorum(),
+            Verdict::NoQuorum => unknown("the nodes are being asked"),
+            _ => match self.health.leader.filter(|id| self.status(*id).is_none()) {
+                Some(id) => {
+                    unknown(&format!("n{id}, the last known leader, does not answer n{own}"))
+                }
+                None => json!(["no leader", "warn", "the voters are electing one"]),
+            },
+        }
+    }
+
+    fn with_leader(&self) -> Value {
+        let sentence = sentence(self.health.clone());
+        if self.leader().is_some_and(|leader| has_alarm(leader, LOW_SPACE)) {
+            return json!(["refuses writes", "bad", sentence]);
+        }
+        match self.health.verdict {
+            Verdict::Healthy if self.stalled_ms().is_none() => json!(["healthy", "good", sentence]),
+            Verdict::Degraded if self.stalled_ms().is_none() => {
+                json!(["degraded", "warn", sentence])
+            }
+            _ => json!(["stalled", "bad", sentence]),
+        }
+    }
+
+    fn without_quorum(&self) -> Value {
+        let named = names(self.missing());
+        if self.are_missing_down() {
+            let voters = self.health.voters;
+            let up = voters - self.missing().len();
+            let needed = quorum(voters);
+            let sentence =
+                format!("{up} of {voters} voters up, {needed} are needed: start {named}");
+            return json!(["no quorum", "bad", sentence]);
+        }
+        let own = self.own;
+        let sentence =
+            format!("n{own} does not reach {named}: they may be down, or serve without it");
+        json!(["cut off", "bad", sentence])
+    }
+}
+
+fn unknown(why: &str) -> Value {
+    json!(["unknown", "warn", why])
 }
 
 /// The line is short, so the members that do not answer are named together, at its end.
@@ -45,35 +165,4 @@ fn sentence(mut health: Health) -> String {
         parts.push(format!("{away} away"));
     }
     parts.join("; ")
-}
-
-fn reports(states: &Nodes, view: &View) -> Vec<Status> {
-    let current = states.values().filter(|state| state.away.is_none());
-    let latest = current.filter_map(|state| state.report.as_ref());
-    let mut reports: Vec<Status> = latest.map(|report| report.status.clone()).collect();
-    // Older versions do not report the members.
-    for report in reports.iter_mut().filter(|report| report.members.is_empty()) {
-        report.members = view.members();
-    }
-    reports
-}
-
-/// Nodes count as down only if they refuse connections. Silent nodes may have a quorum of their
-/// own.
-fn without_quorum(health: &Health, states: &Nodes, own: NodeId) -> Value {
-    if health.members.is_empty() {
-        return json!(["unknown", "warn", format!("n{own} has not joined a cluster yet")]);
-    }
-    let away =
-        health.members.iter().filter(|it| it.votes && it.condition == Condition::Unreachable);
-    let away: Vec<NodeId> = away.map(|it| it.member.id).collect();
-    let why = |id| states.get(id).and_then(|state| state.away.as_deref());
-    let named = names(away.iter().copied());
-    if away.iter().all(|id| why(id) == Some("connection refused")) {
-        let needed = quorum(health.voters);
-        let sentence = format!("{}, {needed} are needed: start {named}", health.summary());
-        return json!(["no quorum", "bad", sentence]);
-    }
-    let sentence = format!("n{own} does not reach {named}: they may be down, or serve without it");
-    json!(["cut off", "bad", sentence])
 }

@@ -7,7 +7,7 @@ use quorate_core::types::NodeId;
 use serde_json::{Map, Value, json};
 
 use super::collector::{Collector, NodeState, Viewer};
-use super::health::headline;
+use super::health::add_health;
 use super::report::Report;
 use super::story::{Film, Story, replay, sentence};
 use crate::shared::view::{View, millis};
@@ -45,17 +45,17 @@ impl Feed {
         let nodes: Map<String, Value> =
             states.iter().map(|(id, state)| (id.to_string(), node(state))).collect();
         let proof = self.collector.proof();
-        let now = json!({
+        let mut now = json!({
             "cluster": view.cluster(),
             "here": view.node(),
             "timeout": self.collector.election_timeout(),
             "members": view.members(),
-            "health": headline(&states, view),
             "nodes": nodes,
             "story": self.story.update(&states, view),
             "proof": proof.as_ref().map(|proof| &proof.said),
             "holds": proof.as_ref().map(|proof| proof.ok),
         });
+        add_health(&mut now, &states, view);
         let mut changed = difference(&self.known, &now).unwrap_or_else(|| json!({}));
         self.known = now;
         let events = self.events(&states, view);

@@ -7,8 +7,10 @@
 mod collector;
 mod health;
 mod live;
+mod pace;
 mod playground;
 mod report;
+mod signs;
 mod story;
 
 pub use collector::Collector;

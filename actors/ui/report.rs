@@ -18,7 +18,7 @@ use crate::shared::settings::ProcessUse;
 use crate::shared::view::{NOT_RECEIVING, millis};
 
 /// The most events in one report, which keeps the message short.
-const EVENTS: usize = 64;
+pub(super) const EVENTS: usize = 64;
 
 /// A request for a report.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -46,6 +46,8 @@ pub struct Report {
     pub write_us: Option<[u64; 2]>,
     /// The median and 99th percentile of recent log syncs, in microseconds.
     pub sync_us: Option<[u64; 2]>,
+    /// The fastest of the last three syncs, which shows a slow disk sooner than the median.
+    pub fastest_sync_ms: Option<u64>,
     /// Connections of clients.
     pub connections: usize,
     /// Watches of clients.
@@ -88,6 +90,7 @@ impl Reporter {
             receiving: (receiving < NOT_RECEIVING).then_some(receiving),
             write_us: view.pulses.writes.lately(view.clock.now()),
             sync_us: view.pulses.syncs.lately(view.clock.now()),
+            fastest_sync_ms: view.pulses.syncs.least_of_last(3, view.clock.now()).map(millis),
             connections: metrics.open_connections(),
             watches: metrics.watches.get(),
             entries: metrics.applied_entries.get(),

@@ -5,12 +5,9 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use comfy_table::{CellAlignment, Table, presets::NOTHING};
-use quorate_actors::shared::space::LOW_SPACE;
-use quorate_core::health::{Health, Verdict};
+use quorate_core::health::{Health, Verdict, alarms};
 use quorate_core::types::NodeId;
-use quorate_core::wire::client::{
-    CERTIFICATE_ENDS, DISK_HANGS, ErrorCode, LACKS_STATE, Op, PeerStatus, Status, Success,
-};
+use quorate_core::wire::client::{ErrorCode, Op, PeerStatus, Status, Success};
 use serde_json::{Value, json};
 
 use super::args::Common;
@@ -334,40 +331,4 @@ fn warnings(survey: &Survey) -> Vec<String> {
     warnings.extend(survey.health.faults());
     warnings.extend(survey.reports().flat_map(alarms));
     warnings
-}
-
-/// Explains each of a node's alarms, with advice.
-#[must_use]
-pub fn alarms(status: &Status) -> Vec<String> {
-    let has = |name: &str| status.alarms.iter().any(|alarm| alarm == name);
-    let node = status.node;
-    let hangs = has(DISK_HANGS).then(|| {
-        let or = if status.leader.is_some() {
-            format!("; if it does not come back: quorate member replace {node}")
-        } else {
-            String::new()
-        };
-        format!("n{node} has waited for its disk for more than a second: look at that disk{or}")
-    });
-    let lacks = has(LACKS_STATE).then(|| {
-        format!(
-            "n{node} has lost its state and waits for a snapshot from its leader; \
-             it answers no reads until then"
-        )
-    });
-    let ends = has(CERTIFICATE_ENDS).then(|| {
-        format!(
-            "n{node} has a certificate that ends within 30 days: quorate certs node {node} --renew"
-        )
-    });
-    let low = has(LOW_SPACE).then(|| {
-        let left = status.free_bytes >> 20;
-        let means = if status.role == "leader" {
-            "it refuses writes: free some space there, or run: quorate leader transfer"
-        } else {
-            "it would refuse writes as a leader: free some space there"
-        };
-        format!("n{node} has {left} MiB of disk left, less than storage.min_free_bytes; {means}")
-    });
-    low.into_iter().chain(hangs).chain(lacks).chain(ends).chain(distance::warning(status)).collect()
 }

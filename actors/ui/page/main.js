@@ -1,8 +1,10 @@
 // The entry point: keeps the cluster's state up to date, and draws the view that the URL names.
 
+import { EVENTS, merge } from "./channel.js";
 import { drawCluster, drawEvents } from "./cluster.js";
 import { curve, element, morph } from "./draw.js";
 import { endFilm, showFilm } from "./film.js";
+import { drawHeader } from "./header.js";
 import { Keys } from "./keys.js";
 import { Nodes } from "./nodes.js";
 import { Play } from "./play.js";
@@ -15,6 +17,7 @@ import { drawHeld, drawMembers, drawMetrics } from "./tables.js";
  *   receiving?: number | null, trip?: number, revision?: number, keys?: number, sessions?: number,
  *   watches?: number, connections?: number, memory?: number, cpu?: number, write?: [number, number]
  *   | null, sync?: [number, number] | null, state?: number, log?: number, free?: number,
+ *   crowned?: boolean, silent?: number, vouched?: boolean, disk?: string, unlinked?: number[],
  *   version?: string, alarms?: string[], peers?: Record<string, [number, string, boolean]>}} Member
  *   a node's latest state
  * @typedef {{id: number, role: string, client: string, peer: string}} MemberRow
@@ -22,6 +25,7 @@ import { drawHeld, drawMembers, drawMetrics } from "./tables.js";
  *   sentence, other node
  * @typedef {{cluster: string, here: number, timeout: number, members: MemberRow[],
  *   nodes: Record<string, Member>, health?: [word: string, kind: string, sentence: string],
+ *   alarms?: string[], stalled?: number, missing?: number[],
  *   proof?: string, holds?: boolean, events: EventRow[], newest: EventRow[],
  *   rates: {writes: number}}} Scene
  */
@@ -39,8 +43,6 @@ const scene = {
 };
 /** The last minute of each curve. @type {Record<string, number[]>} */
 const past = { writes: [], wait: [], sync: [], memory: [] };
-/** The most events that are kept. */
-const EVENTS = 1000;
 /** How long a new event is shown on the ring, in milliseconds. */
 const MOMENT = 1500;
 
@@ -52,44 +54,18 @@ const leader = () =>
   Object.entries(scene.nodes).find(([, node]) => node.role === "leader" && !node.away);
 
 const nodes = new Nodes({
-  clients: () => scene.members.map((member) => member.client),
-  leader: () => scene.members.find((member) => member.id === Number(leader()?.[0]))?.client,
   onUpdate,
-  onRefusal: (why) => {
-    if (why.code === "unauthenticated" || why.code === "permission_denied")
-      askForToken(why.message);
-    else showHealth("not shown", "bad", why.message);
-  },
-  onDisconnect: () => {
-    document.body.classList.add("old");
-    showHealth(
-      "not connected",
-      "bad",
-      `n${scene.here || "?"} does not answer: looking for another node`,
-    );
-  },
+  onNeedsToken: (why) => askForToken(why.message),
+  onTick: () => drawHeader(scene, nodes),
 });
 const keys = new Keys(scene, nodes);
 const play = new Play(part("play"), scene, nodes);
 
-/**
- * Merges changes into the known state. Null deletes a field.
- * @param {Record<string, any>} known
- * @param {Record<string, any>} changes
- */
-function merge(known, changes) {
-  for (const [name, value] of Object.entries(changes)) {
-    const old = known[name];
-    if (value === null) delete known[name];
-    else if (
-      typeof value === "object" &&
-      !Array.isArray(value) &&
-      typeof old === "object" &&
-      old !== null
-    )
-      merge(old, value);
-    else known[name] = value;
-  }
+/** Drops all that the previous node has reported, because a first update deletes nothing. */
+function forgetNode() {
+  const { newest, rates } = scene;
+  for (const name of Object.keys(scene)) Reflect.deleteProperty(scene, name);
+  Object.assign(scene, { members: [], nodes: {}, events: [], newest, rates });
 }
 
 /** When the first update from the current node arrived. */
@@ -97,8 +73,7 @@ let since = 0;
 
 /** @param {any} update @param {boolean} isFirst */
 function onUpdate({ events = [], ...changes }, isFirst) {
-  document.body.classList.remove("old");
-  if (isFirst) Object.assign(scene, { nodes: {}, events: [], health: undefined });
+  if (isFirst) forgetNode();
   merge(scene, changes);
   scene.events = [...events.toReversed(), ...scene.events].slice(0, EVENTS);
   if (isFirst) since = performance.now();
@@ -110,14 +85,6 @@ function onUpdate({ events = [], ...changes }, isFirst) {
     }, MOMENT);
   }
   draw();
-}
-
-/** @param {string} word @param {string} kind @param {string} sentence */
-function showHealth(word, kind, sentence) {
-  const pill = part("health");
-  if (pill.textContent !== word) pill.textContent = word;
-  pill.className = `pill ${kind}`;
-  part("say").textContent = sentence;
 }
 
 const current = () => location.hash.slice(1) || "cluster";
@@ -136,13 +103,7 @@ const DRAWN = {
 function draw() {
   part("name").textContent = scene.cluster;
   document.title = `${scene.cluster} – Quorate`;
-  showHealth(
-    ...(scene.health ?? [
-      "unknown",
-      "warn",
-      `n${scene.here} runs an older version: open its own page`,
-    ]),
-  );
+  drawHeader(scene, nodes);
   play.update();
   const name = current();
   if (DRAWN[name]) put(name, DRAWN[name](scene));
@@ -228,7 +189,6 @@ view.addEventListener("click", async (event) => {
     await nodes.json("/ui/operate", {
       method: "POST",
       body: button.dataset.operate,
-      toLeader: true,
     });
     notify(`Done: ${button.textContent}.`);
   } catch (error) {

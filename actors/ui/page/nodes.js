@@ -1,21 +1,37 @@
-// The connection to the cluster: HTTP requests, and a websocket that fails over between nodes.
+// The connection to the cluster. The page listens to one node. While that node is silent, or sees
+// less than another might, the page asks all members and moves to the best informed one.
+
+import { Channel, TICK } from "./channel.js";
 
 /**
- * @typedef {{code: string, message: string}} Failure
- * @typedef {{ clients: () => string[], leader: () => string | undefined, onUpdate: (body: any,
- *   isFirst: boolean) => void, onRefusal: (why: Failure) => void, onDisconnect: () => void, }} Page
- *   the addresses that the page knows, and its callbacks
+ * @typedef {import("./channel.js").Failure} Failure
+ * @typedef {{onUpdate: (body: any, isFirst: boolean) => void, onNeedsToken: (why: Failure) => void,
+ *   onTick: () => void}} Page the page's callbacks
  */
 
-/** How long a node may be silent before the page tries another. Nodes send once a second. */
-const SILENCE = 2500;
-/** The pause before the next node is tried. */
-const PAUSE = 250;
+/** How many ticks a node may see less than others before the page leaves it. */
+const PATIENCE = 3;
 
 /** A request got no answer, so it may or may not have been executed. */
 export class NoAnswer extends Error {}
 
+/** Positive if `a` is better informed than `b`. @param {Channel} a @param {Channel} b */
+const compare = (a, b) => a.leaderTerm - b.leaderTerm || a.seen.length - b.seen.length;
+
 export class Nodes {
+  /** The last known members. @type {import("./main.js").MemberRow[]} */
+  members = [];
+  /** The channel whose state is shown. @type {Channel | undefined} */
+  current;
+  /** The node that served the page. @type {number | undefined} */
+  home;
+  /** Set while the page waits for a token. */
+  needsToken = false;
+  /** @type {Map<string, Channel>} */
+  #channels = new Map();
+  /** For how many ticks another node has been better informed. */
+  #behind = 0;
+
   /** @param {Page} page */
   constructor(page) {
     this.page = page;
@@ -24,6 +40,11 @@ export class Nodes {
     /** The node that the page is connected to. */
     this.host = this.firstHost;
     this.token = sessionStorage.getItem("token");
+    setInterval(() => this.#tick(), TICK);
+  }
+
+  get channels() {
+    return [...this.#channels.values()];
   }
 
   /** @param {string} token */
@@ -34,53 +55,91 @@ export class Nodes {
   }
 
   connect() {
-    const socket = new WebSocket(
-      `${location.protocol.replace("http", "ws")}//${this.host}/ui/live`,
-    );
-    let isFirst = true;
-    let watch = setTimeout(() => leave(), SILENCE);
-    const end = () => {
-      clearTimeout(watch);
-      socket.onclose = socket.onmessage = null;
-      socket.close();
-    };
-    const leave = () => {
-      end();
-      this.page.onDisconnect();
-      setTimeout(() => this.connectToNext(), PAUSE);
-    };
-    socket.onopen = () => socket.send(JSON.stringify({ token: this.token || undefined }));
-    socket.onclose = leave;
-    socket.onmessage = ({ data }) => {
-      clearTimeout(watch);
-      watch = setTimeout(leave, SILENCE);
-      const body = JSON.parse(data);
-      if (body.refused) {
-        const needsToken = ["unauthenticated", "permission_denied"].includes(body.refused.code);
-        if (needsToken) end();
-        return this.page.onRefusal(body.refused);
-      }
-      this.page.onUpdate(body, isFirst);
-      isFirst = false;
-    };
+    this.needsToken = false;
+    this.current = undefined;
+    this.#listenTo([]);
+    this.#listenTo([this.host]);
   }
 
-  /** Connects to the next member in turn. */
-  connectToNext() {
-    const hosts = [...new Set([this.firstHost, ...this.page.clients()])];
-    this.host = hosts[(hosts.indexOf(this.host) + 1) % hosts.length];
-    this.connect();
+  /** Opens and closes channels, so that exactly these remain. @param {string[]} hosts */
+  #listenTo(hosts) {
+    for (const channel of this.channels.filter(({ host }) => !hosts.includes(host))) {
+      channel.close();
+      this.#channels.delete(channel.host);
+    }
+    for (const host of hosts) {
+      if (this.#channels.has(host)) continue;
+      this.#channels.set(host, new Channel(host, this.token, this.#onChange.bind(this)));
+    }
+  }
+
+  /** @param {Channel} channel @param {object} [update] */
+  #onChange(channel, update) {
+    if (channel.host === this.firstHost) this.home = channel.state.here ?? this.home;
+    if (!this.current?.isConnected) this.current = undefined;
+    if (channel.refusal && !this.current) this.#onRefusal(channel.refusal);
+    if (this.needsToken) return;
+    if (!this.current && channel.isFresh) return this.#moveTo(channel);
+    this.#review();
+    if (channel === this.current && update && Object.keys(update).length > 0)
+      this.page.onUpdate(update, false);
+  }
+
+  /** @param {Failure} why */
+  #onRefusal(why) {
+    this.members = why.members ?? this.members;
+    if (!["unauthenticated", "permission_denied"].includes(why.code)) return;
+    this.needsToken = true;
+    this.#listenTo([]);
+    this.page.onNeedsToken(why);
+  }
+
+  #tick() {
+    this.channels.forEach((channel) => channel.tick());
+    const { current } = this;
+    const fresh = this.channels.filter((channel) => channel.isFresh);
+    const best = fresh.sort(compare).at(-1);
+    this.#behind = best && current && compare(best, current) > 0 ? this.#behind + 1 : 0;
+    // Nodes learn of an election at slightly different times, which is no reason to move.
+    const patience = current?.state.missing ? 1 : PATIENCE;
+    if (best && (!current?.isFresh || this.#behind >= patience)) this.#moveTo(best);
+    if (!this.needsToken) this.#review();
+    this.page.onTick();
+  }
+
+  /** @param {Channel} channel */
+  #moveTo(channel) {
+    this.current = channel;
+    this.host = channel.host;
+    this.#behind = 0;
+    this.#review();
+    this.page.onUpdate({ ...channel.state, events: channel.events }, true);
+  }
+
+  /** Decides which nodes to listen to. */
+  #review() {
+    const members = this.current?.state.members;
+    if (members?.length) this.members = members;
+    const others = this.members.filter(({ id }) => id !== this.home).map(({ client }) => client);
+    this.#listenTo(this.#isInDoubt() ? [this.host, this.firstHost, ...others] : [this.host]);
+  }
+
+  #isInDoubt() {
+    const { current } = this;
+    if (!current?.isFresh) return true;
+    const { nodes = {}, here = 0, missing } = current.state;
+    if (current.isPending && !missing) return this.#channels.size > 1;
+    return !current.leaderTerm || !nodes[here] || Object.values(nodes).some((it) => it.vouched);
   }
 
   /**
-   * Sends an HTTP request to the connected node, or to the leader.
+   * Sends an HTTP request to the connected node.
    * @param {string} path
-   * @param {RequestInit & {toLeader?: boolean}} [request]
+   * @param {RequestInit} [request]
    * @returns {Promise<Response>}
    */
-  async ask(path, { toLeader = false, ...request } = {}) {
-    const host = toLeader ? this.page.leader() : this.host;
-    if (!host) throw new Error("There is no leader: nothing can be written now.");
+  async ask(path, request) {
+    const { host } = this;
     const headers = this.token ? { authorization: `Bearer ${this.token}` } : undefined;
     try {
       return await fetch(`${location.protocol}//${host}${path}`, {

@@ -1,6 +1,6 @@
 //! `doctor` for a cluster: its health, with what to do about each fault.
 
-use quorate_core::health::{Condition, MemberHealth, Verdict, quorum};
+use quorate_core::health::{Condition, MemberHealth, Verdict, alarms, quorum};
 use quorate_core::wire::client::{MemberInfo, Status};
 
 use super::findings::Findings;
@@ -9,7 +9,7 @@ use super::moved;
 use crate::cli::args::Common;
 use crate::cli::connect::{endpoints, found_config};
 use crate::cli::output::{Failed, exit};
-use crate::cli::status::{Answer, Survey, admitted, alarms, as_json, role};
+use crate::cli::status::{Answer, Survey, admitted, as_json, role};
 
 const NO_LEADER: &str =
     "no node leads: a quorum of the voters must run and reach each other's peer addresses";

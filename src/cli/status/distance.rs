@@ -1,10 +1,6 @@
 //! Shows the round trips between the nodes.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
-
-use quorate_core::health::{election_timeout, too_far};
-use quorate_core::wire::client::Status;
 
 use super::Survey;
 
@@ -21,14 +17,4 @@ pub(super) fn line(survey: &Survey) -> Option<String> {
     let show = |([a, b], micros): ([u64; 2], u64)| format!("{a}-{b} {:.1} ms", micros as f64 / 1e3);
     let shown: Vec<String> = pairs.into_iter().map(show).collect();
     (!shown.is_empty()).then(|| format!("round trips  {}", shown.join(", ")))
-}
-
-/// A warning if a voter's election timeout is too short for its slowest link to another voter.
-pub(super) fn warning(report: &Status) -> Option<String> {
-    let votes = |id: u64| report.members.iter().any(|it| it.id.0 == id && it.role == "voter");
-    let trips = report.round_trips.iter().filter(|it| votes(report.node) && votes(it.id.0));
-    let slowest = trips.max_by_key(|it| it.micros)?;
-    let time = Duration::from_micros(slowest.micros);
-    let warning = too_far(slowest.id, time, election_timeout(report))?;
-    Some(format!("n{}: {warning}", report.node))
 }

@@ -13,6 +13,7 @@ use serde::Serialize;
 use crate::types::NodeId;
 use crate::wire::client::{DISK_HANGS, LACKS_STATE, MemberInfo, PeerStatus, Status};
 
+mod alarms;
 mod distance;
 mod report;
 mod split;
@@ -21,6 +22,7 @@ mod stopping;
 mod tests;
 mod words;
 
+pub use alarms::alarms;
 pub use distance::too_far;
 pub use report::{member_rows, report};
 pub use words::names;

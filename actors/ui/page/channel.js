@@ -1,0 +1,151 @@
+// The websocket to one node, and what that node has reported over it.
+
+/** @typedef {import("./main.js").Scene} Scene */
+/** @typedef {{code: string, message: string, members?: Scene["members"]}} Failure */
+
+// Times are counted in ticks, so that a busy or sleeping browser does not blame the node.
+/** The length of a tick, in milliseconds. */
+export const TICK = 250;
+/** After this many ticks without a message, the state is out of date. */
+const STALE = 4;
+/** The same for older nodes, which may send only once a second. */
+const STALE_IF_OLD = 8;
+/** After this many ticks without a message, the socket is closed. */
+const DEAD = 24;
+/** The ticks between attempts to connect. */
+const RETRY = 3;
+/** The most events that are kept. */
+export const EVENTS = 1000;
+
+/**
+ * Merges changes into the known state. Null deletes a field.
+ * @param {Record<string, any>} known
+ * @param {Record<string, any>} changes
+ */
+export function merge(known, changes) {
+  for (const [name, value] of Object.entries(changes)) {
+    if (value === null) delete known[name];
+    else if (typeof value === "object" && !Array.isArray(value)) merge((known[name] ??= {}), value);
+    else known[name] = value;
+  }
+}
+
+/** Whether a node answers this page over HTTP. @param {string} host */
+function probe(host) {
+  const request = { method: "HEAD", signal: AbortSignal.timeout(DEAD * TICK) };
+  return fetch(`${location.protocol}//${host}/ui/`, { ...request, cache: "no-store" }).then(
+    () => true,
+    () => false,
+  );
+}
+
+export class Channel {
+  /** @type {Partial<Scene>} */
+  state = {};
+  /** Oldest first. @type {Scene["events"]} */
+  events = [];
+  /** Why the node has refused the page, if it has. @type {Failure | undefined} */
+  refusal;
+  /** @type {WebSocket | undefined} */
+  #socket;
+  #quiet = 0;
+  #hasFailed = false;
+  #isClosed = false;
+
+  /**
+   * @param {string} host
+   * @param {string | null} token
+   * @param {(channel: Channel, update?: object) => void} onChange
+   */
+  constructor(host, token, onChange) {
+    this.host = host;
+    this.token = token;
+    this.onChange = onChange;
+    this.#open();
+  }
+
+  get isConnected() {
+    return this.state.here !== undefined;
+  }
+
+  get isFresh() {
+    return this.isConnected && this.#quiet < (this.state.alarms ? STALE : STALE_IF_OLD);
+  }
+
+  /** Whether it is too early to say what the node knows. */
+  get isPending() {
+    if (!this.isConnected) return !this.#hasFailed && this.#quiet < STALE_IF_OLD;
+    const { members = [], nodes = {}, here } = this.state;
+    return this.isFresh && members.some(({ id }) => id !== here && !nodes[id]);
+  }
+
+  /** The nodes that answer this node. */
+  get seen() {
+    return Object.values(this.state.nodes ?? {}).filter((node) => !node.away && !node.silent);
+  }
+
+  /** The term of the leader that this node sees, or 0. */
+  get leaderTerm() {
+    return Math.max(0, ...this.seen.map((node) => (node.role === "leader" && node.term) || 0));
+  }
+
+  tick() {
+    this.#quiet += 1;
+    if (this.#socket && this.#quiet >= DEAD) this.#fail();
+    else if (!this.#socket && this.#quiet === RETRY) this.#retry();
+  }
+
+  close() {
+    this.#isClosed = true;
+    this.#disconnect();
+  }
+
+  /** Browsers delay all websockets by seconds once many have failed, so HTTP is tried first. */
+  async #retry() {
+    const answers = await probe(this.host);
+    this.#quiet = 0;
+    if (!answers) this.refusal = undefined;
+    else if (!this.#isClosed) this.#open();
+  }
+
+  #open() {
+    try {
+      const scheme = location.protocol.replace("http", "ws");
+      const socket = new WebSocket(`${scheme}//${this.host}/ui/live`);
+      socket.onopen = () => socket.send(JSON.stringify({ token: this.token || undefined }));
+      socket.onclose = socket.onerror = () => this.#fail();
+      socket.onmessage = ({ data }) => this.#receive(JSON.parse(data));
+      this.#socket = socket;
+    } catch {
+      // The address is malformed, or forbidden by the page's policy.
+      this.#hasFailed = true;
+    }
+  }
+
+  /** @param {any} update */
+  #receive(update) {
+    const { refused, events = [], ...changes } = update;
+    this.#quiet = 0;
+    this.refusal = refused;
+    if (refused) return this.#fail();
+    merge(this.state, changes);
+    if (events.length > 0) this.events = [...this.events, ...events].slice(-EVENTS);
+    this.onChange(this, update);
+  }
+
+  #fail() {
+    this.#disconnect();
+    this.#hasFailed = true;
+    this.#quiet = 0;
+    this.onChange(this);
+  }
+
+  #disconnect() {
+    const socket = this.#socket;
+    if (socket) socket.onclose = socket.onerror = socket.onmessage = null;
+    socket?.close();
+    this.#socket = undefined;
+    this.state = {};
+    this.events = [];
+  }
+}

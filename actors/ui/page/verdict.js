@@ -1,0 +1,61 @@
+// Decides what the header says, from one node's verdict and what the other nodes tell the browser.
+
+/**
+ * @typedef {import("./main.js").Scene} Scene
+ * @typedef {import("./nodes.js").Nodes} Nodes
+ * @typedef {[word: string, kind: string, sentence: string]} Line
+ * @typedef {{line: Line, stalled?: number, isStuck?: boolean}} Verdict
+ *   `isStuck`: whether another member's page may show more
+ */
+
+/** @param {number[]} ids */
+const names = (ids) => ids.map((id) => `n${id}`).join(", ");
+
+/** @param {Scene} scene @param {Nodes} nodes @returns {Verdict} */
+export function verdictOf(scene, nodes) {
+  if (nodes.needsToken) return { line: ["not shown", "warn", "this cluster asks for a token"] };
+  if (!nodes.current?.isFresh) return withoutNode(scene, nodes);
+  if (!scene.health)
+    return { line: ["unknown", "warn", `n${scene.here} runs an older version`], isStuck: true };
+  const [word, kind, sentence] = scene.health;
+  if (scene.missing && word !== "two clusters")
+    return inMinority({ line: scene.health, stalled: scene.stalled }, scene, nodes);
+  const isOutOfSight = !nodes.current.leaderTerm && Object.values(scene.nodes).some(isLongUnseen);
+  return {
+    line: [word, kind === "good" && scene.alarms?.length ? "warn" : kind, sentence],
+    stalled: scene.stalled,
+    isStuck: isOutOfSight,
+  };
+}
+
+/** Whether a node runs, and the page has had time to move to it. @param {Scene["nodes"][0]} node */
+const isLongUnseen = (node) => node.vouched && (node.silent ?? 0) > 3000;
+
+/** @param {Scene} scene @param {Nodes} nodes @returns {Verdict} */
+function withoutNode(scene, nodes) {
+  if (nodes.channels.some((channel) => channel.isPending || channel.isFresh)) {
+    const sentence = scene.here ? `n${scene.here} does not answer: asking the other nodes` : "";
+    return { line: ["connecting", "warn", sentence] };
+  }
+  const refusal = nodes.channels.find((channel) => channel.refusal)?.refusal;
+  if (refusal) return { line: ["not shown", "bad", refusal.message], isStuck: true };
+  const sentence = "no node answers this page, which keeps trying";
+  return { line: ["not connected", "bad", sentence], isStuck: true };
+}
+
+/**
+ * A node without a quorum is believed only after the nodes that it misses have been asked.
+ * @param {Verdict} own
+ * @param {Scene} scene
+ * @param {Nodes} nodes
+ * @returns {Verdict}
+ */
+function inMinority(own, { here, missing = [] }, { channels }) {
+  const fact = `n${here} does not reach ${names(missing)}`;
+  if (channels.some((it) => it.isPending || (it.isFresh && it.leaderTerm)))
+    return { line: ["unknown", "warn", `${fact}: asking them directly`] };
+  const running = missing.filter((id) => channels.some((it) => it.isFresh && it.state.here === id));
+  if (running.length === 0) return { ...own, isStuck: own.line[0] !== "no quorum" };
+  const sentence = `${fact}, but this browser reaches ${names(running)}`;
+  return { line: ["cut off", "bad", `${sentence}: check the network between the nodes`] };
+}

@@ -1,0 +1,52 @@
+//! Explains a node's alarms, for both the commands and the web UI.
+
+use std::time::Duration;
+
+use super::{election_timeout, too_far};
+use crate::wire::client::{CERTIFICATE_ENDS, DISK_HANGS, LACKS_STATE, LOW_SPACE, Status};
+
+/// Explains each of a node's alarms, with advice.
+#[must_use]
+pub fn alarms(status: &Status) -> Vec<String> {
+    let has = |name: &str| status.alarms.iter().any(|alarm| alarm == name);
+    let node = status.node;
+    let hangs = has(DISK_HANGS).then(|| {
+        let or = if status.leader.is_some() {
+            format!("; if it does not come back: quorate member replace {node}")
+        } else {
+            String::new()
+        };
+        format!("n{node} has waited for its disk for more than a second: look at that disk{or}")
+    });
+    let lacks = has(LACKS_STATE).then(|| {
+        format!(
+            "n{node} has lost its state and waits for a snapshot from its leader; \
+             it answers no reads until then"
+        )
+    });
+    let ends = has(CERTIFICATE_ENDS).then(|| {
+        format!(
+            "n{node} has a certificate that ends within 30 days: quorate certs node {node} --renew"
+        )
+    });
+    let low = has(LOW_SPACE).then(|| {
+        let left = status.free_bytes >> 20;
+        let means = if status.role == "leader" {
+            "it refuses writes: free some space there, or run: quorate leader transfer"
+        } else {
+            "it would refuse writes as a leader: free some space there"
+        };
+        format!("n{node} has {left} MiB of disk left, less than storage.min_free_bytes; {means}")
+    });
+    low.into_iter().chain(hangs).chain(lacks).chain(ends).chain(slow_link(status)).collect()
+}
+
+/// A warning if a voter's election timeout is too short for its slowest link to another voter.
+fn slow_link(report: &Status) -> Option<String> {
+    let votes = |id: u64| report.members.iter().any(|it| it.id.0 == id && it.role == "voter");
+    let trips = report.round_trips.iter().filter(|it| votes(report.node) && votes(it.id.0));
+    let slowest = trips.max_by_key(|it| it.micros)?;
+    let time = Duration::from_micros(slowest.micros);
+    let warning = too_far(slowest.id, time, election_timeout(report))?;
+    Some(format!("n{}: {warning}", report.node))
+}

@@ -1,0 +1,119 @@
+//! What the header and the crown say while something is broken.
+
+use quorate_harness::disk::Shim;
+use serde_json::json;
+
+use super::*;
+
+const SAY: &str = "document.getElementById('say').textContent";
+const STALL: &str = "document.getElementById('stall').textContent";
+const SOURCE: &str = "document.getElementById('source').textContent";
+const ALARMS: &str = "document.getElementById('alarms').textContent";
+const LINKS: &str = "[...document.querySelectorAll('#alarms a')].map((it) => it.host).join()";
+const CROWNS: &str = "document.querySelectorAll('.ring .crown').length";
+
+async fn open_healthy(browser: &mut Browser, cluster: &Cluster, id: u64) {
+    browser.open(&format!("http://{}/ui/", cluster.endpoint(id))).await;
+    browser.until(&format!("{HEALTH} === 'healthy'")).await;
+}
+
+/// From now on, the page's variable `wrong` collects the header whenever `condition` holds.
+async fn forbid(browser: &mut Browser, condition: &str) {
+    let script = format!(
+        "window.wrong = ''; new MutationObserver(() => {{ \
+           if ({condition}) wrong += `${{{HEALTH}}}: ${{{SAY}}}; `; \
+         }}).observe(document.body, {{ subtree: true, childList: true, attributes: true }})"
+    );
+    browser.value(&script).await;
+}
+
+#[tokio::test]
+async fn a_page_in_the_minority_moves_to_the_majority_and_never_shows_two_crowns() {
+    let Some(mut browser) = Browser::start().await else { return };
+    let cluster = Setup::new(quorate(), 5).proxies(1).start();
+    let old = cluster.leader().await;
+    let ids: Vec<u64> = (0..5).map(|step| 1 + (old - 1 + step) % 5).collect();
+    let (few, most) = ids.split_at(2);
+    open_healthy(&mut browser, &cluster, old).await;
+    forbid(&mut browser, &format!("{CROWNS} > 1 || {HEALTH} === 'no quorum'")).await;
+    cluster.net().split(few, most);
+    let has_moved = format!("{most:?}.some((id) => {SOURCE} === `seen from n${{id}}`)");
+    browser.until(&format!("{has_moved} && {HEALTH} === 'degraded' && {CROWNS} === 1")).await;
+    browser.until(&format!("{SAY}.startsWith('3 of 5 voters up, may lose 0')")).await;
+
+    cluster.net().split(&most[..1], &most[1..]);
+    browser.until(&format!("{SAY}.endsWith('check the network between the nodes')")).await;
+    browser.until(&format!("{CROWNS} === 0")).await;
+
+    cluster.net().heal();
+    browser.until(&format!("{HEALTH} === 'healthy'")).await;
+    let paused = cluster.leader().await;
+    cluster.pause(paused);
+    browser.until(&format!("{SAY}.endsWith('n{paused} away') && {CROWNS} === 1")).await;
+    cluster.resume(paused);
+    browser.until(&format!("{HEALTH} === 'healthy'")).await;
+    assert_eq!(browser.value("wrong").await, "");
+}
+
+#[tokio::test]
+async fn the_header_shows_stopped_writes_and_the_remedy_for_a_bad_disk() {
+    let Some(mut browser) = Browser::start().await else { return };
+    let cluster = Setup::new(quorate(), 1).disk_faults(Shim::compile().unwrap()).start();
+    let client = cluster.client().await;
+    open_healthy(&mut browser, &cluster, 1).await;
+    let is_calm = format!("{HEALTH} === 'healthy' && {STALL} + {ALARMS} === ''");
+    // An idle cluster writes nothing, but is not stalled.
+    browser.until(&format!("performance.now() > 2000 && {is_calm}")).await;
+
+    cluster.disk(1).stall(true);
+    let (written, ()) = tokio::join!(client.put("waits", "1"), async {
+        browser
+            .until(&format!("{HEALTH} === 'stalled' && {STALL}.startsWith('no write for')"))
+            .await;
+        browser.until(&format!("{ALARMS}.includes('look at that disk')")).await;
+        cluster.disk(1).heal();
+    });
+    written.unwrap();
+    browser.until(&is_calm).await;
+
+    cluster.disk(1).delay_us(150_000);
+    for _ in 0..3 {
+        client.put("slow", "1").await.unwrap();
+    }
+    browser.until(&format!("{ALARMS}.includes('n1 has a slow disk')")).await;
+
+    cluster.disk(1).heal();
+    cluster.disk(1).space(Some(1 << 20));
+    browser.until(&format!("{HEALTH} === 'refuses writes' && {STALL} !== ''")).await;
+    let alarm = browser.value(ALARMS).await.as_str().unwrap().to_owned();
+    assert!(alarm.contains("free some space there"), "{alarm}");
+    let status = cluster.quorate(&["status"]).text();
+    assert!(status.contains(&alarm), "{alarm}: {status}");
+}
+
+#[tokio::test]
+async fn a_page_continues_elsewhere_or_shows_links_if_its_node_is_crowded_or_removed() {
+    let Some(mut browser) = Browser::start().await else { return };
+    let mut cluster = Cluster::start(quorate(), 3, "");
+    cluster.leader().await;
+    // These sockets take all of the node's places before the page asks for one.
+    let crowd = "window.crowd = Array.from({ length: 20 }, () => { \
+         const socket = new WebSocket(`ws://${location.host}/ui/live`); \
+         socket.onopen = () => socket.send('{}'); \
+         return socket; })";
+    browser.call("Page.enable", json!({})).await;
+    let script =
+        browser.call("Page.addScriptToEvaluateOnNewDocument", json!({"source": crowd})).await;
+    open_healthy(&mut browser, &cluster, 1).await;
+    browser.until(&format!("/seen from n[23]/.test({SOURCE})")).await;
+    browser.call("Page.removeScriptToEvaluateOnNewDocument", script).await;
+
+    open_healthy(&mut browser, &cluster, 3).await;
+    drop(cluster.quorate(&["member", "remove", "3", "--yes"]).success());
+    cluster.kill(3);
+    let links = format!("{LINKS} === '{},{}'", cluster.endpoint(1), cluster.endpoint(2));
+    browser.until(&format!("{SAY}.startsWith('2 of 2 voters up') && {links}")).await;
+    cluster.kill(2);
+    cluster.kill(1);
+    browser.until(&format!("{HEALTH} === 'not connected' && {links}")).await;
+}
