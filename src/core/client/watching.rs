@@ -177,7 +177,7 @@ impl Watcher {
             self.line = LinkState::Greeting;
             let token = self.config.token.clone();
             let client = self.config.client_name.clone();
-            self.send(0, &Op::Hello(Hello { session: Some(0), token, client }));
+            self.send(0, &Op::Hello(Hello { session: Some(0), token, client, relay: None }));
         }
     }
 

@@ -92,6 +92,7 @@ impl<'a> Line<'a> {
                 session: self.get("session").and_then(|text| text.parse().ok()),
                 token: None,
                 client: self.get("client").map(str::to_owned),
+                relay: None,
             }),
             ["ping"] => Op::Ping,
             ["members"] => Op::Members,

@@ -176,6 +176,19 @@ pub struct Hello {
     pub token: Option<String>,
     /// The client's `name/version`.
     pub client: Option<String>,
+    /// When a follower should serve the connection itself. With `None`, it names the leader.
+    pub relay: Option<Relay>,
+}
+
+/// When a client wants a follower to pass its requests on to the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Relay {
+    /// If that is faster than a connection to the leader.
+    Near,
+    /// Like `Near`, and also if this node leads, which the client cannot reach.
+    Unreachable(NodeId),
+    /// Whenever the follower can.
+    Always,
 }
 
 /// Leaves out the token.
@@ -184,6 +197,7 @@ impl std::fmt::Debug for Hello {
         out.debug_struct("Hello")
             .field("session", &self.session)
             .field("client", &self.client)
+            .field("relay", &self.relay)
             .finish_non_exhaustive()
     }
 }

@@ -12,6 +12,7 @@ use super::{
 use crate::wire::pack;
 
 mod access;
+mod hello;
 mod lease;
 mod multi_key;
 
@@ -92,22 +93,7 @@ fn put_arguments(out: &mut BytesMut, op: &Op) {
             pack::map(out, 1);
             uint(out, "watch", *watch);
         }
-        Op::Hello(hello) => {
-            let token = hello.token.as_deref();
-            let client = hello.client.as_deref();
-            pack::map(out, 1 + count([token.is_some(), client.is_some()]));
-            pack::text(out, "session");
-            match hello.session {
-                None => pack::nil(out),
-                Some(session) => pack::uint(out, session),
-            }
-            for (name, text) in [("token", token), ("client", client)] {
-                if let Some(text) = text {
-                    pack::text(out, name);
-                    pack::text(out, text);
-                }
-            }
-        }
+        Op::Hello(hello) => hello::arguments(out, hello),
         Op::Put(put) => {
             pack::map(out, 2 + count([put.lease != 0, put.return_previous]));
             binary(out, "key", &put.key);

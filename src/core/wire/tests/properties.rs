@@ -6,7 +6,7 @@ use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
 use super::*;
-use crate::wire::client::Token;
+use crate::wire::client::{Relay, Token};
 
 fn blob(min: usize) -> impl Strategy<Value = Bytes> {
     prop::collection::vec(any::<u8>(), min..300).prop_map(Bytes::from)
@@ -18,9 +18,16 @@ fn option<T: Clone + std::fmt::Debug + 'static>(
     prop::option::of(inner)
 }
 
+fn hello() -> impl Strategy<Value = Op> {
+    let unreachable = (1..u64::MAX).prop_map(|id| Relay::Unreachable(NodeId(id)));
+    let relay = prop_oneof![Just(Relay::Near), Just(Relay::Always), unreachable];
+    (option(any::<u64>()), option(".{0,40}"), option("[a-z]{0,40}"), option(relay)).prop_map(
+        |(session, token, client, relay)| Op::Hello(Hello { session, token, client, relay }),
+    )
+}
+
 fn op() -> impl Strategy<Value = Op> {
-    let hello = (option(any::<u64>()), option(".{0,40}"), option("[a-z]{0,40}"))
-        .prop_map(|(session, token, client)| Op::Hello(Hello { session, token, client }));
+    let hello = hello();
     let put = (blob(1), blob(0), any::<bool>(), any::<u64>()).prop_map(
         |(key, value, return_previous, lease)| Op::Put(Put { key, value, lease, return_previous }),
     );

@@ -6,7 +6,7 @@ use super::{bad, scan};
 use crate::types::NodeId;
 use crate::wire::client::{
     Admin, Append, CompareAndSwap, Consistency, Delete, ErrorCode, Expect, Failure, Get, Hello,
-    Increment, LeaseOp, Limits, MAX_DEPTH, Op, Put, WatchOp, names,
+    Increment, LeaseOp, Limits, MAX_DEPTH, Op, Put, Relay, WatchOp, names,
 };
 use crate::wire::scan::{Reader, Token};
 
@@ -137,8 +137,8 @@ impl<'a> Arguments<'a, '_> {
     }
 
     fn hello(&mut self) -> Result<Op, Failure> {
-        let names = ["session", "token", "client"];
-        let [session, token, client] =
+        let names = ["session", "token", "client", "relay", "unreachable"];
+        let [session, token, client, relay, unreachable] =
             self.reader.pick(self.pairs, names, MAX_DEPTH).map_err(scan)?;
         let session = match given(session) {
             None => None,
@@ -146,7 +146,23 @@ impl<'a> Arguments<'a, '_> {
         };
         let token = self.text("token", token)?;
         let client = self.text("client", client)?;
-        Ok(Op::Hello(Hello { session, token, client }))
+        let relay = self.relay(relay, unreachable)?;
+        Ok(Op::Hello(Hello { session, token, client, relay }))
+    }
+
+    fn relay(&self, relay: Raw<'a>, unreachable: Raw<'a>) -> Result<Option<Relay>, Failure> {
+        let unreachable = uint(self.op, "unreachable", unreachable)?;
+        match (self.text("relay", relay)?.as_deref(), unreachable) {
+            (None, 0) => Ok(None),
+            (None, _) => Err(bad("hello: `unreachable` needs `relay`".to_owned())),
+            (Some("near"), 0) => Ok(Some(Relay::Near)),
+            (Some("near"), id) => Ok(Some(Relay::Unreachable(NodeId(id)))),
+            (Some("always"), _) => Ok(Some(Relay::Always)),
+            (Some(other), _) => Err(bad(format!(
+                "hello: `relay` is \"{}\", and must be \"near\" or \"always\"",
+                echo(other.as_bytes())
+            ))),
+        }
     }
 
     fn put(&mut self) -> Result<Op, Failure> {
