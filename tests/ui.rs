@@ -17,8 +17,12 @@ use quorate_harness::{Cluster, Setup};
 mod doors;
 #[path = "ui/keys.rs"]
 mod keys;
+#[path = "ui/origins.rs"]
+mod origins;
 #[path = "ui/playing.rs"]
 mod playing;
+#[path = "ui/serving.rs"]
+mod serving;
 #[path = "ui/verdicts.rs"]
 mod verdicts;
 
@@ -204,36 +208,6 @@ async fn a_failover_replay_shows_what_the_nodes_did_and_reopens_from_its_file() 
     let no_film = cluster.dir.path().join("config.toml");
     browser.choose_file("input[type=file]", &no_film).await;
     browser.until("document.getElementById('told').textContent.includes('no saved film')").await;
-}
-
-/// The page must stay small: it is embedded in every binary and may be loaded over slow links.
-#[tokio::test]
-async fn the_page_is_small() {
-    let cluster = Cluster::start(quorate(), 1, "");
-    cluster.leader().await;
-    let mut bytes = 0;
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("actors/ui/page");
-    let mut files = vec![String::new()];
-    let names = std::fs::read_dir(folder).unwrap();
-    let names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    files.extend(names.filter(|name| name.contains('.') && name != "index.html"));
-    let mut known = files.clone();
-    while let Some(file) = files.pop() {
-        let url = format!("http://{}/ui/{file}", cluster.endpoint(1));
-        let text = ureq::get(&url).call().expect(&url).body_mut().read_to_string().unwrap();
-        bytes += text.len();
-        // Of the client, only the files that the page imports are served.
-        let parent = if file.starts_with("client/") { "client/" } else { "" };
-        for rest in text.split(" from \"./").skip(1) {
-            let imported = format!("{parent}{}", rest.split('"').next().unwrap());
-            if !known.contains(&imported) {
-                known.push(imported.clone());
-                files.push(imported);
-            }
-        }
-    }
-    assert!(known.iter().any(|file| file == "client/socket.js"), "{known:?}");
-    assert!(bytes > 10_000 && bytes < 150_000, "{bytes} bytes");
 }
 
 /// How long to wait when checking that nothing changes.

@@ -4,7 +4,11 @@
 //! open. From them, `live` builds the updates for a browser, `health` the headline, and `story` the
 //! account of the past. The browser's files are in `page/`, and the routes in `http/ui/`.
 
+// `build.rs` uses this module. It is compiled here for its tests.
+#[cfg(test)]
+mod bundle;
 mod collector;
+mod first_reports;
 mod health;
 mod live;
 mod pace;

@@ -76,21 +76,23 @@ async fn a_foreign_page_reads_nothing_by_any_path() {
 async fn an_allowed_page_reads_and_writes_exactly_once_at_each_node() {
     let Some(mut browser) = Browser::start().await else { return };
     let origin = open_other_origin(&mut browser).await;
-    let mut cluster = Cluster::start(quorate(), 3, &format!("[http]\nallowed_origins = [\"{origin}\"]"));
+    let mut cluster =
+        Cluster::start(quorate(), 3, &format!("[http]\nallowed_origins = [\"{origin}\"]"));
     cluster.leader().await;
     let secret = cluster.quorate(&["auth", "init"]).trimmed().success();
     cluster.show(&secret);
     cluster.settled().await;
-    let mut ask = async |id: u64, request: &str, body: Option<&str>, mut headers: Value, expected| {
-        let (method, path) = request.split_once(' ').unwrap();
-        if expected != 401 {
-            headers["authorization"] = json!(format!("Bearer {secret}"));
-        }
-        let options = json!({"method": method, "body": body, "headers": headers});
-        let (status, body) = fetch(&mut browser, cluster.endpoint(id), path, options).await;
-        assert_eq!(status, expected, "{request} at n{id}: {body}");
-        body
-    };
+    let mut ask =
+        async |id: u64, request: &str, body: Option<&str>, mut headers: Value, expected| {
+            let (method, path) = request.split_once(' ').unwrap();
+            if expected != 401 {
+                headers["authorization"] = json!(format!("Bearer {secret}"));
+            }
+            let options = json!({"method": method, "body": body, "headers": headers});
+            let (status, body) = fetch(&mut browser, cluster.endpoint(id), path, options).await;
+            assert_eq!(status, expected, "{request} at n{id}: {body}");
+            body
+        };
     for id in 1..=3 {
         ask(id, "PUT /v1/kv/a?ttl_ms=60000", Some("x"), json!({}), 200).await;
         ask(id, "PUT /v1/kv/a", Some("no"), json!({"if-none-match": "*"}), 412).await;

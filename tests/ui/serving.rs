@@ -10,7 +10,8 @@ use super::*;
 
 /// The whole response to a GET with these header lines.
 pub(super) fn get(address: &str, path: &str, headers: &str) -> String {
-    let host = if headers.contains("host:") { String::new() } else { format!("host: {address}\r\n") };
+    let host =
+        if headers.contains("host:") { String::new() } else { format!("host: {address}\r\n") };
     let request = format!("GET {path} HTTP/1.1\r\n{host}{headers}connection: close\r\n\r\n");
     let mut socket = TcpStream::connect(address).unwrap();
     socket.write_all(request.as_bytes()).unwrap();
@@ -25,7 +26,8 @@ pub(super) fn get(address: &str, path: &str, headers: &str) -> String {
 async fn the_page_is_small_and_a_second_visit_transfers_no_file() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::start(quorate(), 1, "");
-    let files = "performance.getEntries().filter((it) => it.initiatorType && it.initiatorType !== 'fetch')";
+    let files =
+        "performance.getEntries().filter((it) => it.initiatorType && it.initiatorType !== 'fetch')";
     for wire_budget in [10_000..80_000, 1..1_000] {
         browser.open(&format!("http://{}/ui/", cluster.endpoint(1))).await;
         browser.until(&format!("{HEALTH} === 'healthy'")).await;

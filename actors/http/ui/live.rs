@@ -85,6 +85,7 @@ async fn show_until(
         drop(session.text(refusal(&crowded(), &web.shared.view.members())).await);
         return Ok(());
     };
+    web.collector.await_first_reports(&web.shared.view).await;
     loop {
         permit.holds(web)?;
         let changes = feed.changes(&web.shared.view).unwrap_or_else(|| json!({}));

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::crowded;
+use crate::forward::Call;
 use crate::http::params::{Params, no_body, nothing};
 use crate::http::{Answer, Web, respond};
 use crate::messages::{Command, Holdings, Operation, Query, Question};
@@ -149,9 +150,15 @@ async fn run_action(request: &HttpRequest, web: &Web, body: web::Payload) -> Ans
     let admin = Admin::from(action);
     let permit = guest.permit(&Op::Admin(admin.clone()));
     guest.audit(&act, permit.as_ref().err());
-    let what = Operation::from(admin);
-    let command = |reply| web.shared.raft.do_send(Command { what, reply });
-    web.ask(&permit?, command).await?.result?;
+    let permit = permit?;
+    // Each node makes its own checkpoints.
+    if permit.is_forwarded() && admin != Admin::Snapshot {
+        web.shared.execute(Call::Admin(admin)).await.result?;
+    } else {
+        let what = Operation::from(admin);
+        let command = |reply| web.shared.raft.do_send(Command { what, reply });
+        web.ask(&permit, command).await?.result?;
+    }
     Ok(HttpResponse::Ok().json(json!({"done": act})))
 }
 
