@@ -122,6 +122,8 @@ async fn an_open_page_reaches_a_later_member_even_after_its_own_node_is_removed(
     cluster.start_node(2);
     let (peer, later) = cluster.addresses_of(2);
     cluster.quorate(&["member", "add", "2", "--peer", &peer, "--client", &later]).success();
+    let voters = || cluster.quorate(&["members"]).success().matches("voter").count();
+    quorate_harness::wait_until("the second vote", || voters() == 2);
     cluster.settled().await;
     // The follower passes the first action to the leader.
     for action in [r#"{"lead":2}"#, r#"{"remove":1}"#] {
