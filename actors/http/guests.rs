@@ -65,6 +65,11 @@ fn bearer(request: &HttpRequest) -> Option<&str> {
 }
 
 impl Guest {
+    /// Who made the request.
+    pub(super) fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
     /// Checks that the caller may perform `op`.
     pub(super) fn permit(&self, op: &Op) -> Result<Permit<'_>, Failure> {
         self.caller.may(op).map(|()| Permit(self))

@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use quorate_core::kv::users::ROOT;
 use quorate_core::kv::{Access, ReadOp, WriteOp};
 use quorate_core::wire::client::rights::{Rights, needs};
-use quorate_core::wire::client::{ErrorCode, Failure, Lease, Mode, Op, TokenHash};
+use quorate_core::wire::client::{ErrorCode, Failure, Grant, Lease, Mode, Op, TokenHash};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
@@ -168,6 +168,14 @@ impl Caller {
 
     fn rights(&self) -> Result<&Rights, Failure> {
         self.rights.as_ref().ok_or_else(|| unknown("the token has not been checked"))
+    }
+
+    /// The caller's role and prefixes, unless it is a user with roles.
+    pub(crate) fn grant(&self) -> Option<&Grant> {
+        match self.rights.as_ref()? {
+            Rights::Grant(grant) => Some(grant),
+            Rights::Roles(_) => None,
+        }
     }
 
     /// Whether the caller is a user whose rights can grow.

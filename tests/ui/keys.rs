@@ -1,11 +1,17 @@
 //! The key editor shows any key or value as plain text, and never loses a concurrent write.
 
 use bytes::Bytes;
+use serde_json::json;
 
 use super::*;
 
+#[path = "keys/browsing.rs"]
+mod browsing;
+#[path = "keys/changing.rs"]
+mod changing;
+
 /// An expression for the value that the page shows.
-const SHOWN: &str = "document.querySelector('section[aria-live] pre')?.textContent";
+const SHOWN: &str = "document.querySelector('.keypane pre')?.textContent";
 
 #[tokio::test]
 async fn keys_and_values_are_text_whatever_they_hold() {
@@ -35,18 +41,14 @@ async fn keys_and_values_are_text_whatever_they_hold() {
     browser.until("document.querySelectorAll('.keylist button').length > 5").await;
     browser.click("main .tools button").await; // As a list
     browser.until("document.querySelectorAll('.keylist button').length === 11").await;
-    for place in 1..=11 {
-        let selector = format!(".keylist button:nth-child({place})");
-        let key = browser.value(&format!("document.querySelector('{selector}').textContent")).await;
-        browser.click(&selector).await;
-        let key = key.as_str().unwrap();
-        if hostile.contains(&key) {
-            browser.until(&format!("{SHOWN} === {}", serde_json::json!(key))).await;
-        } else {
-            assert!(key.starts_with("bytes ff00"), "{key}");
-            browser.until(&format!("{SHOWN}?.includes('01 fe')")).await;
-        }
+    let as_value = |key: &str| key.replace('\u{202e}', "U+202E");
+    let as_name = |key: &str| as_value(key).replace('\t', "\\t");
+    for key in hostile {
+        press(&mut browser, &as_name(key)).await;
+        until_shown(&mut browser, &as_value(key)).await;
     }
+    press(&mut browser, "\\xff\\x00bytes").await;
+    browser.until(&format!("{SHOWN}?.includes('01 fe')")).await;
     browser.picture("hostile-keys").await;
     let markup = browser.value("document.querySelectorAll('main img, main script').length").await;
     assert_eq!(
@@ -55,11 +57,7 @@ async fn keys_and_values_are_text_whatever_they_hold() {
     );
     // Editing each key must write to exactly that key.
     for key in hostile {
-        let pick = format!(
-            "[...document.querySelectorAll('.keylist button')].find((it) => it.textContent === {}).click()",
-            serde_json::json!(key)
-        );
-        browser.value(&pick).await;
+        press(&mut browser, &as_name(key)).await;
         press(&mut browser, "Edit").await;
         browser.value("document.querySelector('textarea').value = 'new'").await;
         press(&mut browser, "Write").await;
@@ -73,13 +71,32 @@ async fn keys_and_values_are_text_whatever_they_hold() {
     assert!(browser.complaints.is_empty(), "{:#?}", browser.complaints);
 }
 
-/// Presses the button of that name.
+/// An expression for the button of that name.
+fn button(name: &str) -> String {
+    let name = json!(name);
+    format!("[...document.querySelectorAll('main button')].find((it) => it.textContent === {name})")
+}
+
+/// Presses the button of that name as soon as it exists.
 async fn press(browser: &mut Browser, name: &str) {
-    let button = format!(
-        "[...document.querySelectorAll('main button')].find((it) => it.textContent === '{name}')"
-    );
-    browser.until(&button).await;
-    browser.value(&format!("{button}.click()")).await;
+    browser.until(&format!("({}.click(), true)", button(name))).await;
+}
+
+async fn until_shown(browser: &mut Browser, value: &str) {
+    browser.until(&format!("{SHOWN} === {}", json!(value))).await;
+}
+
+async fn until_text(browser: &mut Browser, text: &str) {
+    let text = json!(text);
+    browser.until(&format!("document.querySelector('main').innerText.includes({text})")).await;
+}
+
+/// Opens the current address in a fresh page.
+async fn reload(browser: &mut Browser) {
+    let address = browser.value("location.href").await;
+    browser.open("about:blank").await;
+    browser.until("location.href === 'about:blank'").await;
+    browser.open(address.as_str().unwrap()).await;
 }
 
 #[tokio::test]
@@ -95,7 +112,7 @@ async fn a_value_is_shown_and_written_as_it_is() {
     browser.click(".keylist button").await;
     press(&mut browser, "json").await;
     let laid_out = "{\n  \"id\": 9007199254740993,\n  \"of\": [\n    1.10,\n    {}\n  ],\n  \"text\": \"a,{b} \\\" c\"\n}";
-    browser.until(&format!("{SHOWN} === {}", serde_json::json!(laid_out))).await;
+    browser.until(&format!("{SHOWN} === {}", json!(laid_out))).await;
     browser.click(".keylist button:nth-child(2)").await;
     press(&mut browser, "Edit").await;
     browser.value("document.querySelector('textarea').value += 'three'").await;

@@ -1,14 +1,15 @@
 // The form that edits a key. It writes only if the key has not changed since it was read.
 
-import { asBytes } from "./client/wire.js";
+import { asBytes, sameBytes } from "./client/wire.js";
+import { drafts, setDraft } from "./drafts.js";
 import { element } from "./draw.js";
-import { asText, laidOut, lineEnds, marked, shown } from "./values.js";
+import { decoded, encoded } from "./key-address.js";
+import { button, errorLine, heading, tools } from "./key-parts.js";
+import { Conflict } from "./key-store.js";
+import { asText, keyName, laidOut, lineEnds, marked } from "./values.js";
 
 /** @typedef {import("./client/wire.js").Entry} Entry */
-
-/** @param {unknown} error */
-export const errorLine = (error) =>
-  element("p", { class: "bad" }, String(/** @type {Error} */ (error).message));
+/** @typedef {import("./key-store.js").Seen} Seen */
 
 /** Disables the Edit button if a text area would change the value. @param {Entry} entry */
 export function editable(entry) {
@@ -20,98 +21,132 @@ export function editable(entry) {
 }
 
 export class Editor {
-  /** @param {import("./keys.js").Keys} keys */
-  constructor(keys) {
-    this.keys = keys;
-  }
+  #name = /** @type {HTMLInputElement} */ (
+    element("input", {
+      "aria-label": "Key",
+      placeholder: "Name",
+      autocapitalize: "off",
+      spellcheck: "false",
+    })
+  );
+  #text = /** @type {HTMLTextAreaElement} */ (
+    element("textarea", { "aria-label": "Value", autocapitalize: "off", spellcheck: "false" })
+  );
+  #problem = element("div");
+  /** The last conflict on screen. @type {{key: Uint8Array, current: Entry | null} | undefined} */
+  #conflict;
 
   /**
-   * Opens the form for an existing key or a new one.
-   * @param {Entry | null} entry as it was read
-   * @param {string} [text]
-   * @param {Node[]} [said]
-   * @param {Uint8Array} [key]
+   * Goes on with the key's draft, if there is one.
+   * @param {import("./keys.js").Keys} keys
+   * @param {Uint8Array | undefined} key undefined for a new one
+   * @param {Seen | null} entry
    */
-  edit(entry, text = entry ? (asText(entry.value) ?? "") : "", said = [], key = entry?.key) {
-    this.keys.editing = true;
-    const name = /** @type {HTMLInputElement} */ (
-      element("input", {
-        "aria-label": "Key",
-        value: key ? shown(key) : this.keys.prefix,
-        readonly: Boolean(key),
-      })
-    );
-    const value = /** @type {HTMLTextAreaElement} */ (
-      element("textarea", { "aria-label": "Value" })
-    );
-    value.value = text;
-    const ends = lineEnds(entry ? (asText(entry.value) ?? "") : "");
-    const write = () =>
-      this.write(key ?? asBytes(name.value), value.value.replaceAll("\n", ends), entry);
-    const cancel = () => {
-      this.keys.editing = false;
-      if (entry) this.keys.choose(entry);
-      else this.keys.value.replaceChildren();
-    };
-    this.keys.value.replaceChildren(
-      element(
-        "h2",
-        {},
-        entry ? "Edit" : "A new key",
-        element("small", {}, "written only if the key has not changed"),
-      ),
-      element("div", { class: "tools" }, name),
-      value,
-      element(
-        "div",
-        { class: "tools" },
-        element("button", { class: "first", click: write }, "Write"),
-        element("button", { click: cancel }, "Cancel"),
-      ),
-      ...said,
-    );
-    (key ? value : name).focus();
+  constructor(keys, key, entry) {
+    this.keys = keys;
+    this.key = key;
+    this.id = key ? encoded(key) : "";
+    const draft = drafts.get(this.id);
+    const seen = entry && { modRevision: entry.modRevision, value: encoded(entry.value) };
+    this.stored = draft ? draft.seen : seen;
+    this.seen = this.stored && { ...this.stored, value: decoded(this.stored.value) };
+    this.original = (this.seen && asText(this.seen.value)) ?? "";
+    this.folder = asText(keys.place.folder) ?? "";
+    this.#name.value = draft?.name ?? this.folder;
+    this.#text.value = draft?.text ?? this.original;
+    this.element = this.#draw();
   }
 
-  /** @param {Uint8Array} key @param {string} text @param {Entry | null} before */
-  async write(key, text, before) {
-    const form = this.keys.value.firstChild;
+  focus() {
+    (this.key ? this.#text : this.#name).focus();
+  }
+
+  #draw() {
+    const title = this.key
+      ? [heading(keyName(this.key), "written only if the key has not changed")]
+      : [heading("A new key", "written only if it does not exist"), tools(this.#name)];
+    return element(
+      "div",
+      { input: () => this.#keep() },
+      ...title,
+      this.#text,
+      tools(
+        button("Write", () => this.#write(), { class: "first" }),
+        button("Cancel", () => this.#cancel()),
+      ),
+      this.#problem,
+    );
+  }
+
+  /** The text with the line endings that the value had. */
+  get #value() {
+    return this.#text.value.replaceAll("\n", lineEnds(this.original));
+  }
+
+  #keep() {
+    const name = this.#name.value;
+    const isChanged = this.#value !== this.original || (!this.key && name !== this.folder);
+    setDraft(this.id, isChanged ? { name, text: this.#text.value, seen: this.stored } : undefined);
+  }
+
+  #cancel() {
+    if (this.#value !== this.original && !confirm("Discard the text that you typed?")) return;
+    setDraft(this.id, undefined);
+    this.keys.go({ pane: "value" });
+  }
+
+  async #write() {
+    this.#keep();
+    const draft = drafts.get(this.id);
+    // Text that is typed during the write would be lost when the form closes.
+    this.#text.readOnly = true;
     try {
-      const isWritten = await this.keys.writer.putIf(key, text, before);
-      const now = await this.keys.writer.get(key);
-      if (isWritten && this.keys.value.firstChild !== form) return; // The user has moved on.
-      if (isWritten && now) return this.keys.choose(now);
-      if (now) return this.showBoth(now, text);
-      return this.edit(
-        null,
-        text,
-        [element("p", { class: "bad" }, "Somebody else deleted it meanwhile.")],
-        key,
-      );
+      const change = await this.#send(this.key ?? asBytes(this.#name.value));
+      if (drafts.get(this.id) === draft) setDraft(this.id, undefined);
+      this.keys.changes.add(change.before ? "Wrote" : "Created", change);
+      if (this.element.isConnected) this.keys.openKey(change.key);
     } catch (error) {
-      return this.edit(before, text, [errorLine(error)], key);
+      if (!this.element.isConnected) this.keys.changes.fail(error);
+      else if (error instanceof Conflict) this.#showConflict(error.current);
+      else this.#problem.replaceChildren(errorLine(error));
+    } finally {
+      this.#text.readOnly = false;
     }
   }
 
-  /**
-   * After a conflict, shows the current value beside the user's value.
-   * @param {Entry} now
-   * @param {string} text
-   */
-  showBoth(now, text) {
-    const theirs = laidOut(now.value, "text");
-    this.edit(now, text, [
-      element(
-        "p",
-        { class: "bad" },
-        "Somebody else wrote it meanwhile. Write again to overwrite their value.",
-      ),
+  /** @param {Uint8Array} key */
+  async #send(key) {
+    if (key.length === 0) {
+      this.#name.focus();
+      throw new Error("Give the key a name.");
+    }
+    const conflict = this.#conflict;
+    const seen = conflict && sameBytes(conflict.key, key) ? conflict.current : this.seen;
+    try {
+      return await this.keys.store.change(key, seen, { value: asBytes(this.#value) });
+    } catch (error) {
+      this.#conflict = error instanceof Conflict ? { key, current: error.current } : undefined;
+      throw error;
+    }
+  }
+
+  /** Shows the current value beside the user's. @param {Entry | null} current */
+  #showConflict(current) {
+    const say = (/** @type {string} */ text) =>
+      this.#problem.replaceChildren(errorLine(new Error(text)));
+    if (!current) return say("Somebody else deleted it meanwhile. Write again to create it.");
+    const theirs = laidOut(current.value, "text");
+    const yours = this.#value;
+    if (theirs === yours) return say("The key has this value already.");
+    const cause = this.key ? "Somebody else wrote it meanwhile" : "This key exists already";
+    say(`${cause}. Write again to overwrite the current value.`);
+    this.#problem.append(
       element(
         "div",
-        { class: "two" },
-        element("section", {}, element("h2", {}, "Current value"), marked(theirs, text)),
-        element("section", {}, element("h2", {}, "Yours"), marked(text, theirs)),
+        { class: "both" },
+        element("section", {}, element("h2", {}, "Current value"), marked(theirs, yours)),
+        element("section", {}, element("h2", {}, "Yours"), marked(yours, theirs)),
       ),
-    ]);
+    );
   }
 }

@@ -1,285 +1,238 @@
-// The Keys view. It reads and writes through the ordinary JavaScript client.
+// The Keys view: a list beside a pane. The page's address says what both show.
 
-import { openSession, Store } from "./client/store.js";
-import { asBytes } from "./client/wire.js";
-import { counted, element } from "./draw.js";
-import { editable, Editor, errorLine } from "./editor.js";
-import { nextPage } from "./listing.js";
-import { Rows } from "./rows.js";
-import { command, laidOut, marked, shown } from "./values.js";
+import { drafts } from "./drafts.js";
+import { element } from "./draw.js";
+import { Editor } from "./editor.js";
+import { addressOf, decoded, encoded, folderOf, placeOf } from "./key-address.js";
+import { Changes } from "./key-changes.js";
+import { HistoryPane } from "./key-history.js";
+import { KeyList } from "./key-list.js";
+import { button, tools } from "./key-parts.js";
+import { KeyStore } from "./key-store.js";
+import { ValuePane } from "./key-value.js";
+import { knownRights, mayWrite } from "./token.js";
+import { keyName } from "./values.js";
 
-/** @typedef {import("./main.js").Scene} Scene */
-/** @typedef {import("./nodes.js").Nodes} Nodes */
-/** @typedef {import("./client/wire.js").Entry} Entry */
-/** @typedef {import("./listing.js").Row} Row */
+/** @typedef {import("./key-address.js").Place} Place */
 
-/** The most earlier values that the history shows. */
-const OLDER = 20;
+/** How long typing must pause before a search starts. */
+const TYPING_MS = 200;
+/** How often the view checks whether the store has changed. */
+const CHECK_MS = 500;
 
 export class Keys {
-  /** Reads from any node, also without a leader. @type {Store | undefined} */
-  #reader;
-  /** Writes, each at most once. @type {Store | undefined} */
-  #writer;
+  place = placeOf("#keys");
+  /** The prefixes that the token is limited to. @type {Uint8Array[]} */
+  prefixes = [];
+  changes = new Changes(this);
+  #list = new KeyList(this);
+  /** @type {ValuePane | HistoryPane | Editor | undefined} */
+  #pane;
+  /** The rights that the view was drawn for, as JSON. */
+  #rights = "";
+  /** The address of the list that is loaded. */
+  #listed = "";
+  #typing = 0;
+  #checking = 0;
+  #search = /** @type {HTMLInputElement} */ (
+    element("input", {
+      type: "search",
+      placeholder: "Names that contain…",
+      "aria-label": "Search within names",
+      autocapitalize: "off",
+      input: () => this.#searchAfter(TYPING_MS),
+      keydown: ({ key }) => key === "Enter" && this.#searchAfter(0),
+    })
+  );
+  #kind = button("As a list", () => this.adjust({ isFlat: !this.place.isFlat }));
+  #create = button("New key", () => this.#openDraft(""));
+  #drafts = element("div");
+  #content = element("div", { class: "keypane", tabindex: -1 });
+  #side = element(
+    "section",
+    { class: "keyside", "aria-label": "The open key" },
+    this.changes.element,
+    this.#drafts,
+    this.#content,
+  );
+  #root = element(
+    "div",
+    { class: "keys" },
+    element(
+      "section",
+      { class: "keynames", "aria-label": "Names of keys" },
+      tools(this.#search, this.#kind, this.#create),
+      this.#list.status,
+      this.#list.element,
+    ),
+    this.#side,
+  );
 
-  /** @param {Scene} scene @param {Nodes} nodes */
+  /** @param {import("./main.js").Scene} scene @param {import("./nodes.js").Nodes} nodes */
   constructor(scene, nodes) {
     this.scene = scene;
-    this.nodes = nodes;
-    this.revision = -1;
-    this.prefix = "";
-    this.form = "text";
-    this.isTree = true;
-    /** @type {Row[]} */
-    this.rows = [];
-    /** Where the next page begins. @type {Uint8Array | undefined} */
-    this.next = undefined;
-    /** @type {Entry | null} */
-    this.chosen = null;
-    this.editing = false;
-    this.search = /** @type {HTMLInputElement} */ (
-      element("input", {
-        type: "search",
-        placeholder: "Keys that begin with…",
-        "aria-label": "Keys that begin with",
-        input: () => this.open(this.search.value),
-      })
-    );
-    this.kind = element("button", {
-      click: () => {
-        this.isTree = !this.isTree;
-        this.list();
-      },
+    this.store = new KeyStore(scene, nodes);
+    // From another view, the tab leads back to where the user was.
+    const tab = /** @type {HTMLElement} */ (document.querySelector("nav a[href='#keys']"));
+    tab.addEventListener("click", (event) => {
+      if (this.#root.isConnected || event.ctrlKey || event.metaKey || event.shiftKey) return;
+      event.preventDefault();
+      location.hash = addressOf(this.place);
     });
-    this.editor = new Editor(this);
-    this.names = new Rows();
-    this.value = element("section", { class: "scrolls", "aria-live": "polite" });
   }
 
-  /** @param {boolean} sessionless */
-  #client(sessionless) {
-    const addresses = [this.nodes.host, ...this.scene.members.map((member) => member.client)];
-    const opened = openSession(addresses, {
-      sessionless,
-      token: this.nodes.token ?? undefined,
-      tls: location.protocol === "https:",
-    });
-    return new Store(opened);
+  get revision() {
+    return this.scene.nodes[this.scene.here]?.revision ?? -1;
   }
 
-  get reader() {
-    this.#reader ??= this.#client(true);
-    return this.#reader;
+  /** The number of keys in the store. */
+  get count() {
+    return this.scene.nodes[this.scene.here]?.keys ?? -1;
   }
 
-  get writer() {
-    this.#writer ??= this.#client(false);
-    return this.#writer;
-  }
-
-  /** Closes the clients when the user leaves the view. */
-  close() {
-    this.#reader?.close();
-    this.#writer?.close();
-    this.#reader = this.#writer = undefined;
-  }
-
-  /** @param {HTMLElement} view */
+  /** Shows what the page's address names. @param {HTMLElement} view */
   show(view) {
-    view.replaceChildren(
-      element(
-        "div",
-        { class: "two" },
-        element(
-          "section",
-          { class: "scrolls" },
-          element(
-            "div",
-            { class: "tools" },
-            this.search,
-            this.kind,
-            element("button", { click: () => this.editor.edit(null) }, "New key"),
-          ),
-          this.names.list,
-        ),
-        this.value,
-      ),
-    );
-    this.revision = -1;
+    if (!this.#root.isConnected) {
+      view.replaceChildren(this.#root);
+      this.#list.restoreScroll();
+      this.#checking = setInterval(() => this.update(), CHECK_MS);
+    }
+    this.place = placeOf(location.hash);
+    this.#search.value = this.place.find;
+    if (this.#rights) this.#draw();
     this.update();
   }
 
-  /** Reloads the list if the store's revision has changed. */
+  /** Called when the user leaves the view. */
+  close() {
+    clearTimeout(this.#typing);
+    clearInterval(this.#checking);
+    this.store.close();
+    this.#root.remove();
+  }
+
+  /** Follows the cluster's writes. */
   update() {
-    const revision = this.scene.nodes[this.scene.here]?.revision ?? -1;
-    if (revision === this.revision) return;
-    this.revision = revision;
-    this.list();
+    const rights = knownRights();
+    if (!rights || !this.#root.isConnected) return;
+    if (JSON.stringify(rights) !== this.#rights) this.#applyRights(rights);
+    if (document.hidden) return;
+    this.#list.update();
+    if (this.#pane instanceof ValuePane) this.#pane.update();
   }
 
-  /** @param {string} prefix */
-  open(prefix) {
-    this.prefix = prefix;
-    this.search.value = prefix;
-    this.list();
+  /** Shows the effect of the user's own write at once. */
+  refresh() {
+    if (!this.#root.isConnected) return;
+    this.#list.refresh();
+    if (this.#pane instanceof Editor) this.#drawDrafts();
+    else this.#setPane(this.#newPane());
   }
 
-  async list() {
-    const { prefix, isTree } = this;
-    this.kind.textContent = isTree ? "As a list" : "As a tree";
-    try {
-      const { rows, next } = await nextPage(this.reader, prefix, asBytes(prefix), isTree);
-      if (prefix !== this.prefix || isTree !== this.isTree) return;
-      this.rows = rows;
-      this.next = next;
-      this.showNames();
-      this.refresh();
-    } catch (error) {
-      this.names.list.replaceChildren(errorLine(error));
+  /** Goes to a place that the browser's Back returns from. @param {Partial<Place>} changes */
+  go(changes) {
+    this.place = { ...this.place, ...changes };
+    const address = addressOf(this.place);
+    if (address !== location.hash) history.pushState(null, "", address);
+    this.#draw();
+  }
+
+  /** Changes an option, and leaves the pane as it is. @param {Partial<Place>} changes */
+  adjust(changes) {
+    this.place = { ...this.place, ...changes };
+    history.replaceState(null, "", addressOf(this.place));
+    this.#drawList();
+  }
+
+  /** @param {Uint8Array} key */
+  openKey(key) {
+    this.go({ key, pane: "value" });
+  }
+
+  /** @param {Uint8Array} folder */
+  openFolder(folder) {
+    this.go({ folder, key: undefined, pane: "value" });
+  }
+
+  /** Edits the open key. @param {import("./client/wire.js").Entry | null} entry */
+  edit(entry) {
+    const editor = new Editor(this, this.place.key, entry);
+    this.#setPane(editor);
+    editor.focus();
+  }
+
+  /** @param {string} id */
+  #openDraft(id) {
+    if (id) this.openKey(decoded(id));
+    else this.go({ key: undefined, pane: "new" });
+    if (this.#pane instanceof Editor) this.#pane.focus();
+  }
+
+  /** @param {number} ms */
+  #searchAfter(ms) {
+    clearTimeout(this.#typing);
+    this.#typing = setTimeout(() => {
+      this.#listed = "";
+      this.adjust({ find: this.#search.value });
+    }, ms);
+  }
+
+  /** @param {import("./token.js").Rights} granted */
+  #applyRights(granted) {
+    this.#rights = JSON.stringify(granted);
+    this.#listed = "";
+    this.prefixes = granted.prefixes.map((prefix) => Uint8Array.from(prefix));
+    this.#create.hidden = !mayWrite();
+    if (this.prefixes.length === 1 && addressOf(this.place) === "#keys") {
+      this.adjust({ folder: folderOf(this.prefixes[0]) });
     }
+    this.#draw();
   }
 
-  async more() {
-    const { rows, next } = await nextPage(
-      this.reader,
-      this.prefix,
-      /** @type {Uint8Array} */ (this.next),
-      this.isTree,
-    );
-    this.rows = [...this.rows, ...rows];
-    this.next = next;
-    this.showNames();
+  #draw() {
+    this.changes.clearNotes();
+    this.#drawList(this.place.key);
+    this.#setPane(this.#newPane());
+    this.#side.scrollTop = 0;
+    // On a phone, the pane is below the list.
+    if (this.#pane) this.#side.scrollIntoView({ block: "nearest" });
   }
 
-  showNames() {
-    const chosen = this.chosen && shown(this.chosen.key);
-    /** @type {[string, () => void][]} */
-    const rows = this.rows.map((row) =>
-      "folder" in row
-        ? [`▸ ${row.folder}`, () => this.open(row.folder)]
-        : [shown(row.key), () => this.choose(row)],
-    );
-    const up = this.prefix.replace(/[^/]*\/?$/, "");
-    if (this.isTree && this.prefix.includes("/"))
-      rows.unshift([`◂ ${up || "all keys"}`, () => this.open(up)]);
-    if (this.next) rows.push(["More…", () => this.more()]);
-    this.names.show(
-      rows,
-      chosen,
-      this.prefix ? "No key has this prefix." : "There are no keys yet.",
-      this.rows.length === 0,
-    );
+  /** @param {Uint8Array} [wanted] a key that a new list must include */
+  #drawList(wanted) {
+    const listed = addressOf({ ...this.place, key: undefined, form: "text", pane: "value" });
+    this.#kind.textContent = this.place.isFlat ? "As a tree" : "As a list";
+    if (listed === this.#listed) this.#list.mark();
+    else this.#list.open(wanted);
+    this.#listed = listed;
   }
 
-  /** Reloads the selected key, which may have changed. */
-  async refresh() {
-    const { chosen } = this;
-    if (!chosen || this.editing) return;
-    const now = await this.reader.get(chosen.key, { consistency: "stale" });
-    // Another key may have been chosen meanwhile.
-    if (this.editing || this.chosen !== chosen || now?.modRevision === chosen.modRevision) return;
-    if (now) this.choose(now);
-    else this.value.replaceChildren(element("p", { class: "soft" }, "This key was deleted."));
+  #newPane() {
+    const { key, pane } = this.place;
+    if (!key) return pane === "new" ? new Editor(this, undefined, null) : undefined;
+    if (pane === "history") return new HistoryPane(this, key);
+    return drafts.has(encoded(key)) ? new Editor(this, key, null) : new ValuePane(this, key);
   }
 
-  /** @param {Entry} entry */
-  choose(entry) {
-    this.chosen = entry;
-    this.editing = false;
-    this.showNames();
-    const forms = ["text", "json", "hex"].map((form) =>
-      element(
-        "button",
-        {
-          "aria-pressed": String(form === this.form),
-          class: form === this.form ? "first" : "",
-          click: () => {
-            this.form = form;
-            this.choose(entry);
-          },
-        },
-        form,
-      ),
-    );
-    const lease = entry.lease
-      ? [element("p", { class: "soft" }, `Deleted when lease ${entry.lease} expires.`)]
-      : [];
-    this.value.replaceChildren(
-      element(
-        "h2",
-        {},
-        shown(entry.key),
-        element(
-          "small",
-          {},
-          `version ${counted(entry.version)}, written at revision ${counted(entry.modRevision)}`,
-        ),
-      ),
+  /** @param {ValuePane | HistoryPane | Editor | undefined} pane */
+  #setPane(pane) {
+    this.#pane = pane;
+    const content = this.#content;
+    if (content.contains(document.activeElement)) content.focus({ preventScroll: true });
+    const hint = element("p", { class: "soft" }, "Choose a key to see its value and history.");
+    content.replaceChildren(pane?.element ?? hint);
+    this.#drawDrafts();
+  }
+
+  #drawDrafts() {
+    const open = this.#pane instanceof Editor ? this.#pane.id : undefined;
+    const line = (/** @type {string} */ id) =>
       element(
         "div",
-        { class: "tools" },
-        ...forms,
-        element("button", { ...editable(entry), click: () => this.editor.edit(entry) }, "Edit"),
-        element("button", { click: () => this.remove(entry) }, "Delete"),
-        element("button", { click: () => this.showPast(entry) }, "History"),
-      ),
-      ...lease,
-      element("pre", { tabindex: 0 }, laidOut(entry.value, this.form)),
-      element("h2", {}, "The same as a command"),
-      element("pre", {}, command(entry.key)),
-    );
-  }
-
-  /** Shows the key's earlier values, as far back as the history goes. @param {Entry} entry */
-  async showPast(entry) {
-    const past = [entry];
-    let end = "Older values are not kept any more.";
-    while (past.length <= OLDER) {
-      const { version, modRevision } = past[past.length - 1];
-      if (version === 1) {
-        end = "It was created then.";
-        break;
-      }
-      const before = await this.reader
-        .get(entry.key, { revision: modRevision - 1 })
-        .catch(() => null);
-      if (!before) break;
-      past.push(before);
-    }
-    if (this.chosen !== entry || this.editing) return;
-    const rows = past
-      .slice(0, OLDER)
-      .flatMap(({ value, modRevision, version }, place) => [
-        element(
-          "h2",
-          {},
-          `Revision ${counted(modRevision)}`,
-          element("small", {}, `version ${counted(version)}`),
-        ),
-        marked(laidOut(value, "text"), laidOut(past[place + 1]?.value ?? value, "text")),
-      ]);
-    this.value.replaceChildren(
-      element(
-        "div",
-        { class: "tools" },
-        element("button", { click: () => this.choose(entry) }, "Back"),
-      ),
-      ...rows,
-      element("p", { class: "soft" }, past.length > OLDER ? "And older ones." : end),
-    );
-  }
-
-  /** @param {Entry} entry */
-  async remove(entry) {
-    if (!confirm(`Delete ${shown(entry.key)}?`)) return;
-    try {
-      if (!(await this.writer.deleteIf(entry.key, entry)))
-        throw new Error("Somebody else wrote it meanwhile.");
-      if (this.chosen !== entry) return;
-      this.chosen = null;
-      this.value.replaceChildren(element("p", { class: "soft" }, "Deleted."));
-    } catch (error) {
-      this.value.prepend(errorLine(error));
-    }
+        { class: "keybar draft" },
+        element("span", {}, "Not written yet: ", id ? keyName(decoded(id)) : "a new key"),
+        button("Continue editing", () => this.#openDraft(id)),
+      );
+    this.#drafts.replaceChildren(...[...drafts.keys()].filter((id) => id !== open).map(line));
   }
 }

@@ -1,56 +1,108 @@
-// Lists keys page by page, either flat or as a tree whose folders end at a slash.
+// Reads the names of keys: flat, as a tree whose folders end at a slash, or those that match.
 
-import { after, asBytes, Entry, prefixEnd } from "./client/wire.js";
+import { after, prefixEnd } from "./client/wire.js";
+import { SLASH } from "./key-address.js";
 
-/**
- * @typedef {import("./client/store.js").Store} Store
- * @typedef {Entry | {folder: string}} Row
- */
+/** @typedef {{key: Uint8Array, isFolder: boolean}} Row */
 
-const PAGE = 100;
-const SLASH = 47;
+export const PAGE = 100;
+const LONG_PAGE = 1000;
+const SHORT_PAGE = 4;
+const decoder = new TextDecoder();
 
-/**
- * The key's first folder after the prefix; empty if it has none.
- * @param {Uint8Array} key
- * @param {number} prefix its length
- */
-const folderOf = (key, prefix) => key.slice(0, key.indexOf(SLASH, prefix) + 1);
+/** Compares keys in byte order. @param {Uint8Array} key @param {Uint8Array} other */
+export function compare(key, other) {
+  const index = key.findIndex((byte, at) => byte !== other[at]);
+  return index < 0 || index >= other.length ? key.length - other.length : key[index] - other[index];
+}
 
-/**
- * Returns the rows from `start` on, and the start of the next page if there is one.
- * @param {Store} db
- * @param {string} prefix
- * @param {Uint8Array} start
- * @param {boolean} isTree
- */
-export async function nextPage(db, prefix, start, isTree) {
-  const head = asBytes(prefix);
-  const end = prefixEnd(asBytes(prefix));
-  /** @type {Row[]} */
-  const rows = [];
-  /** @type {Uint8Array | undefined} */
-  let next = start;
-  while (next && rows.length < PAGE) {
-    // A stale read is good enough for browsing, and works without a leader.
-    const page = await db.call("range", { start: next, end, limit: PAGE, consistency: "stale" });
-    /** @type {Uint8Array | undefined} */
-    let skipped;
-    for (const row of page.entries) {
-      const entry = new Entry(row);
-      if (skipped && isBefore(entry.key, skipped)) continue;
-      const folder = isTree ? folderOf(entry.key, head.length) : new Uint8Array();
-      skipped = folder.length > 0 ? prefixEnd(folder) : undefined;
-      rows.push(skipped ? { folder: new TextDecoder().decode(folder) } : entry);
-      next = skipped ?? after(entry.key);
-    }
-    if (!page.more) next = undefined;
+/** @param {Uint8Array} key @param {Uint8Array} prefix */
+export const startsWith = (key, prefix) => prefix.every((byte, index) => byte === key[index]);
+
+/** @param {string} text */
+const folded = (text) => text.normalize().toLowerCase();
+
+export class Listing {
+  /** Set when nobody waits for the rows any more, which ends a long search. */
+  isDropped = false;
+  /** The work done so far: each name that was read counts 1, and each request 100. */
+  cost = 0;
+
+  /**
+   * @param {import("./key-store.js").KeyStore} store
+   * @param {import("./key-address.js").Place} place
+   * @param {Uint8Array[]} allowed the token's prefixes; none means all keys
+   */
+  constructor(store, { folder, find, isFlat }, allowed) {
+    this.store = store;
+    this.folder = folder;
+    this.find = folded(find);
+    this.isTree = !isFlat && !find;
+    const isAllowed = allowed.length === 0 || allowed.some((prefix) => startsWith(folder, prefix));
+    /** The parts of the folder that may be read. A request must stay within one. */
+    this.prefixes = isAllowed
+      ? [folder]
+      : allowed.filter((prefix) => startsWith(prefix, folder)).sort(compare);
   }
-  return { rows, next };
+
+  /**
+   * Reads up to `most` rows in [from, until). `next` is the key to go on from, if there are more.
+   * @param {Uint8Array} from
+   * @param {Uint8Array | undefined} until
+   * @param {number} most
+   * @returns {Promise<{rows: Row[], next?: Uint8Array}>}
+   */
+  async read(from, until, most) {
+    /** @type {Row[]} */
+    const rows = [];
+    let start = from;
+    let limit = this.isTree ? PAGE : Math.max(most + 1, this.find ? LONG_PAGE : 0);
+    for (let range; !this.isDropped && (range = this.#range(start, until)); ) {
+      const page = await this.store.read("range", { ...range, limit, keys_only: true });
+      this.cost += 100 + page.entries.length;
+      const known = rows.length;
+      start = this.#collect(page.entries, rows) ?? start;
+      if (rows.length > most) return { rows: rows.slice(0, most), next: endOf(rows[most - 1]) };
+      // A large folder needs only its first key, and its neighbors tend to be large, too.
+      if (this.isTree) limit = rows.length - known === 1 ? SHORT_PAGE : PAGE;
+      if (page.more) continue;
+      if (!range.end) break;
+      if (compare(start, range.end) < 0) start = range.end;
+    }
+    return { rows };
+  }
+
+  /**
+   * The first readable range within [from, until).
+   * @param {Uint8Array} from
+   * @param {Uint8Array | undefined} until
+   */
+  #range(from, until) {
+    return this.prefixes
+      .map((prefix) => ({
+        start: compare(from, prefix) > 0 ? from : prefix,
+        end: [prefixEnd(prefix), until].filter((end) => end !== undefined).sort(compare).at(0),
+      }))
+      .find(({ start, end }) => !end || compare(start, end) < 0);
+  }
+
+  /**
+   * Adds the rows of a page, and returns where the next page starts.
+   * @param {{key: Uint8Array}[]} entries
+   * @param {Row[]} rows
+   */
+  #collect(entries, rows) {
+    /** @type {Row | undefined} */
+    let row;
+    for (const { key } of entries) {
+      if (row?.isFolder && startsWith(key, row.key)) continue;
+      const slash = this.isTree ? key.indexOf(SLASH, this.folder.length) : -1;
+      row = { key: slash < 0 ? key : key.slice(0, slash + 1), isFolder: slash >= 0 };
+      if (!this.find || folded(decoder.decode(key)).includes(this.find)) rows.push(row);
+    }
+    return row && endOf(row);
+  }
 }
 
-/** Whether a key is before another one. @param {Uint8Array} key @param {Uint8Array} other */
-function isBefore(key, other) {
-  const place = key.findIndex((byte, at) => byte !== other[at]);
-  return place < 0 ? key.length < other.length : place < other.length && key[place] < other[place];
-}
+/** The first possible key after a row. @param {Row} row */
+const endOf = ({ key, isFolder }) => (isFolder && prefixEnd(key)) || after(key);

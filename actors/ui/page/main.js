@@ -9,7 +9,9 @@ import { Keys } from "./keys.js";
 import { Nodes } from "./nodes.js";
 import { Play } from "./play.js";
 import { notify } from "./notice.js";
+import { currentView } from "./router.js";
 import { drawHeld, drawMembers, drawMetrics } from "./tables.js";
+import { askForToken, loadRights } from "./token.js";
 
 /**
  * @typedef {{away?: string | null, role?: string, term?: number, leader?: number | null,
@@ -55,7 +57,7 @@ const leader = () =>
 
 const nodes = new Nodes({
   onUpdate,
-  onNeedsToken: (why) => askForToken(why.message),
+  onNeedsToken: (why) => askForToken(nodes, why.message),
   onTick: () => drawHeader(scene, nodes),
 });
 const keys = new Keys(scene, nodes);
@@ -74,6 +76,7 @@ let since = 0;
 /** @param {any} update @param {boolean} isFirst */
 function onUpdate({ events = [], ...changes }, isFirst) {
   if (isFirst) forgetNode();
+  if (isFirst) loadRights(nodes).then(() => keys.update());
   merge(scene, changes);
   scene.events = [...events.toReversed(), ...scene.events].slice(0, EVENTS);
   if (isFirst) since = performance.now();
@@ -86,8 +89,6 @@ function onUpdate({ events = [], ...changes }, isFirst) {
   }
   draw();
 }
-
-const current = () => location.hash.slice(1) || "cluster";
 
 /**
  * The views that are drawn from the scene alone.
@@ -105,13 +106,13 @@ function draw() {
   document.title = `${scene.cluster} – Quorate`;
   drawHeader(scene, nodes);
   play.update();
-  const name = current();
+  const name = currentView();
   if (DRAWN[name]) put(name, DRAWN[name](scene));
-  if (name === "keys") keys.update();
 }
 
 /** @param {string} name @param {Element} drawn */
 function put(name, drawn) {
+  if (name !== currentView()) return; // The answer came after the user had left the view.
   if (view.dataset.name === name && view.firstElementChild) morph(view.firstElementChild, drawn);
   else view.replaceChildren(drawn);
   view.dataset.name = name;
@@ -126,7 +127,7 @@ async function showHeld() {
 }
 
 function route() {
-  const name = current();
+  const name = currentView();
   endFilm();
   if (name !== "keys") keys.close();
   delete view.dataset.name;
@@ -144,7 +145,7 @@ function route() {
 /** Samples throughput and latency once a second, and draws the curves. */
 function measure() {
   if (document.body.classList.contains("old")) return;
-  if (current() === "held") showHeld();
+  if (currentView() === "held") showHeld();
   const [id, node] = leader() ?? ["", {}];
   const { id: same, applied = 0, at = 0 } = measure.before;
   const rate =
@@ -171,15 +172,6 @@ function measure() {
   else part("foot").append(curves);
 }
 measure.before = { id: "", applied: 0, at: 0 };
-
-/** @param {string} why */
-function askForToken(why) {
-  const dialog = /** @type {HTMLDialogElement} */ (part("ask"));
-  part("why").textContent = why;
-  dialog.onclose = () =>
-    nodes.setToken(/** @type {HTMLInputElement} */ (part("token")).value.trim());
-  if (!dialog.open) dialog.showModal();
-}
 
 /** Runs the operator action of a clicked button. */
 view.addEventListener("click", async (event) => {

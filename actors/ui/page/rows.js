@@ -1,42 +1,95 @@
-import { element, morph } from "./draw.js";
+// A scrolling list of buttons that keeps its position and focus while rows come and go.
 
-/** A list of clickable rows that can be updated while the user is choosing. */
+import { element } from "./draw.js";
+
+/** @typedef {{id: string, label: () => (Node | string)[], click: () => void}} Item */
+
 export class Rows {
-  constructor() {
-    /** The click handler of each row. @type {(() => void)[]} */
-    this.acts = [];
-    this.list = element("div", {
-      class: "keylist",
-      click: (event) => {
-        const row = /** @type {Element} */ (event.target).closest("button");
-        this.acts[[...this.list.children].indexOf(/** @type {Element} */ (row))]?.();
-      },
+  /** @type {Map<string, HTMLElement>} */
+  #buttons = new Map();
+  /** The only row that Tab stops at; the arrow keys reach the others. @type {HTMLElement | null} */
+  #stop = null;
+  list = element("div", {
+    class: "keylist",
+    role: "toolbar",
+    "aria-orientation": "vertical",
+    "aria-label": "Keys",
+    keydown: (event) => this.#move(event),
+    focusin: ({ target }) => this.#setStop(target),
+  });
+
+  /** Rows with a known id keep their element, so no click is lost. @param {Item[]} items */
+  show(items) {
+    const { list } = this;
+    const old = [...list.children];
+    const focused = old.indexOf(/** @type {Element} */ (document.activeElement));
+    this.#buttons = new Map(items.map((item) => [item.id, this.#button(item)]));
+    const buttons = [...this.#buttons.values()];
+    /** @type {Set<Element>} */
+    const kept = new Set(buttons);
+    const anchor = list.scrollTop > 0 && old.slice(this.inView()[0]).find((row) => kept.has(row));
+    const position = () => (anchor ? anchor.getBoundingClientRect().top : 0);
+    const before = position();
+    for (const row of old) if (!kept.has(row)) row.remove();
+    let next = list.firstElementChild;
+    for (const button of buttons) {
+      if (button === next) next = button.nextElementSibling;
+      else list.insertBefore(button, next);
+    }
+    const moved = position() - before;
+    if (moved) list.scrollTop += moved;
+    if (!list.contains(this.#stop)) this.#setStop(buttons[0] ?? null);
+    if (focused < 0 || kept.has(old[focused])) return;
+    buttons[Math.min(focused, buttons.length - 1)]?.focus({ preventScroll: true });
+  }
+
+  /** Marks one row as the open one, and returns it. @param {string} id */
+  mark(id) {
+    const row = this.#buttons.get(id);
+    const marked = this.list.querySelector("[aria-current]");
+    if (row === marked) return row;
+    marked?.removeAttribute("aria-current");
+    row?.setAttribute("aria-current", "true");
+    return row;
+  }
+
+  /** The positions of the first and the last visible row. */
+  inView() {
+    const { top, bottom } = this.list.getBoundingClientRect();
+    return [top, bottom].map((edge) => {
+      let low = 0;
+      let high = this.list.children.length - 1;
+      while (low < high) {
+        const middle = (low + high) >> 1;
+        if (this.list.children[middle].getBoundingClientRect().bottom > edge) high = middle;
+        else low = middle + 1;
+      }
+      return low;
     });
   }
 
-  /**
-   * @param {[string, () => void][]} rows
-   * @param {string | null} chosen
-   * @param {string} none the text for an empty list
-   * @param {boolean} isNone
-   */
-  show(rows, chosen, none, isNone) {
-    this.acts = rows.map(([, act]) => act);
-    const drawn = rows.map(([name]) =>
-      element("button", { "aria-current": name === chosen }, name),
-    );
-    if (isNone) drawn.push(element("p", { class: "soft" }, none));
-    const there = [...this.list.children];
-    if (
-      there.length === drawn.length &&
-      there.every((row, place) => row.textContent === drawn[place].textContent)
-    ) {
-      // Keep the elements: a click is lost if its row is replaced between press and release.
-      drawn.forEach((row, place) => morph(there[place], row));
-      return;
-    }
-    const focused = there.indexOf(/** @type {Element} */ (document.activeElement));
-    this.list.replaceChildren(...drawn);
-    if (focused >= 0) drawn[Math.min(focused, drawn.length - 1)].focus();
+  /** @param {Item} item */
+  #button({ id, label, click }) {
+    return this.#buttons.get(id) ?? element("button", { tabindex: -1, click }, ...label());
+  }
+
+  /** @param {HTMLElement | null} row */
+  #setStop(row) {
+    this.#stop?.setAttribute("tabindex", "-1");
+    row?.setAttribute("tabindex", "0");
+    this.#stop = row;
+  }
+
+  /** @param {KeyboardEvent} event */
+  #move(event) {
+    const row = {
+      ArrowDown: this.#stop?.nextElementSibling,
+      ArrowUp: this.#stop?.previousElementSibling,
+      Home: this.list.firstElementChild,
+      End: this.list.lastElementChild,
+    }[event.key];
+    if (!(row instanceof HTMLElement)) return;
+    event.preventDefault();
+    row.focus();
   }
 }

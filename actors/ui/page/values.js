@@ -2,8 +2,6 @@
 
 import { element } from "./draw.js";
 
-/** @typedef {import("./client/wire.js").Entry} Entry */
-
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** Decodes UTF-8; returns undefined if the bytes are not valid. @param {Uint8Array} bytes */
@@ -19,8 +17,54 @@ export function asText(bytes) {
 const digits = (bytes, before = "") =>
   [...bytes].map((byte) => before + byte.toString(16).padStart(2, "0")).join("");
 
-/** Formats a key as text, or in hexadecimal if it is not UTF-8. @param {Uint8Array} key */
-export const shown = (key) => asText(key) ?? `bytes ${digits(key)}`;
+/** Characters that are invisible, look like a space or reorder text, and spaces at an end. */
+const HIDDEN_IN_KEYS = /((?! )[\p{Cc}\p{Cf}\p{Z}\p{DI}]|^ +|(?<! ) +$)/u;
+/** Values keep their layout, and the joiners that emoji and some scripts need. */
+const HIDDEN_IN_VALUES = /((?![\n\t\p{Join_C}]|\r\n)[\p{Cc}\p{Cf}\p{Zl}\p{Zp}])/u;
+/** The most marks in one text that get an element of their own. */
+const MARKS = 2000;
+/** @type {Record<string, string>} */
+const SIGNS = { " ": "␣", "\n": "\\n", "\r": "\\r", "\t": "\\t" };
+
+/** @param {string} character */
+const signOf = (character) =>
+  SIGNS[character] ?? `U+${character.codePointAt(0)?.toString(16).toUpperCase().padStart(4, "0")}`;
+
+/** @param {string} character a byte */
+const byteSign = (character) => digits(Uint8Array.of(character.charCodeAt(0)), "\\x");
+
+/** One character for each byte. @param {Uint8Array} bytes */
+const bytewise = (bytes) => Array.from(bytes, (byte) => String.fromCharCode(byte)).join("");
+
+/**
+ * Replaces the characters that `hidden` captures with visible marks.
+ * @param {string} text
+ * @param {RegExp} hidden
+ * @param {(character: string) => string} sign
+ */
+function withMarks(text, hidden, sign) {
+  const parts = text.split(hidden).map((part, at) => (at % 2 ? part.replace(/./gsu, sign) : part));
+  const drawn = parts
+    .slice(0, 2 * MARKS)
+    .map((part, at) => (at % 2 ? element("span", { class: "unprintable" }, part) : part));
+  return [...drawn, parts.slice(2 * MARKS).join("")].filter(Boolean);
+}
+
+/** Draws a key so that it hides nothing and cannot reorder other text. @param {Uint8Array} key */
+export function keyName(key) {
+  const text = asText(key);
+  const parts =
+    text === undefined
+      ? withMarks(bytewise(key), /([^!-~]+)/, byteSign)
+      : withMarks(text, HIDDEN_IN_KEYS, signOf);
+  return element("bdi", { dir: "ltr" }, ...parts);
+}
+
+/** @param {string} text */
+export const valueText = (text) => withMarks(text, HIDDEN_IN_VALUES, signOf);
+
+/** A value for the clipboard: its text, or else hexadecimal digits. @param {Uint8Array} value */
+export const toCopy = (value) => asText(value) ?? digits(value);
 
 /** @param {Uint8Array} bytes */
 function hex(bytes) {
@@ -90,15 +134,25 @@ export function marked(text, before) {
   const shorter = Math.min(text.length, before.length);
   while (head < shorter && text[head] === before[head]) head += 1;
   while (tail < shorter - head && text.at(-1 - tail) === before.at(-1 - tail)) tail += 1;
+  if (isWithinPair(text, head)) head -= 1;
+  if (isWithinPair(text, text.length - tail)) tail -= 1;
   const middle = text.slice(head, text.length - tail);
   return element(
     "pre",
     {},
-    text.slice(0, head),
-    ...(middle ? [element("mark", {}, middle)] : []),
-    text.slice(text.length - tail),
+    ...valueText(text.slice(0, head)),
+    ...(middle ? [element("mark", {}, ...valueText(middle))] : []),
+    ...valueText(text.slice(text.length - tail)),
   );
 }
+
+/**
+ * Whether a cut would split a surrogate pair or a line ending.
+ * @param {string} text
+ * @param {number} at
+ */
+const isWithinPair = (text, at) =>
+  at > 0 && (Number(text.codePointAt(at - 1)) > 0xffff || text.startsWith("\r\n", at - 1));
 
 /** Quotes a word for a POSIX shell. @param {string} word */
 const quoted = (word) =>
@@ -107,7 +161,6 @@ const quoted = (word) =>
 /** The command that reads a key. @param {Uint8Array} key */
 export function command(key) {
   const text = asText(key);
-  return text === undefined
-    ? `quorate get --escaped -- '${digits(key, "\\x")}'`
-    : `quorate get -- ${quoted(text)}`;
+  if (text !== undefined && !HIDDEN_IN_KEYS.test(text)) return `quorate get -- ${quoted(text)}`;
+  return `quorate get --escaped -- ${quoted(bytewise(key).replace(/[^!-~]|\\/g, byteSign))}`;
 }

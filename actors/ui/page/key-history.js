@@ -1,0 +1,103 @@
+// A key's earlier values, also from before it was deleted. Each can be restored.
+
+import { hasCode } from "./client/errors.js";
+import { entryOrNull } from "./client/wire.js";
+import { counted, element } from "./draw.js";
+import { button, copyButton, heading, sentence, tools } from "./key-parts.js";
+import { mayWrite } from "./token.js";
+import { keyName, laidOut, marked, toCopy } from "./values.js";
+
+/** @typedef {import("./client/wire.js").Entry} Entry */
+
+/** How many values are read at a time. */
+const PAGE = 20;
+const NOT_KEPT = "Older values are not kept any more.";
+
+export class HistoryPane {
+  /** Newest first. @type {{entry: Entry, deletedAt?: number}[]} */
+  #past = [];
+  /** The key as this pane shows it, which is all that Restore may replace. @type {Entry | null} */
+  #current = null;
+  #revision = 0;
+  /** @type {number[] | undefined} */
+  #deletions;
+  #values = element("div", { tabindex: -1 }, element("p", { class: "soft" }, "Reading…"));
+
+  /** @param {import("./keys.js").Keys} keys @param {Uint8Array} key */
+  constructor(keys, key) {
+    this.keys = keys;
+    this.key = key;
+    const back = tools(button("Back", () => keys.openKey(key)));
+    this.element = element("div", {}, heading(keyName(key), "history"), back, this.#values);
+    this.#load();
+  }
+
+  async #load() {
+    const end = await this.#readPage().catch((error) =>
+      hasCode(error, "compacted", "unsupported") ? NOT_KEPT : sentence(error),
+    );
+    if (this.#values.contains(document.activeElement)) this.#values.focus({ preventScroll: true });
+    this.#values.replaceChildren(
+      ...this.#past.flatMap((_, index) => this.#drawValue(index)),
+      end ? element("p", { class: "soft" }, end) : button("Older values", () => this.#load()),
+    );
+  }
+
+  /** Returns why the history ends, if it does. */
+  async #readPage() {
+    const { store } = this.keys;
+    if (this.#past.length === 0) {
+      const { entry, revision } = await store.read("get", { key: this.key });
+      this.#current = entryOrNull(entry);
+      this.#revision = revision;
+      if (this.#current) this.#past.push({ entry: this.#current });
+    }
+    for (let count = 0; count < PAGE; count += 1) {
+      const last = this.#past.at(-1)?.entry;
+      const isOverwrite = last && last.createRevision < last.modRevision;
+      const replacedAt = isOverwrite ? last.modRevision : await this.#deletionBefore(last);
+      if (!replacedAt) return last ? "It was created then." : "The history has no value of it.";
+      const entry = await store.get(this.key, replacedAt - 1);
+      if (!entry) return "Before that, one transaction created and deleted it.";
+      this.#past.push({ entry, deletedAt: isOverwrite ? undefined : replacedAt });
+    }
+    return undefined;
+  }
+
+  /** @param {Entry | undefined} entry */
+  async #deletionBefore(entry) {
+    this.#deletions ??= await this.keys.store.deletions(this.key, 1);
+    return this.#deletions.findLast((at) => at <= (entry?.modRevision ?? this.#revision));
+  }
+
+  /** @param {number} index */
+  #drawValue(index) {
+    const { entry, deletedAt } = this.#past[index];
+    const older = this.#past[index + 1]?.entry ?? entry;
+    const title = `Revision ${counted(entry.modRevision)}`;
+    const deleted = deletedAt ? `, deleted at revision ${counted(deletedAt)}` : "";
+    const line = tools(
+      heading(title, `version ${counted(entry.version)}${deleted}`),
+      copyButton("value", () => toCopy(entry.value)),
+    );
+    if (mayWrite() && entry !== this.#current) {
+      const attributes = { class: "quiet", "aria-description": title };
+      line.append(button("Restore this value", () => this.#restore(entry), attributes));
+    }
+    const { form } = this.keys.place;
+    return [line, marked(laidOut(entry.value, form), laidOut(older.value, form))];
+  }
+
+  /** @param {Entry} entry */
+  async #restore(entry) {
+    const { keys, key } = this;
+    try {
+      const change = await keys.store.change(key, this.#current, entry);
+      if (this.element.isConnected) keys.openKey(key);
+      keys.changes.add("Restored", change);
+    } catch (error) {
+      keys.refresh();
+      keys.changes.fail(error);
+    }
+  }
+}

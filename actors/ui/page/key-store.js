@@ -1,0 +1,186 @@
+// The Keys view's access to the cluster, through the ordinary JavaScript client.
+
+import { encode } from "./client/encode.js";
+import { Compacted, errorFrom, hasCode } from "./client/errors.js";
+import { openSession, Store } from "./client/store.js";
+import { sleep } from "./client/waiting.js";
+import { entryOrNull, sameBytes } from "./client/wire.js";
+
+/** @typedef {import("./client/wire.js").Entry} Entry */
+/** @typedef {Pick<Entry, "modRevision" | "value">} Seen A key as the user saw it. */
+/**
+ * @typedef {{key: Uint8Array, before: Entry | null, after: Entry | null, revision: number}} Change
+ */
+
+/** How long reads wait for their node to apply the page's own write. */
+const CATCH_UP_MS = 2000;
+const HISTORY_MS = 8000;
+
+/** The key is not as the user saw it, so nothing was written. */
+export class Conflict extends Error {
+  /** @param {Entry | null} current */
+  constructor(current) {
+    super(`Somebody else ${current ? "wrote" : "deleted"} it meanwhile. Nothing was changed.`);
+    this.current = current;
+  }
+}
+
+export class KeyStore {
+  /** @type {{store: Store, host: string, token: string | null} | undefined} */
+  #reader;
+  #written = { revision: 0, until: 0 };
+
+  /** @param {import("./main.js").Scene} scene @param {import("./nodes.js").Nodes} nodes */
+  constructor(scene, nodes) {
+    this.scene = scene;
+    this.nodes = nodes;
+  }
+
+  /** @param {boolean} sessionless */
+  #open(sessionless) {
+    const tls = location.protocol === "https:";
+    // A URL leaves out its scheme's own port, but the client needs one.
+    const url = new URL(`${location.protocol}//${this.nodes.host}`);
+    const here = `${url.hostname}:${url.port || (tls ? 443 : 80)}${url.pathname}`;
+    const addresses = [here, ...this.scene.members.map((member) => member.client)];
+    return openSession(addresses, { sessionless, tls, token: this.nodes.token || undefined });
+  }
+
+  close() {
+    this.#reader?.store.close();
+    this.#reader = undefined;
+  }
+
+  /**
+   * Reads from the page's node, which works without a leader.
+   * @param {"get" | "range"} name
+   * @param {import("./client/wire.js").Arguments} args
+   */
+  async read(name, args) {
+    const { host, token } = this.nodes;
+    if (this.#reader?.host !== host || this.#reader.token !== token) this.close();
+    this.#reader ??= { store: new Store(this.#open(true)), host, token };
+    const { store } = this.#reader;
+    for (;;) {
+      const reply = await store.call(name, { ...args, consistency: "stale" });
+      const { revision, until } = this.#written;
+      if (reply.revision >= revision || performance.now() > until) return reply;
+      await sleep(30);
+    }
+  }
+
+  /** @param {Uint8Array} key @param {number} [revision] */
+  async get(key, revision) {
+    return entryOrNull((await this.read("get", { key, revision })).entry);
+  }
+
+  /**
+   * Writes or deletes a key, at most once. Throws `Conflict` unless the key is still as seen.
+   * @param {Uint8Array} key
+   * @param {Seen | null} seen
+   * @param {{value: Uint8Array, lease?: number} | null} wanted an existing key keeps its own lease
+   * @returns {Promise<Change>}
+   */
+  async change(key, seen, wanted) {
+    // With a session of its own, the write finishes even if the user leaves the view.
+    const writer = new Store(this.#open(false));
+    try {
+      const before = await writer.get(key);
+      if (!isAsSeen(before, seen)) throw new Conflict(before);
+      const { swapped, entry, revision } = await swap(writer, key, before, wanted);
+      this.#written = { revision, until: performance.now() + CATCH_UP_MS };
+      if (!swapped) throw new Conflict(entryOrNull(entry));
+      return { key, before, after: entryOrNull(entry), revision };
+    } finally {
+      writer.close();
+    }
+  }
+
+  /**
+   * The revisions that deleted a key, oldest first, as far as the history has them.
+   * @param {Uint8Array} key
+   * @param {number} from the first revision of interest
+   */
+  async deletions(key, from) {
+    const opened = this.#open(true);
+    const signal = AbortSignal.timeout(HISTORY_MS);
+    try {
+      const { revision } = await opened.session.call("get", { key }, HISTORY_MS);
+      const socket = await opened.dialNode(String(opened.route.current), signal);
+      return await readDeletions(socket, key, from, revision).finally(() => socket.close());
+    } catch (error) {
+      if (hasCode(error, "unsupported")) return []; // The cluster keeps no history.
+      throw signal.aborted ? new Error("The key's deletions could not be read in time.") : error;
+    } finally {
+      opened.session.close();
+    }
+  }
+}
+
+/**
+ * Also compares the value, because a recreated cluster uses the same revisions again.
+ * @param {Entry | null} entry
+ * @param {Seen | null} seen
+ */
+function isAsSeen(entry, seen) {
+  if (!entry || !seen) return entry === seen;
+  return entry.modRevision === seen.modRevision && sameBytes(entry.value, seen.value);
+}
+
+/**
+ * A compare-and-swap that can give a deleted key its lease back.
+ * @param {Store} writer
+ * @param {Uint8Array} key
+ * @param {Entry | null} before
+ * @param {{value: Uint8Array, lease?: number} | null} wanted
+ */
+async function swap(writer, key, before, wanted) {
+  if (before || !wanted?.lease) {
+    const expect = { mod_revision: before?.modRevision ?? 0 };
+    return writer.call("compare_and_swap", { key, expect, value: wanted?.value ?? null });
+  }
+  try {
+    const { succeeded, results, revision } = await writer.call("transaction", {
+      compare: [{ key, target: "version", op: "=", version: 0 }],
+      success: [{ put: { key, value: wanted.value, lease: wanted.lease } }, { get: { key } }],
+      failure: [{ get: { key } }],
+    });
+    return { swapped: succeeded, entry: results.at(-1).entry, revision };
+  } catch (cause) {
+    if (!hasCode(cause, "not_found")) throw cause;
+    throw new Error("Its lease has ended. To keep the value, copy it into a new key.", { cause });
+  }
+}
+
+/**
+ * Watches the past, because no read finds a deleted key without knowing its revision.
+ * @param {import("./client/socket.js").Socket} socket
+ * @param {Uint8Array} key
+ * @param {number} from
+ * @param {number} until
+ */
+async function readDeletions(socket, key, from, until) {
+  const { error: refusal } = await socket.hello(0);
+  if (refusal) throw errorFrom(refusal);
+  /** @type {number[]} */
+  const revisions = [];
+  let id = 0;
+  const watchFrom = (/** @type {number} */ revision) => {
+    id += 1;
+    const watch = { key, from_revision: revision, filters: ["delete"], progress_ms: 100 };
+    socket.send([{ id, op: encode({ watch }) }]);
+  };
+  if (from > until) return revisions;
+  watchFrom(from);
+  for (;;) {
+    for (const [, { error, event }] of await socket.replies(HISTORY_MS)) {
+      if (event?.events.length > 0) revisions.push(event.revision);
+      if (event?.revision >= until) return revisions;
+      if (!error) continue;
+      const failure = errorFrom(error);
+      if (!(failure instanceof Compacted)) throw failure;
+      // Beside writes, the start of the history moves. Each attempt aims further ahead of it.
+      watchFrom(failure.revision + 4 ** (id - 1) - 1);
+    }
+  }
+}

@@ -1,0 +1,120 @@
+// The open key's value, which follows the writes of others.
+
+import { counted, element, morph } from "./draw.js";
+import { editable } from "./editor.js";
+import { FORMS } from "./key-address.js";
+import { button, copyButton, errorLine, heading, tools } from "./key-parts.js";
+import { mayWrite } from "./token.js";
+import { command, keyName, laidOut, toCopy, valueText } from "./values.js";
+
+/** @typedef {import("./client/wire.js").Entry} Entry */
+
+const MIN_PAUSE_MS = 700;
+/** A long value is read less often: the pause is one millisecond for this many bytes. */
+const BYTES_PER_MS = 100;
+
+export class ValuePane {
+  /** Undefined until it is read. @type {Entry | null | undefined} */
+  #entry;
+  #revision = NaN;
+  #dueAt = 0;
+  element = element("div");
+
+  /** @param {import("./keys.js").Keys} keys @param {Uint8Array} key */
+  constructor(keys, key) {
+    this.keys = keys;
+    this.key = key;
+    this.update();
+  }
+
+  async update() {
+    if (this.#revision === this.keys.revision || performance.now() < this.#dueAt) return;
+    this.#revision = this.keys.revision;
+    this.#dueAt = Infinity;
+    try {
+      this.#show(await this.keys.store.get(this.key));
+    } catch (error) {
+      this.#revision = NaN;
+      this.#entry = undefined;
+      morph(this.element, element("div", {}, heading(keyName(this.key), ""), errorLine(error)));
+    }
+    const bytes = this.#entry?.value.length ?? 0;
+    this.#dueAt = performance.now() + MIN_PAUSE_MS + bytes / BYTES_PER_MS;
+  }
+
+  /** @param {Entry | null} entry */
+  #show(entry) {
+    const old = this.#entry;
+    if (old !== undefined && old?.modRevision === entry?.modRevision) return;
+    this.#entry = entry;
+    const parts = entry ? this.#draw(entry) : this.#drawMissing(Boolean(old));
+    // The buttons stay while the value changes, so their handlers must use `#entry`.
+    if (old && entry) morph(this.element, element("div", {}, ...parts));
+    else this.element.replaceChildren(...parts);
+  }
+
+  /** @param {boolean} wasThere */
+  #drawMissing(wasThere) {
+    const text = wasThere ? "This key was deleted." : "This key does not exist.";
+    return [
+      heading(keyName(this.key), ""),
+      element("p", { class: "soft" }, text),
+      tools(
+        ...(mayWrite() ? [button("Create it", () => this.keys.edit(null))] : []),
+        button("History", () => this.keys.go({ pane: "history" })),
+      ),
+    ];
+  }
+
+  /** @param {Entry} entry */
+  #draw(entry) {
+    const { keys, key } = this;
+    const written = `written at revision ${counted(entry.modRevision)}`;
+    const size = entry.value.length === 1 ? "1 byte" : `${counted(entry.value.length)} bytes`;
+    const lease = entry.lease ? `Deleted when lease ${entry.lease} expires.` : "";
+    const writes = [
+      button("Edit", () => keys.edit(this.#entry ?? null), editable(entry)),
+      button("Delete", () => this.#delete()),
+    ];
+    return [
+      heading(keyName(key), `version ${counted(entry.version)}, ${written}`),
+      tools(
+        element("div", { class: "forms" }, ...FORMS.map((form) => this.#formButton(form))),
+        ...(mayWrite() ? writes : []),
+        button("History", () => keys.go({ pane: "history" })),
+      ),
+      element("p", { class: "soft" }, lease),
+      tools(
+        heading("Value", size),
+        copyButton("link", () => location.href),
+        copyButton("value", () => toCopy((this.#entry ?? entry).value)),
+      ),
+      element("pre", { tabindex: 0 }, ...valueText(laidOut(entry.value, keys.place.form))),
+      tools(
+        heading("The same as a command", ""),
+        copyButton("command", () => command(key)),
+      ),
+      element("pre", {}, command(key)),
+    ];
+  }
+
+  /** @param {string} form */
+  #formButton(form) {
+    const choose = () => {
+      this.keys.adjust({ form });
+      if (this.#entry) morph(this.element, element("div", {}, ...this.#draw(this.#entry)));
+    };
+    return button(form, choose, { "aria-pressed": String(form === this.keys.place.form) });
+  }
+
+  async #delete() {
+    const { keys, key } = this;
+    const entry = this.#entry;
+    if (!entry || !confirm(`Delete this key?\n\n${keyName(key).textContent}`)) return;
+    try {
+      keys.changes.add("Deleted", await keys.store.change(key, entry, null));
+    } catch (error) {
+      keys.changes.fail(error);
+    }
+  }
+}

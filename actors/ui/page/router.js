@@ -1,0 +1,21 @@
+// Finds the view that the page's address names. The rest of the address belongs to that view.
+
+import { notify } from "./notice.js";
+
+const VIEWS = ["cluster", "keys", "members", "held", "metrics", "events", "film"];
+/** The words on the page that differ from a view's name, which people type, too. */
+const ALIASES = new Map([
+  ["", "cluster"],
+  ["sessions", "held"],
+  ["replay", "film"],
+]);
+
+/** The current view. An address that names none is replaced by that of the cluster. */
+export function currentView() {
+  const [word] = location.hash.slice(1).split(/[/?]/);
+  const name = ALIASES.get(word) ?? word;
+  if (VIEWS.includes(name)) return name;
+  history.replaceState(null, "", "#cluster");
+  notify("There is no view at that address. This is the cluster.", "soft");
+  return "cluster";
+}

@@ -1,0 +1,70 @@
+// Asks for a token, and finds out what it allows, so that the page offers only what will work.
+
+import { element } from "./draw.js";
+
+/** @typedef {import("./nodes.js").Nodes} Nodes */
+/** @typedef {{name: string, role: string, prefixes: number[][]}} Rights */
+
+/** Assumed without a token, or if the node does not say. It checks each request anyway. */
+const UNLIMITED = { name: "", role: "operator", prefixes: [] };
+
+/** Undefined until a node has accepted the page. @type {Rights | undefined} */
+let rights;
+
+/** @param {string} id */
+const part = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
+
+export const knownRights = () => rights;
+export const mayWrite = () => rights?.role !== "reader";
+
+/** @param {Nodes} nodes */
+export async function loadRights(nodes) {
+  /** @type {Rights} */
+  const loaded = nodes.token
+    ? await nodes.json("/ui/rights").catch(() => rights ?? UNLIMITED)
+    : UNLIMITED;
+  rights = loaded;
+  document.body.dataset.role = loaded.role;
+  if (!nodes.token) return part("signed")?.remove();
+  const label = loaded.name ? `Token: ${loaded.name} (${loaded.role})` : "Token";
+  showButton(label, () => openDialog(nodes, "Use another token", ""));
+}
+
+/**
+ * @param {Nodes} nodes
+ * @param {string} refusal the node's message
+ */
+export function askForToken(nodes, refusal) {
+  // The advice at the end of the message is for the command line.
+  const why = nodes.token ? `Not accepted: ${refusal.replace(/: see --.*/, "")}.` : "";
+  const ask = () => openDialog(nodes, "This cluster asks for a token", why);
+  showButton("Enter a token", ask);
+  ask();
+}
+
+/** @param {string} label @param {() => void} click */
+function showButton(label, click) {
+  part("signed")?.remove();
+  document.querySelector("nav")?.after(element("button", { id: "signed", click }, label));
+}
+
+/** @param {Nodes} nodes @param {string} title @param {string} why */
+function openDialog(nodes, title, why) {
+  const dialog = /** @type {HTMLDialogElement} */ (part("ask"));
+  const field = /** @type {HTMLInputElement} */ (part("token"));
+  part("ask-title").textContent = title;
+  part("why").textContent = why;
+  part("forget").hidden = !nodes.token;
+  part("forget").onclick = () => {
+    // Drafts go, too, and the reload removes all that was read with the token.
+    sessionStorage.clear();
+    location.reload();
+  };
+  part("ask-cancel").onclick = () => dialog.close();
+  dialog.onsubmit = () => {
+    rights = undefined;
+    nodes.setToken(field.value.trim());
+    field.value = "";
+  };
+  if (!dialog.open) dialog.showModal();
+}

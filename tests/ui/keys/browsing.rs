@@ -1,0 +1,127 @@
+//! The list, the search and the addresses, also with a token that covers only some keys.
+
+use super::*;
+
+const ROWS: &str = "[...document.querySelectorAll('.keylist button')].map((it) => it.textContent)";
+
+async fn until_rows(browser: &mut Browser, rows: &[&str]) {
+    browser.until(&format!("{ROWS}.join() === {}", json!(rows.join(",")))).await;
+}
+
+#[tokio::test]
+async fn the_list_stays_in_place_beside_writes_and_finds_text_within_names() {
+    let Some(mut browser) = Browser::start().await else { return };
+    let cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    let puts = (0..1_200).map(|number| client.put(format!("many/{number:04}"), "1").into_future());
+    futures_util::future::try_join_all(puts).await.unwrap();
+    browser.open(&format!("http://{}/ui/#keys/many/", cluster.endpoint(1))).await;
+    for last in ["many/0199", "many/0299"] {
+        press(&mut browser, "More…").await;
+        browser.until(&button(last)).await;
+    }
+    let row = button("many/0250");
+    browser.value(&format!("{row}.focus()")).await;
+    let top = format!("{row}.getBoundingClientRect().top");
+    let before = browser.value(&top).await;
+    client.delete("many/0010").await.unwrap();
+    client.put("many/0250+", "1").await.unwrap();
+    browser.until(&format!("{} && !{}", button("many/0250+"), button("many/0010"))).await;
+    assert_eq!(browser.value(&format!("{ROWS}.length")).await, 302);
+    assert_eq!(browser.value(&format!("Math.abs({top} - {before}) < 2")).await, true);
+    assert_eq!(browser.value("document.activeElement.textContent").await, "many/0250");
+
+    browser.click("input[type=search]").await;
+    browser.write("199").await;
+    let found = ["◂ all keys", "many/0199", "many/1199"];
+    until_rows(&mut browser, &found).await;
+    reload(&mut browser).await;
+    until_rows(&mut browser, &found).await;
+
+    // A link to a key beyond the first page shows its row, too.
+    browser.value("location.hash = '#keys/many/1100'").await;
+    browser.until(&format!("{}.ariaCurrent === 'true'", button("many/1100"))).await;
+    browser.value("history.back()").await;
+    until_rows(&mut browser, &found).await;
+    browser.value("location.hash = '#nonsense'").await;
+    browser.until("document.querySelector('nav [aria-current]').textContent === 'Cluster'").await;
+    assert!(browser.complaints.is_empty(), "{:#?}", browser.complaints);
+}
+
+#[tokio::test]
+async fn any_key_has_an_address_and_a_name_that_hides_nothing() {
+    let Some(mut browser) = Browser::start().await else { return };
+    let cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    let keys: [(&[u8], &str); 8] = [
+        (b"/", "/"),
+        (b"a b ", "a b␣"),
+        (b"a\nb\\", "a\\nb\\"),
+        (b"a/../b//", "a/../b//"),
+        (b"100%2F#@+%?new", "100%2F#@+%?new"),
+        (b"\xff/\x00'", "\\xff/\\x00'"),
+        ("\u{feff}鍵".as_bytes(), "U+FEFF鍵"),
+        ("invoice\u{202e}gnp.exe".as_bytes(), "invoiceU+202Egnp.exe"),
+    ];
+    for (key, name) in keys {
+        client.put(Bytes::from_static(key), name).await.unwrap();
+    }
+    browser.open(&format!("http://{}/ui/#keys?list", cluster.endpoint(1))).await;
+    for (_, name) in keys {
+        press(&mut browser, name).await;
+        reload(&mut browser).await;
+        until_shown(&mut browser, name).await;
+    }
+    until_text(&mut browser, r"quorate get --escaped -- 'invoice\xe2\x80\xaegnp.exe'").await;
+    assert_eq!(browser.value("document.body.textContent.includes('\\u202e')").await, false);
+    press(&mut browser, "As a tree").await;
+    press(&mut browser, "▸ \\xff/").await;
+    until_rows(&mut browser, &["◂ all keys", "\\xff/\\x00'"]).await;
+    assert!(browser.complaints.is_empty(), "{:#?}", browser.complaints);
+}
+
+#[tokio::test]
+async fn a_token_is_offered_only_its_own_keys_and_actions() {
+    let Some(mut browser) = Browser::start().await else { return };
+    let mut cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    for key in ["app/a", "queue/jobs/1", "queue/mail/1", "secret"] {
+        client.put(key, "1").await.unwrap();
+    }
+    let root = cluster.quorate(&["auth", "init"]).trimmed().success();
+    cluster.show(&root);
+    let run =
+        |line: &str| cluster.quorate(&line.split(' ').collect::<Vec<_>>()).trimmed().success();
+    let reader = run("token create one --role reader --prefix app/");
+    let writer = run("token create two --role writer --prefix queue/jobs --prefix app/");
+    browser.open(&format!("http://{}/ui/#keys", cluster.endpoint(1))).await;
+    enter_token(&mut browser, "qt_wrong").await;
+    let why = "Not accepted: the token is not known here, or was revoked.";
+    browser.until(&format!("document.getElementById('why').textContent === '{why}'")).await;
+    enter_token(&mut browser, &reader).await;
+    press(&mut browser, "app/a").await;
+    until_shown(&mut browser, "1").await;
+    assert_eq!(browser.value(&format!("!{}", button("Edit"))).await, true);
+    browser.click("nav a[href='#members']").await;
+    let action = "document.querySelector('[data-operate]')";
+    browser.until(&format!("getComputedStyle({action}).display === 'none'")).await;
+
+    browser.click("#signed").await;
+    enter_token(&mut browser, &writer).await;
+    browser.click("nav a[href='#keys']").await;
+    browser.until(&button("Edit")).await;
+    press(&mut browser, "◂ all keys").await;
+    until_rows(&mut browser, &["▸ app/", "▸ queue/"]).await;
+    press(&mut browser, "As a list").await;
+    until_rows(&mut browser, &["app/a", "queue/jobs/1"]).await;
+    browser.click("#signed").await;
+    browser.click("#forget").await;
+    browser.until("document.getElementById('signed').textContent === 'Enter a token'").await;
+}
+
+async fn enter_token(browser: &mut Browser, token: &str) {
+    browser.until("document.getElementById('ask').open").await;
+    browser.click("#token").await;
+    browser.write(token).await;
+    browser.press("Enter").await;
+}
