@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::health::{Condition, Health, Verdict, assess, names, quorum};
+use quorate_core::health::{Condition, Health, Verdict, assess, election_timeout, names, quorum};
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{LOW_SPACE, Status};
 use serde_json::{Value, json};
@@ -10,12 +10,14 @@ use serde_json::{Value, json};
 use super::collector::NodeState;
 use super::pace::{has_alarm, has_contact};
 use super::signs;
-use crate::shared::view::View;
+use crate::shared::view::{View, millis};
 
 pub(super) type Nodes = BTreeMap<NodeId, NodeState>;
 
 /// A shorter gap between writes is not shown.
 const STALL_MS: u64 = 1_000;
+/// An election that takes this long needs attention.
+const LONG_ELECTION_MS: u64 = 5_000;
 
 /// Adds the verdict, the alarms and each node's signs to the state that the page gets.
 pub(super) fn add_health(scene: &mut Value, states: &Nodes, view: &View) {
@@ -41,7 +43,28 @@ fn reports(states: &Nodes, view: &View) -> Vec<Status> {
     for report in reports.iter_mut().filter(|report| report.members.is_empty()) {
         report.members = view.members();
     }
+    for report in &mut reports {
+        mark_unheard(report, states);
+    }
     reports
+}
+
+/// A leader gives its followers time before it reports them as lost, most of all after an election.
+/// One that answers neither the leader nor this node must not be shown as answering meanwhile.
+fn mark_unheard(leader: &mut Status, states: &Nodes) {
+    let timeout = millis(election_timeout(leader));
+    for peer in &mut leader.peers {
+        let answers = states.get(&NodeId(peer.id)).and_then(NodeState::current).is_some();
+        let has_replied = peer.match_index > 0 || peer.state.starts_with("snapshot");
+        peer.connected &= answers || (has_replied && peer.last_contact_ms < timeout);
+    }
+}
+
+/// Whether a connection failed as it does when nothing listens. A proxy in front of a stopped node
+/// accepts the connection and closes it at once.
+fn is_refusal(why: &str) -> bool {
+    let signs = ["connection refused", "connection reset", "handshake not finished", "broken pipe"];
+    signs.iter().any(|sign| why.to_lowercase().contains(sign))
 }
 
 /// What one node can see of the cluster.
@@ -75,7 +98,7 @@ impl Sight<'_> {
     /// their own.
     fn are_missing_down(&self) -> bool {
         let why = |id| self.states.get(id).and_then(|state| state.away.as_deref());
-        self.missing().iter().all(|id| why(id) == Some("connection refused"))
+        self.missing().iter().all(|id| why(id).is_some_and(is_refusal))
     }
 
     /// The leader of the highest term, if it answers and has not lost its quorum.
@@ -114,6 +137,13 @@ impl Sight<'_> {
             _ => match self.health.leader.filter(|id| self.status(*id).is_none()) {
                 Some(id) => {
                     unknown(&format!("n{id}, the last known leader, does not answer n{own}"))
+                }
+                None if self.stalled_ms().is_some_and(|ms| ms >= LONG_ELECTION_MS) => {
+                    json!([
+                        "no leader",
+                        "bad",
+                        "the voters have not elected one: run quorate doctor"
+                    ])
                 }
                 None => json!(["no leader", "warn", "the voters are electing one"]),
             },

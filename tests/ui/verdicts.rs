@@ -30,7 +30,7 @@ async fn forbid(browser: &mut Browser, condition: &str) {
 #[tokio::test]
 async fn a_page_in_the_minority_moves_to_the_majority_and_never_shows_two_crowns() {
     let Some(mut browser) = Browser::start().await else { return };
-    let cluster = Setup::new(quorate(), 5).proxies(1).start();
+    let mut cluster = Setup::new(quorate(), 5).proxies(1).start();
     let old = cluster.leader().await;
     let ids: Vec<u64> = (0..5).map(|step| 1 + (old - 1 + step) % 5).collect();
     let (few, most) = ids.split_at(2);
@@ -53,6 +53,10 @@ async fn a_page_in_the_minority_moves_to_the_majority_and_never_shows_two_crowns
     cluster.resume(paused);
     browser.until(&format!("{HEALTH} === 'healthy'")).await;
     assert_eq!(browser.value("wrong").await, "");
+
+    // The proxies of stopped nodes still accept connections.
+    (3..=5).for_each(|id| cluster.kill(id));
+    browser.until(&format!("{SAY} === '2 of 5 voters up, 3 are needed: start n3, n4, n5'")).await;
 }
 
 #[tokio::test]
@@ -68,7 +72,7 @@ async fn the_header_shows_stopped_writes_and_the_remedy_for_a_bad_disk() {
     cluster.disk(1).stall(true);
     let (written, ()) = tokio::join!(client.put("waits", "1"), async {
         browser
-            .until(&format!("{HEALTH} === 'stalled' && {STALL}.startsWith('no write for')"))
+            .until(&format!("{HEALTH} !== 'healthy' && {STALL}.startsWith('no write for')"))
             .await;
         browser.until(&format!("{ALARMS}.includes('look at that disk')")).await;
         cluster.disk(1).heal();

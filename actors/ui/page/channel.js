@@ -79,6 +79,10 @@ export class Channel {
     return this.isFresh && members.some(({ id }) => id !== here && !nodes[id]);
   }
 
+  get isMember() {
+    return (this.state.members ?? []).some(({ id }) => id === this.state.here);
+  }
+
   /** The nodes that answer this node. */
   get seen() {
     return Object.values(this.state.nodes ?? {}).filter((node) => !node.away && !node.silent);

@@ -16,7 +16,10 @@ const PATIENCE = 3;
 export class NoAnswer extends Error {}
 
 /** Positive if `a` is better informed than `b`. @param {Channel} a @param {Channel} b */
-const compare = (a, b) => a.leaderTerm - b.leaderTerm || a.seen.length - b.seen.length;
+const compare = (a, b) =>
+  a.leaderTerm - b.leaderTerm ||
+  Number(a.isMember) - Number(b.isMember) ||
+  a.seen.length - b.seen.length;
 
 export class Nodes {
   /** The last known members. @type {import("./main.js").MemberRow[]} */
@@ -126,10 +129,10 @@ export class Nodes {
 
   #isInDoubt() {
     const { current } = this;
-    if (!current?.isFresh) return true;
-    const { nodes = {}, here = 0, missing } = current.state;
+    if (!current?.isFresh || !current.isMember) return true;
+    const { nodes = {}, missing } = current.state;
     if (current.isPending && !missing) return this.#channels.size > 1;
-    return !current.leaderTerm || !nodes[here] || Object.values(nodes).some((it) => it.vouched);
+    return !current.leaderTerm || Object.values(nodes).some((it) => it.vouched);
   }
 
   /**

@@ -50,12 +50,14 @@ function withoutNode(scene, nodes) {
  * @param {Nodes} nodes
  * @returns {Verdict}
  */
-function inMinority(own, { here, missing = [] }, { channels }) {
+function inMinority(own, { here, missing = [] }, { channels, members }) {
   const fact = `n${here} does not reach ${names(missing)}`;
   if (channels.some((it) => it.isPending || (it.isFresh && it.leaderTerm)))
     return { line: ["unknown", "warn", `${fact}: asking them directly`] };
   const running = missing.filter((id) => channels.some((it) => it.isFresh && it.state.here === id));
-  if (running.length === 0) return { ...own, isStuck: own.line[0] !== "no quorum" };
+  // A page from a proxy or a tunnel may be unable to reach nodes that run.
+  const isSure = own.line[0] === "no quorum" && members.some((it) => it.client === location.host);
+  if (running.length === 0) return { ...own, isStuck: !isSure };
   const sentence = `${fact}, but this browser reaches ${names(running)}`;
   return { line: ["cut off", "bad", `${sentence}: check the network between the nodes`] };
 }
