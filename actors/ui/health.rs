@@ -89,8 +89,9 @@ impl Sight<'_> {
     fn is_in_minority(&self) -> bool {
         let missing = self.missing().len();
         let are_few = self.health.voters - missing < quorum(self.health.voters);
+        let leads = |status: &Status| status.role == "leader" && has_contact(status);
         let is_led = self.health.verdict != Verdict::Stalled
-            && self.health.leader.is_some_and(|id| self.status(id).is_none_or(has_contact));
+            && self.health.leader.is_some_and(|id| self.status(id).is_none_or(leads));
         missing > 0 && (self.health.verdict == Verdict::NoQuorum || (are_few && !is_led))
     }
 
