@@ -53,6 +53,7 @@ impl Feed {
             "nodes": nodes,
             "story": self.story.update(&states, view),
             "proof": proof.as_ref().map(|proof| &proof.said),
+            "playground": proof.as_ref().map(|proof| &proof.state),
             "holds": proof.as_ref().map(|proof| proof.ok),
         });
         add_health(&mut now, &states, view);

@@ -1,6 +1,5 @@
 //! Forwards commands from the page to the `quorate playground` process that started this node.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,8 +13,6 @@ use tokio::time::timeout;
 pub const SOCKET: &str = "words";
 /// The request for the counts of lost writes, doubled writes and stale reads.
 pub const PROOF: &str = "proof";
-/// The file in the playground's folder that has the address of its websocket.
-const REMOTE_FILE: &str = "remote";
 /// How long to wait for the playground's reply.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -44,20 +41,6 @@ impl PlaygroundReply {
 pub struct Playground(pub PathBuf);
 
 impl Playground {
-    /// Publishes the address of the playground's own websocket to its nodes.
-    ///
-    /// # Errors
-    /// If the folder cannot be written.
-    pub fn set_remote(&self, address: SocketAddr) -> std::io::Result<()> {
-        std::fs::write(self.0.join(REMOTE_FILE), address.to_string())
-    }
-
-    /// The address of that websocket, which the page's content security policy must allow.
-    #[must_use]
-    pub fn remote(&self) -> Option<SocketAddr> {
-        std::fs::read_to_string(self.0.join(REMOTE_FILE)).ok()?.parse().ok()
-    }
-
     /// Sends one command and returns the reply.
     pub(crate) async fn send(&self, line: &str) -> Result<PlaygroundReply, Failure> {
         let said = async {

@@ -2,6 +2,7 @@
 
 import { clock, colour, counted, element } from "./draw.js";
 import { effectOf } from "./events.js";
+import { cutOf, faultSigns, isStopped } from "./faults.js";
 import { behind, recordGrowth } from "./lag.js";
 import { drawRing, messagesOf } from "./ring.js";
 
@@ -22,9 +23,12 @@ const DISK_SIGNS = { slow: "slow disk", full: "full disk", hangs: "disk hangs" }
  * @returns {[number, Member][]}
  */
 export function together(scene) {
-  const nodes = Object.entries(scene.nodes).map(
-    ([id, node]) => /** @type {[number, Member]} */ ([Number(id), node]),
-  );
+  /** @type {[number, Member][]} */
+  const nodes = Object.entries(scene.nodes).map(([id, node]) => [
+    Number(id),
+    // When the playground stops the last node, no node is left to report that.
+    isStopped(scene.faults, Number(id)) ? { ...node, away: "stopped", vouched: false } : node,
+  ]);
   const leader = nodes.find(([, node]) => node.role === "leader" && !node.away)?.[1];
   if (!leader) return nodes;
   const { last = 0, terms = [], commit } = leader;
@@ -56,6 +60,12 @@ export function lag(node, last) {
   return behind(node.last ?? 0, last);
 }
 
+/** @param {Scene} scene @param {Member & {id: number}} node */
+function signsOf(scene, { id, disk, away }) {
+  const reported = disk && !away ? [DISK_SIGNS[disk] ?? disk] : [];
+  return [...new Set([...reported, ...faultSigns(scene.faults, id)])];
+}
+
 /** @param {Scene} scene */
 function ring(scene) {
   const nodes = together(scene).map(([id, node]) => ({ id, ...node }));
@@ -67,7 +77,7 @@ function ring(scene) {
     term: node.term ?? 0,
     gone: Boolean(node.away) && !node.vouched,
     silent: Boolean(node.silent || node.vouched),
-    signs: node.disk && !node.away ? [DISK_SIGNS[node.disk] ?? node.disk] : [],
+    signs: signsOf(scene, node),
     timer: 1 - (node.heard ?? 0) / Math.max(1, scene.timeout),
     notes:
       node === leader
@@ -87,6 +97,7 @@ function ring(scene) {
           to: other.id,
           flow: flows && !cut ? scene.rates.writes : 0,
           cut,
+          blocked: cutOf(scene.faults, head.id, other.id),
           faint: !flows,
           note: flows && !cut ? trip(head, other.id) : "",
         };

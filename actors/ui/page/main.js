@@ -28,6 +28,7 @@ import { askForToken, loadRights } from "./token.js";
  * @typedef {{cluster: string, here: number, timeout: number, members: MemberRow[],
  *   nodes: Record<string, Member>, health?: [word: string, kind: string, sentence: string],
  *   alarms?: string[], stalled?: number, missing?: number[],
+ *   playground?: import("./remote.js").Playground, faults?: import("./faults.js").Faults,
  *   proof?: string, holds?: boolean, events: EventRow[], newest: EventRow[],
  *   rates: {writes: number}}} Scene
  */
@@ -61,7 +62,7 @@ const nodes = new Nodes({
   onTick: () => drawHeader(scene, nodes),
 });
 const keys = new Keys(scene, nodes);
-const play = new Play(part("play"), scene, nodes);
+const play = new Play(part("play"), scene, nodes, draw);
 
 /** Drops all that the previous node has reported, because a first update deletes nothing. */
 function forgetNode() {
@@ -167,7 +168,7 @@ function measure() {
     curve("a sync takes", "ms", past.sync),
     curve("memory of the leader", "MiB", past.memory),
   );
-  const there = part("foot").firstElementChild;
+  const there = part("foot").querySelector(".sparks");
   if (there) morph(there, curves);
   else part("foot").append(curves);
 }

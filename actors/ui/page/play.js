@@ -1,140 +1,196 @@
 // The panel that injects faults. Only nodes of `quorate playground` show it.
 
-import { element } from "./draw.js";
+import { Actions } from "./actions.js";
+import { counted, element, morph } from "./draw.js";
+import { NOTHING_RUNS, countRepairable, isStopped } from "./faults.js";
+import { overrideHeader } from "./header.js";
 import { NoAnswer } from "./nodes.js";
-import { notify } from "./notice.js";
+import { drawProof } from "./proof.js";
+import { Remote } from "./remote.js";
 
 /** @typedef {import("./main.js").Scene} Scene */
 /** @typedef {import("./nodes.js").Nodes} Nodes */
+/** @typedef {import("./remote.js").Playground} Playground */
+/** @typedef {import("./verdict.js").Line} Line */
 
-/** The label and command of each action on a node. @type {[string, (node: string) => string][]} */
-const ACTIONS = [
-  ["Kill", (node) => `kill ${node}`],
-  ["Start", (node) => `start ${node}`],
-  ["Pause for 5 s", (node) => `pause ${node} 5s`],
-  ["Isolate", (node) => `isolate ${node}`],
-  ["Slow network", (node) => `slow ${node} 200ms`],
-  ["Slow disk", (node) => `disk ${node} slow`],
-  ["Full disk", (node) => `disk ${node} full`],
-  ["Failing disk", (node) => `disk ${node} fails`],
-  ["Lose the disk", (node) => `wipe ${node}`],
-  ["Remove", (node) => `remove ${node}`],
-];
+const RATES = [0, 100, 1000, 5000];
+const HINT = "Select a node or a link to break it.";
+const QUIT = /^\s*(quit|exit)\s*(#|$)/i;
+/** How often to redraw while no node sends updates, in milliseconds. */
+const INTERVAL = 250;
+/** @type {Record<string, Line>} */
+const LINES = {
+  ended: ["ended", "warn", "The playground has ended. Run quorate playground for a new one."],
+  stopped: ["stopped", "bad", "No node runs. Their data is still on disk: press Start all."],
+  paused: ["paused", "bad", "Every running node is paused, and will continue by itself."],
+  unreachable: ["not connected", "bad", "No node answers: type start in the terminal."],
+};
+
+const isDisconnected = () => document.body.classList.contains("old");
+const isReplaying = () => document.body.classList.contains("replaying");
 
 export class Play {
-  /** @param {HTMLElement} panel @param {Scene} scene @param {Nodes} nodes */
-  constructor(panel, scene, nodes) {
+  /**
+   * @param {HTMLElement} panel
+   * @param {Scene} scene
+   * @param {Nodes} nodes
+   * @param {() => void} redraw
+   */
+  constructor(panel, scene, nodes, redraw) {
     this.panel = panel;
     this.scene = scene;
-    this.nodes = nodes;
-    this.proof = element("p", { class: "proof" });
-    this.actions = element("div", { class: "tools" });
-    this.word = /** @type {HTMLInputElement} */ (
+    this.remote = new Remote(nodes);
+    this.hasQuit = false;
+    /** What this panel has put into the header. @type {Line | undefined} */
+    this.line = undefined;
+    this.proof = element("ul");
+    this.reply = element("div", { id: "reply", role: "status", class: "soft" }, HINT);
+    this.heal = this.button("Heal", "heal");
+    this.start = this.button("Start all", "start");
+    this.load = element("select", {
+      "aria-label": "Writes a second",
+      change: (event) => this.send(`load ${event.target.value}`),
+    });
+    const tools = [this.heal, this.start, this.button("Add a node", "add"), this.load];
+    panel.append(
+      new Actions((command) => this.send(command)).row,
+      element("div", { class: "tools" }, ...tools, this.commandForm()),
+      this.reply,
+    );
+    // A key that is held down must not kill one leader after another.
+    panel.addEventListener("keydown", (event) => {
+      if (event.repeat && event.key === "Enter") event.preventDefault();
+    });
+    setInterval(() => {
+      if (scene.faults && isDisconnected()) redraw();
+    }, INTERVAL);
+  }
+
+  /** @param {string} label @param {string} command */
+  button(label, command) {
+    return element("button", { title: command, click: () => this.send(command) }, label);
+  }
+
+  commandForm() {
+    const input = /** @type {HTMLInputElement} */ (
       element("input", {
-        placeholder: "or a command: cut n1 -> n2",
-        "aria-label": "A command, such as: cut n1 -> n2",
+        placeholder: "or a command, such as help",
+        "aria-label": "A command, such as help",
         autocomplete: "off",
+        autocapitalize: "off",
         spellcheck: "false",
       })
     );
-    const form = element(
-      "form",
-      {
-        submit: (/** @type {Event} */ event) => {
-          event.preventDefault();
-          this.send(this.word.value);
-          this.word.value = "";
-        },
-      },
-      this.word,
-    );
-    const load = element(
-      "select",
-      {
-        "aria-label": "Writes a second",
-        change: (/** @type {any} */ event) => this.send(`load ${event.target.value}`),
-      },
-      ...["0", "100", "1000", "5000"].map((rate) =>
-        element("option", { value: rate, selected: rate === "100" }, `${rate} writes a second`),
-      ),
-    );
-    panel.append(
-      this.proof,
-      this.actions,
-      element(
-        "div",
-        { class: "tools" },
-        this.button("Heal everything", "heal"),
-        this.button("Start all", "start"),
-        this.button("Add a node", "add"),
-        load,
-        form,
-      ),
-    );
-    this.choose("leader");
-    addEventListener("click", (event) => this.chosen(event));
-    addEventListener("keydown", (event) => {
-      if (event.key === "Enter" || event.key === " ") this.chosen(event);
-    });
+    const submit = (/** @type {Event} */ event) => {
+      event.preventDefault();
+      if (QUIT.test(input.value)) this.askToQuit();
+      else if (input.value.trim()) this.send(input.value);
+      input.value = "";
+    };
+    return element("form", { submit }, input);
   }
 
-  /** @param {string} name @param {string} word */
-  button(name, word) {
-    return element("button", { title: word, click: () => this.send(word) }, name);
+  askToQuit() {
+    const question = "End the playground and delete its data?";
+    this.say("asks", question, this.dismissButton("Keep playing"), this.button("End it", "quit"));
   }
 
-  /** Handles the selection of a node or a link on the ring. @param {Event} event */
-  chosen(event) {
-    const chosen = /** @type {Element} */ (event.target).closest?.("[data-node], [data-link]");
-    if (!chosen || this.panel.hidden) return;
-    event.preventDefault();
-    const node = chosen.getAttribute("data-node");
-    const link = chosen.getAttribute("data-link");
-    if (node) this.choose(`n${node}`);
-    else if (link) this.chooseLink(link.split(" "));
-    /** @type {HTMLElement | null} */ (this.actions.querySelector("button"))?.focus();
-  }
-
-  /** @param {string} node */
-  choose(node) {
-    const name = node === "leader" ? "The leader" : node;
-    this.actions.replaceChildren(
-      element("b", {}, name),
-      ...ACTIONS.map(([label, word]) => this.button(label, word(node))),
-    );
-  }
-
-  /** @param {string[]} ends */
-  chooseLink([a, b]) {
-    this.actions.replaceChildren(
-      element("b", {}, `n${a} – n${b}`),
-      this.button("Cut", `cut n${a} n${b}`),
-      this.button(`Cut n${a} → n${b}`, `cut n${a} -> n${b}`),
-      this.button(`Cut n${b} → n${a}`, `cut n${b} -> n${a}`),
-      element("button", { click: () => this.choose("leader") }, "Back to the leader"),
-    );
+  /** @param {string} label */
+  dismissButton(label) {
+    const click = () => {
+      this.say("soft", HINT);
+      this.panel.querySelector("input")?.focus();
+    };
+    return element("button", { click }, label);
   }
 
   update() {
-    const { proof, holds } = this.scene;
-    this.panel.hidden = proof === undefined;
-    if (proof === undefined) return;
-    this.proof.textContent = proof;
-    this.proof.className = `proof ${holds ? "good" : "bad"}`;
+    const { remote, scene } = this;
+    const direct = remote.socket || isDisconnected() ? remote.state : undefined;
+    const state = direct ?? scene.playground;
+    this.showLine(state && this.lineFor(state));
+    const hasEnded = this.line === LINES.ended;
+    scene.faults = hasEnded ? NOTHING_RUNS : state?.faults;
+    this.panel.toggleAttribute("hidden", !state || hasEnded);
+    if (!state) return this.proof.remove();
+    if (!isDisconnected()) remote.connect();
+    if (!this.proof.isConnected) document.getElementById("foot")?.append(this.proof);
+    morph(this.proof, drawProof(state));
+    this.showRemedies(state);
+    this.showRate(state.rate);
   }
 
-  /** @param {string} word */
-  async send(word) {
-    if (word.trim() === "") return;
-    notify(`${word} …`);
+  /** Explains why no node answers, if the playground is the reason. @param {Playground} state */
+  lineFor({ faults }) {
+    if (this.remote.socket) {
+      if (faults.running.length === 0) return LINES.stopped;
+      return faults.paused.length === faults.running.length ? LINES.paused : undefined;
+    }
+    if (!isDisconnected()) return undefined;
+    if (this.hasQuit || (this.remote.wasClosed && navigator.onLine)) return LINES.ended;
+    return faults.running.length <= 1 ? LINES.unreachable : undefined;
+  }
+
+  /** @param {Line | undefined} line */
+  showLine(line) {
+    if (this.line === LINES.ended && line !== LINES.ended) {
+      this.hasQuit = false;
+      this.say("soft", HINT);
+    }
+    if ((line || this.line) && !isReplaying()) overrideHeader(line);
+    this.line = line;
+  }
+
+  /** Highlights the buttons that would repair something. @param {Playground} state */
+  showRemedies({ faults }) {
+    const ids = this.scene.members.map(({ id }) => id);
+    const count = countRepairable(faults, ids);
+    const label = count === 0 ? "Heal" : `Heal ${count} ${count === 1 ? "fault" : "faults"}`;
+    if (this.heal.textContent !== label) this.heal.textContent = label;
+    const canStart = ids.some((id) => isStopped(faults, id));
+    this.heal.classList.toggle("first", count > 0);
+    this.start.classList.toggle("first", canStart);
+  }
+
+  /** Follows the rate, which the terminal and other pages also set. @param {number} current */
+  showRate(current) {
+    if (this.load.dataset.rate === String(current)) return;
+    this.load.dataset.rate = String(current);
+    const rates = [...new Set([...RATES, current])].sort((a, b) => a - b);
+    const options = rates.map((rate) => {
+      const label = `${counted(rate)} ${rate === 1 ? "write" : "writes"}/s`;
+      return element("option", { value: rate, selected: rate === current }, label);
+    });
+    this.load.replaceChildren(...options);
+  }
+
+  /** @param {string} kind @param {...(Node | string)} content */
+  say(kind, ...content) {
+    this.reply.className = kind;
+    this.reply.replaceChildren(...content);
+  }
+
+  /** @param {import("./remote.js").Reply} reply */
+  showReply({ said, ok }) {
+    // `help`, `status` and `replay` print columns.
+    if (ok && said.includes("  "))
+      this.say("table", element("pre", { tabindex: 0 }, said), this.dismissButton("Close"));
+    else this.say(ok ? "good" : "bad", said.replaceAll("\n", ", ") || "Nothing to do.");
+  }
+
+  /** @param {string} command */
+  async send(command) {
+    this.say("soft", `${command} …`);
     try {
-      const { said, ok } = await this.nodes.json("/ui/do", { method: "POST", body: word });
-      notify(said || "Done.", ok ? "good" : "bad");
+      const reply = await this.remote.send(command);
+      this.hasQuit = reply.ok && command === "quit";
+      this.showReply(reply);
     } catch (error) {
       const { message } = /** @type {Error} */ (error);
       // A command that kills the node which forwards it gets no reply: the outcome is unknown.
-      if (error instanceof NoAnswer) notify(`${message} "${word}" may have stopped it.`, "soft");
-      else notify(message, "bad");
+      if (error instanceof NoAnswer) this.say("soft", `${message} "${command}" may have been run.`);
+      else this.say("bad", message);
+      delete this.load.dataset.rate;
     }
   }
 }

@@ -82,7 +82,7 @@ impl Controls {
 
 /// Accepts the page's commands, both through the nodes and directly.
 pub(super) async fn listen_to_pages(folder: &Path, controls: Controls) -> Result<(), Failed> {
-    let url = remote::listen(folder, controls.clone()).await;
+    let url = remote::listen(controls.clone()).await;
     let url = url.map_err(|error| Failed::file("the playground's websocket", &error))?;
     let path = folder.join(SOCKET);
     let listener = UnixListener::bind(&path)

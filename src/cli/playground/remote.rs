@@ -4,12 +4,10 @@
 //! state whenever that changes. The socket's path is a secret that the page gets through a node,
 //! so the node's checks of origin and token also protect this socket.
 
-use std::path::Path;
 use std::time::Duration;
 
 use futures_util::stream::FuturesOrdered;
 use futures_util::{SinkExt, StreamExt};
-use quorate_actors::ui::Playground;
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_tungstenite::tungstenite::handshake::server::{
@@ -26,10 +24,9 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 
 /// Starts to accept pages on loopback. Returns the secret URL.
-pub(super) async fn listen(folder: &Path, controls: Controls) -> std::io::Result<String> {
+pub(super) async fn listen(controls: Controls) -> std::io::Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
-    Playground(folder.to_owned()).set_remote(address)?;
     let mut secret = [0; 16];
     getrandom::fill(&mut secret).map_err(|error| std::io::Error::other(error.to_string()))?;
     let path = format!("/{:032x}", u128::from_le_bytes(secret));
