@@ -13,6 +13,8 @@ use quorate_harness::browser::{Browser, Look};
 use quorate_harness::playground::Playground;
 use quorate_harness::{Cluster, Setup};
 
+#[path = "ui/access.rs"]
+mod access;
 #[path = "ui/doors.rs"]
 mod doors;
 #[path = "ui/keys.rs"]

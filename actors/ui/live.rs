@@ -114,6 +114,11 @@ fn node(state: &NodeState) -> Value {
             (peer.id.to_string(), row)
         })
         .collect();
+    let trips: Map<String, Value> = status
+        .round_trips
+        .iter()
+        .map(|trip| (trip.id.to_string(), json!(trip.micros.div_ceil(100) * 100)))
+        .collect();
     json!({
         "away": state.away,
         "role": status.role,
@@ -129,6 +134,7 @@ fn node(state: &NodeState) -> Value {
         "sync": report.sync_us.map(rounded),
         "peers": peers,
         "trip": state.trip / 100 * 100,
+        "trips": trips,
         "revision": status.revision,
         "keys": status.keys,
         "sessions": status.sessions,

@@ -7,6 +7,7 @@ import { endFilm, showFilm } from "./film.js";
 import { drawHeader } from "./header.js";
 import { Keys } from "./keys.js";
 import { Nodes } from "./nodes.js";
+import { isRoutine, startPace } from "./pace.js";
 import { Play } from "./play.js";
 import { notify } from "./notice.js";
 import { currentView } from "./router.js";
@@ -20,6 +21,7 @@ import { askForToken, loadRights } from "./token.js";
  *   watches?: number, connections?: number, memory?: number, cpu?: number, write?: [number, number]
  *   | null, sync?: [number, number] | null, state?: number, log?: number, free?: number,
  *   crowned?: boolean, silent?: number, vouched?: boolean, disk?: string, unlinked?: number[],
+ *   trips?: Record<string, number>,
  *   version?: string, alarms?: string[], peers?: Record<string, [number, string, boolean]>}} Member
  *   a node's latest state
  * @typedef {{id: number, role: string, client: string, peer: string}} MemberRow
@@ -88,7 +90,7 @@ function onUpdate({ events = [], ...changes }, isFirst) {
       scene.newest = scene.newest.slice(events.length);
     }, MOMENT);
   }
-  draw();
+  if (events.length > 0 || !isRoutine(changes)) draw();
 }
 
 /**
@@ -103,8 +105,10 @@ const DRAWN = {
 };
 
 function draw() {
-  part("name").textContent = scene.cluster;
-  document.title = `${scene.cluster} – Quorate`;
+  if (part("name").textContent !== scene.cluster) {
+    part("name").textContent = scene.cluster;
+    document.title = `${scene.cluster} – Quorate`;
+  }
   drawHeader(scene, nodes);
   play.update();
   const name = currentView();
@@ -163,10 +167,10 @@ function measure() {
   const curves = element(
     "div",
     { class: "sparks" },
-    curve("entries", "a second", past.writes),
-    curve("99 of 100 writes within", "ms", past.wait),
-    curve("a sync takes", "ms", past.sync),
-    curve("memory of the leader", "MiB", past.memory),
+    curve("writes", "a second", past.writes),
+    curve("slowest 1%", "ms", past.wait),
+    curve("saving to disk", "ms", past.sync),
+    curve("memory", "MiB", past.memory),
   );
   const there = part("foot").querySelector(".sparks");
   if (there) morph(there, curves);
@@ -190,6 +194,9 @@ view.addEventListener("click", async (event) => {
 });
 
 addEventListener("hashchange", route);
-setInterval(measure, 1000);
+startPace(() => {
+  measure();
+  if (scene.cluster && !document.hidden) draw();
+});
 route();
 nodes.connect();

@@ -1,10 +1,11 @@
 // Decides when the page is painted, which is most of its cost. News is drawn at once, counters
 // once a second, and the dots move in a few steps a second instead of on every frame.
 
-/** The fields of a node that change all the time in a healthy cluster. */
+/** The fields of an update that change all the time in a healthy cluster. */
 const COUNTERS = new Set([
   ...["commit", "applied", "last", "terms", "heard", "peers", "trip", "trips", "write", "sync"],
   ...["revision", "keys", "memory", "cpu", "state", "log", "free"],
+  ...["now", "proof", "acknowledged", "reads"],
 ]);
 /** The steps of the dots in a second. */
 const STEPS = 4;
@@ -13,11 +14,11 @@ const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
 /**
  * Whether an update changes only counters, so that drawing it can wait for the next second.
  * @param {Record<string, any>} changes
+ * @returns {boolean}
  */
-export function isRoutine({ nodes = {}, ...others }) {
-  return (
-    Object.keys(others).every((name) => name === "proof") &&
-    Object.values(nodes).every((node) => node && Object.keys(node).every((it) => COUNTERS.has(it)))
+export function isRoutine(changes) {
+  return Object.entries(changes).every(
+    ([name, value]) => COUNTERS.has(name) || (value?.constructor === Object && isRoutine(value)),
   );
 }
 
