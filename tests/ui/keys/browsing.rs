@@ -83,15 +83,18 @@ async fn any_key_has_an_address_and_a_name_that_hides_nothing() {
 #[tokio::test]
 async fn a_token_is_offered_only_its_own_keys_and_actions() {
     let Some(mut browser) = Browser::start().await else { return };
-    let mut cluster = Cluster::start(quorate(), 1, "");
+    let cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
     for key in ["app/a", "queue/jobs/1", "queue/mail/1", "secret"] {
         client.put(key, "1").await.unwrap();
     }
-    let root = cluster.quorate(&["auth", "init"]).trimmed().success();
-    cluster.show(&root);
-    let run =
-        |line: &str| cluster.quorate(&line.split(' ').collect::<Vec<_>>()).trimmed().success();
+    let root = cluster.dir.path().join("root.token");
+    let root = root.to_str().unwrap();
+    cluster.quorate(&["auth", "init", "--out", root]).success();
+    let run = |line: &str| {
+        let words: Vec<_> = line.split(' ').chain(["--token-file", root]).collect();
+        cluster.quorate(&words).trimmed().success()
+    };
     let reader = run("token create one --role reader --prefix app/");
     let writer = run("token create two --role writer --prefix queue/jobs --prefix app/");
     browser.open(&format!("http://{}/ui/#keys", cluster.endpoint(1))).await;
