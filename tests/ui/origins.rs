@@ -122,16 +122,16 @@ async fn an_open_page_reaches_a_later_member_even_after_its_own_node_is_removed(
     cluster.start_node(2);
     let (peer, later) = cluster.addresses_of(2);
     cluster.quorate(&["member", "add", "2", "--peer", &peer, "--client", &later]).success();
-    let voters = || cluster.quorate(&["members"]).success().matches("voter").count();
-    quorate_harness::wait_until("the second vote", || voters() == 2);
-    cluster.settled().await;
-    // The follower passes the first action to the leader.
+    // The follower passes the first action to the leader, which refuses it until n2 votes.
     for action in [r#"{"lead":2}"#, r#"{"remove":1}"#] {
         let options = json!({"method": "POST", "body": action});
-        let (status, body) = fetch(&mut browser, &later, "/ui/operate", options).await;
-        assert_eq!(status, 200, "{action}: {body}");
-        cluster.leader_of(&[2]).await;
+        quorate_harness::wait_for(action, Duration::from_secs(20), async || {
+            let (status, _) = fetch(&mut browser, &later, "/ui/operate", options.clone()).await;
+            (status == 200).then_some(())
+        })
+        .await;
     }
+    assert!(!cluster.quorate(&["members"]).success().contains(cluster.endpoint(1)));
     let put = json!({"method": "PUT", "body": "1"});
     assert_eq!(fetch(&mut browser, &later, "/v1/kv/a", put).await.0, 200);
 }
