@@ -41,12 +41,11 @@ impl Witness {
 
     pub(super) fn received(&mut self, from: NodeId, messages: &[Message]) {
         let now = self.view.clock.now();
+        let is_leader = self.leader.is_some_and(|(leader, _)| leader == from);
         for message in messages {
             match message {
-                Message::AppendEntries { .. } | Message::Heartbeat { .. } => {
-                    if self.leader.is_some_and(|(leader, _)| leader == from) {
-                        self.leader = Some((from, now));
-                    }
+                Message::AppendEntries { .. } | Message::Heartbeat { .. } if is_leader => {
+                    self.leader = Some((from, now));
                 }
                 Message::HeartbeatReply { .. } | Message::AppendEntriesReply { .. } => {
                     self.answered(from, now);

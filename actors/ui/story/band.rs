@@ -84,6 +84,13 @@ fn seen_by_others(
     });
     // Followers do not report each other's return, so only the last closed connection counts.
     let closed = seen().rfind(|it| it.is(&EventKind::Lost));
+    // Under a leader whose events are gone, the node may have come and gone unnoticed.
+    let unnoticed = failovers.iter().map(|it| it.new).filter(|reign| {
+        let leader = timeline.covered.get(&reign.leader);
+        let is_recorded = leader.into_iter().chain([covered]).any(|it| it.contains(&reign.from));
+        !is_recorded && reign.leader != node && closed.is_none_or(|it| it.at > reign.from)
+    });
+    let marks = marks.chain(unnoticed.map(|reign| (reign.from, State::Unknown)));
     marks.chain(closed.map(|it| (it.at, State::Away))).collect()
 }
 

@@ -28,6 +28,9 @@ pub(super) struct Entry {
     /// The new leader's term, if the entry is a failover.
     #[serde(skip_serializing_if = "Option::is_none")]
     term: Option<u64>,
+    /// How many nodes remember the failover.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    witnesses: Option<usize>,
     /// Milliseconds since the beginning, and what happened then.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     details: Vec<(u64, String)>,
@@ -47,7 +50,9 @@ pub(super) fn entries(timeline: &Timeline, failovers: &[Failover]) -> BTreeMap<S
         entries.insert(format!("n{}-{}", group[0].node, group[0].event.number), entry(group));
     }
     for failover in failovers {
+        let witnesses = timeline.covered.values().filter(|it| it.start <= failover.new.from);
         let entry = Entry {
+            witnesses: Some(witnesses.count()),
             at: failover.ended / 1_000,
             text: failover.headline(),
             summary: failover.summary(),
@@ -71,12 +76,18 @@ fn is_news(record: &Record, failovers: &[Failover]) -> bool {
                 let is_old = failover.old.is_some_and(|old| old.leader == event.other);
                 is_during || (is_just_after && is_old)
             }
-            what if is_just_after && what.is_about_votes() => event.term <= failover.new.term,
+            // A node that was paused or cut off answers requests that were decided long ago.
+            what if at > failover.ended && what.is_about_votes() => {
+                event.term <= failover.new.term && (is_just_after || !what.is_request())
+            }
             _ => is_during && belongs(event, failover),
         }
     };
     match event.what {
         EventKind::Follows | EventKind::Leads | EventKind::Serves => false,
+        EventKind::Truncates if event.count.is_some() => {
+            failovers.iter().rfind(|it| it.new.from <= at).is_none_or(|it| it.old.is_none())
+        }
         EventKind::Hears => record.since.is_some(),
         _ => !failovers.iter().any(is_part_of),
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_core::raft::StepDownReason;
 
-use super::sentences::duration;
+use super::sentences::{duration, names};
 use super::timeline::{Record, Timeline};
 use crate::shared::event_kind::EventKind as Kind;
 
@@ -43,6 +43,8 @@ pub(super) struct Failover {
     standstill: Option<u64>,
     /// The most uncommitted entries that a node removed for the new leader.
     discarded: u64,
+    /// The nodes that started while there was no leader.
+    started: Vec<u64>,
 }
 
 /// The newest failovers, oldest first.
@@ -86,6 +88,7 @@ impl Failover {
             began: start_of_voting(before, new.from),
             ended: serves.map_or(new.from, |serves| serves.at),
             standstill: None,
+            started: Vec::new(),
             discarded: truncations.filter_map(|it| it.event.count).max().unwrap_or(0),
         }
     }
@@ -118,6 +121,8 @@ impl Failover {
         if let Some((cause, began)) = stepped_down.or(closed).or(silence) {
             self.cause = cause;
             self.began = began.clamp(old.from.min(self.new.from), self.new.from);
+            let starts = before.iter().filter(|it| it.is(&Kind::Starts) && it.at > began);
+            self.started = starts.map(|it| it.node).collect();
         }
     }
 
@@ -157,16 +162,20 @@ impl Failover {
                 format!("The connections of n{old} closed, as when a process is killed. ")
             }
             (_, Cause::StalledDisk) => format!("The disk of n{old} had stalled. "),
-            (_, Cause::Unknown) => "No node recorded why, or how long it took. ".to_owned(),
+            (_, Cause::Unknown) => "The cause and the length are not known. ".to_owned(),
             _ => String::new(),
+        };
+        let started = match self.started.as_slice() {
+            [] => String::new(),
+            nodes => format!("There was no leader until {} had started. ", names(nodes)),
         };
         let discarded = match self.discarded {
             0 => String::new(),
-            1 => " 1 unacknowledged log entry was discarded.".to_owned(),
+            1 => " One unacknowledged log entry was discarded.".to_owned(),
             count => format!(" {count} unacknowledged log entries were discarded."),
         };
         // Only a node that has every committed entry can win an election (Raft §5.4.1).
-        format!("{cause}No acknowledged write was lost.{discarded}")
+        format!("{cause}{started}No acknowledged write was lost.{discarded}")
     }
 }
 

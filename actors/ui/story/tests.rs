@@ -199,7 +199,7 @@ fn the_band_of_a_restarted_node_comes_from_the_other_nodes() {
     let wanted = json!({
         "1": [[1_000, "leads"], [5_000, "away"], [9_000, "waits"], [9_100, "follows"]],
         "2": [[1_000, "follows"], [7_000, "asks"], [7_050, "leads"]],
-        "3": [[7_060, "follows"], [8_000, "away"]],
+        "3": [[1_000, "unknown"], [7_060, "follows"], [8_000, "away"]],
     });
     assert_eq!(story_of(failover_with([restarted, seen]))["bands"], wanted);
 }
@@ -217,4 +217,19 @@ fn equal_and_repeated_events_are_one_entry() {
             "n3 heard no leader and asked for votes, without winning.",
         ]
     );
+}
+
+#[test]
+fn a_late_answer_is_not_reported_as_a_lost_election() {
+    let late = vec![at_ms(20_000, EventKind::WouldNotVote, 3, 2)];
+    let story = story_of(failover_with([late, vec![]]));
+    let names: Vec<&String> = story["entries"].as_object().unwrap().keys().collect();
+    assert_eq!(names, ["term-2", "term-3"]);
+}
+
+#[test]
+fn a_hand_over_is_recognized_after_the_old_leader_has_exited() {
+    let mut nodes = failover_with([vec![], vec![at_ms(7_005, EventKind::TakesOver, 0, 1)]]);
+    nodes[1].retain(|event| event.what != EventKind::AsksPreVotes);
+    assert_eq!(film_of(nodes)["headline"], "n1 handed leadership over to n2 in 95 ms.");
 }

@@ -1,0 +1,84 @@
+// One frame of a replay: the nodes as they were after a step, with what each of them knew.
+
+import { counted } from "./draw.js";
+import { duration, effectOf } from "./events.js";
+import { drawRing, messagesOf } from "./ring.js";
+
+/**
+ * Files saved by earlier versions lack the optional fields.
+ * @typedef {{at: number, nodes: number[], what: string, other: number, term: number, text: string,
+ *   logs?: Record<string, number>, voters?: number | null}} Step
+ * @typedef {{began_ms: number, old: number, new: number, term: number, nodes: number[],
+ *   steps: Step[], old_term?: number, headline?: string, summary?: string}} Film
+ * @typedef {import("./ring.js").Placed & {did?: string, log?: number, votes: Set<number>,
+ *   voters: number}} Actor
+ */
+
+/** Applies a step to one of its nodes. @param {Actor} node @param {Step} step */
+function act(node, step) {
+  const { role, setsTerm, note, sign } = effectOf(step.what);
+  node.role = role ?? node.role;
+  node.did = note?.replace("OTHER", `n${step.other}`) ?? node.did;
+  node.log = step.logs?.[node.id] ?? node.log;
+  node.voters = step.voters ?? node.voters;
+  node.gone = false;
+  node.silent = false;
+  if (setsTerm) node.term = step.term;
+  if (sign === "ask") node.votes = new Set([node.id]);
+}
+
+/** Applies a step to all nodes. @param {Actor[]} nodes @param {Step} step */
+function advance(nodes, step) {
+  const { role, losesOther, countsFor } = effectOf(step.what);
+  const other = nodes.find(({ id }) => id === step.other);
+  if (other && losesOther) other.gone = true;
+  for (const node of nodes) {
+    if (step.nodes.includes(node.id)) {
+      act(node, step);
+      if (other && other.role === countsFor) other.votes.add(node.id);
+    } else if (node.role === "leader" && role === "pre-candidate") node.silent = true;
+  }
+}
+
+/** Makes the winner the only leader. @param {Actor[]} nodes @param {Film} film */
+function crown(nodes, film) {
+  for (const node of nodes) {
+    if (node.id === film.new) Object.assign(node, { role: "leader", term: film.term });
+    else if (node.role === "leader") node.role = "ex-leader";
+  }
+}
+
+/** @param {Actor} node @param {Film} film @param {Step} step */
+function notesOf(node, film, step) {
+  if (node.gone || node.silent) {
+    const isTimed = node.id === film.old && film.steps[0].what === "last heard";
+    return isTimed ? [`last heard ${duration(step.at / 1000)} ago`] : [];
+  }
+  const log = node.log === undefined ? [] : [`log ends at ${counted(node.log)}`];
+  return node.did ? [node.did, ...log] : log;
+}
+
+/** @param {Film} film @param {number} place */
+export function drawFrame(film, place) {
+  /** @type {Actor[]} */
+  const actors = film.nodes.map((id) => ({
+    id,
+    role: id === film.old ? "leader" : "follower",
+    term: film.old_term || film.term - 1,
+    votes: new Set(),
+    voters: film.nodes.length,
+  }));
+  const past = film.steps.slice(0, place + 1);
+  for (const step of past) advance(actors, step);
+  if (past.some(({ what }) => what === "leads" || what === "follows")) crown(actors, film);
+  const step = film.steps[place];
+  const present = actors.filter((node) => !node.gone).map((node) => node.id);
+  const messages = messagesOf(step, present);
+  const nodes = actors.map((node) => ({
+    ...node,
+    notes: notesOf(node, film, step),
+    caption: node.role.endsWith("candidate") ? `${node.votes.size} of ${node.voters}` : undefined,
+  }));
+  const links = messages.map(({ from, to }) => ({ from, to }));
+  return drawRing({ label: step.text, nodes, links, messages });
+}
