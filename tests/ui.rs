@@ -25,6 +25,8 @@ mod origins;
 mod playing;
 #[path = "ui/serving.rs"]
 mod serving;
+#[path = "ui/story.rs"]
+mod story;
 #[path = "ui/verdicts.rs"]
 mod verdicts;
 
@@ -173,7 +175,7 @@ async fn a_failover_replay_shows_what_the_nodes_did_and_reopens_from_its_file() 
     browser.until(&format!("{HEALTH} === 'degraded'")).await;
     browser.click("a[href='#film']").await;
     browser.until("document.querySelector('.steps li.now')").await;
-    browser.click("button[aria-label=Pause]").await;
+    browser.click(".steps li").await;
     let steps = browser.value("document.querySelector('.steps').innerText").await;
     let steps = steps.as_str().unwrap().to_owned();
     for part in [

@@ -1,10 +1,10 @@
 // The Cluster view: the ring, each node's log, and the latest events.
 
-import { clock, colour, counted, element } from "./draw.js";
-import { effectOf } from "./events.js";
+import { colour, counted, element } from "./draw.js";
 import { cutOf, faultSigns, isStopped } from "./faults.js";
 import { behind, recordGrowth } from "./lag.js";
 import { drawRing, messagesOf } from "./ring.js";
+import { drawStory } from "./story.js";
 
 /** @typedef {import("./main.js").Scene} Scene */
 /**
@@ -172,28 +172,6 @@ function logs(scene) {
   return element("table", { class: "logs" }, ...rows);
 }
 
-/** @param {Scene["events"]} events */
-function eventList(events) {
-  const rows = events.map(([at, , what, term, text]) =>
-    element(
-      "li",
-      {},
-      element("time", {}, clock(at)),
-      ...(term
-        ? [element("b", { class: `chip ${colour(term)}`, title: `term ${term}` }, String(term))]
-        : []),
-      element("span", { class: effectOf(what).isMajor ? "main" : "" }, text),
-    ),
-  );
-  return element("ol", { class: "events" }, ...rows);
-}
-
-/** @param {Scene} scene */
-export function drawEvents(scene) {
-  if (scene.events.length > 0) return eventList(scene.events);
-  return element("p", { class: "soft" }, "Nothing has happened since the nodes were started.");
-}
-
 /** @param {Scene} scene */
 export function drawCluster(scene) {
   return element(
@@ -203,15 +181,9 @@ export function drawCluster(scene) {
     element(
       "section",
       { class: "scrolls" },
+      drawStory(scene),
       element("h2", {}, "Logs", element("small", {}, "newest writes, dashed until agreed")),
       logs(scene),
-      element("h2", {}, "Events"),
-      eventList(scene.events.slice(0, 6)),
-      element(
-        "a",
-        { class: "button first replay", href: "#film" },
-        "▶ Replay the last failover, slowly",
-      ),
     ),
   );
 }

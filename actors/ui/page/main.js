@@ -1,16 +1,18 @@
 // The entry point: keeps the cluster's state up to date, and draws the view that the URL names.
 
 import { EVENTS, merge } from "./channel.js";
-import { drawCluster, drawEvents } from "./cluster.js";
+import { drawCluster } from "./cluster.js";
 import { curve, element, morph } from "./draw.js";
 import { endFilm, showFilm } from "./film.js";
 import { drawHeader } from "./header.js";
 import { Keys } from "./keys.js";
+import { remember } from "./memory.js";
 import { Nodes } from "./nodes.js";
 import { isRoutine, startPace } from "./pace.js";
 import { Play } from "./play.js";
 import { notify } from "./notice.js";
 import { currentView } from "./router.js";
+import { drawEvents } from "./story.js";
 import { drawHeld, drawMembers, drawMetrics } from "./tables.js";
 import { askForToken, loadRights } from "./token.js";
 
@@ -32,7 +34,7 @@ import { askForToken, loadRights } from "./token.js";
  *   alarms?: string[], stalled?: number, missing?: number[],
  *   playground?: import("./remote.js").Playground, faults?: import("./faults.js").Faults,
  *   proof?: string, holds?: boolean, events: EventRow[], newest: EventRow[],
- *   rates: {writes: number}}} Scene
+ *   rates: {writes: number}, story?: import("./story.js").Story}} Scene
  */
 
 /** @type {Scene} */
@@ -81,6 +83,7 @@ function onUpdate({ events = [], ...changes }, isFirst) {
   if (isFirst) forgetNode();
   if (isFirst) loadRights(nodes).then(() => keys.update());
   merge(scene, changes);
+  if (changes.story) remember(scene.story);
   scene.events = [...events.toReversed(), ...scene.events].slice(0, EVENTS);
   if (isFirst) since = performance.now();
   // The first updates carry old events, which must not be shown as new.
