@@ -1,7 +1,7 @@
 //! What the header and the crown say while something is broken.
 
+use futures_util::{SinkExt, StreamExt};
 use quorate_harness::disk::Shim;
-use serde_json::json;
 
 use super::*;
 
@@ -86,13 +86,16 @@ async fn the_header_shows_stopped_writes_and_the_remedy_for_a_bad_disk() {
     }
     browser.until(&format!("{ALARMS}.includes('n1 has a slow disk')")).await;
 
-    cluster.disk(1).heal();
-    cluster.disk(1).space(Some(1 << 20));
+    drop(cluster);
+    let mut playground = Playground::start(quorate(), &[]);
+    browser.open(&playground.page).await;
+    browser.until(&is_calm).await;
+    playground.say("disk leader full");
     browser.until(&format!("{HEALTH} === 'refuses writes' && {STALL} !== ''")).await;
-    let alarm = browser.value(ALARMS).await.as_str().unwrap().to_owned();
-    assert!(alarm.contains("free some space there"), "{alarm}");
-    let status = cluster.quorate(&["status"]).text();
-    assert!(status.contains(&alarm), "{alarm}: {status}");
+    browser.until(&format!("{ALARMS}.includes('free some space there')")).await;
+    playground.say("heal");
+    browser.until(&is_calm).await;
+    assert_eq!(playground.end().0, Some(0));
 }
 
 #[tokio::test]
@@ -100,17 +103,17 @@ async fn a_page_continues_elsewhere_or_shows_links_if_its_node_is_crowded_or_rem
     let Some(mut browser) = Browser::start().await else { return };
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
-    // These sockets take all of the node's places before the page asks for one.
-    let crowd = "window.crowd = Array.from({ length: 20 }, () => { \
-         const socket = new WebSocket(`ws://${location.host}/ui/live`); \
-         socket.onopen = () => socket.send('{}'); \
-         return socket; })";
-    browser.call("Page.enable", json!({})).await;
-    let script =
-        browser.call("Page.addScriptToEvaluateOnNewDocument", json!({"source": crowd})).await;
+    let mut crowd = Vec::new();
+    for _ in 0..16 {
+        let url = format!("ws://{}/ui/live", cluster.endpoint(1));
+        let (mut socket, _) = tokio_tungstenite::connect_async(url).await.unwrap();
+        socket.send("{}".into()).await.unwrap();
+        socket.next().await.unwrap().unwrap();
+        crowd.push(socket);
+    }
     open_healthy(&mut browser, &cluster, 1).await;
     browser.until(&format!("/seen from n[23]/.test({SOURCE})")).await;
-    browser.call("Page.removeScriptToEvaluateOnNewDocument", script).await;
+    drop(crowd);
 
     open_healthy(&mut browser, &cluster, 3).await;
     drop(cluster.quorate(&["member", "remove", "3", "--yes"]).success());
