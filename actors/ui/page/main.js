@@ -155,10 +155,10 @@ function measure() {
   if (document.body.classList.contains("old")) return;
   if (currentView() === "held") showHeld();
   const [id, node] = leader() ?? ["", {}];
-  const { id: same, applied = 0, at = 0 } = measure.before;
+  const { id: same, revision = 0, at = 0 } = measure.before;
   const rate =
-    same === id ? ((node.applied ?? 0) - applied) / ((performance.now() - at) / 1000) : 0;
-  measure.before = { id, applied: node.applied ?? 0, at: performance.now() };
+    same === id ? ((node.revision ?? 0) - revision) / ((performance.now() - at) / 1000) : 0;
+  measure.before = { id, revision: node.revision ?? 0, at: performance.now() };
   scene.rates.writes = Math.round(Math.max(0, rate));
   const now = {
     writes: scene.rates.writes,
@@ -179,7 +179,7 @@ function measure() {
   if (there) morph(there, curves);
   else part("foot").append(curves);
 }
-measure.before = { id: "", applied: 0, at: 0 };
+measure.before = { id: "", revision: 0, at: 0 };
 
 /** Runs the operator action of a clicked button. */
 view.addEventListener("click", async (event) => {
