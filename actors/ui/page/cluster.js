@@ -7,10 +7,7 @@ import { drawRing, messagesOf } from "./ring.js";
 import { drawStory } from "./story.js";
 
 /** @typedef {import("./main.js").Scene} Scene */
-/**
- * @typedef {import("./main.js").Member & {silent?: number, disk?: string, vouched?: boolean,
- *   trips?: Record<string, number>}} Member
- */
+/** @typedef {import("./main.js").Member} Member */
 
 const CELLS = 14;
 /** @type {Record<string, string>} */

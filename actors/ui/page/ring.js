@@ -101,7 +101,7 @@ function drawNode(node, at, answers) {
 
 /** Draws text on a plate. @param {string} kind @param {string} text @param {Point} at */
 function drawPlate(kind, text, { x, y }) {
-  const width = 7.6 * text.length + 14;
+  const width = 8.2 * text.length + 14;
   return shape(
     "g",
     { class: `plate ${kind}` },
@@ -169,9 +169,9 @@ function drawLink(link, a, b, answers) {
 /** @param {Link} link @param {Point} a @param {Point} b */
 function drawLinkLabel(link, a, b) {
   const middle = { x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 };
-  // Between close neighbours the label would touch both.
-  if (a.y === b.y && Math.abs(b.x - a.x) < 3 * RIM) middle.y -= 50;
   if (link.blocked) return drawPlate("sign", blockage(link), middle);
+  // Between close neighbours the label would touch both.
+  if (Math.hypot(b.x - a.x, b.y - a.y) < 2 * RIM + 50) return shape("g");
   return drawPlate("trip", link.note ?? "", middle);
 }
 
