@@ -30,6 +30,8 @@ mod locks;
 mod maintenance;
 #[path = "etcd/members.rs"]
 mod members;
+#[path = "etcd/one_trip.rs"]
+mod one_trip;
 #[path = "etcd/probes.rs"]
 mod probes;
 #[path = "etcd/recorded/mod.rs"]

@@ -2,13 +2,14 @@
 
 use actix::prelude::*;
 use actix_ws::{AggregatedMessageStream, Session};
+use quorate_core::types::NodeId;
 use quorate_core::wire::forward::{Answer, Decoder, Encoder};
 use tokio::sync::mpsc;
 
 use super::leader;
 use crate::client_session::Shared;
-use crate::messages::Answered;
 use crate::messages::reply::Outcome;
+use crate::messages::{Answered, Expedite};
 use crate::shared::frames::next_frame;
 
 /// No more requests are read from a connection while this many are unanswered.
@@ -17,6 +18,7 @@ const MOST_UNANSWERED: usize = 65_536;
 /// Executes requests and sends back their answers. Returns why the connection ended.
 pub(crate) async fn serve(
     shared: &Shared,
+    peer: NodeId,
     session: &mut Session,
     stream: &mut AggregatedMessageStream,
     is_member: impl Fn() -> bool,
@@ -50,6 +52,9 @@ pub(crate) async fn serve(
                 }
                 unanswered += requests.len();
                 leader::execute(shared, &from, requests);
+                if shared.view.round_trips.is_distant(peer) {
+                    shared.raft.do_send(Expedite);
+                }
             }
         }
     }

@@ -10,9 +10,9 @@ use std::time::Duration;
 use actix::prelude::*;
 use quorate_core::forward::{Config, Finished, Forwarder, Route};
 use quorate_core::kv::ReadOp;
-use quorate_core::types::{Index, Moment, Position};
+use quorate_core::types::{Index, Moment, NodeId, Position};
 use quorate_core::wire::client::{ErrorCode, Failure};
-use quorate_core::wire::forward::Answer;
+use quorate_core::wire::forward::{Answer, Request};
 use tokio::sync::oneshot;
 
 use crate::client_session::Shared;
@@ -139,7 +139,7 @@ impl ForwardActor {
             Some(Route { connection: link::LOCAL, .. }) => {
                 leader::execute(&self.shared, &self.connection, effects.requests);
             }
-            Some(route) => self.links.send(route.leader, effects.requests),
+            Some(route) => self.send(now, route.leader, effects.requests),
             None => {}
         }
         self.read(now, effects.reads);
@@ -152,6 +152,17 @@ impl ForwardActor {
         }
         answers.send();
         self.set_timer(ctx);
+    }
+
+    /// Sends requests to another node. If it is distant, this node may have the results first.
+    fn send(&self, now: Moment, leader: NodeId, requests: Vec<(u64, Request)>) {
+        if self.shared.view.round_trips.is_distant(leader) {
+            for (tag, request) in &requests {
+                let Request::Propose(command) = request else { continue };
+                self.shared.view.echoes.expect(now, command, &self.connection, *tag);
+            }
+        }
+        self.links.send(leader, requests);
     }
 
     fn read(&self, now: Moment, reads: Vec<(u64, ReadOp)>) {

@@ -1,5 +1,7 @@
 //! Reads over HTTP: a key, and pages of keys.
 
+use std::sync::atomic::Ordering;
+
 use actix_web::http::header::{CONTENT_TYPE, ETAG};
 use actix_web::{HttpRequest, HttpResponse, web};
 use quorate_core::kv::{Page, ReadOp};
@@ -148,7 +150,14 @@ async fn list_keys(request: &HttpRequest, web: &Web, body: web::Payload) -> Answ
         revision,
         reply: sender,
     };
-    send(web, &permit, way(request, &params, web)?, question);
+    match way(request, &params, web)? {
+        // The client may have the revision from a follower that committed it first.
+        Way::Here if min_revision > 0 && web.shared.view.leads() => {
+            let index = Index(web.shared.view.read_index.load(Ordering::Acquire));
+            web.shared.state_machine.do_send(Query(vec![(index, question)]));
+        }
+        way => send(web, &permit, way, question),
+    }
     let listing = match timeout(ANSWER_TIME, answer).await {
         Ok(Ok(listing)) => listing?,
         Ok(Err(_)) | Err(_) => {

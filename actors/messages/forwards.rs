@@ -29,6 +29,11 @@ pub struct Returned {
 #[rtype(result = "()")]
 pub struct Committed(pub Position);
 
+/// Let followers commit the commands proposed so far, because a distant member waits for them.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Expedite;
+
 /// Send this command to the leader, once.
 #[derive(Message)]
 #[rtype(result = "()")]

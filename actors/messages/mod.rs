@@ -8,7 +8,7 @@
 //! | [`Submit`] | etcd's API, HTTP → forward |
 //! | [`Relay`] | HTTP → forward |
 //! | [`Returned`] | connection to the leader → forward |
-//! | [`Committed`] | forward → raft |
+//! | [`Committed`], [`Expedite`] | forward → raft |
 //! | [`Received`], [`Silenced`] | accepted peer connection → raft |
 //! | [`Connected`], [`Disconnected`] | peer → raft |
 //! | [`Persist`], [`Fetch`] | raft → log store |

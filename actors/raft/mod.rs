@@ -31,6 +31,7 @@ use crate::state_machine::StateMachineActor;
 mod handlers;
 mod members;
 mod outbound;
+mod shortcuts;
 mod upkeep;
 mod witness;
 mod writes;
@@ -164,6 +165,7 @@ impl RaftActor {
     fn act(&mut self) {
         let now = self.view.clock.now();
         let mut effects = self.node.drain(now);
+        self.view.read_index.store(self.node.read_index().0, Ordering::Release);
         if self.ticked || self.rests {
             self.schedule_tick(now);
         }

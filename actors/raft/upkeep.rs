@@ -37,6 +37,7 @@ impl RaftActor {
         if std::mem::replace(&mut self.short_of_space, short) != short {
             self.absorb(Input::ShortOfSpace(short), ctx);
         }
+        self.choose_shortcuts(ctx);
         self.absorb(Input::Tick, ctx);
         self.awaited.forget();
         self.disconnect_former_members();

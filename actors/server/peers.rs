@@ -142,8 +142,14 @@ async fn serve(
         }
         Lane::Forward => {
             let is_member = || acceptor.judge_disk(&hello).is_ok();
-            forward::lane::serve(&acceptor.reporter.shared, &mut session, &mut stream, is_member)
-                .await
+            forward::lane::serve(
+                &acceptor.reporter.shared,
+                peer,
+                &mut session,
+                &mut stream,
+                is_member,
+            )
+            .await
         }
         Lane::Picture => acceptor.reporter.answer_peer(&mut session, &mut stream).await,
     };

@@ -6,6 +6,7 @@ pub(crate) mod audit;
 pub(crate) mod background;
 pub(crate) mod caller;
 mod clock;
+pub(crate) mod echoes;
 pub mod event_kind;
 pub mod events;
 pub mod fatal;

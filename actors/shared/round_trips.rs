@@ -7,6 +7,9 @@ use std::time::Duration;
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::RoundTrip;
 
+/// From this round trip on, saving one is worth extra messages.
+const DISTANT: Duration = Duration::from_millis(1);
+
 /// The current round trip to each peer; `None` if its last ping went unanswered.
 #[derive(Debug, Default)]
 pub struct RoundTrips(Mutex<BTreeMap<NodeId, Option<Duration>>>);
@@ -20,6 +23,10 @@ impl RoundTrips {
     pub(crate) fn rows(&self) -> Vec<RoundTrip> {
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         self.all().into_iter().map(|(id, time)| RoundTrip { id, micros: micros(time) }).collect()
+    }
+
+    pub(crate) fn is_distant(&self, peer: NodeId) -> bool {
+        self.lock().get(&peer).is_some_and(|time| *time >= Some(DISTANT))
     }
 
     pub(crate) fn set(&self, peer: NodeId, time: Duration) {

@@ -139,6 +139,7 @@ impl StateMachineActor {
         let mut questions = questions.into_iter();
         for (index, question) in questions.by_ref() {
             let may_be_long = question.key().is_none();
+            let index = index.max(self.index_for_min_revision(&question));
             if index <= self.state.applied() {
                 self.answer(question, &mut answers);
             } else {
@@ -156,6 +157,7 @@ impl StateMachineActor {
     fn apply(&mut self, entries: &[Entry], waiting: Vec<(Index, Reply)>, answers: &mut Answers) {
         let mut waiting = waiting.into_iter().peekable();
         let started = self.view.clock.now();
+        let has_echoes = self.view.echoes.are_expected(started);
         let is_marked = |entry: &Entry| entry.index.0.is_multiple_of(HASH_STRIDE);
         for part in entries.split_inclusive(is_marked) {
             self.state.apply_all(part, |entry, result| {
@@ -164,6 +166,8 @@ impl StateMachineActor {
                     assert!(index == entry.index, "a waiter of index {index} was left behind");
                     let result = result.unwrap_or_else(|| without_command(&entry.payload));
                     answers.add(reply, Outcome { index, result });
+                } else if has_echoes && let Some(result) = result {
+                    self.view.echoes.applied(entry, result, answers);
                 }
             });
             if part.last().is_some_and(is_marked) {

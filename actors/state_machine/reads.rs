@@ -1,8 +1,12 @@
 //! Answers a client's read from the applied state.
 
+use std::sync::atomic::Ordering;
+
 use quorate_core::kv::ReadOp;
+use quorate_core::types::Index;
 use quorate_core::wire::client::{Consistency, ErrorCode, Failure};
 
+use crate::messages::Question;
 use crate::messages::reply::{Answers, Outcome, Reply};
 use crate::state_machine::StateMachineActor;
 
@@ -24,6 +28,14 @@ impl StateMachineActor {
             self.watchers.compacted.note(failure);
         }
         answers.add(reply, Outcome { index: self.state.applied(), result });
+    }
+
+    /// What a leader must apply before it may say that a revision does not exist. The client may
+    /// have it from a follower that committed it first.
+    pub(super) fn index_for_min_revision(&self, question: &Question) -> Index {
+        let Question::Read { op, .. } = question else { return Index(0) };
+        let waits = op.min_revision() > self.state.revision() && self.view.leads();
+        Index(if waits { self.view.read_index.load(Ordering::Acquire) } else { 0 })
     }
 
     fn too_old(&self, wanted: u64) -> Failure {

@@ -295,6 +295,7 @@ impl Observer {
             | Message::TimeoutNow { .. }
             | Message::ReadIndex { .. }
             | Message::ReadIndexReply { .. }
+            | Message::Shortcut { .. }
             | Message::WantSnapshot { .. } => {}
         }
     }

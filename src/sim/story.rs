@@ -207,6 +207,7 @@ pub fn kind(message: &Message) -> &'static str {
         Message::ReadIndex { .. } => "ReadIndex",
         Message::ReadIndexReply { .. } => "ReadIndexReply",
         Message::WantSnapshot { .. } => "WantSnapshot",
+        Message::Shortcut { .. } => "Shortcut",
     }
 }
 
@@ -236,6 +237,7 @@ pub fn message_words(message: &Message) -> String {
         Message::TimeoutNow { .. } | Message::WantSnapshot { .. } => {
             format!("{name} term {term}")
         }
+        Message::Shortcut { step, .. } => format!("{name} term {term}, {step:?}"),
         Message::ReadIndex { id, .. } => format!("{name} term {term}, question {id}"),
         Message::ReadIndexReply { id, index, .. } => {
             format!("{name} term {term}, question {id}, index {index}")

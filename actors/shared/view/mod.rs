@@ -12,6 +12,7 @@ use quorate_core::wire::client::{Leader, MemberInfo};
 
 use crate::shared::age::{Age, Way};
 pub use crate::shared::clock::Clock;
+use crate::shared::echoes::Echoes;
 use crate::shared::events::EventLog;
 use crate::shared::first_start::Gate;
 use crate::shared::levels::Levels;
@@ -79,6 +80,9 @@ pub struct View {
     pub pulses: Pulses,
     /// The round trips to the peers.
     pub round_trips: RoundTrips,
+    pub(crate) echoes: Echoes,
+    /// On a leader, the highest index that any node may have applied.
+    pub(crate) read_index: AtomicU64,
     /// The peers that belong to another cluster, or to another founding of this one.
     pub(crate) conflicts: conflicts::Conflicts,
     /// The client addresses of recently removed members.
@@ -112,6 +116,8 @@ impl View {
             events: EventLog::default(),
             pulses: Pulses::default(),
             round_trips: RoundTrips::default(),
+            echoes: Echoes::default(),
+            read_index: AtomicU64::new(0),
             conflicts: conflicts::Conflicts::default(),
             former: former::FormerAddresses::default(),
             cluster: settings.cluster.clone(),

@@ -29,6 +29,7 @@ use crate::wire::forward::Request;
 
 mod answers;
 mod call;
+mod echoes;
 mod sending;
 mod sessions;
 #[cfg(test)]
@@ -36,6 +37,7 @@ mod tests;
 
 use call::Pending;
 pub use call::{Call, TIMEOUT, adds_data, is_out_of_space, out_of_space};
+pub use echoes::Echoes;
 use sessions::Sessions;
 
 /// How often waiting calls are checked, and the pause after a refusal.

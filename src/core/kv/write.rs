@@ -196,7 +196,7 @@ impl WriteOp {
         }
     }
 
-    pub(super) fn changes_access(&self) -> bool {
+    pub(crate) fn changes_access(&self) -> bool {
         matches!(self, WriteOp::Access(_) | WriteOp::Users(_))
     }
 

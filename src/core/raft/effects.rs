@@ -97,6 +97,11 @@ pub enum Input {
     /// Another node reports that this index was committed in this term or an earlier one. This
     /// node can then apply it without waiting for the leader's next message.
     Committed(Position),
+    /// Whether to send [`Message::Shortcut`], which all members must understand. Off at first.
+    /// Safety does not depend on the members agreeing about it.
+    Shortcuts(bool),
+    /// A distant member waits for the commands proposed so far: let followers commit them early.
+    Expedite,
     /// This node has started to send a snapshot to a follower.
     SnapshotStarted {
         /// The follower.

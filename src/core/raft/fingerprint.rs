@@ -15,12 +15,21 @@ use super::progress::Progress;
 use crate::types::Moment;
 
 impl Node {
+    /// Restarts the timeouts of a follower's reads, because the hash omits them.
+    pub fn renew_questions(&mut self, now: Moment) {
+        self.asking.sent.values_mut().for_each(|question| question.asked = now);
+    }
+
     /// Hashes everything that determines this node's behaviour at `now`, except timestamps.
     pub fn fingerprint(&self, now: Moment, into: &mut impl Hasher) {
         self.config.id.hash(into);
         self.hard_state.hash(into);
         self.commit.hash(into);
         self.leader.hash(into);
+        (self.takes_shortcuts, &self.reports, self.reported_commit).hash(into);
+        for (id, question) in &self.asking.sent {
+            (id, &question.tickets, &question.replies).hash(into);
+        }
         self.hears_a_leader(now).hash(into);
         self.has_newer_log.hash(into);
         self.connected.hash(into);

@@ -64,6 +64,7 @@ impl Node {
             Message::ReadIndex { id, .. } => self.read_index_asked(from, id),
             Message::ReadIndexReply { id, index, .. } => self.read_index_answered(id, index),
             Message::WantSnapshot { .. } => self.snapshot_wanted(from),
+            Message::Shortcut { step, .. } => self.shortcut_received(from, step),
         }
     }
 
@@ -95,6 +96,7 @@ impl Node {
             | Message::AppendEntriesReply { .. }
             | Message::HeartbeatReply { .. }
             | Message::WantSnapshot { .. }
+            | Message::Shortcut { .. }
             | Message::ReadIndexReply { .. }
             | Message::ReadIndex { .. }
             | Message::TimeoutNow { .. } => {

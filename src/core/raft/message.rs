@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::shortcut::Shortcut;
 use crate::types::{Entry, Index, Position, Term};
 
 /// A message from one node to another. Variants are named as in the paper, with short wire names.
@@ -121,6 +122,14 @@ pub enum Message {
         /// The follower's term.
         term: Term,
     },
+    /// Lets a follower count a majority itself. Versions up to 0.2.0 cannot decode it.
+    #[serde(rename = "sc")]
+    Shortcut {
+        /// The sender's term.
+        term: Term,
+        /// What the sender reports or asks.
+        step: Shortcut,
+    },
 }
 
 /// The result of an AppendEntries.
@@ -157,6 +166,7 @@ impl Message {
             | Message::TimeoutNow { term }
             | Message::ReadIndex { term, .. }
             | Message::ReadIndexReply { term, .. }
+            | Message::Shortcut { term, .. }
             | Message::WantSnapshot { term } => *term,
         }
     }
@@ -176,6 +186,7 @@ impl Message {
                 (commit.0.max(kept_behind.0), *round)
             }
             Message::HeartbeatReply { round, last, .. } => (last.0, *round),
+            Message::Shortcut { step, .. } => (0, step.largest_number()),
             Message::ReadIndex { id, .. } => (0, *id),
             Message::ReadIndexReply { id, index, .. } => (index.0, *id),
             Message::PreVoteReply { .. }

@@ -45,6 +45,7 @@
 //! | `announce` | sending the last commit to followers before the next heartbeat |
 //! | `progress` | the leader's view of one follower, and flow control |
 //! | `reads` | ReadIndex on leaders and followers; the read lease |
+//! | `shortcut`, `early_commit`, `direct_reads` | followers that count a majority themselves |
 //! | `rest` | how long an idle node can go without a tick |
 //! | `members`, `transfer` | membership changes; leadership transfer |
 //! | `compaction`, `lagging` | checkpoints, trimming, snapshots; the log kept for lagging members |
@@ -76,7 +77,7 @@
 //!   that are on its disk. A truncation also shortens the outstanding writes, so a late sync never
 //!   marks the replacement entries as durable.
 //! * **Linearizable reads** (dissertation §6.4): a read waits for the term's first commit, and for
-//!   a round of heartbeats that started after the read arrived.
+//!   a majority to confirm the term after the read arrived.
 //! * **Every ticket is answered exactly once**: in `apply`, `reads` or `done`, or in `refused` with
 //!   a reason that says whether the write can still happen.
 //!
@@ -129,11 +130,14 @@
 //! | transfer | dissertation §3.10 | also waits for the leader's pending writes | no write ends as unknown |
 //! | read lease | dissertation §6.4.1 | optional, off by default | relies on clocks running at similar speeds |
 //! | follower reads | dissertation §6.4 | the follower asks for the index | one more message each way |
+//! | counting a majority | only the leader | distant followers too (`docs/one-round-trip.md`) | saves a round trip; reads must cover what a follower may have committed |
 
 mod announce;
 mod caught_up;
 mod compaction;
 mod config;
+mod direct_reads;
+mod early_commit;
 mod effects;
 mod election;
 #[cfg(feature = "search")]
@@ -153,6 +157,7 @@ mod quorum;
 mod random;
 mod reads;
 mod rest;
+mod shortcut;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -166,4 +171,5 @@ pub use notes::{NoVote, Note, StepDownReason};
 pub use progress::ProgressState;
 pub(crate) use quorum::reached;
 pub use random::Random;
+pub use shortcut::{Offer, Shortcut};
 pub use status::{Follower, RoleKind, Status};

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::caught_up::CaughtUp;
 use super::compaction::Compaction;
 use super::config::{Boot, Config};
+use super::early_commit::Reports;
 use super::effects::{Apply, Effects, Fetch, Input, Install, Persist, Refusal};
 use super::leader::Leader;
 use super::loading::Loading;
@@ -37,7 +38,10 @@ pub struct Node {
     /// The commit index. The local disk may not have all of these entries yet.
     pub(super) commit: Index,
     /// The latest [`Input::Committed`], whose entry may not have arrived yet.
-    reported_commit: Position,
+    pub(super) reported_commit: Position,
+    /// The latest [`Input::Shortcuts`].
+    pub(super) takes_shortcuts: bool,
+    pub(super) reports: Reports,
     pub(super) caught_up: CaughtUp,
     pub(super) role: Role,
     pub(super) leader: Option<NodeId>,
@@ -177,6 +181,8 @@ impl Node {
             membership: log.membership(),
             commit: boot.base.index.max(state),
             reported_commit: Position::default(),
+            takes_shortcuts: false,
+            reports: Reports::default(),
             caught_up: CaughtUp::default(),
             role: Role::Follower,
             leader: None,
@@ -249,6 +255,8 @@ impl Node {
             Input::Fetched { peer, after, found } => self.fetched(now, peer, after, found),
             Input::ShortOfSpace(short) => self.short_of_space(now, short),
             Input::Committed(position) => self.reported_commit = self.reported_commit.max(position),
+            Input::Shortcuts(is_on) => self.takes_shortcuts = is_on,
+            Input::Expedite => self.expedite(),
             Input::SnapshotStarted { peer, index } => self.snapshot_started(peer, index),
             Input::SnapshotSent { peer, index } => self.snapshot_sent(peer, index),
             Input::SnapshotComes => self.compaction.last_chunk_at = Some(now),
@@ -269,6 +277,7 @@ impl Node {
         self.lead(now);
         self.check_successor(now);
         self.adopt_reported_commit();
+        self.commit_early();
         self.caught_up.sample(now, self.config.heartbeat, self.commit);
         self.ask_read_index(now);
         let messages_wait = self.disk.handed != self.disk.durable || self.hard_state_changed();

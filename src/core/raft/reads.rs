@@ -1,13 +1,13 @@
 //! Linearizable reads without the log: ReadIndex (dissertation §6.4).
 //!
-//! A read waits until the leader has committed an entry of its own term, and takes the commit
+//! A read waits until the leader has committed an entry of its own term, and takes the read
 //! index. It is confirmed by a round of heartbeats that **started after the read arrived**, and may
 //! be answered once its index is applied. All waiting reads share one round. Reads that arrive
 //! during a round wait briefly for it to end, and share the next one.
 //!
 //! A follower asks its leader for the index, with a request id that is never reused. It answers the
 //! read itself once it has applied that index. This is safe because the leader's round starts after
-//! the request, which is sent after the read arrived.
+//! the request, which is sent after the read arrived. `direct_reads` has a faster way.
 //!
 //! A **read lease** (dissertation §6.4.1; off by default) saves the round. Nodes that answer a
 //! round refuse to vote for an election timeout after they receive it, so no other leader can be
@@ -17,10 +17,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use super::direct_reads::Replies;
 use super::effects::Refusal;
 use super::message::Message;
 use super::node::{Node, Role};
-use crate::types::{Index, Moment, NodeId, Ticket};
+use crate::types::{Index, Moment, NodeId, Position, Ticket};
 
 /// The origin of a read that the leader must confirm.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +44,9 @@ const SHARE_FOR: Duration = Duration::from_millis(1);
 /// and several rounds run at once.
 const NEAR: Duration = Duration::from_millis(2);
 
+/// How many election timeouts a confirmed read waits for its index to be committed.
+const COMMIT_TIMEOUTS: u32 = 10;
+
 /// A leader's pending reads.
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "search", derive(Clone))]
@@ -61,7 +65,7 @@ pub(super) struct Reads {
 pub(super) struct Round {
     pub(super) number: u64,
     began: Moment,
-    /// The commit index when the round began. Its reads see at least this index.
+    /// The read index when the round began. Its reads see at least this index.
     pub(super) index: Index,
     pub(super) readers: Vec<Reader>,
 }
@@ -73,15 +77,16 @@ pub(super) struct Asking {
     /// Reads for which no request has been sent yet.
     queued: Vec<Ticket>,
     /// The requests in flight, by id.
-    sent: BTreeMap<u64, Question>,
+    pub(super) sent: BTreeMap<u64, Question>,
 }
 
 /// One ReadIndex request, shared by all reads that arrived since the previous one.
 #[derive(Debug)]
 #[cfg_attr(feature = "search", derive(Clone))]
-struct Question {
-    tickets: Vec<Ticket>,
-    until: Moment,
+pub(super) struct Question {
+    pub(super) tickets: Vec<Ticket>,
+    pub(super) asked: Moment,
+    pub(super) replies: Replies,
 }
 
 impl Asking {
@@ -131,6 +136,7 @@ impl Node {
 
     /// Puts the queued reads into a new round, unless the term has no commit yet.
     pub(super) fn start_read_round(&mut self, now: Moment) {
+        let index = self.read_index();
         let commit = self.commit;
         let Role::Leader(leader) = &mut self.role else { return };
         let settled = commit >= leader.term_start;
@@ -140,12 +146,15 @@ impl Node {
         }
         let readers = std::mem::take(&mut leader.reads.queued);
         let number = leader.round + 1;
-        leader.reads.rounds.push_back(Round { number, began: now, index: commit, readers });
+        leader.reads.rounds.push_back(Round { number, began: now, index, readers });
         self.beat(now);
     }
 
     /// Releases the reads whose round a quorum has answered. An answer to a later round
     /// confirms the earlier ones too: leadership held after they started.
+    ///
+    /// An index that followers may have committed early must be committed here too. If a majority
+    /// of the disks has stalled, that does not happen, and the reads are refused.
     pub(super) fn confirm_reads(&mut self, now: Moment) {
         let own = self.config.id;
         let term = self.term();
@@ -156,11 +165,20 @@ impl Node {
             None => 0,
         });
         while leader.reads.rounds.front().is_some_and(|round| round.number <= confirmed) {
+            let patience = self.config.election_timeout * COMMIT_TIMEOUTS;
+            let waits = |it: &Round| it.index > self.commit && now.since(it.began) < patience;
+            if leader.reads.rounds.front().is_some_and(waits) {
+                break;
+            }
             let round = leader.reads.rounds.pop_front().expect("the front was just looked at");
             leader.reads.are_near = now.since(round.began) < NEAR;
             let index = round.index;
             for reader in round.readers {
                 match reader {
+                    Reader::Here(ticket) if index > self.commit => {
+                        self.out.refused.push((ticket, Refusal::NoLeader));
+                    }
+                    Reader::Follower(..) if index > self.commit => {}
                     Reader::Here(ticket) => self.out.reads.push((ticket, index)),
                     Reader::Follower(to, id) => {
                         self.out.messages.push((to, Message::ReadIndexReply { term, id, index }));
@@ -233,13 +251,21 @@ impl Node {
             let tickets = std::mem::take(&mut self.asking.queued);
             // A counter would repeat its ids after a restart, so the id is random.
             let id = self.random.draw() >> 3;
-            let until = now + self.config.election_timeout;
-            self.asking.sent.insert(id, Question { tickets, until });
-            let term = self.term();
-            self.send(to, Message::ReadIndex { term, id });
+            let replies = Replies::default();
+            self.asking.sent.insert(id, Question { tickets, asked: now, replies });
+            // A node that lost its disk may have voted in a later term, so it cannot count itself.
+            if self.takes_shortcuts && !self.is_blank() {
+                self.ask_directly(to, id);
+            } else {
+                self.send(to, Message::ReadIndex { term: self.term(), id });
+            }
         }
+        self.release_direct_reads();
         // The request or its reply was lost, or the recipient is no longer the leader.
-        let late = self.asking.sent.iter().filter(|(_, question)| now >= question.until);
+        let late = self.asking.sent.iter().filter(|(_, question)| {
+            let timeouts = if question.replies.index.is_some() { COMMIT_TIMEOUTS } else { 1 };
+            now >= question.asked + self.config.election_timeout * timeouts
+        });
         let late: Vec<u64> = late.map(|(id, _)| *id).collect();
         for id in late {
             if let Some(question) = self.asking.sent.remove(&id) {
@@ -250,9 +276,15 @@ impl Node {
 
     /// Releases the reads of a confirmed request. They are answered once `index` is applied.
     pub(super) fn read_index_answered(&mut self, id: u64, index: Index) {
+        self.leader_committed(index);
         if let Some(question) = self.asking.sent.remove(&id) {
             self.out.reads.extend(question.tickets.into_iter().map(|ticket| (ticket, index)));
         }
+    }
+
+    /// Notes a commit index in the leader's reply, so that the read waits for no further message.
+    pub(super) fn leader_committed(&mut self, index: Index) {
+        self.reported_commit = self.reported_commit.max(Position { term: self.term(), index });
     }
 
     /// Refuses this follower's pending reads, because its leader has changed.

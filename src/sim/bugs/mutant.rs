@@ -463,6 +463,27 @@ mutants! {
     SleepsPastTheElection,
     /// Reads that arrive during a heartbeat round join that round instead of the next one.
     LatecomersJoinTheRound,
+    // Followers that count a majority.
+    /// A leader reads at its commit index although a follower may have committed more.
+    ReadsIgnoreEarlyCommits,
+    /// Followers commit early while the leader answers reads under its read lease.
+    EarlyCommitsUnderAReadLease,
+    /// A leader reports an entry as stored before its sync.
+    LeaderReportsUnsynced,
+    /// A follower counts its own copy of an entry before its sync.
+    FollowerCountsItselfUnsynced,
+    /// A follower commits a reported index even if its entry there is of another term.
+    FollowerCountsAnyTerm,
+    /// A follower commits what it and the leader have stored, however many members vote.
+    TwoCopiesAlwaysCommit,
+    /// A leader offers a read index before its first commit, or while the members change.
+    UnsettledLeadersOffer,
+    /// A follower's read ignores what another follower has committed early.
+    OffersTheCommitIndex,
+    /// A late reply of the leader answers a follower's newer question.
+    OffersFitAnyQuestion,
+    /// A follower reads on the leader's word alone, however many members vote.
+    OffersNeedNoMajority,
 }
 
 thread_local! {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_core::forward::{Config, Forwarder, Route, out_of_space};
+use quorate_core::forward::{Config, Echoes, Forwarder, Route, out_of_space};
 use quorate_core::kv::{Command, StateMachine, WriteOp, drawn};
 use quorate_core::raft::{self, Boot, Input, Node, Persist, Refusal, RoleKind};
 use quorate_core::types::{
@@ -33,6 +33,8 @@ pub(super) struct Server {
     pub(super) connection: u64,
     pub(super) route_changed: Moment,
     route: Option<Route>,
+    echoes: Echoes<u64>,
+    takes_shortcuts: bool,
     config: Config,
     node: Node,
     disk: Boot,
@@ -66,6 +68,8 @@ impl Server {
             connection: 0,
             route_changed: Moment(0),
             route: None,
+            echoes: Echoes::default(),
+            takes_shortcuts: chance.percent(60),
             config,
             node: Node::new(raft::Config::new(id, chance.draw()), disk.clone(), Moment(0)),
             disk,
@@ -86,6 +90,7 @@ impl Server {
         self.state = StateMachine::default();
         self.forwarder = Forwarder::new(self.config);
         self.waiting.clear();
+        self.echoes = Echoes::default();
         self.restarts += 1;
         self.frozen_until = at;
     }
@@ -101,6 +106,7 @@ impl Server {
         checks: &mut Checks,
         chance: &mut Chance,
     ) -> Result<(), String> {
+        self.node.step(now, Input::Shortcuts(self.takes_shortcuts));
         for packet in links.receive(now, self.id) {
             self.receive(now, packet);
         }
@@ -119,6 +125,12 @@ impl Server {
         let effects = self.forwarder.drain(now, route, || drawn(chance.draw()));
         for (tag, request) in effects.requests {
             let leader = leader.ok_or("a request is sent without a route")?;
+            if let Request::Propose(command) = &request
+                && self.takes_shortcuts
+                && leader != self.id
+            {
+                self.echoes.expect(now, command, tag);
+            }
             let sender = Sender { node: self.id, restarts: self.restarts, tag };
             links.send(now, self.id, leader, Packet::Request(sender, request));
         }
@@ -140,6 +152,7 @@ impl Server {
             Packet::Request(sender, Request::Propose(command)) => {
                 let ticket = self.propose(now, command);
                 self.waiting.insert(ticket, sender);
+                self.node.step(now, Input::Expedite);
             }
             Packet::Request(sender, _) => self.refuse(sender, ErrorCode::Unsupported),
             Packet::Answer(to, remote, answer) if to.restarts == self.restarts => {
@@ -186,6 +199,11 @@ impl Server {
         for entry in &apply.entries {
             checks.applied(self.id, entry)?;
             let result = self.state.apply(entry);
+            if let Some(result) = result.clone()
+                && let Some(tag) = self.echoes.applied(entry, &result)
+            {
+                self.forwarder.answered(now, Answer { tag, index: entry.index, result }, None);
+            }
             let ticket = apply.waiting.iter().find(|(index, _)| *index == entry.index);
             let sender = ticket.and_then(|(_, ticket)| self.waiting.remove(ticket));
             self.answers.extend(sender.zip(result).map(|(to, result)| (to, entry.index, result)));

@@ -5,7 +5,7 @@
 //! acknowledgement promises the entry. Every message promises its term, except for pre-vote
 //! requests and granted pre-votes.
 
-use quorate_core::raft::{AppendOutcome, Message, RoleKind};
+use quorate_core::raft::{AppendOutcome, Message, RoleKind, Shortcut};
 use quorate_core::types::{Index, NodeId, Term};
 
 use super::Invariant;
@@ -42,12 +42,19 @@ fn broken(known: &Known, from: NodeId, to: NodeId, message: &Message) -> Option<
                 return Some("the leader's entry");
             }
         }
+        Message::Shortcut { step: Shortcut::Stored(index), .. } => {
+            let stored = image.durable_log.get(*index).map(|entry| entry.term);
+            if durable.term == term && stored != Some(term) {
+                return Some("that entry of its term");
+            }
+        }
         Message::PreVoteReply { .. }
         | Message::RequestVoteReply { .. }
         | Message::AppendEntries { .. }
         | Message::TimeoutNow { .. }
         | Message::ReadIndex { .. }
         | Message::ReadIndexReply { .. }
+        | Message::Shortcut { .. }
         | Message::WantSnapshot { .. }
         | Message::AppendEntriesReply { .. }
         | Message::Heartbeat { .. }

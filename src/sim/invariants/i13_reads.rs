@@ -1,12 +1,12 @@
 //! I13: a linearizable read sees everything committed before it began (dissertation §6.4). Only a
-//! leader approves reads: its own directly, and a follower's with a `ReadIndexReply`.
+//! leader approves reads: its own directly, and a follower's with a `ReadIndexReply` or an `Offer`.
 //!
 //! This catches reads answered without a heartbeat round, with a round that started before the
 //! read, or before the term's first commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_core::raft::{Message, RoleKind};
+use quorate_core::raft::{Message, RoleKind, Shortcut};
 use quorate_core::types::{Index, NodeId, Ticket};
 
 use super::Invariant;
@@ -45,6 +45,13 @@ impl Invariant for Reads {
                     ));
                 }
                 self.told.insert((*to, *index));
+            }
+            Fact::Sent {
+                to,
+                message: Message::Shortcut { step: Shortcut::Offer(_, offer), .. },
+                ..
+            } => {
+                self.told.insert((*to, offer.index));
             }
             Fact::Refused { node, ticket, .. } => drop(self.floors.remove(&(*node, *ticket))),
             Fact::Stopped { node, .. } => self.floors.retain(|(of, _), _| of != node),

@@ -4,11 +4,11 @@
 //!
 //! For a follower's read, the round must start after the follower's request to the leader. This is
 //! stronger than I13, which detects only reads that were actually stale. I15 checks reads that may
-//! use the read lease.
+//! use the read lease, and I37 those that a follower confirms itself.
 
 use std::collections::BTreeMap;
 
-use quorate_core::raft::{Message, RoleKind};
+use quorate_core::raft::{Message, RoleKind, Shortcut};
 use quorate_core::types::{Index, NodeId, Term, Ticket};
 
 use super::Invariant;
@@ -76,6 +76,11 @@ impl Invariant for ReadsAreConfirmed {
                 return self.released(known, (*from, *term), asked, *index);
             }
             Fact::Sent { from, message: Message::ReadIndex { id, .. }, .. } => {
+                self.questions.insert((*from, *id), facts);
+            }
+            Fact::Sent {
+                from, message: Message::Shortcut { step: Shortcut::Ask(id), .. }, ..
+            } => {
                 self.questions.insert((*from, *id), facts);
             }
             Fact::Released { node, ticket, index } => {

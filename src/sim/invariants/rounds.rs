@@ -11,7 +11,7 @@ use crate::facts::Fact;
 use crate::known::NodeImage;
 
 /// How many rounds are kept. An older round confirms nothing that a newer one does not.
-const KEPT: usize = 64;
+const KEPT: usize = 1_024;
 
 /// A round's beginning.
 #[derive(Clone, Copy, Debug)]

@@ -70,6 +70,7 @@ impl Plan {
         plan.upkeep.lag_events = chance.pick(&[1, 5, 1_000]);
         plan.upkeep.part_events = chance.pick(&[1, 3, 20, 2_048]);
         plan.knobs.announce_commits = Chance::stream(seed, "announce", 0, 0).percent(50);
+        plan.knobs.shortcuts = Chance::stream(seed, "shortcuts", 0, 0).percent(50);
         if Chance::stream(seed, "leases", 0, 0).percent(25) {
             plan.lease_reads();
         }
@@ -143,6 +144,7 @@ fn knobs(chance: &mut Chance) -> Knobs {
         lying_disks: false,
         lease_reads: false,
         announce_commits: false,
+        shortcuts: false,
     }
 }
 

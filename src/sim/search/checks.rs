@@ -12,7 +12,7 @@ use quorate_core::types::{Entry, Index, NodeId, Term};
 use super::machine::{Machine, Outcome};
 use super::print::{Print, print};
 
-/// An entry that some leader has committed.
+/// An entry that some node has committed.
 #[derive(Clone, Debug, Hash)]
 struct Committed {
     entry: Entry,
@@ -27,6 +27,8 @@ pub(super) struct History {
     /// Each node's newest vote and its term. Votes are sent in term order.
     votes: BTreeMap<NodeId, (Term, NodeId)>,
     committed: BTreeMap<Index, Committed>,
+    /// The highest committed index when the read arrived.
+    pub(super) read_floor: Option<Index>,
     pub(super) print: Print,
 }
 
@@ -48,6 +50,7 @@ impl Happened<'_> {
             || self.votes().next().is_some()
             || !self.outcome.early.is_empty()
             || !self.outcome.applied.is_empty()
+            || !self.outcome.reads.is_empty()
             || self.has_new_log()
     }
 
@@ -67,6 +70,7 @@ impl Happened<'_> {
             | Message::TimeoutNow { .. }
             | Message::ReadIndex { .. }
             | Message::ReadIndexReply { .. }
+            | Message::Shortcut { .. }
             | Message::WantSnapshot { .. } => None,
         })
     }
@@ -98,6 +102,7 @@ pub(super) fn check(history: &mut Rc<History>, happened: &Happened<'_>) -> Resul
     if happened.after.commit > happened.before.commit {
         next.commit_stands(happened)?;
     }
+    next.reads_are_current(happened)?;
     next.applies_in_order(happened)?;
     next.settle();
     if next.print != history.print {
@@ -140,13 +145,32 @@ impl History {
     /// An empty history.
     pub(super) fn new() -> Self {
         let (leaders, votes, committed) = <(_, _, _)>::default();
-        let mut history = Self { leaders, votes, committed, print: 0 };
+        let mut history = Self { leaders, votes, committed, read_floor: None, print: 0 };
         history.settle();
         history
     }
 
     fn settle(&mut self) {
-        self.print = print(&(&self.leaders, &self.votes, &self.committed));
+        self.print = print(&(&self.leaders, &self.votes, &self.committed, self.read_floor));
+    }
+
+    pub(super) fn begin_read(&mut self) {
+        self.read_floor = Some(self.committed.keys().next_back().copied().unwrap_or_default());
+        self.settle();
+    }
+
+    /// The read covers all earlier commits, and so would any read at the leader of this term.
+    fn reads_are_current(&self, happened: &Happened<'_>) -> Result<(), String> {
+        let Machine { id, term, commit, .. } = happened.after;
+        if let Some(index) = happened.outcome.reads.iter().find(|it| Some(**it) < self.read_floor) {
+            return Err(format!("stale read: n{id} reads at {index}"));
+        }
+        let is_of_term = self.committed.get(commit).is_some_and(|it| it.entry.term == *term);
+        let leads = |it: &&Rc<Machine>| it.role == RoleKind::Leader && it.term == *term;
+        if is_of_term && happened.machines.iter().filter(leads).any(|it| it.read_index < *commit) {
+            return Err(format!("stale read: n{id} commits {commit}, beyond the read index"));
+        }
+        Ok(())
     }
 
     /// A node gives at most one vote in a term (Raft §5.2), restarts or not.
@@ -186,12 +210,12 @@ impl History {
 
     /// A committed entry is on the disks of a majority and never changes.
     fn commit_stands(&mut self, happened: &Happened<'_>) -> Result<(), String> {
-        let Machine { id, term, role, log, .. } = happened.after;
+        let Machine { id, term, log, .. } = happened.after;
         let news = (happened.before.commit, happened.after.commit);
         for entry in log.iter().filter(|entry| news.0 < entry.index && entry.index <= news.1) {
             let holders = happened.machines.iter().filter(|machine| machine.disk.holds(entry));
             let position = entry.position();
-            if *role == RoleKind::Leader && holders.count() * 2 <= happened.machines.len() {
+            if holders.count() * 2 <= happened.machines.len() {
                 return Err(format!(
                     "durability: n{id} commits {position}, on no majority of disks"
                 ));

@@ -70,6 +70,10 @@ pub(super) enum Event<'a> {
     Crash,
     /// A client proposes its command of that number.
     Propose(u8),
+    /// Like `Propose`, but followers may commit it early.
+    Forward(u8),
+    /// A client reads at a follower.
+    Read,
     /// A leader announces its new commit index in a heartbeat.
     Beat,
     /// The node's connection to a peer broke and has been restored.
@@ -86,6 +90,8 @@ impl Event<'_> {
             Event::Sync => 2,
             Event::Crash => 3,
             Event::Beat => 4,
+            Event::Read => 5,
+            Event::Forward(number) => 0x200 | Print::from(*number),
             Event::Propose(number) => 0x100 | Print::from(*number),
             Event::Reconnect(peer) => 0x1_0000 | Print::from(peer.0),
             Event::Receive(packet) => packet.print,
@@ -102,6 +108,8 @@ pub(super) struct Outcome {
     pub(super) left: Vec<(NodeId, Message)>,
     /// The entries that were applied.
     pub(super) applied: Vec<Entry>,
+    /// The indexes at which reads were released.
+    pub(super) reads: Vec<Index>,
     /// How many writes were lost in a crash.
     pub(super) lost: usize,
     /// The core's notes for the log.
@@ -123,6 +131,9 @@ pub(super) struct Machine {
     pub(super) role: RoleKind,
     pub(super) term: Term,
     pub(super) commit: Index,
+    pub(super) read_index: Index,
+    /// Whether it is a follower that knows its leader.
+    pub(super) follows: bool,
     pub(super) applied: Index,
     /// For each entry of the log the fingerprint of it and all before it.
     pub(super) chain: Vec<Print>,
@@ -144,6 +155,8 @@ impl Machine {
             role: RoleKind::Follower,
             term: Term(0),
             commit: Index(0),
+            read_index: Index(0),
+            follows: false,
             applied: Index(0),
             chain: vec![],
             print: 0,
@@ -160,10 +173,14 @@ impl Machine {
             Event::Elapse => next.elapse(&mut outcome),
             Event::Sync => next.sync(&mut outcome),
             Event::Crash => next.crash(&mut outcome),
-            Event::Propose(number) => {
+            Event::Propose(number) | Event::Forward(number) => {
                 let ticket = Ticket(u64::from(*number));
                 next.step(Input::Propose(vec![(ticket, vec![*number].into())]), &mut outcome);
+                if matches!(event, Event::Forward(_)) {
+                    next.step(Input::Expedite, &mut outcome);
+                }
             }
+            Event::Read => next.step(Input::Read(vec![Ticket(0)]), &mut outcome),
             Event::Beat => next.beat(&mut outcome),
             Event::Reconnect(peer) => {
                 next.node.step(next.now, Input::Disconnected { peer: *peer });
@@ -194,7 +211,8 @@ impl Machine {
 
     fn drain(&mut self, outcome: &mut Outcome) -> RoleKind {
         let effects = self.node.drain(self.now);
-        let Effects { messages, persist, apply, notes, .. } = effects;
+        let Effects { messages, persist, apply, notes, reads, .. } = effects;
+        outcome.reads.extend(reads.into_iter().map(|(_, index)| index));
         outcome.notes.extend(notes);
         for (to, message) in messages {
             if self.is_early(&message) {
@@ -231,6 +249,7 @@ impl Machine {
             | Message::WantSnapshot { .. } => false,
             Message::AppendEntries { term, .. }
             | Message::Heartbeat { term, .. }
+            | Message::Shortcut { term, .. }
             | Message::HeartbeatReply { term, .. } => *term > self.disk.hard_state.term,
             Message::RequestVote { .. }
             | Message::RequestVoteReply { .. }
@@ -296,9 +315,12 @@ impl Machine {
         if role != RoleKind::Leader {
             self.told = Index(0);
         }
-        if role == RoleKind::Follower && leader.is_some() {
+        self.follows = role == RoleKind::Follower && leader.is_some();
+        if self.follows {
             self.now = self.now + ELECTION_TIMEOUT;
         }
+        self.node.renew_questions(self.now);
+        self.read_index = self.node.read_index();
         self.role = role;
         self.term = term;
         self.commit = commit;
@@ -337,5 +359,7 @@ fn boot(id: NodeId, disk: &Disk, now: Moment) -> Node {
     };
     let boot =
         Boot { hard_state: disk.hard_state, entries: disk.entries.clone(), ..Boot::default() };
-    Node::new(config, boot, now)
+    let mut node = Node::new(config, boot, now);
+    node.step(now, Input::Shortcuts(true));
+    node
 }

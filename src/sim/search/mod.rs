@@ -37,9 +37,9 @@
 //!
 //! # Not covered
 //!
-//! The seeded simulation covers these instead: reads, sessions, snapshots, several inputs before
-//! one drain, several entries in a message, heartbeat replies (and thus resending lost appends on
-//! the same connection), and timeouts of a node with pending writes.
+//! The seeded simulation covers these instead: sessions, snapshots, several inputs before one
+//! drain, several entries in a message, heartbeat replies (and thus read rounds, and resending lost
+//! appends on the same connection), and timeouts of a node with pending writes.
 
 mod checks;
 mod explore;
@@ -70,6 +70,10 @@ pub struct Bounds {
     pub crashes: u8,
     /// Whether leaders also announce a new commit index in heartbeats.
     pub heartbeats: bool,
+    /// Whether followers may commit the proposals early.
+    pub early_commits: bool,
+    /// Whether one read may arrive at a follower.
+    pub read: bool,
     /// Whether to apply the reductions described in the module's docs.
     pub reduced: bool,
     /// The most states to visit; below 2^32. Ten million need about 2 GB.

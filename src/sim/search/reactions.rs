@@ -122,6 +122,8 @@ impl Reactions {
             (Event::Sync, _) => ": its oldest write reaches the disk".to_owned(),
             (Event::Crash, _) => format!(" crashes, losing {} writes", machine.writes.len()),
             (Event::Propose(number), _) => format!(": a client proposes command {number}"),
+            (Event::Forward(number), _) => format!(": a member forwards command {number}"),
+            (Event::Read, _) => ": a client reads".to_owned(),
             (Event::Beat, _) => ": a heartbeat".to_owned(),
             (Event::Reconnect(peer), _) => format!(": its connection to n{peer} is back"),
         };

@@ -43,7 +43,9 @@ fn is_moot(packet: &Packet, sender: &Machine, receiver: &Machine) -> bool {
         Message::RequestVoteReply { .. } | Message::AppendEntriesReply { .. } => {
             is_refusal(&packet.message) && packet.message.term() > receiver.term
         }
-        Message::AppendEntries { .. } | Message::Heartbeat { .. } => false,
+        Message::AppendEntries { .. } | Message::Heartbeat { .. } | Message::Shortcut { .. } => {
+            false
+        }
         Message::PreVote { .. }
         | Message::PreVoteReply { .. }
         | Message::HeartbeatReply { .. }
@@ -62,7 +64,9 @@ fn is_idle(packet: &Packet, receiver: &Machine) -> bool {
             let bound = *term == disk_term && vote.is_some_and(|vote| vote != packet.from);
             *term < disk_term || bound
         }
-        Message::AppendEntries { term, .. } | Message::Heartbeat { term, .. } => *term < disk_term,
+        Message::AppendEntries { term, .. }
+        | Message::Heartbeat { term, .. }
+        | Message::Shortcut { term, .. } => *term < disk_term,
         Message::RequestVoteReply { term, .. } => has_left(receiver, *term, RoleKind::Candidate),
         Message::AppendEntriesReply { term, .. } => has_left(receiver, *term, RoleKind::Leader),
         Message::PreVote { .. }
@@ -90,6 +94,7 @@ fn is_refusal(message: &Message) -> bool {
         | Message::TimeoutNow { .. }
         | Message::ReadIndex { .. }
         | Message::ReadIndexReply { .. }
+        | Message::Shortcut { .. }
         | Message::WantSnapshot { .. } => false,
     }
 }

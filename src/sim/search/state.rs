@@ -61,6 +61,8 @@ pub(super) enum Choice {
     Sync(u8),
     Elapse(u8),
     Propose(u8),
+    Forward(u8),
+    Read(u8),
     Beat(u8),
     Crash(u8),
     /// The machine sees that its connection to the crashed one is back.
@@ -140,11 +142,15 @@ impl State {
         }
         if machine.role == RoleKind::Leader {
             if self.used.proposals < bounds.proposals {
-                choices.push(Choice::Propose(place));
+                let propose = if bounds.early_commits { Choice::Forward } else { Choice::Propose };
+                choices.push(propose(place));
             }
             if bounds.heartbeats && machine.commit > machine.told {
                 choices.push(Choice::Beat(place));
             }
+        }
+        if bounds.read && self.history.read_floor.is_none() && machine.follows {
+            choices.push(Choice::Read(place));
         }
         if self.used.victims & bit(machine.id) != 0 {
             choices.push(Choice::Crash(place));
@@ -169,6 +175,8 @@ impl State {
             Choice::Sync(place)
             | Choice::Elapse(place)
             | Choice::Propose(place)
+            | Choice::Forward(place)
+            | Choice::Read(place)
             | Choice::Beat(place)
             | Choice::Crash(place)
             | Choice::Reconnect(place) => usize::from(place),
@@ -189,6 +197,8 @@ impl State {
             Choice::Sync(_) => Event::Sync,
             Choice::Elapse(_) => Event::Elapse,
             Choice::Propose(_) => Event::Propose(self.used.proposals + 1),
+            Choice::Forward(_) => Event::Forward(self.used.proposals + 1),
+            Choice::Read(_) => Event::Read,
             Choice::Beat(_) => Event::Beat,
             Choice::Crash(_) => Event::Crash,
             Choice::Reconnect(_) => {
@@ -205,7 +215,8 @@ impl State {
         match choice {
             Choice::Deliver(at) => drop(self.packets.remove(usize::from(at))),
             Choice::DeliverCopy(_) => self.used.duplicates += 1,
-            Choice::Propose(_) => self.used.proposals += 1,
+            Choice::Propose(_) | Choice::Forward(_) => self.used.proposals += 1,
+            Choice::Read(_) => Rc::make_mut(&mut self.history).begin_read(),
             Choice::Crash(crashed) => {
                 self.used.crashes += 1;
                 if self.used.crashes == bounds.crashes {
@@ -276,18 +287,20 @@ impl fmt::Display for Words<'_> {
             | Message::TimeoutNow { .. }
             | Message::ReadIndex { .. }
             | Message::ReadIndexReply { .. }
+            | Message::Shortcut { .. }
             | Message::WantSnapshot { .. } => write!(f, "{:?}", self.0),
         }
     }
 }
 
 /// Whether the search delivers this kind of message. Pre-votes are granted at once, the first
-/// heartbeats carry no information, and heartbeat replies are not needed without reads.
+/// heartbeats carry no information, and heartbeat replies serve only read rounds.
 pub(super) fn is_followed(message: &Message) -> bool {
     match message {
         Message::RequestVote { .. }
         | Message::RequestVoteReply { .. }
         | Message::AppendEntries { .. }
+        | Message::Shortcut { .. }
         | Message::AppendEntriesReply { .. } => true,
         Message::Heartbeat { commit, .. } => *commit > Index(0),
         Message::PreVote { .. }

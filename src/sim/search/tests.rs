@@ -11,9 +11,14 @@ const BOUNDS: Bounds = Bounds {
     duplicates: 0,
     crashes: 0,
     heartbeats: false,
+    early_commits: false,
+    read: false,
     reduced: true,
     max_states: 4_000_000_000,
 };
+
+/// One forwarded write and one read at a follower.
+const SHORTCUTS: Bounds = Bounds { proposals: 1, early_commits: true, read: true, ..BOUNDS };
 
 /// Figure 8 of the paper at moment (c), except that S3 lacks one entry.
 fn figure_8() -> Start {
@@ -58,6 +63,14 @@ fn logs_that_leaders_left_behind_keep_the_rules() {
 }
 
 #[test]
+fn followers_that_count_a_majority_keep_the_rules() {
+    clean(&Start::fresh(3), &SHORTCUTS);
+    clean(&Start::fresh(3), &Bounds { crashes: 1, read: false, ..SHORTCUTS });
+    clean(&Start::fresh(3), &Bounds { terms: 2, proposals: 0, ..SHORTCUTS });
+    clean(&figure_8(), &SHORTCUTS);
+}
+
+#[test]
 fn nothing_is_found_without_reductions() {
     let whole = Bounds { reduced: false, ..BOUNDS };
     clean(&Start::fresh(3), &whole);
@@ -97,6 +110,7 @@ fn larger_bounds_keep_the_rules() {
         clean(&start, &Bounds { duplicates: 1, ..two });
     }
     clean(&fresh, &Bounds { proposals: 2, ..two });
+    clean(&fresh, &Bounds { terms: 2, read: false, ..SHORTCUTS });
 }
 
 #[cfg(feature = "mutants")]
@@ -147,6 +161,16 @@ mod mutants {
         found(Mutant::ComparesLastTermOnly, &fresh, &Bounds { proposals: 1, ..TWO });
         found(Mutant::ComparesLastIndexOnly, &Start::seeded(2, &[&[2, 2, 2], &[], &[]]), &TWO);
         found(Mutant::HalfIsAQuorum, &Start::fresh(4), &BOUNDS);
+    }
+
+    #[test]
+    fn bugs_of_followers_that_count_are_found() {
+        let fresh = Start::fresh(3);
+        let crash = Bounds { crashes: 1, read: false, ..SHORTCUTS };
+        found(Mutant::ReadsIgnoreEarlyCommits, &fresh, &SHORTCUTS);
+        found(Mutant::OffersTheCommitIndex, &fresh, &SHORTCUTS);
+        found(Mutant::LeaderReportsUnsynced, &fresh, &crash);
+        found(Mutant::FollowerCountsItselfUnsynced, &fresh, &crash);
     }
 
     #[test]

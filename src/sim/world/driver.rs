@@ -16,6 +16,7 @@ use crate::plan::Point;
 impl World {
     /// Gives an input to a running node and schedules a drain, which later inputs may share.
     pub(super) fn feed(&mut self, id: NodeId, input: Input) {
+        let expedites = self.should_expedite(id, &input);
         let now = self.now;
         let drain_us = self.plan.knobs.drain_us;
         let window = self.plan.knobs.window;
@@ -25,6 +26,9 @@ impl World {
         let epoch = machine.epoch;
         let Some(process) = &mut machine.process else { return };
         process.node.step(local, input);
+        if expedites {
+            process.node.step(local, Input::Expedite);
+        }
         process.note_refused(window);
         if !process.dirty {
             process.dirty = true;
@@ -57,6 +61,7 @@ impl World {
             self.follow_members(id);
             self.found_store(id);
             self.propose_clock(id);
+            self.try_shortcuts(id);
         }
         self.tend_watches(id);
         let now = self.now;

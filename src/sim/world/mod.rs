@@ -60,6 +60,7 @@ mod proposals;
 mod puzzles;
 mod queue;
 mod recreate;
+mod shortcuts;
 mod snapshots;
 mod tokens;
 mod upkeep;

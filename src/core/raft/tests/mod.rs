@@ -22,5 +22,6 @@ mod removal;
 mod replication;
 mod reported;
 mod rest;
+mod shortcuts;
 mod solo;
 mod view;

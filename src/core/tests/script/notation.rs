@@ -134,6 +134,7 @@ pub(crate) fn kind(message: &Message) -> &'static str {
         Message::ReadIndex { .. } => "ReadIndex",
         Message::ReadIndexReply { .. } => "ReadIndexReply",
         Message::WantSnapshot { .. } => "WantSnapshot",
+        Message::Shortcut { .. } => "Shortcut",
     }
 }
 
@@ -158,6 +159,7 @@ pub(crate) fn message(message: &Message) -> String {
         Message::TimeoutNow { term } | Message::WantSnapshot { term } => {
             return format!("{} term {term}", kind(message));
         }
+        Message::Shortcut { step, .. } => format!("{step:?}"),
         Message::ReadIndex { id, .. } => format!("question {id}"),
         Message::ReadIndexReply { id, index, .. } => format!("question {id}, index {index}"),
     };

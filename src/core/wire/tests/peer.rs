@@ -2,7 +2,7 @@
 //! in proportion to its size.
 
 use super::*;
-use crate::raft::{AppendOutcome, Message};
+use crate::raft::{AppendOutcome, Message, Offer, Shortcut};
 use crate::types::{Entry, Index, Member, Membership, Payload, Position, Term};
 use crate::wire::peer::{
     Challenge, Handshake, PeerHello, Refused, RefusedWhy, SEAL_BYTES, decode_handshake,
@@ -43,7 +43,7 @@ fn message() -> impl Strategy<Value = Message> {
             entries,
         },
     );
-    let small = (any::<[u64; 3]>(), position(), any::<bool>(), 0..13).prop_map(
+    let small = (any::<[u64; 3]>(), position(), any::<bool>(), 0..17).prop_map(
         |([term, index, round], last, granted, kind)| {
             let term = Term(term);
             let prev = Index(index);
@@ -63,6 +63,13 @@ fn message() -> impl Strategy<Value = Message> {
                 9 => Message::ReadIndex { term, id: round },
                 10 => Message::ReadIndexReply { term, id: round, index: prev },
                 11 => Message::WantSnapshot { term },
+                12 => Message::Shortcut { term, step: Shortcut::Stored(prev) },
+                13 => Message::Shortcut { term, step: Shortcut::Ask(round) },
+                14 => Message::Shortcut { term, step: Shortcut::Confirm(round) },
+                15 => {
+                    let offer = Offer { index: last.index, commit, voters: vec![NodeId(round)] };
+                    Message::Shortcut { term, step: Shortcut::Offer(round, Box::new(offer)) }
+                }
                 _ => Message::AppendEntries { term, prev: last, commit, entries: vec![] },
             }
         },

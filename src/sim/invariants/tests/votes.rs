@@ -236,3 +236,24 @@ fn i19_a_read_before_the_terms_first_commit_is_noticed() {
     feed.send(2, 1, &answer(2, 5)).unwrap();
     feed.release(1, 7, 1).unwrap_err();
 }
+
+#[test]
+fn i37_a_followers_read_needs_a_settled_leaders_reply_to_a_later_question() {
+    use quorate_core::raft::{Offer, Shortcut};
+    let say = |step| Message::Shortcut { term: Term(1), step };
+    let offer = |id, voters| {
+        let voters = (1..=voters).map(NodeId).collect();
+        say(Shortcut::Offer(id, Box::new(Offer { index: Index(1), commit: Index(1), voters })))
+    };
+    let mut feed = Feed::of("I37");
+    feed.ask(2, 6, None).unwrap();
+    feed.ask(2, 7, None).unwrap();
+    feed.send(2, 1, &say(Shortcut::Ask(5))).unwrap();
+    feed.ask(2, 8, None).unwrap();
+    feed.send(1, 2, &offer(5, 2)).unwrap_err();
+    feed.send(1, 2, &offer(4, 3)).unwrap();
+    feed.release(2, 6, 1).unwrap_err();
+    feed.send(1, 2, &offer(5, 3)).unwrap();
+    feed.release(2, 8, 1).unwrap_err();
+    feed.release(2, 7, 1).unwrap();
+}
