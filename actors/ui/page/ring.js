@@ -95,6 +95,7 @@ function drawNode(node, at, answers) {
     },
     ...drawBody(node, at, leads),
     shape("text", { class: "name", x: at.x, y: at.y + (leads ? 8 : 0) }, `n${node.id}`),
+    " ", // Without it, assistive software reads the name and the role as one word.
     shape("text", { class: "role", x: at.x, y: at.y + (leads ? 25 : 17) }, role),
   );
 }

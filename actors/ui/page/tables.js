@@ -119,11 +119,7 @@ export function drawMembers(scene) {
   return element(
     "section",
     {},
-    element(
-      "p",
-      { class: "soft" },
-      `${voters} voters: ${quorum(voters)}. ${scene.health?.[2] ?? ""}`,
-    ),
+    element("h2", {}, "Members", element("small", {}, `${quorum(voters)} voters`)),
     table(["node", "vote", "state", "log", "client address", "peer address", "version"], rows),
     ...scene.members.map((member) =>
       element(
@@ -204,7 +200,7 @@ export function drawHeld({ sessions, leases, watches }) {
     part(
       "Sessions",
       "a program that is connected, or was a moment ago",
-      ["session", "token", "ends in, if it stays silent"],
+      ["session", "token", "if silent, ends in"],
       sessions.map(({ session, token, left_ms: left, ttl_ms: ttl }) => [
         session,
         token || "–",
@@ -215,8 +211,7 @@ export function drawHeld({ sessions, leases, watches }) {
 }
 
 /** Formats a median and a 99th percentile. @param {[number, number] | null | undefined} times */
-const times = (times) =>
-  times ? `${(times[0] / 1000).toFixed(2)} ms, p99 ${(times[1] / 1000).toFixed(2)} ms` : "–";
+const times = (times) => (times ? `${times[0] / 1000} ms\np99 ${times[1] / 1000} ms` : "–");
 
 /** @param {Scene} scene */
 export function drawMetrics(scene) {
@@ -241,7 +236,7 @@ export function drawMetrics(scene) {
   ];
   return element(
     "section",
-    {},
+    { class: "metrics" },
     table(
       ["metric", ...nodes.map(([id]) => `n${id}`)],
       rows.map(([name, value]) => [
