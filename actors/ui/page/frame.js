@@ -79,6 +79,9 @@ export function drawFrame(film, place) {
     notes: notesOf(node, film, step),
     caption: node.role.endsWith("candidate") ? `${node.votes.size} of ${node.voters}` : undefined,
   }));
-  const links = messages.map(({ from, to }) => ({ from, to }));
+  const idle = nodes.flatMap(({ id: from }) =>
+    nodes.filter(({ id }) => id > from).map(({ id: to }) => ({ from, to, faint: true })),
+  );
+  const links = [...idle, ...messages.map(({ from, to }) => ({ from, to }))];
   return drawRing({ label: step.text, nodes, links, messages });
 }

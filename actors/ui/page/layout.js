@@ -1,6 +1,7 @@
 // Decides where the nodes of the ring stand, and how large the drawing is.
 
 /** @typedef {{x: number, y: number}} Point the middle of the ring is at 0, 0 */
+/** @typedef {Point & {reachX: number, reachY: number}} Area a box around a point */
 
 const phone = matchMedia("(max-width: 520px)");
 
@@ -47,4 +48,20 @@ export function wrap(note) {
 export function towards(a, b, distance) {
   const part = distance / Math.hypot(b.x - a.x, b.y - a.y);
   return { x: Math.round(a.x + (b.x - a.x) * part), y: Math.round(a.y + (b.y - a.y) * part) };
+}
+
+/**
+ * A place on the link from `a` to `b` where a label covers nothing, if there is one.
+ * @param {Point} a
+ * @param {Point} b
+ * @param {Area[]} taken
+ */
+export function freeSpot(a, b, taken) {
+  const [upper, lower] = a.y <= b.y ? [a, b] : [b, a];
+  const length = Math.hypot(b.x - a.x, b.y - a.y);
+  return [0.5, 0.35, 0.65]
+    .map((part) => towards(upper, lower, part * length))
+    .find(({ x, y }) =>
+      taken.every((it) => Math.abs(it.x - x) > it.reachX || Math.abs(it.y - y) > it.reachY),
+    );
 }

@@ -67,7 +67,7 @@ export class Player {
     const title = `The ${old ? "failover" : "election"} of ${clock(began_ms)}`;
     const account = element(
       "section",
-      { class: "scrolls" },
+      { class: "scrolls", tabindex: 0, "aria-label": "Steps" },
       element("h2", {}, title, element("small", {}, "from the events of all nodes, on one clock")),
       element("div", { class: "failover" }, element("b", {}, headline), element("p", {}, summary)),
       element("ol", { class: "steps" }, ...this.rows),

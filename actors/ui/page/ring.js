@@ -2,7 +2,7 @@
 
 import { colour, shape } from "./draw.js";
 import { effectOf } from "./events.js";
-import { layOut, towards, wrap } from "./layout.js";
+import { freeSpot, layOut, towards, wrap } from "./layout.js";
 
 /**
  * @typedef {{id: number, role: string, term: number, gone?: boolean, notes?: string[],
@@ -14,6 +14,7 @@ import { layOut, towards, wrap } from "./layout.js";
  * @typedef {{label: string, nodes: Placed[], links: Link[], messages?: Message[],
  *   answers?: boolean}} Ring `answers`: whether something happens when a node or a link is clicked
  * @typedef {import("./layout.js").Point} Point
+ * @typedef {import("./layout.js").Area} Area
  */
 
 /** The height of a line of notes. */
@@ -129,6 +130,22 @@ function drawNotes({ notes = [], signs = [] }, { x, y }) {
 }
 
 /**
+ * Where the middle of a link's label must not be, or it would cover a node or its notes.
+ * @param {Placed} node
+ * @param {Point} at
+ * @returns {Area[]}
+ */
+function areasOf({ notes = [] }, { x, y }) {
+  const lines = notes.flatMap(wrap);
+  const half = (LINE * lines.length) / 2;
+  const reachX = 30 + 4.5 * Math.max(0, ...lines.map((line) => line.length));
+  return [
+    { x, y, reachX: 78, reachY: 58 },
+    { x, y: y < 0 ? y - 63 - half : y + 63 + half, reachX, reachY: half + 8 },
+  ];
+}
+
+/**
  * Draws writes as a row of dots, which the styles shift by up to one gap.
  * @param {number} rate
  * @param {Point} a
@@ -167,13 +184,12 @@ function drawLink(link, a, b, answers) {
   return group;
 }
 
-/** @param {Link} link @param {Point} a @param {Point} b */
-function drawLinkLabel(link, a, b) {
+/** @param {Link} link @param {Point} a @param {Point} b @param {Area[]} taken */
+function drawLinkLabel(link, a, b, taken) {
+  const spot = freeSpot(a, b, taken);
   const middle = { x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 };
-  if (link.blocked) return drawPlate("sign", blockage(link), middle);
-  // Between close neighbours the label would touch both.
-  if (Math.hypot(b.x - a.x, b.y - a.y) < 2 * RIM + 50) return shape("g");
-  return drawPlate("trip", link.note ?? "", middle);
+  if (link.blocked) return drawPlate("sign", blockage(link), spot ?? middle);
+  return spot ? drawPlate("trip", link.note ?? "", spot) : shape("g");
 }
 
 /** @param {Message} message @param {Point} a @param {Point} b */
@@ -194,6 +210,7 @@ function drawMessage(message, a, b) {
 /** @param {Ring} ring */
 export function drawRing({ label, nodes, links, messages = [], answers = false }) {
   const { points, viewBox } = layOut(nodes.length);
+  const taken = nodes.flatMap((node, place) => areasOf(node, points[place]));
   const places = new Map(nodes.map((node, place) => [node.id, points[place]]));
   /**
    * @param {{from: number, to: number}} between
@@ -211,7 +228,7 @@ export function drawRing({ label, nodes, links, messages = [], answers = false }
     links.flatMap((link) => between(link, (a, b) => drawLink(link, a, b, answers))),
     links
       .filter((link) => link.note || link.blocked)
-      .flatMap((link) => between(link, (a, b) => drawLinkLabel(link, a, b))),
+      .flatMap((link) => between(link, (a, b) => drawLinkLabel(link, a, b, taken))),
     nodes.map((node, place) => drawNotes(node, points[place])),
     messages.flatMap((message) => between(message, (a, b) => drawMessage(message, a, b))),
   ];
