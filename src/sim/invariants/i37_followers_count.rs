@@ -58,7 +58,9 @@ pub(super) struct FollowersCount(BTreeMap<NodeId, Reader>);
 impl FollowersCount {
     fn sent(&mut self, known: &Known, from: NodeId, to: NodeId, message: &Message) {
         let term = message.term();
-        let has_log = known.nodes.get(&from).is_some_and(|it| it.log.last().index > Index(0));
+        // A snapshot is installed before the log's image shows it.
+        let last = known.nodes.get(&from).map(|it| it.log.last().index.max(it.applied));
+        let has_log = last > Some(Index(0));
         let witness = has_log.then_some(from);
         if let Message::ReadIndex { id, .. } | Message::Shortcut { step: Shortcut::Ask(id), .. } =
             message
