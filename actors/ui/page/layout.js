@@ -51,7 +51,7 @@ export function towards(a, b, distance) {
 }
 
 /**
- * A place on the link from `a` to `b` where a label covers nothing, if there is one.
+ * A place on or beside the link from `a` to `b` where a label covers nothing, if there is one.
  * @param {Point} a
  * @param {Point} b
  * @param {Area[]} taken
@@ -59,9 +59,9 @@ export function towards(a, b, distance) {
 export function freeSpot(a, b, taken) {
   const [upper, lower] = a.y <= b.y ? [a, b] : [b, a];
   const length = Math.hypot(b.x - a.x, b.y - a.y);
-  return [0.5, 0.35, 0.65]
-    .map((part) => towards(upper, lower, part * length))
-    .find(({ x, y }) =>
-      taken.every((it) => Math.abs(it.x - x) > it.reachX || Math.abs(it.y - y) > it.reachY),
-    );
+  const spots = [0.5, 0.35, 0.65].map((part) => towards(upper, lower, part * length));
+  if (!phone.matches) spots.push(towards(spots[0], { x: 0, y: 0 }, 30));
+  return spots.find(({ x, y }) =>
+    taken.every((it) => Math.abs(it.x - x) > it.reachX || Math.abs(it.y - y) > it.reachY),
+  );
 }
