@@ -106,6 +106,13 @@ impl Browser {
 
     /// Calls a DevTools method.
     pub async fn call(&mut self, method: &str, parameters: Value) -> Value {
+        let received = self.exchange(method, parameters).await;
+        assert!(received["error"].is_null(), "{method}: {received}");
+        received["result"].clone()
+    }
+
+    /// Returns the whole reply to a call, which may be an error.
+    async fn exchange(&mut self, method: &str, parameters: Value) -> Value {
         self.asked += 1;
         let id = self.asked;
         let mut message = json!({"id": id, "method": method, "params": parameters});
@@ -127,14 +134,21 @@ impl Browser {
             }
         };
         let received = tokio::time::timeout(PATIENCE, answered).await;
-        let received = received.unwrap_or_else(|_| panic!("{method} has no answer"));
-        assert!(received["error"].is_null(), "{method}: {received}");
-        received["result"].clone()
+        received.unwrap_or_else(|_| panic!("{method} has no answer"))
     }
 
     /// Navigates to a URL.
     pub async fn open(&mut self, url: &str) {
         self.call("Page.navigate", json!({"url": url})).await;
+        // The call may return while the old page is still being replaced, which fails scripts.
+        let began = Instant::now();
+        loop {
+            let received = self.exchange("Runtime.evaluate", json!({"expression": "0"})).await;
+            if received["error"].is_null() {
+                return;
+            }
+            assert!(began.elapsed() < PATIENCE, "{url}: {received}");
+        }
     }
 
     /// Evaluates a JavaScript expression on the page.
@@ -158,7 +172,13 @@ impl Browser {
         let asked = format!(
             "(() => {{ try {{ return Boolean({expression}); }} catch {{ return false; }} }})()"
         );
-        while self.value(&asked).await != true {
+        loop {
+            // A navigation fails the call, and the next one goes to the new page.
+            let received = self.exchange("Runtime.evaluate", json!({"expression": asked})).await;
+            assert!(received["result"]["exceptionDetails"].is_null(), "{expression}: {received}");
+            if received["result"]["result"]["value"] == true {
+                return;
+            }
             if began.elapsed() > PATIENCE {
                 let text = self.value("document.body.innerText").await;
                 panic!("never: {expression}\n{text}\n{:?}", self.complaints);
