@@ -1,7 +1,7 @@
 //! Groups the requests that arrive together on a connection, and sends them to the actors.
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::kv::Command;
+use quorate_core::kv::{Command, ReadOp};
 use quorate_core::order::Place;
 use quorate_core::types::{Index, Moment};
 
@@ -24,7 +24,7 @@ pub(crate) struct Batch {
     pub(crate) leased: Vec<Question>,
     pub(crate) queries: Vec<Question>,
     /// Leases that are to be renewed.
-    pub(crate) renewals: Vec<(u64, Question)>,
+    pub(crate) renewals: Vec<(u64, Reply)>,
 }
 
 impl Batch {
@@ -58,7 +58,7 @@ impl Batch {
 
     /// Copies the commands into one allocation of the exact size. The log keeps and frees them
     /// together, and a small command must not pin a larger buffer.
-    fn take_proposals(&mut self) -> Vec<Proposal> {
+    pub(super) fn take_proposals(&mut self) -> Vec<Proposal> {
         let all = Bytes::copy_from_slice(&self.commands);
         let mut start = 0;
         let proposal = |(reply, place, end): (Reply, Option<Place>, usize)| {
@@ -81,7 +81,10 @@ impl Batch {
             shared.raft.do_send(LeaseRead(self.leased));
         }
         if !self.renewals.is_empty() {
-            shared.raft.do_send(Renew(self.renewals));
+            let renewals = self.renewals.into_iter().map(|(lease, reply)| {
+                (lease, Question::Read { op: ReadOp::Lease(lease, false), asked: None, reply })
+            });
+            shared.raft.do_send(Renew(renewals.collect()));
         }
         if !self.queries.is_empty() {
             let queries = self.queries.into_iter().map(|question| (Index(0), question));

@@ -18,6 +18,7 @@ impl ClientSessionActor {
         if let Some(client) = &hello.client {
             log::debug!("client: connection {} is {client}", self.connection);
         }
+        self.relaying.note_hello(batch.now(&self.shared), hello.relay);
         self.caller = Caller::with_token(hello.token.as_deref());
         if self.caller.authenticate(&self.shared.view).is_ok() {
             return self.greet_known(hello.session, batch, ctx);
@@ -34,6 +35,17 @@ impl ClientSessionActor {
 
     /// Continues `hello` for an authenticated caller.
     fn greet_known(&mut self, session: Option<u64>, batch: &mut Batch, ctx: &mut Context<Self>) {
+        match self.relaying.wish.filter(|_| !self.shared.view.leads()) {
+            Some(wish) => {
+                self.phase = Phase::Greeting(Greeting::Binds(session));
+                self.bind(wish, ctx);
+            }
+            None => self.enter(session, batch, ctx),
+        }
+    }
+
+    /// Opens or resumes the session.
+    fn enter(&mut self, session: Option<u64>, batch: &mut Batch, ctx: &mut Context<Self>) {
         batch.token = self.caller.token();
         let (command, greeting) = match session {
             Some(0) => {
@@ -82,6 +94,7 @@ impl ClientSessionActor {
         }
         if let Err(failure) = result {
             self.phase = Phase::New;
+            self.unbind();
             self.hello_failure = Some(failure.clone());
             return Some(Err(failure));
         }
@@ -89,7 +102,14 @@ impl ClientSessionActor {
             Greeting::Proves(session) => {
                 let mut batch = Batch::default();
                 self.greet_known(session, &mut batch, ctx);
-                batch.send(&self.shared);
+                self.dispatch(batch);
+                return None;
+            }
+            Greeting::Binds(session) => {
+                self.relaying.tunnel = Some(outcome.index.0).filter(|tunnel| *tunnel != 0);
+                let mut batch = Batch::default();
+                self.enter(session, &mut batch, ctx);
+                self.dispatch(batch);
                 return None;
             }
             Greeting::Opens(0) => (outcome.index.0, 0),

@@ -36,6 +36,7 @@ impl Actor for ClientSessionActor {
     fn stopped(&mut self, _: &mut Self::Context) {
         // The reading task may be waiting at a closed gate, and would keep the socket open.
         self.gate.end();
+        self.unbind();
         if self.notices.used {
             self.attend(Attention::Ended);
         }
@@ -47,6 +48,7 @@ impl Actor for ClientSessionActor {
 impl Handler<Frame> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Frame(frame): Frame, ctx: &mut Self::Context) {
+        self.signs.is_arriving = false;
         self.frames.push_back(Requests::new(&frame, &self.shared.limits));
         self.take_requests(ctx);
     }

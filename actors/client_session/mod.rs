@@ -6,7 +6,7 @@
 //!
 //! A request passes through `socket`, `handlers`, `requests` (`greeting` for `hello`) and `batch`.
 //! Its answer returns to `handlers` and leaves through `socket`. Watch events leave through
-//! `notices`.
+//! `notices`. On a follower, `relaying` diverts what needs the leader.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -24,16 +24,20 @@ use crate::messages::Drain;
 use crate::messages::reply::{Connection, Reply};
 use crate::shared::{audit::Act, caller::Caller, metrics::Timers};
 use notices::Notices;
+use relaying::Relaying;
 pub use shared::Shared;
+use signs::Signs;
 
 mod batch;
 mod greeting;
 mod handlers;
 mod notices;
 pub mod outbox;
+mod relaying;
 mod requests;
 mod rights;
 mod shared;
+mod signs;
 pub mod socket;
 
 /// The most range reads that a connection may have in flight, since each can be large.
@@ -45,6 +49,8 @@ pub(crate) enum Greeting {
     /// The token is unknown, so the node catches up before it checks again. Holds the requested
     /// session.
     Proves(Option<u64>),
+    /// The node decides whether to relay the connection. Holds the requested session.
+    Binds(Option<u64>),
     /// A session with this number is being opened. With 0, its log index becomes its number.
     Opens(u64),
     /// An existing session is being renewed through the log.
@@ -87,6 +93,8 @@ pub struct ClientSessionActor {
     pub(crate) ranges: BTreeSet<u64>,
     answers: VecDeque<(u64, OpResult)>,
     notices: Notices,
+    relaying: Relaying,
+    signs: Signs,
     draining: bool,
     /// Bytes handed to the socket's task and not yet written.
     unsent: usize,
@@ -132,6 +140,8 @@ impl ClientSessionActor {
             ranges: BTreeSet::new(),
             answers: VecDeque::new(),
             notices: Notices::default(),
+            relaying: Relaying::new(kept_alive),
+            signs: Signs::default(),
             draining: false,
             unsent: 0,
             usual: 0,
@@ -149,6 +159,7 @@ impl ClientSessionActor {
             || self.answers.len() as u64 >= window
             || self.ranges.len() >= RANGES
             || self.unsent >= self.shared.reply_bytes
+            || (self.is_relayed() && self.unanswered > 0 && self.shared.relayed.is_full())
     }
 
     /// Whether to handle more requests. False while `hello` is pending or the connection is
@@ -169,7 +180,8 @@ impl ClientSessionActor {
                 Some(Err(Malformed { close_code, reason })) => self.end(close_code, reason),
             }
         }
-        batch.send(&self.shared);
+        self.dispatch(batch);
+        self.show_life(ctx);
         if self.frames.is_empty()
             && let Some(failure) = self.token_refusal()
         {
@@ -240,6 +252,7 @@ impl ClientSessionActor {
             }
             self.unsent += message.len();
             self.usual = message.len();
+            self.signs.schedule.answered();
             drop(self.outgoing.send(Outgoing::Replies(message.freeze())));
         }
         self.flush_notices();

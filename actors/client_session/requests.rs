@@ -9,8 +9,8 @@ use quorate_core::wire::client::{Consistency, ErrorCode, Failure, LeaseOp, Op, R
 
 use crate::client_session::batch::Batch;
 use crate::client_session::{ClientSessionActor, Phase};
+use crate::messages::Question;
 use crate::messages::reply::Reply;
-use crate::messages::{self, Operation, Question};
 use crate::shared::age::Way;
 use crate::shared::audit::Act;
 use crate::shared::levels::{self, draw};
@@ -60,12 +60,9 @@ impl ClientSessionActor {
                 self.ranges.insert(id);
                 self.read(id, session, ReadOp::Range(Box::new(range), page), batch, ctx);
             }
-            Op::Status => batch.queries.push(Question::Status { reply: self.reply(id, ctx) }),
+            Op::Status => self.status(id, batch, ctx),
             Op::Members => self.answer(id, Ok(Success::Members(self.shared.view.members())), ctx),
-            Op::Admin(admin) => {
-                let reply = self.reply(id, ctx);
-                self.shared.raft.do_send(messages::Command { what: Operation::from(admin), reply });
-            }
+            Op::Admin(admin) => self.administer(id, admin, ctx),
             Op::Hello(_) => {}
             Op::Tokens => self.read(id, session, ReadOp::Tokens, batch, ctx),
             Op::Watch(op) => self.watch(id, op, ctx),
@@ -74,9 +71,7 @@ impl ClientSessionActor {
                 self.read(id, session, ReadOp::Lease(lease, true), batch, ctx);
             }
             Op::Lease(LeaseOp::KeepAlive(lease)) => {
-                let op = ReadOp::Lease(lease, false);
-                let reply = self.reply(id, ctx);
-                batch.renewals.push((lease, Question::Read { op, asked: None, reply }));
+                batch.renewals.push((lease, self.reply(id, ctx)));
             }
             Op::Lease(LeaseOp::Info(lease)) => {
                 self.read(id, session, ReadOp::Lease(lease, true), batch, ctx);
@@ -128,7 +123,7 @@ impl ClientSessionActor {
                 let reply = self.reply(id, ctx);
                 batch.propose(&command, reply);
             }
-            None if session != 0 && !self.shared.view.leads() => {
+            None if session != 0 && !self.reaches_leader() => {
                 let failure = refusals::not_leader(&self.shared.view);
                 self.answer(id, Err(failure), ctx);
             }
@@ -160,8 +155,8 @@ impl ClientSessionActor {
             batch.propose(&command, reply);
         }
         if op.consistency() != Consistency::Stale {
-            // A follower can read for a connection, but cannot keep its session alive.
-            if session != 0 && !self.shared.view.leads() {
+            // A follower that does not relay can read, but cannot keep the session alive.
+            if session != 0 && !self.reaches_leader() {
                 let failure = refusals::not_leader(&self.shared.view);
                 return self.answer(id, Err(failure), ctx);
             }

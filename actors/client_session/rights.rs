@@ -3,12 +3,11 @@
 #![warn(clippy::wildcard_enum_match_arm)]
 
 use actix::prelude::*;
-use quorate_core::kv::ReadOp;
 use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success};
 
+use super::batch::Batch;
 use super::{ClientSessionActor, Phase};
 use crate::messages::reply::Outcome;
-use crate::messages::{Question, Renew};
 
 impl ClientSessionActor {
     /// The error for a client whose token is no longer valid.
@@ -64,10 +63,9 @@ impl ClientSessionActor {
             let text = format!("lease {lease} has keys that are not your token's");
             return Some(Err(Failure::new(ErrorCode::PermissionDenied, text)));
         }
-        let op = ReadOp::Lease(lease, false);
-        let reply = self.reply(id, ctx);
-        let question = Question::Read { op, asked: None, reply };
-        self.shared.raft.do_send(Renew(vec![(lease, question)]));
+        let mut batch = Batch::default();
+        batch.renewals.push((lease, self.reply(id, ctx)));
+        self.dispatch(batch);
         None
     }
 }

@@ -8,6 +8,7 @@ use quorate_core::watch::Bounds;
 use quorate_core::wire::client::Limits;
 
 use crate::forward::ForwardActor;
+use crate::forward::tunnel::{Load, TunnelActor};
 use crate::raft::RaftActor;
 use crate::shared::levels::{draw, numbers_sessions};
 use crate::shared::metrics::Metrics;
@@ -24,6 +25,10 @@ pub struct Shared {
     pub state_machine: Addr<StateMachineActor>,
     /// Executes calls through the leader, whichever node that is.
     pub forward: Addr<ForwardActor>,
+    /// Carries relayed connections to the leader.
+    pub tunnel: Addr<TunnelActor>,
+    /// What waits in the tunnel.
+    pub relayed: Load,
     /// The node's newest state.
     pub view: Arc<View>,
     /// The counters.

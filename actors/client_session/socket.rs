@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::client_session::ClientSessionActor;
 use crate::client_session::outbox::Outbox;
-use crate::messages::{Frame, SocketClosed, Written};
+use crate::messages::{Frame, PartArrived, SocketClosed, Written};
 use crate::shared::guard::FrameLimit;
 
 /// Controls whether the socket is read. The gate closes while the session is at a limit, and TCP
@@ -89,8 +89,16 @@ pub async fn read(
 ) {
     let closed = loop {
         gate.open().await;
+        let message = std::future::poll_fn(|context| {
+            let before = limit.partial_chunks();
+            let polled = stream.poll_next_unpin(context);
+            if polled.is_pending() && limit.partial_chunks() != before {
+                session.do_send(PartArrived);
+            }
+            polled
+        });
         let next = tokio::select! {
-            next = timeout(SILENCE, stream.next()) => next,
+            next = timeout(SILENCE, message) => next,
             () = gate.ended() => return linger(stream).await,
         };
         let Ok(next) = next else {

@@ -27,12 +27,16 @@ pub(crate) async fn serve(
     let from = leader::return_address(Mailbox(sender).start().recipient());
     let mut encoder = Encoder::default();
     let mut decoder = Decoder::default();
+    let mut relayed = leader::RelayedConnections::new();
     let mut unanswered = 0;
     let mut judged = None;
     loop {
         tokio::select! {
             biased;
-            Some(Answered(outcomes)) = answered.recv() => {
+            Some(Answered(mut outcomes)) = answered.recv() => {
+                while let Ok(Answered(more)) = answered.try_recv() {
+                    outcomes.extend(more);
+                }
                 unanswered -= outcomes.len();
                 let term = shared.view.lock().term;
                 for message in encoder.answers(term, outcomes.into_iter().map(answer)) {
@@ -51,7 +55,7 @@ pub(crate) async fn serve(
                     return "it is not a member".to_owned();
                 }
                 unanswered += requests.len();
-                leader::execute(shared, &from, requests);
+                leader::execute_for(shared, &from, &mut relayed, requests);
                 if shared.view.round_trips.is_distant(peer) {
                     shared.raft.do_send(Expedite);
                 }

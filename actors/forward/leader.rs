@@ -1,5 +1,6 @@
 //! Hands forwarded requests to this node's RaftActor, which refuses them unless it leads.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use actix::Recipient;
@@ -21,14 +22,47 @@ pub(super) fn return_address(answers: Recipient<Answered>) -> Arc<Connection> {
     Arc::new(Connection { number: draw(), window: super::WINDOW, answers })
 }
 
-/// Starts the requests. Each is answered to `from` under its tag.
+/// A return address for each connection that another node relays, by its number there. RaftActor
+/// keeps writes in order per return address.
+pub(super) type RelayedConnections = BTreeMap<u64, Arc<Connection>>;
+
+/// Starts this node's own requests.
 pub(super) fn execute(shared: &Shared, from: &Arc<Connection>, requests: Vec<(u64, Request)>) {
+    execute_for(shared, from, &mut RelayedConnections::new(), requests);
+}
+
+/// Starts the requests. Each is answered to `from` under its tag.
+pub(super) fn execute_for(
+    shared: &Shared,
+    from: &Arc<Connection>,
+    relayed: &mut RelayedConnections,
+    requests: Vec<(u64, Request)>,
+) {
+    let new_address = || {
+        let window = shared.limits.window.max(from.window);
+        Arc::new(Connection { number: draw(), window, answers: from.answers.clone() })
+    };
     let low_space = shared.view.write_refusal();
     let mut proposals = Vec::with_capacity(requests.len());
     let mut renewals = Vec::new();
     for (tag, request) in requests {
-        let reply = Reply::session(from, tag);
+        let to = match &request {
+            Request::Relay { connection, .. } => {
+                relayed.entry(*connection).or_insert_with(new_address)
+            }
+            _ => from,
+        };
+        let reply = Reply::session(to, tag);
         match request {
+            // RaftActor checks the space, because a refusal must hold up the later writes.
+            Request::Relay { place, command, .. } => match check(&command, None) {
+                Ok(()) => proposals.push(Proposal { command, reply, place }),
+                Err(failure) => reply.fail(failure),
+            },
+            Request::Forget(connection) => {
+                relayed.remove(&connection);
+                reply.succeed(Index(0));
+            }
             Request::Propose(command) => match check(&command, low_space.as_ref()) {
                 Ok(()) => proposals.push(Proposal { command, reply, place: None }),
                 Err(failure) => reply.fail(failure),
@@ -64,9 +98,14 @@ fn check(encoded: &Bytes, low_space: Option<&Failure>) -> Result<(), Failure> {
     let command = if let Command::By { command, .. } = command { *command } else { command };
     match (command, low_space) {
         (Command::Write { op, .. }, Some(low)) if adds_data(&op) => Err(out_of_space(&low.message)),
-        (Command::Write { .. } | Command::OpenSession { .. } | Command::CloseSession { .. }, _) => {
-            Ok(())
-        }
+        (
+            Command::Write { .. }
+            | Command::OpenSession { .. }
+            | Command::CloseSession { .. }
+            | Command::KeepAlive { .. }
+            | Command::Resolve { .. },
+            _,
+        ) => Ok(()),
         _ => Err(unsupported(&"this kind of command is not forwarded")),
     }
 }

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use actix::Addr;
+use actix::{Actor, Addr, Context, Handler, Recipient};
 use actix_rt::task::JoinHandle;
 use futures_util::{SinkExt, StreamExt};
 use quorate_core::forward::{Route, TIMEOUT};
+use quorate_core::relay::transfer_time;
 use quorate_core::types::{Moment, NodeId};
 use quorate_core::wire::forward::{Decoder, Encoder, Request};
 use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::Message;
 
-use super::ForwardActor;
 use crate::messages::{Drain, Returned};
 use crate::peer::dial::{Dial, Dialler};
 use crate::peer::link::{LONGEST_HANDSHAKE, Socket, connect};
@@ -33,16 +33,24 @@ type Requests = Vec<(u64, Request)>;
 /// request to hand leadership over.
 pub(super) struct Links {
     dialler: Dialler,
-    actor: Addr<ForwardActor>,
+    owner: Owner,
     open: BTreeMap<NodeId, Link>,
     last_number: u64,
+}
+
+/// The actor that uses the links.
+#[derive(Clone)]
+struct Owner {
+    /// Notified when a link comes up or breaks.
+    changed: Recipient<Drain>,
+    answers: Recipient<Returned>,
 }
 
 struct Link {
     number: u64,
     is_up: Arc<AtomicBool>,
     requests: mpsc::UnboundedSender<Requests>,
-    /// When the peer was last known as the leader.
+    /// When the peer was last known as the leader, or as a possible next one.
     led: Moment,
     task: JoinHandle<()>,
 }
@@ -54,8 +62,12 @@ impl Drop for Link {
 }
 
 impl Links {
-    pub(super) fn new(dialler: Dialler, actor: Addr<ForwardActor>) -> Self {
-        Self { dialler, actor, open: BTreeMap::new(), last_number: LOCAL }
+    pub(super) fn new<A>(dialler: Dialler, actor: Addr<A>) -> Self
+    where
+        A: Actor<Context = Context<A>> + Handler<Drain> + Handler<Returned>,
+    {
+        let owner = Owner { changed: actor.clone().recipient(), answers: actor.recipient() };
+        Self { dialler, owner, open: BTreeMap::new(), last_number: LOCAL }
     }
 
     /// The way to the current leader, if there is one. Starts dialling if a way is needed.
@@ -87,13 +99,25 @@ impl Links {
         }
     }
 
+    /// Keeps a link ready for the next few seconds, because dialling takes several round trips.
+    pub(super) fn prepare(&mut self, now: Moment, peer: NodeId) {
+        match self.open.get_mut(&peer) {
+            Some(link) => link.led = now,
+            None => self.dial(now, peer),
+        }
+    }
+
+    pub(super) fn close(&mut self, route: Route) {
+        self.open.retain(|_, link| link.number != route.connection);
+    }
+
     fn dial(&mut self, now: Moment, leader: NodeId) {
         let (_, membership) = self.dialler.view.membership();
         let Some(member) = membership.member(leader) else { return };
         let dial = self.dialler.forward(leader, member.peer.clone());
         let (requests, queue) = mpsc::unbounded_channel();
         let is_up = Arc::default();
-        let task = actix_rt::spawn(run(dial, queue, Arc::clone(&is_up), self.actor.clone()));
+        let task = actix_rt::spawn(run(dial, queue, Arc::clone(&is_up), self.owner.clone()));
         self.last_number += 1;
         self.open
             .insert(leader, Link { number: self.last_number, is_up, requests, led: now, task });
@@ -105,7 +129,7 @@ async fn run(
     mut dial: Dial,
     queue: mpsc::UnboundedReceiver<Requests>,
     is_up: Arc<AtomicBool>,
-    actor: Addr<ForwardActor>,
+    owner: Owner,
 ) {
     let mut patience = FIRST_HANDSHAKE;
     let socket = loop {
@@ -127,17 +151,18 @@ async fn run(
         }
     };
     is_up.store(true, Ordering::Relaxed);
-    actor.do_send(Drain);
-    if let Err(why) = carry(socket, queue, &actor).await {
+    owner.changed.do_send(Drain);
+    if let Err(why) = carry(socket, queue, &owner.answers).await {
         log::debug!("forward: lost the connection to node {}: {why}", dial.peer);
     }
+    owner.changed.do_send(Drain);
 }
 
 /// Writes and reads at the same time: the leader stops reading while its answers are not taken.
 async fn carry(
     socket: Socket,
     mut queue: mpsc::UnboundedReceiver<Requests>,
-    actor: &Addr<ForwardActor>,
+    actor: &Recipient<Returned>,
 ) -> Result<(), String> {
     let (mut sink, mut stream) = socket.split();
     let writing = async {
@@ -148,7 +173,9 @@ async fn carry(
             let messages = encoder.requests(&requests).into_iter().map(Message::Binary);
             let mut messages = futures_util::stream::iter(messages.map(Ok));
             // This bounds the queue: it holds only what was sent during one such wait.
-            let sent = tokio::time::timeout(TIMEOUT, sink.send_all(&mut messages)).await;
+            let bytes = requests.iter().map(|(_, request)| request.command_bytes()).sum();
+            let patience = TIMEOUT + transfer_time(bytes);
+            let sent = tokio::time::timeout(patience, sink.send_all(&mut messages)).await;
             sent.map_err(|_| "it reads too slowly")?.map_err(|error| error.to_string())?;
         }
         Ok(())

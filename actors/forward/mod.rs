@@ -1,7 +1,8 @@
 //! ForwardActor wraps a [`Forwarder`], by which any node executes calls that need the leader.
 //!
 //! `link` is the connection to another node that leads, and `lane` is its accepting side. `leader`
-//! hands requests to Raft, whether they come from this node or another.
+//! hands requests to Raft, whether they come from this node or another. `tunnel` uses the same
+//! three for the connections of native clients.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,6 +30,7 @@ pub(crate) mod lane;
 mod leader;
 mod link;
 mod relay;
+pub mod tunnel;
 
 use gathering::{Gathering, LONGEST_WAIT};
 use link::Links;
@@ -144,7 +146,7 @@ impl ForwardActor {
         }
         self.read(now, effects.reads);
         if let Some(position) = effects.committed {
-            self.catch_up(position);
+            catch_up(&self.shared, &self.connection, position);
         }
         let mut answers = Answers::default();
         for Finished { waiter, index, result } in effects.finished {
@@ -176,16 +178,6 @@ impl ForwardActor {
         self.shared.raft.do_send(Read(questions.collect()));
     }
 
-    /// Has this node apply its log up to a committed position, and report back.
-    fn catch_up(&self, position: Position) {
-        self.shared.raft.do_send(Committed(position));
-        // Any read's outcome has the applied index, and this one finds nothing to copy.
-        let op = ReadOp::Lease(0, false);
-        let reply = Reply::session(&self.connection, APPLIED);
-        let question = Question::Read { op, asked: None, reply };
-        self.shared.state_machine.do_send(Query(vec![(position.index, question)]));
-    }
-
     fn set_timer(&mut self, ctx: &mut Context<Self>) {
         let Some(pause) = self.forwarder.pause() else { return };
         if let Some((slower, _)) = self.timer.take_if(|(_, set)| *set > pause) {
@@ -199,6 +191,16 @@ impl ForwardActor {
             self.timer = Some((timer, pause));
         }
     }
+}
+
+/// Has this node apply its log up to a committed position, and report back.
+fn catch_up(shared: &Shared, to: &Arc<Connection>, position: Position) {
+    shared.raft.do_send(Committed(position));
+    // Any read's outcome has the applied index, and this one finds nothing to copy.
+    let op = ReadOp::Lease(0, false);
+    let reply = Reply::session(to, APPLIED);
+    let question = Question::Read { op, asked: None, reply };
+    shared.state_machine.do_send(Query(vec![(position.index, question)]));
 }
 
 impl Actor for ForwardActor {

@@ -1,23 +1,35 @@
-//! Executes a browser's requests through the leader. Other clients are redirected, but a browser
-//! follows a redirect to another node without its token and with `Origin: null`, which is refused.
+//! Executes requests through the leader, for browsers and for clients that ask for it. Others are
+//! redirected. A browser would follow a redirect to another node without its token and with
+//! `Origin: null`, which is refused.
 
 use actix_web::HttpRequest;
-use actix_web::http::header::ORIGIN;
+use actix_web::http::header::{HeaderName, ORIGIN};
 use bytes::BytesMut;
 use quorate_core::kv::Command;
 use quorate_core::levels::V0_3;
 use quorate_core::wire::client::Failure;
 
+use super::params::bad_request;
 use super::{Permit, Web};
 use crate::forward::Call;
 use crate::messages::reply::Outcome;
 use crate::server::browsers::is_browser;
 
+/// The header by which a client asks not to be redirected.
+static RELAY: HeaderName = HeaderName::from_static("quorate-relay");
+
+pub(super) fn check_header(request: &HttpRequest) -> Result<(), Failure> {
+    if request.headers().get_all(&RELAY).all(|value| value == "always") {
+        return Ok(());
+    }
+    Err(bad_request("`Quorate-Relay` must be `always`, or be left out"))
+}
+
 impl Web {
     /// Whether this node answers the request in the leader's place.
     pub(super) fn should_forward(&self, request: &HttpRequest) -> bool {
         let headers = request.headers();
-        (headers.contains_key(ORIGIN) || is_browser(headers))
+        (headers.contains_key(&RELAY) || headers.contains_key(ORIGIN) || is_browser(headers))
             && !self.shared.view.leads()
             && !self.has_old_leader()
     }

@@ -38,6 +38,7 @@ impl Web {
         request: &HttpRequest,
         token: Option<&str>,
     ) -> Result<Guest, Failure> {
+        super::forwarding::check_header(request)?;
         let place = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
             let text = "too many HTTP requests wait: nothing was done, retry after a pause";
             Failure::new(ErrorCode::Overloaded, text)

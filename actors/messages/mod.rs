@@ -7,7 +7,9 @@
 //! | [`Renew`] | client session, forward → raft |
 //! | [`Submit`] | etcd's API, HTTP → forward |
 //! | [`Relay`] | HTTP → forward |
-//! | [`Returned`] | connection to the leader → forward |
+//! | [`Returned`] | connection to the leader → forward, tunnel |
+//! | [`Bind`], [`Unbind`], [`PassOn`] | client session → tunnel |
+//! | [`Unbound`] | tunnel → client session |
 //! | [`Committed`], [`Expedite`] | forward → raft |
 //! | [`Received`], [`Silenced`] | accepted peer connection → raft |
 //! | [`Connected`], [`Disconnected`] | peer → raft |
@@ -18,7 +20,7 @@
 //! | [`Apply`], [`Query`] | raft → state machine (stale queries: client session, HTTP) |
 //! | [`Applied`] | state machine → raft |
 //! | [`Answered`] | raft, state machine → client session, forward |
-//! | [`Frame`], [`SocketClosed`], [`Written`] | socket tasks → client session |
+//! | [`Frame`], [`PartArrived`], [`SocketClosed`], [`Written`] | socket tasks → client session |
 //! | [`Close`] | node → client session |
 //! | [`Stop`], [`CountWaiting`], [`HandOver`] | node → raft, forward |
 //! | [`Flush`] | node → log store |
@@ -60,12 +62,14 @@ mod forwards;
 mod members;
 mod questions;
 pub mod reply;
+mod tunnels;
 mod watches;
 
 pub use compaction::*;
 pub use forwards::*;
 pub use members::*;
 pub use questions::*;
+pub use tunnels::*;
 pub use watches::*;
 
 /// Time has passed.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use actix::Recipient;
 use quorate_core::types::Index;
-use quorate_core::wire::client::{ErrorCode, Failure, OpResult};
+use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success};
 use tokio::sync::oneshot;
 
 use crate::messages::Answered;
@@ -68,6 +68,13 @@ impl Reply {
             Some(Waiter::Session { to, .. }) => Some(to),
             Some(Waiter::Once(_) | Waiter::Nobody) | None => None,
         }
+    }
+
+    /// Sends an empty success at once.
+    pub fn succeed(self, index: Index) {
+        let mut answers = Answers::default();
+        answers.add(self, Outcome { index, result: Ok(Success::Empty) });
+        answers.send();
     }
 
     /// Sends a failure at once. Use [`Answers`] to send many answers together.

@@ -193,8 +193,11 @@ async fn end(running: &OnceLock<Running>, server: &ServerHandle) {
 /// Raft must still run: these calls need to find the leader, and to see their writes applied.
 async fn finish_forwarded_calls(running: &Running) {
     let forward = &running.parts.shared.forward;
+    let tunnel = &running.parts.shared.tunnel;
     let answered = async {
-        while forward.send(CountWaiting).await.is_ok_and(|waiting| waiting > 0) {
+        while forward.send(CountWaiting).await.is_ok_and(|waiting| waiting > 0)
+            || tunnel.send(CountWaiting).await.is_ok_and(|waiting| waiting > 0)
+        {
             sleep(POLL_INTERVAL).await;
         }
     };

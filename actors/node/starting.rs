@@ -15,6 +15,7 @@ use super::{Running, Start};
 use crate::checkpoint::{self, CheckpointActor};
 use crate::client_session::Shared;
 use crate::forward::ForwardActor;
+use crate::forward::tunnel::{Load, TunnelActor};
 use crate::log_store::{self, LogStoreActor};
 use crate::messages::Tick;
 use crate::peer::PeerActor;
@@ -93,7 +94,10 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
     context.run(RaftActor::new(node, below, Arc::clone(&view), metrics.clone(), queues, paced));
     start_clock(raft.clone(), clock, pace);
     let forward = Context::<ForwardActor>::new();
+    let tunnel = Context::<TunnelActor>::new();
     let shared = Shared {
+        tunnel: tunnel.address(),
+        relayed: Load::default(),
         forward: forward.address(),
         strangers: Strangers::default(),
         raft: raft.clone(),
@@ -107,6 +111,7 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
         watches: settings.queues.watches,
     };
     forward.run(ForwardActor::new(shared.clone(), dialler.clone()));
+    tunnel.run(TunnelActor::new(shared.clone(), dialler.clone()));
     let reporter = Reporter { shared: shared.clone(), process: settings.process };
     let collector = Collector::new(reporter.clone(), dialler);
     let acceptor = Acceptor {

@@ -65,7 +65,9 @@ impl Awaited {
     /// closed connection is kept for one more tick, because its writes may still be in the mailbox.
     pub(super) fn forget(&mut self) {
         self.known.retain(|_, known| {
-            let ended = !known.connection.answers.connected();
+            // A relayed connection has no actor here. It has ended once nothing else refers to it.
+            let is_unused = Arc::strong_count(&known.connection) == 1;
+            let ended = is_unused || !known.connection.answers.connected();
             let gone = ended && std::mem::replace(&mut known.ended, ended);
             !gone && !known.order.awaits_nothing()
         });

@@ -12,6 +12,7 @@
 //! * [`wal`]: the write-ahead log's format and recovery, over the [`fs::Fs`] trait.
 //! * [`client`]: a client's session without I/O: ids, retries, failover.
 //! * [`forward`]: how any node executes a write exactly once, through the leader.
+//! * [`relay`]: how a follower serves a client's connection in the leader's place.
 //! * [`levels`]: which commands may enter the log while members run different versions.
 //! * [`order`]: keeps a connection's writes in order when some are refused.
 //!
@@ -61,6 +62,7 @@ pub mod levels;
 pub mod membership;
 pub mod order;
 pub mod raft;
+pub mod relay;
 pub mod store;
 pub mod types;
 pub mod wal;

@@ -63,7 +63,7 @@ impl Hold {
 }
 
 /// A write's position among the writes of its connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Place {
     /// The write's request id.
     pub id: u64,

@@ -185,6 +185,10 @@ sometimes! {
     HeldUp,
     /// a write that had blocked later ones was retried and accepted
     CameAgain,
+    /// a follower answered a request that it had relayed to the leader
+    Relayed,
+    /// a follower lost the leader while relayed requests were unanswered
+    TunnelEnded,
     /// a client was redirected to the leader
     SentToLeader,
     /// a client resumed its session on another connection

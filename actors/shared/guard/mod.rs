@@ -26,6 +26,7 @@ struct Inner {
     exceeded: Cell<Option<u64>>,
     arriving: Option<Arriving>,
     crowded: Cell<bool>,
+    partial_chunks: Cell<u64>,
 }
 
 /// The limit on partly received messages, shared by all connections.
@@ -62,13 +63,25 @@ impl FrameLimit {
     fn of(bytes: usize, arriving: Option<Arriving>) -> Self {
         let bytes = Cell::new(bytes);
         let exceeded = Cell::new(None);
-        Self(Rc::new(Inner { bytes, exceeded, arriving, crowded: Cell::new(false) }))
+        Self(Rc::new(Inner {
+            bytes,
+            exceeded,
+            arriving,
+            crowded: Cell::new(false),
+            partial_chunks: Cell::new(0),
+        }))
     }
 
     /// Whether the connection ended because the shared limit was reached.
     #[must_use]
     pub fn crowded(&self) -> bool {
         self.0.crowded.get()
+    }
+
+    /// How many chunks have arrived that ended within a frame.
+    #[must_use]
+    pub fn partial_chunks(&self) -> u64 {
+        self.0.partial_chunks.get()
     }
 
     /// Changes the limit, as after a handshake.
@@ -174,6 +187,7 @@ impl Stream for Guarded {
         let polled = Pin::new(inner).poll_next(context);
         if let Poll::Ready(Some(Ok(chunk))) = &polled {
             match headers.pass(chunk, limit.bytes() as u64, held) {
+                Ok(()) if headers.skip > 0 => limit.0.partial_chunks.update(|count| count + 1),
                 Ok(()) => {}
                 Err(Refused::TooLong(announced)) => {
                     limit.0.exceeded.set(Some(announced));

@@ -8,10 +8,11 @@ use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::client::{Admin, ErrorCode, Failure, MemberInfo, OpResult, Success};
+use super::client::{Admin, ErrorCode, Failure, MemberInfo, OpResult, Resolved, Success};
 use super::peer::{only, seal_value};
 use super::whole::whole;
 use crate::kv::{decode_reply, encode_reply};
+use crate::order::Place;
 use crate::types::{Index, NodeId, Term};
 
 /// The path for forwarded calls, on a node's peer address.
@@ -43,6 +44,30 @@ pub enum Request {
     /// Report your status.
     #[serde(rename = "s")]
     Status,
+    /// Append this command of a client's connection to the log ([`relay`](crate::relay)).
+    #[serde(rename = "c")]
+    Relay {
+        /// The connection's number on the sending node.
+        connection: u64,
+        /// For a write, its position among the connection's writes.
+        place: Option<Place>,
+        /// The encoded command.
+        command: Bytes,
+    },
+    /// Forget this relayed connection, which has closed.
+    #[serde(rename = "x")]
+    Forget(u64),
+}
+
+impl Request {
+    /// The size of its command; 0 if it has none.
+    #[must_use]
+    pub fn command_bytes(&self) -> usize {
+        match self {
+            Self::Propose(command) | Self::Relay { command, .. } => command.len(),
+            Self::Renew(_) | Self::Admin(_) | Self::Status | Self::Forget(_) => 0,
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -77,6 +102,13 @@ enum ResultCode {
     /// A map with named fields, so that later versions can add some.
     #[serde(rename = "s")]
     Status(Bytes),
+    /// This and the following are the results of `resolve`.
+    #[serde(rename = "e")]
+    Executed(Bytes),
+    #[serde(rename = "n")]
+    NotExecuted,
+    #[serde(rename = "f")]
+    Forgotten,
 }
 
 impl ResultCode {
@@ -86,6 +118,13 @@ impl ResultCode {
             Ok(Success::Status(status)) => {
                 let status = rmp_serde::to_vec_named(&status);
                 return Self::Status(status.expect("writes into memory cannot fail").into());
+            }
+            Ok(Success::Resolved(resolved)) => {
+                return match *resolved {
+                    Resolved::Executed(result) => Self::Executed(encode_reply(&result)),
+                    Resolved::NotExecuted => Self::NotExecuted,
+                    Resolved::Forgotten => Self::Forgotten,
+                };
             }
             result => encode_reply(&result),
         };
@@ -106,10 +145,8 @@ pub struct Encoder {
 impl Encoder {
     /// Packs tagged requests into messages.
     pub fn requests(&mut self, requests: &[(u64, Request)]) -> Vec<Bytes> {
-        self.pack(Term(0), requests, |(_, request)| match request {
-            Request::Propose(command) => command.len(),
-            Request::Renew(_) | Request::Status => 0,
-            Request::Admin(_) => PACK_BYTES,
+        self.pack(Term(0), requests, |(_, request)| {
+            if matches!(request, Request::Admin(_)) { PACK_BYTES } else { request.command_bytes() }
         })
     }
 
@@ -118,7 +155,10 @@ impl Encoder {
         let items: Vec<_> =
             answers.map(|it| (it.tag, it.index, ResultCode::of(it.result))).collect();
         self.pack(term, &items, |(_, _, result)| match result {
-            ResultCode::Reply(bytes) | ResultCode::Status(bytes) => bytes.len(),
+            ResultCode::Reply(bytes) | ResultCode::Status(bytes) | ResultCode::Executed(bytes) => {
+                bytes.len()
+            }
+            ResultCode::NotExecuted | ResultCode::Forgotten => 0,
             ResultCode::Members(_) => PACK_BYTES,
         })
     }
@@ -161,9 +201,14 @@ impl Decoder {
     /// See [`requests`](Self::requests).
     pub fn answers(&mut self, message: &[u8]) -> Result<(Term, Vec<Answer>), String> {
         let (term, items) = self.unpack(message)?;
+        let decode = |reply: &[u8]| decode_reply(reply).map_err(|it| it.to_string());
+        let resolved = |resolved| Ok(Success::Resolved(Box::new(resolved)));
         let answers = items.into_iter().map(|(tag, index, result)| {
             let result = match result {
-                ResultCode::Reply(reply) => decode_reply(&reply).map_err(|it| it.to_string())?,
+                ResultCode::Reply(reply) => decode(&reply)?,
+                ResultCode::Executed(reply) => resolved(Resolved::Executed(decode(&reply)?)),
+                ResultCode::NotExecuted => resolved(Resolved::NotExecuted),
+                ResultCode::Forgotten => resolved(Resolved::Forgotten),
                 ResultCode::Status(status) => {
                     Ok(Success::Status(whole(&status, MAX_DEPTH, "a status")?))
                 }

@@ -405,6 +405,12 @@ mutants! {
     ForwardsWaitForTheOldLeader,
     /// A follower commits the index of a forwarded write although it has another entry there.
     ForwardsCommitAnyTerm,
+    /// A relayed connection goes on through the next tunnel, so writes overtake lost ones.
+    RelaysOutliveTheirTunnel,
+    /// A follower that loses the leader reports its relayed writes as not executed.
+    RelaysDenyLostWrites,
+    /// A follower answers a relayed request before it has applied the entry.
+    RelaysAnswerBeforeApplying,
 
     // Liveness: no answer is wrong, but something that should happen does not.
     /// A leader keeps leading without contact to a quorum.

@@ -3,7 +3,7 @@
 
 use quorate_core::raft::{Apply, Effects, Input, Persist, RoleKind};
 use quorate_core::store::LogStore;
-use quorate_core::types::{Index, NodeId, Ticket};
+use quorate_core::types::{Index, Moment, NodeId, Ticket};
 use quorate_core::wire::client::{ErrorCode, Failure, OpResult};
 
 use super::World;
@@ -64,6 +64,7 @@ impl World {
             self.try_shortcuts(id);
         }
         self.tend_watches(id);
+        self.tend_relays(id);
         let now = self.now;
         let machine = self.machine_mut(id);
         let local = machine.clock.at(now);
@@ -299,6 +300,7 @@ impl World {
 
     fn apply(&mut self, id: NodeId, apply: Apply) {
         let Apply { entries, waiting } = apply;
+        let now = Moment(self.now);
         let Some(process) = &mut self.machine_mut(id).process else { return };
         let clock = process.state.summary().clock_ms;
         let mut waiting = waiting.into_iter().peekable();
@@ -310,6 +312,7 @@ impl World {
             }
             let Some(process) = &mut self.machine_mut(id).process else { return };
             let result = process.state.apply(entry);
+            process.relays.applied(now, entry, result.as_ref());
             let hash = fingerprint(&process.state);
             let waiter = waiting.next_if(|(index, _)| *index <= entry.index);
             let ticket = waiter.map(|(_, ticket)| ticket);
@@ -343,6 +346,7 @@ impl World {
             process.pacemaker.applied_clock(local);
         }
         let index = process.state.applied();
+        self.answer_relayed(id);
         self.answer_reads(id);
         self.publish(id);
         self.feed(id, Input::Applied { index });

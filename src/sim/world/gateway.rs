@@ -12,6 +12,7 @@ use quorate_core::wire::client::{
     DISK_HANGS, Decoded, ErrorCode, Failure, Hello, Leader, LeaseOp, Limits, Op, OpResult, Request,
     Requests, Status, Success, Welcome, encode_reply, encode_result,
 };
+use quorate_core::wire::forward;
 
 use super::World;
 use super::machine::{Question, Waiting};
@@ -91,6 +92,7 @@ impl World {
         }
         let limits = self.limits();
         for decoded in Requests::new(frame, &limits) {
+            self.count_request(conn);
             match decoded.expect("clients send requests") {
                 Decoded::Request(request) => self.take(conn, node, request),
                 Decoded::Refused { id, failure } => self.answer(conn, id, &Err(failure)),
@@ -123,9 +125,6 @@ impl World {
             let value_bytes = self.plan.knobs.value_bytes;
             let command = Command::Write { session, id, acked, value_bytes, op };
             let place = Place { id, acked, in_session: session != 0 };
-            if self.holds_up(node, conn, place) {
-                return;
-            }
             let waiting = Waiting::Write { conn, id, place: Some(place) };
             return self.propose(conn, &command, waiting);
         }
@@ -135,10 +134,13 @@ impl World {
     /// A request that is not a write.
     fn take_other(&mut self, conn: u64, node: NodeId, session: u64, request: Request) {
         let Request { id, op, .. } = request;
+        let is_relayed = self.is_relayed(conn);
         match op {
             Op::Ping => match self.keep_alive(conn, session) {
                 Some(command) => self.propose(conn, &command, of_connection(conn, id)),
-                None if self.machine(node).leads() => self.answer(conn, id, &Ok(Success::Empty)),
+                None if is_relayed || self.machine(node).leads() => {
+                    self.answer(conn, id, &Ok(Success::Empty));
+                }
                 None => {
                     let failure = self.failure(node, self.not_leader(node));
                     self.answer(conn, id, &Err(failure));
@@ -197,15 +199,20 @@ impl World {
             Ok(token) => self.conns.entry(conn).and_modify(|known| known.token = token),
             Err(failure) => return self.answer(conn, 0, &Err(failure)),
         };
-        if hello.session == Some(0) {
+        self.bind(conn, node, hello.session, hello.relay);
+    }
+
+    /// Opens or resumes the session.
+    pub(super) fn enter(&mut self, conn: u64, node: NodeId, session: Option<u64>) {
+        if session == Some(0) {
             return self.greet_without_session(conn, node);
         }
-        if hello.session.is_some() && self.is_old(node) {
+        if session.is_some() && self.is_old(node) {
             self.observer.sometimes(Sometimes::ResumedAtAnOldNode);
         }
         let is_numbered = self.numbers_sessions(node);
         let knobs = &self.plan.knobs;
-        let (command, session) = match hello.session {
+        let (command, session) = match session {
             None | Some(0) => {
                 let number = drawn(Chance::stream(self.plan.seed, "session", conn, 0).draw());
                 let number = if is_numbered { number } else { 0 };
@@ -264,11 +271,28 @@ impl World {
     /// Proposes a command on behalf of a client's connection.
     fn propose(&mut self, conn: u64, command: &Command, waiting: Waiting) {
         let Some(&Conn { node, token, .. }) = self.conns.get(&conn) else { return };
-        self.found_store(node);
-        let now = self.now;
         let mut bytes = BytesMut::new();
         command.encode_by(token, &mut bytes);
-        let bytes = bytes.freeze();
+        let command = bytes.freeze();
+        if !self.is_relayed(conn) {
+            return self.propose_encoded(node, command, waiting);
+        }
+        let request = |place| forward::Request::Relay { connection: conn, place, command };
+        if let Waiting::Write { id, place, .. } = waiting {
+            return self.pass_on(node, conn, Some(id), request(place));
+        }
+        self.pass_on(node, conn, None, request(None));
+    }
+
+    /// Proposes a command of a direct or a relayed connection.
+    pub(super) fn propose_encoded(&mut self, node: NodeId, bytes: Bytes, waiting: Waiting) {
+        if let Waiting::Write { conn, id, place: Some(place) } = waiting
+            && self.holds_up(node, conn, id, place)
+        {
+            return;
+        }
+        self.found_store(node);
+        let now = self.now;
         if self.postponed(node, &bytes).is_some() {
             return self.postpone(node, &waiting);
         }
@@ -349,6 +373,20 @@ impl World {
             return questions.iter().for_each(|question| self.answer_read(node, question));
         }
         let Some(Waiting::Write { conn, id, .. }) = waiting else { return };
+        if !self.send_back(conn, id, index, &result) {
+            self.answer_entry(node, conn, id, index, result);
+        }
+    }
+
+    /// Answers a request that needed a log entry.
+    pub(super) fn answer_entry(
+        &mut self,
+        node: NodeId,
+        conn: u64,
+        id: u64,
+        index: Index,
+        result: OpResult,
+    ) {
         let standing = self.conns.get(&conn).map(|known| known.standing);
         let result = match standing {
             Some(Standing::Greeting(session)) if id == 0 => {
@@ -450,6 +488,10 @@ impl World {
     }
 
     pub(super) fn answer(&mut self, conn: u64, id: u64, result: &OpResult) {
+        if self.send_back(conn, id, Index(0), result) {
+            return;
+        }
+        self.count_answer(conn);
         let mut frame = BytesMut::new();
         encode_reply(&mut frame, id, &encode_result(result));
         self.send_down(conn, frame.freeze());

@@ -17,6 +17,7 @@ use quorate_core::watch::{Bounds, Publisher};
 
 use super::checkpoint::Checkpoint;
 use super::order::Awaited;
+use super::relays::Relays;
 use super::snapshots::{Incoming, Sending};
 use crate::chance::Chance;
 use crate::plan::{Knobs, Plan, Point, Power};
@@ -132,6 +133,7 @@ pub(super) struct Process {
     pub(super) tickets: BTreeMap<Ticket, Waiting>,
     pub(super) next_ticket: u64,
     pub(super) awaited: Awaited,
+    pub(super) relays: Relays,
     /// Reads that arrived since the last drain and may use the read lease.
     pub(super) leased: Vec<Ticket>,
     /// The time until which the core is idle, according to its last drain.
@@ -396,6 +398,7 @@ impl Machine {
             // Keeps tickets unique across restarts.
             next_ticket: self.epoch << 40,
             awaited: Awaited::default(),
+            relays: Relays::default(),
             leased: Vec::new(),
             rests_until: None,
             reads: BTreeMap::new(),

@@ -13,6 +13,7 @@
 //! | `upkeep.rs`, `checkpoint.rs` | checkpoints, log trimming, installing snapshots |
 //! | `network.rs`, `handshake.rs`, `snapshots.rs` | links and transfers between nodes |
 //! | `gateway.rs`, `admission.rs`, `order.rs`, `tokens.rs`, `watches.rs` | the node's side of clients |
+//! | `relays.rs`, `lanes.rs` | followers that serve clients through the leader |
 //! | `ends.rs` | the client's side of connections |
 //! | `clients.rs`, `workload.rs`, `puzzles.rs` | clients that make and resolve calls |
 //! | `watchers.rs` | clients that watch |
@@ -33,6 +34,7 @@ use crate::{forwarding, users};
 use clients::Client;
 use ends::End;
 use gateway::Conn;
+use lanes::Lanes;
 use machine::Machine;
 use network::Network;
 use operator::Errand;
@@ -51,6 +53,7 @@ mod gateway;
 mod handshake;
 mod health;
 mod idle;
+mod lanes;
 mod lives;
 mod machine;
 mod network;
@@ -60,6 +63,7 @@ mod proposals;
 mod puzzles;
 mod queue;
 mod recreate;
+mod relays;
 mod shortcuts;
 mod snapshots;
 mod tokens;
@@ -113,6 +117,7 @@ pub(crate) struct World {
     queue: Queue,
     machines: BTreeMap<NodeId, Machine>,
     network: Network,
+    lanes: Lanes,
     versions: Versions,
     clients: BTreeMap<u64, Client>,
     watchers: BTreeMap<u64, Watching>,
@@ -144,6 +149,7 @@ impl World {
             queue: Queue::default(),
             machines: machines.collect(),
             network: Network::new(plan.seed, plan.nodes, plan.machines()),
+            lanes: Lanes::default(),
             versions: Versions::default(),
             clients: BTreeMap::new(),
             watchers: BTreeMap::new(),
@@ -240,6 +246,7 @@ impl World {
             Event::Stored { node, epoch } => self.stored(node, epoch),
             Event::Resend { node, epoch, peer, number } => self.resend(node, epoch, peer, number),
             Event::Parcel(parcel) => self.parcel(&parcel),
+            Event::Hop(lane, hop) => self.hop(lane, *hop),
             Event::Start { node } => self.start(node),
             Event::Upgrade { node } => self.upgrade(node),
             Event::Deliver(packet) => self.deliver(packet),

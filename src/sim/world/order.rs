@@ -55,7 +55,7 @@ impl Process {
 
 impl World {
     /// Whether a write is refused because an earlier one must be retried first.
-    pub(super) fn holds_up(&mut self, node: NodeId, conn: u64, place: Place) -> bool {
+    pub(super) fn holds_up(&mut self, node: NodeId, conn: u64, id: u64, place: Place) -> bool {
         let now = self.now;
         let machine = self.machine_mut(node);
         let local = machine.clock.at(now);
@@ -72,7 +72,7 @@ impl World {
             return false;
         }
         order.refused(place, Refusal::Overloaded);
-        process.awaited.refused.push((conn, place.id));
+        process.awaited.refused.push((conn, id));
         self.observer.sometimes(Sometimes::HeldUp);
         self.feed(node, Input::Propose(vec![]));
         true

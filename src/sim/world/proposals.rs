@@ -6,6 +6,7 @@ use quorate_core::kv::{Command, Timed, drawn};
 use quorate_core::raft::Input;
 use quorate_core::types::{NodeId, Ticket};
 use quorate_core::wire::client::Failure;
+use quorate_core::wire::forward::Request;
 
 use super::World;
 use super::machine::{Process, Question, Waiting};
@@ -75,6 +76,9 @@ impl World {
 
     /// Queues a lease renewal for the next clock advance. The request is answered then.
     pub(super) fn renew(&mut self, id: NodeId, lease: u64, question: Question) {
+        if self.is_relayed(question.conn) {
+            return self.pass_on(id, question.conn, Some(question.id), Request::Renew(lease));
+        }
         if !self.machine(id).leads() {
             return self.refuse_question(id, &question);
         }

@@ -10,6 +10,7 @@ use quorate_core::raft::{Fetch, Message};
 use quorate_core::types::NodeId;
 
 use super::faults::Lift;
+use super::lanes::Hop;
 use super::snapshots::Parcel;
 
 /// Something that will happen.
@@ -33,6 +34,8 @@ pub(super) enum Event {
     Resend { node: NodeId, epoch: u64, peer: NodeId, number: u64 },
     /// A piece of a snapshot, or an answer to one, arrives.
     Parcel(Parcel),
+    /// A relayed request or its answer arrives on the lane with this number.
+    Hop(u64, Box<Hop>),
     /// A node's process starts.
     Start { node: NodeId },
     /// A node is restarted with the new version.

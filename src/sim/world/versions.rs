@@ -46,7 +46,7 @@ impl World {
         self.level(node) == V0_1
     }
 
-    fn level(&self, node: NodeId) -> u64 {
+    pub(super) fn level(&self, node: NodeId) -> u64 {
         if self.versions.old.contains(&node) { self.plan.old_level } else { LEVEL }
     }
 

@@ -1,0 +1,67 @@
+//! Decides whether a follower serves a client itself, or sends it to the leader.
+
+use std::time::Duration;
+
+use crate::types::NodeId;
+use crate::wire::client::Relay;
+
+/// How long a `hello` may wait for an election or for the connection to the leader.
+const LONGEST_WAIT: Duration = Duration::from_millis(1_500);
+
+/// What a node knows when a client asks it to relay.
+#[derive(Clone, Copy, Debug)]
+pub struct Situation {
+    /// This node.
+    pub node: NodeId,
+    /// The leader, if known.
+    pub leader: Option<NodeId>,
+    /// The round trip to the leader; `None` if it is too short to matter. During an election, that
+    /// to the farthest member.
+    pub distance: Option<Duration>,
+    /// Whether the leader's version accepts relayed requests, and they have not got stuck lately.
+    pub is_possible: bool,
+    /// The open tunnel, if this node has also caught up.
+    pub tunnel: Option<u64>,
+}
+
+/// What to do with a `hello`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// Treat it as if it had not asked: this node leads, or knows no leader.
+    Direct,
+    /// Bind the connection to this tunnel.
+    Through(u64),
+    /// Refuse it, and name the leader.
+    Redirect,
+    /// Decide again soon.
+    Wait,
+}
+
+impl Situation {
+    /// Decides on a client with the given round trip to this node, whose `hello` has `waited`.
+    #[must_use]
+    pub fn admit(&self, wish: Relay, round_trip: Duration, waited: Duration) -> Admission {
+        // A client beside the leader is as far away as the leader. The margin is for jitter.
+        let is_near = self.distance.is_some_and(|distance| round_trip < distance * 3 / 4);
+        let may_wait = waited < LONGEST_WAIT;
+        match (self.leader, self.tunnel) {
+            (Some(leader), _) if leader == self.node => Admission::Direct,
+            (None, _) if is_near && may_wait => Admission::Wait,
+            (None, _) => Admission::Direct,
+            _ if !self.is_possible || !(is_near || self.is_demanded(wish)) => Admission::Redirect,
+            (Some(_), Some(tunnel)) => Admission::Through(tunnel),
+            (Some(_), None) if may_wait => Admission::Wait,
+            (Some(_), None) => Admission::Redirect,
+        }
+    }
+
+    /// Whether the client wants to be served here even if the leader is close.
+    #[must_use]
+    pub fn is_demanded(&self, wish: Relay) -> bool {
+        match wish {
+            Relay::Near => false,
+            Relay::Unreachable(node) => self.leader == Some(node),
+            Relay::Always => true,
+        }
+    }
+}

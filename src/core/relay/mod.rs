@@ -1,0 +1,196 @@
+//! Lets a follower serve a client's connection in the leader's place.
+//!
+//! At `hello` the connection is bound to a *tunnel*: one ordered link to one leader. Its commands
+//! keep the client's session and id, and the leader treats them as it treats those of a direct
+//! connection, including their [order](crate::order). Unlike [`forward`](crate::forward), the
+//! follower never sends anything twice.
+//!
+//! When the leader or the link changes, the tunnel ends and its connections are closed. Their
+//! clients reconnect and resend, as after any lost connection. If a connection moved on to the next
+//! tunnel instead, its next write could overtake one that was lost with the last.
+//!
+//! A result is held back until this node has applied its entry, so that a stale read on the same
+//! connection sees the write.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::forward::{Finished, Route, TIMEOUT};
+use crate::types::{Index, Moment, Position, Term};
+use crate::wire::client::{ErrorCode, Failure};
+use crate::wire::forward::{Answer, Request};
+
+mod admission;
+mod signs;
+#[cfg(test)]
+mod tests;
+
+pub use admission::{Admission, Situation};
+pub use signs::SignsOfLife;
+
+/// A link that carries less counts as broken.
+const SLOWEST_BYTES_PER_MS: u64 = 32;
+/// The most time that is allowed for the size of requests.
+const LONGEST_TRANSFER: Duration = Duration::from_secs(30);
+
+/// How long this many bytes may take on a link that works.
+#[must_use]
+pub fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_millis(bytes as u64 / SLOWEST_BYTES_PER_MS).min(LONGEST_TRANSFER)
+}
+
+/// A follower's tunnels, of which at most one is open. `W` identifies a client's request.
+#[derive(Debug)]
+pub struct Tunnels<W> {
+    route: Option<Route>,
+    /// The number of the current tunnel. It differs even if a route comes back.
+    number: u64,
+    last_tag: u64,
+    sent: BTreeMap<u64, Sent<W>>,
+    /// Results that wait for this node to apply their entry.
+    held: Vec<(Sent<W>, Answer)>,
+    /// The size of the commands in `sent` and `held`.
+    bytes: usize,
+    /// When a request last finished, or the wait began.
+    progress: Moment,
+    finished: Vec<Finished<W>>,
+}
+
+#[derive(Debug)]
+struct Sent<W> {
+    waiter: W,
+    /// The size of its command; 0 if it has no entry of its own.
+    bytes: usize,
+    is_write: bool,
+}
+
+impl<W> Default for Tunnels<W> {
+    fn default() -> Self {
+        Self {
+            route: None,
+            number: 0,
+            last_tag: 0,
+            sent: BTreeMap::new(),
+            held: Vec::new(),
+            bytes: 0,
+            progress: Moment(0),
+            finished: Vec::new(),
+        }
+    }
+}
+
+impl<W> Tunnels<W> {
+    /// The number of the open tunnel, which is never 0.
+    #[must_use]
+    pub fn open(&self) -> Option<u64> {
+        self.route.map(|_| self.number)
+    }
+
+    /// The route of the open tunnel.
+    #[must_use]
+    pub fn route(&self) -> Option<Route> {
+        self.route
+    }
+
+    /// Follows the way to another node that leads. If that ends a tunnel, returns its route: its
+    /// connections must then be closed.
+    pub fn follow(&mut self, route: Option<Route>) -> Option<Route> {
+        if self.route == route {
+            return None;
+        }
+        self.number += 1;
+        for (sent, answer) in std::mem::take(&mut self.held) {
+            // A write's result is certain. `hello` would go on to read this node's outdated state.
+            if sent.is_write { self.finish(sent, answer) } else { self.lose(sent) }
+        }
+        for sent in std::mem::take(&mut self.sent).into_values() {
+            self.lose(sent);
+        }
+        std::mem::replace(&mut self.route, route)
+    }
+
+    /// Accepts a request of a connection that is bound to `tunnel`. Returns the tag to send it
+    /// under, or `None` if it is refused.
+    pub fn send(&mut self, now: Moment, tunnel: u64, request: &Request, waiter: W) -> Option<u64> {
+        if self.open() != Some(tunnel) {
+            let text = "the way to the leader has changed: nothing was done, connect again";
+            self.fail(waiter, Failure::new(ErrorCode::NoLeader, text));
+            return None;
+        }
+        if self.waiting() == 0 {
+            self.progress = now;
+        }
+        let bytes = request.command_bytes();
+        let is_write = matches!(request, Request::Relay { place: Some(_), .. });
+        self.bytes += bytes;
+        self.last_tag += 1;
+        self.sent.insert(self.last_tag, Sent { waiter, bytes, is_write });
+        Some(self.last_tag)
+    }
+
+    /// Takes an answer of the leader, whose term is `remote`, or a result from this node's own
+    /// state. Returns a committed position that this node has to apply and report.
+    pub fn answered(
+        &mut self,
+        now: Moment,
+        answer: Answer,
+        remote: Option<Term>,
+    ) -> Option<Position> {
+        let sent = self.sent.remove(&answer.tag)?;
+        let index = answer.index;
+        if let Some(term) = remote.filter(|_| sent.bytes > 0 && index > Index(0)) {
+            self.held.push((sent, answer));
+            return Some(Position { term, index });
+        }
+        self.progress = now;
+        self.finish(sent, answer);
+        None
+    }
+
+    /// Notes that this node has applied the log up to `index`.
+    pub fn applied(&mut self, now: Moment, index: Index) {
+        let ready: Vec<_> = self.held.extract_if(.., |(_, it)| it.index <= index).collect();
+        for (sent, answer) in ready {
+            self.progress = now;
+            self.finish(sent, answer);
+        }
+    }
+
+    /// Whether no request has finished for so long that the link should be given up.
+    #[must_use]
+    pub fn is_stuck(&self, now: Moment) -> bool {
+        self.waiting() > 0 && now.since(self.progress) >= TIMEOUT + transfer_time(self.bytes)
+    }
+
+    /// How many requests have no answer yet.
+    #[must_use]
+    pub fn waiting(&self) -> usize {
+        self.sent.len() + self.held.len()
+    }
+
+    /// The size of their commands.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The answers to hand to the clients. Each request gets exactly one.
+    pub fn drain(&mut self) -> Vec<Finished<W>> {
+        std::mem::take(&mut self.finished)
+    }
+
+    fn finish(&mut self, sent: Sent<W>, Answer { index, result, .. }: Answer) {
+        self.bytes -= sent.bytes;
+        self.finished.push(Finished { waiter: sent.waiter, index, result });
+    }
+
+    fn lose(&mut self, sent: Sent<W>) {
+        self.bytes -= sent.bytes;
+        let text = "the leader was lost before it answered: retry with the same session and id";
+        self.fail(sent.waiter, Failure::new(ErrorCode::UnknownOutcome, text));
+    }
+
+    fn fail(&mut self, waiter: W, failure: Failure) {
+        self.finished.push(Finished { waiter, index: Index(0), result: Err(failure) });
+    }
+}

@@ -1,0 +1,45 @@
+//! Shows a waiting client that its node is slow, not gone. A ping of the client could not do that:
+//! on a narrow link it queues after the large requests that it asks about.
+
+use std::time::Duration;
+
+use super::transfer_time;
+
+/// How long a client is kept waiting without progress. It would fare no better at another node.
+const DIRECT_PATIENCE: Duration = Duration::from_secs(30);
+/// The same on a relayed connection, where the follower may be at fault.
+const RELAYED_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Decides when a connection gets an empty message.
+#[derive(Debug, Default)]
+pub struct SignsOfLife {
+    /// Whether nothing was sent since the last check.
+    is_quiet: bool,
+    /// The time since a request was answered or a part of one arrived.
+    stalled: Duration,
+}
+
+impl SignsOfLife {
+    /// How often to call [`Self::is_due`] while the client waits.
+    pub const CHECK_EVERY: Duration = Duration::from_millis(125);
+
+    /// Notes that answers were sent.
+    pub fn answered(&mut self) {
+        *self = Self::default();
+    }
+
+    /// Notes that a part of a long request has arrived.
+    pub fn arrived(&mut self) {
+        self.stalled = Duration::ZERO;
+    }
+
+    /// Whether to send a sign now. On a relayed connection, `relayed_bytes` are in the tunnel.
+    pub fn is_due(&mut self, relayed_bytes: Option<usize>) -> bool {
+        let relayed = |bytes| RELAYED_PATIENCE + transfer_time(bytes);
+        self.stalled += Self::CHECK_EVERY;
+        let is_due =
+            self.is_quiet && self.stalled <= relayed_bytes.map_or(DIRECT_PATIENCE, relayed);
+        self.is_quiet = !is_due;
+        is_due
+    }
+}
