@@ -67,7 +67,6 @@ fn followers_that_count_a_majority_keep_the_rules() {
     clean(&Start::fresh(3), &SHORTCUTS);
     clean(&Start::fresh(3), &Bounds { crashes: 1, read: false, ..SHORTCUTS });
     clean(&Start::fresh(3), &Bounds { terms: 2, proposals: 0, ..SHORTCUTS });
-    clean(&figure_8(), &SHORTCUTS);
 }
 
 #[test]
@@ -110,6 +109,7 @@ fn larger_bounds_keep_the_rules() {
         clean(&start, &Bounds { duplicates: 1, ..two });
     }
     clean(&fresh, &Bounds { proposals: 2, ..two });
+    clean(&figure_8(), &SHORTCUTS);
     clean(&fresh, &Bounds { terms: 2, read: false, ..SHORTCUTS });
 }
 
