@@ -19,6 +19,7 @@ use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, Bind, CountWaiting, Drain, PassOn, Returned, Unbound};
 use crate::peer::dial::Dialler;
 use crate::shared::refusals::leaving;
+use crate::shared::view::NOT_RECEIVING;
 
 mod admitting;
 mod distance;
@@ -44,7 +45,7 @@ pub struct TunnelActor {
     applicants: Vec<(Moment, Bind)>,
     /// The connections of the open tunnel, by number.
     bound: BTreeMap<u64, Bound>,
-    /// After a tunnel got stuck, clients are sent to the leader until then.
+    /// After a stuck tunnel or a snapshot, clients are sent to the leader until then.
     suspended_until: Moment,
     is_drain_due: bool,
     has_timer: bool,
@@ -101,7 +102,10 @@ impl TunnelActor {
 
     fn follow_leader(&mut self, now: Moment) {
         if self.tunnels.is_stuck(now) {
-            log::warn!("forward: relayed requests get no answer: their clients are sent elsewhere");
+            log::warn!("forward: relayed requests take too long: their clients are sent elsewhere");
+            self.suspended_until = now + TIMEOUT;
+        }
+        if self.shared.view.receiving.load(Ordering::Relaxed) != NOT_RECEIVING {
             self.suspended_until = now + TIMEOUT;
         }
         let is_fit = now >= self.suspended_until && self.shared.view.is_kept_up();

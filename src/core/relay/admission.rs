@@ -18,7 +18,8 @@ pub struct Situation {
     /// The round trip to the leader; `None` if it is too short to matter. During an election, that
     /// to the farthest member.
     pub distance: Option<Duration>,
-    /// Whether the leader's version accepts relayed requests, and they have not got stuck lately.
+    /// Whether the leader's version accepts relayed requests, this node has not lagged lately, and
+    /// the store has its number. Before that, nodes may disagree on what all members can read.
     pub is_possible: bool,
     /// The open tunnel, if this node has also caught up.
     pub tunnel: Option<u64>,

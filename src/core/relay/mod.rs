@@ -28,6 +28,8 @@ mod tests;
 pub use admission::{Admission, Situation};
 pub use signs::SignsOfLife;
 
+/// A follower that applies an entry this much later than the leader only slows its clients down.
+const LONGEST_LAG: Duration = Duration::from_secs(1);
 /// A link that carries less counts as broken.
 const SLOWEST_BYTES_PER_MS: u64 = 32;
 /// The most time that is allowed for the size of requests.
@@ -47,8 +49,8 @@ pub struct Tunnels<W> {
     number: u64,
     last_tag: u64,
     sent: BTreeMap<u64, Sent<W>>,
-    /// Results that wait for this node to apply their entry.
-    held: Vec<(Sent<W>, Answer)>,
+    /// Results that wait for this node to apply their entry, each with its time of arrival.
+    held: Vec<(Moment, Sent<W>, Answer)>,
     /// The size of the commands in `sent` and `held`.
     bytes: usize,
     /// When a request last finished, or the wait began.
@@ -99,7 +101,7 @@ impl<W> Tunnels<W> {
             return None;
         }
         self.number += 1;
-        for (sent, answer) in std::mem::take(&mut self.held) {
+        for (_, sent, answer) in std::mem::take(&mut self.held) {
             // A write's result is certain. `hello` would go on to read this node's outdated state.
             if sent.is_write { self.finish(sent, answer) } else { self.lose(sent) }
         }
@@ -139,7 +141,7 @@ impl<W> Tunnels<W> {
         let sent = self.sent.remove(&answer.tag)?;
         let index = answer.index;
         if let Some(term) = remote.filter(|_| sent.bytes > 0 && index > Index(0)) {
-            self.held.push((sent, answer));
+            self.held.push((now, sent, answer));
             return Some(Position { term, index });
         }
         self.progress = now;
@@ -149,17 +151,19 @@ impl<W> Tunnels<W> {
 
     /// Notes that this node has applied the log up to `index`.
     pub fn applied(&mut self, now: Moment, index: Index) {
-        let ready: Vec<_> = self.held.extract_if(.., |(_, it)| it.index <= index).collect();
-        for (sent, answer) in ready {
+        let ready: Vec<_> = self.held.extract_if(.., |(_, _, it)| it.index <= index).collect();
+        for (_, sent, answer) in ready {
             self.progress = now;
             self.finish(sent, answer);
         }
     }
 
-    /// Whether no request has finished for so long that the link should be given up.
+    /// Whether the tunnel should be given up, because nothing finishes or this node lags.
     #[must_use]
     pub fn is_stuck(&self, now: Moment) -> bool {
-        self.waiting() > 0 && now.since(self.progress) >= TIMEOUT + transfer_time(self.bytes)
+        let is_over = |since, limit| now.since(since) >= limit + transfer_time(self.bytes);
+        let lags = self.held.first().is_some_and(|(since, ..)| is_over(*since, LONGEST_LAG));
+        lags || (self.waiting() > 0 && is_over(self.progress, TIMEOUT))
     }
 
     /// How many requests have no answer yet.

@@ -36,6 +36,7 @@ fn a_result_waits_until_its_entry_is_applied() {
     commit(&mut tunnels, WRITE);
     tunnels.applied(NOW, Index(6));
     assert_eq!(codes(&mut tunnels), []);
+    assert!(!tunnels.is_stuck(NOW) && tunnels.is_stuck(NOW + LONGEST_LAG));
     tunnels.applied(NOW, Index(7));
     assert_eq!(codes(&mut tunnels), [None]);
 }

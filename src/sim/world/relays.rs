@@ -117,8 +117,9 @@ impl World {
 
     fn follow_leader(&mut self, node: NodeId) {
         let now = Moment(self.now);
-        let Some(relays) = self.relays(node) else { return };
-        if relays.tunnels.is_stuck(now) {
+        let Some(process) = &mut self.machine_mut(node).process else { return };
+        let relays = &mut process.relays;
+        if relays.tunnels.is_stuck(now) || process.incoming.is_some() || process.installs {
             relays.suspended_until = now + TIMEOUT;
         }
         let current = relays.tunnels.route();
@@ -147,6 +148,7 @@ impl World {
         self.is_kept_up(node)
             && self.machine(node).process.as_ref().is_some_and(|process| {
                 Moment(self.now) >= process.relays.suspended_until
+                    && process.state.store() != 0
                     && process.status.leader.is_some_and(|leader| self.level(leader) >= V0_3)
             })
     }
