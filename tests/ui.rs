@@ -203,6 +203,7 @@ async fn a_failover_replay_shows_what_the_nodes_did_and_reopens_from_its_file() 
     let saved = serde_json::json!(saved.collect::<Vec<_>>().join("\n"));
     std::fs::write(&file, film).unwrap();
     cluster.start_node(old);
+    cluster.leader_of(&[old, cluster.leader().await]).await;
     browser.open(&format!("http://{}/ui/#film", cluster.endpoint(old))).await;
     browser.until("document.querySelector('input[type=file]')").await;
     browser.choose_file("input[type=file]", &file).await;

@@ -14,6 +14,8 @@ use crate::shared::view::View;
 
 /// A longer gap between two ticks means that the process did not run.
 const STANDSTILL: Duration = Duration::from_millis(500);
+/// A follower is missed after this many election timeouts. Shorter gaps are common under load.
+const MISSED_TIMEOUTS: u32 = 4;
 
 pub(super) struct Witness {
     view: Arc<View>,
@@ -85,7 +87,7 @@ impl Witness {
         for follower in &status.followers {
             let contact = self.followers.entry(follower.id).or_insert(Contact::Awaited(now));
             if let Contact::Awaited(since) | Contact::Heard(since) = *contact
-                && now.since(since) > status.election_timeout
+                && now.since(since) > status.election_timeout * MISSED_TIMEOUTS
             {
                 *contact = Contact::Missed(since);
                 self.add(EventKind::Misses, follower.id, Some(since));

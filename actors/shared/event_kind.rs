@@ -64,7 +64,7 @@ event_kinds! {
     Starts = "starts",
     /// The node's process runs again after a pause.
     StoodStill = "stood still",
-    /// The leader has not heard from a follower for an election timeout.
+    /// The leader has not heard from a follower for several election timeouts.
     Misses = "misses",
     /// The leader heard from a follower for the first time, or again after missing it.
     Hears = "hears",

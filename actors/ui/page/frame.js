@@ -58,12 +58,23 @@ function notesOf(node, film, step) {
   return node.did ? [node.did, ...log] : log;
 }
 
+/**
+ * A node without a step may have been down, or not a member yet.
+ * @param {Film} film
+ * @param {number} id
+ */
+function firstRole(film, id) {
+  if (id === film.old) return "leader";
+  const takesPart = film.steps.some(({ nodes, other }) => nodes.includes(id) || other === id);
+  return takesPart ? "follower" : "no record";
+}
+
 /** @param {Film} film @param {number} place */
 export function drawFrame(film, place) {
   /** @type {Actor[]} */
   const actors = film.nodes.map((id) => ({
     id,
-    role: id === film.old ? "leader" : "follower",
+    role: firstRole(film, id),
     term: film.old_term || film.term - 1,
     votes: new Set(),
     voters: film.nodes.length,

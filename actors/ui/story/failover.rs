@@ -10,8 +10,10 @@ use crate::shared::event_kind::EventKind as Kind;
 
 /// The most failovers that are described.
 const NEWEST: usize = 60;
-/// A connection that closes within this many microseconds explains the silence next to it.
+/// Events within this many microseconds of the last sign of life count as simultaneous with it.
 const AT_ONCE: u64 = 400_000;
+/// How long a busy machine may take to close the connections of a process, in microseconds.
+const CLOSING: u64 = 1_500_000;
 
 /// A term that had a leader.
 #[derive(Clone, Copy)]
@@ -115,7 +117,7 @@ impl Failover {
         let closed = before
             .iter()
             .filter(|it| it.is(&Kind::Lost) && it.event.other == old.leader)
-            .find(|it| it.at.abs_diff(around) <= AT_ONCE)
+            .find(|it| it.at + AT_ONCE >= around && it.at <= around + CLOSING)
             .map(|it| (Cause::Closed, heard.unwrap_or(it.at).min(it.at)));
         let silence = heard.map(|heard| (Cause::Silence, heard));
         if let Some((cause, began)) = stepped_down.or(closed).or(silence) {
