@@ -28,6 +28,8 @@ const READ_EVERY: u64 = 5;
 const RATE: u64 = 100;
 /// The pause of a client that has nothing to write, or cannot connect.
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
+/// How long the first connection may take before the wait counts as an outage.
+const CONNECT_TIME: Duration = Duration::from_secs(1);
 /// The pause between two rounds over all keys.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 /// The pause between two keys of a round, which bounds the load that the rounds add.
@@ -113,8 +115,7 @@ impl Proof {
     }
 
     async fn write(self: Arc<Self>, writer: u64, endpoints: Vec<String>) {
-        lock(&self.outages).begin_wait(writer, Instant::now());
-        let client = connect(&endpoints).await;
+        let client = self.connect_writer(writer, &endpoints).await;
         for token in 0.. {
             let rate = self.wait_for_load(writer).await;
             let began = Instant::now();
@@ -131,6 +132,16 @@ impl Proof {
             let pause = Duration::from_micros(1_000_000 * WRITERS / rate);
             sleep(pause.saturating_sub(began.elapsed())).await;
         }
+    }
+
+    /// Connects a writer. The usual time that this takes is not an outage.
+    async fn connect_writer(&self, writer: u64, endpoints: &[String]) -> Client {
+        let began = Instant::now();
+        if let Ok(client) = timeout(CONNECT_TIME, connect(endpoints)).await {
+            return client;
+        }
+        lock(&self.outages).begin_wait(writer, began);
+        connect(endpoints).await
     }
 
     /// Returns the rate as soon as it is above zero.
