@@ -115,6 +115,23 @@ async fn a_client_is_relayed_while_the_leader_is_far_and_redirected_once_it_is_c
 }
 
 #[tokio::test]
+async fn the_client_stays_at_a_follower_and_writes_exactly_once_across_a_failover() {
+    let mut three = Three::start("").await;
+    three.served(None, Relay::Always).await;
+    let builder = quorate_client::Client::builder().relay(true).deadline(SOON);
+    let endpoint = three.cluster.endpoint(three.follower).to_owned();
+    let client = builder.endpoints([endpoint]).connect().await.unwrap();
+    client.append("log", "a").await.unwrap();
+    assert_eq!(client.connection().welcome.unwrap().node.0, three.follower);
+
+    let appends: Vec<_> = ["b", "c", "d"].iter().map(|text| client.append("log", *text)).collect();
+    three.cluster.kill(three.leader);
+    futures_util::future::try_join_all(appends).await.unwrap();
+    let (mut socket, _) = three.served(None, Relay::Always).await;
+    assert_eq!(read(&mut socket, 1, Consistency::Linearizable).await, "abcd");
+}
+
+#[tokio::test]
 async fn every_kind_of_request_works_through_a_follower() {
     let three = Three::start("").await;
     let (mut socket, session) = three.served(None, Relay::Unreachable(NodeId(three.leader))).await;

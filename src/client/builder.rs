@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_core::client::{Config, Resume, Session};
 use quorate_core::types::Moment;
-use quorate_core::wire::client::{ErrorCode, Op};
+use quorate_core::wire::client::{ErrorCode, Op, Relay};
 use quorate_net::tls::{Pair, Security};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -132,6 +132,15 @@ impl Builder {
     pub fn pinned(mut self, pinned: bool) -> Self {
         self.config.pinned = pinned;
         self.config.sessionless |= pinned;
+        self
+    }
+
+    /// Lets a follower serve this client and pass its writes on, with the same guarantees. Use it if
+    /// the leader is far away or out of reach, and list the nearest node first. After a lost
+    /// connection, the client may continue at another node. Default: false.
+    #[must_use]
+    pub fn relay(mut self, relay: bool) -> Self {
+        self.config.relay = relay.then_some(Relay::Always);
         self
     }
 

@@ -182,7 +182,8 @@ impl Session {
         self.resumed_idle = self.session.is_some_and(|number| number != 0) && self.book.is_empty();
         let token = self.config.token.clone();
         let client = self.config.client_name.clone();
-        let hello = Op::Hello(Hello { session: self.session, token, client, relay: None });
+        let relay = self.config.relay.filter(|_| !self.config.pinned);
+        let hello = Op::Hello(Hello { session: self.session, token, client, relay });
         let mut out = BytesMut::new();
         encode_request(&mut out, 0, &hello, 0);
         self.actions.push_back(Action::Send(out.freeze()));

@@ -50,7 +50,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::types::Moment;
-use crate::wire::client::{ErrorCode, Failure, Limits, Op, Success, Welcome};
+use crate::wire::client::{ErrorCode, Failure, Limits, Op, Relay, Success, Welcome};
 use book::Book;
 use link::{Link, Route};
 
@@ -76,6 +76,8 @@ pub struct Config {
     pub endpoints: Vec<String>,
     /// Stay on the given endpoints, and return `not_leader` instead of following redirects.
     pub pinned: bool,
+    /// When a follower should serve the connection instead of redirecting it. Ignored if pinned.
+    pub relay: Option<Relay>,
     /// Connect without a session, so a write that may have been executed is never resent.
     pub sessionless: bool,
     /// A session to resume instead of making one.
@@ -126,6 +128,7 @@ impl Default for Config {
         Self {
             endpoints: Vec::new(),
             pinned: false,
+            relay: None,
             sessionless: false,
             resume: None,
             wall_clock: None,

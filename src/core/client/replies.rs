@@ -77,6 +77,7 @@ impl Session {
         self.alive = self.now;
         if let Some(leader) = elsewhere
             && !self.config.pinned
+            && self.config.relay.is_none()
         {
             return self.depart(Some(leader.address));
         }

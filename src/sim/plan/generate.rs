@@ -62,6 +62,7 @@ impl Plan {
         plan.workload.watchers = chance.pick(&[0, 1, 2]);
         plan.workload.heirs_per_mille =
             Chance::stream(seed, "heirs", 0, 0).pick(&[0, 0, 0, 10, 50]);
+        plan.workload.relay_percent = Chance::stream(seed, "relaying", 0, 0).pick(&[0, 50, 100]);
         plan.workload.resolved_percent =
             Chance::stream(seed, "resolved", 0, 0).pick(&[0, 0, 50, 100]);
         plan.workload.lease_percent = Chance::stream(seed, "tenants", 0, 0).pick(&[0, 20, 60]);
@@ -193,6 +194,7 @@ fn workload(chance: &mut Chance) -> Workload {
         stuck_percent: chance.pick(&[0, 0, 20, 50]),
         bank_percent: 0,
         heirs_per_mille: 0,
+        relay_percent: 0,
         resolved_percent: 0,
         lease_percent: 0,
         line_percent: 15,

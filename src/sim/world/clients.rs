@@ -7,7 +7,8 @@ use bytes::Bytes;
 use quorate_core::client::{Action, Config, Outcome, Resume, Session};
 use quorate_core::types::Moment;
 use quorate_core::wire::client::{
-    Decoded, ErrorCode, Get, KeyRange, LeaseOp, Limits, Op, Range, Requests, Resolved, Success,
+    Decoded, ErrorCode, Get, KeyRange, LeaseOp, Limits, Op, Range, Relay, Requests, Resolved,
+    Success,
 };
 
 use super::World;
@@ -84,9 +85,12 @@ impl World {
         let now = self.now;
         let habits = self.habits_of(plan.seed, id);
         let pinned = endpoints.len() == 1 && chance.percent(50);
+        let mut wishes = Chance::stream(plan.seed, "relay wish", id, 0);
+        let wish = wishes.pick(&[Relay::Near, Relay::Always]);
         let config = Config {
             endpoints,
             pinned,
+            relay: wishes.percent(plan.workload.relay_percent).then_some(wish),
             silence: Duration::from_millis(plan.workload.silence_ms),
             seed: chance.draw(),
             ..Config::default()
