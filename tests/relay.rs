@@ -122,7 +122,7 @@ async fn the_client_stays_at_a_follower_and_writes_exactly_once_across_a_failove
     let endpoint = three.cluster.endpoint(three.follower).to_owned();
     let client = builder.endpoints([endpoint]).connect().await.unwrap();
     client.append("log", "a").await.unwrap();
-    assert_eq!(client.connection().welcome.unwrap().node.0, three.follower);
+    assert_eq!(client.connection().await.unwrap().node, Some(NodeId(three.follower)));
 
     let appends: Vec<_> = ["b", "c", "d"].iter().map(|text| client.append("log", *text)).collect();
     three.cluster.kill(three.leader);
