@@ -33,6 +33,7 @@ export class Session {
   /** @type {number | null} Null until the cluster has made the session; 0 if sessionless. */
   #number;
   #isSessionless;
+  #relay;
   #route;
   #dial;
   #onState;
@@ -59,11 +60,16 @@ export class Session {
   /**
    * @param {Route} route
    * @param {Dial} dial
-   * @param {{sessionless: boolean, onState(state: State): void, log(text: string): void}} options
+   * @param {object} options
+   * @param {boolean} options.sessionless
+   * @param {boolean} options.relay
+   * @param {(state: State) => void} options.onState
+   * @param {(text: string) => void} options.log
    */
-  constructor(route, dial, { sessionless, onState, log }) {
+  constructor(route, dial, { sessionless, relay, onState, log }) {
     this.#isSessionless = sessionless;
     this.#number = sessionless ? 0 : null;
+    this.#relay = relay;
     this.#route = route;
     this.#dial = dial;
     this.#onState = onState;
@@ -199,7 +205,7 @@ export class Session {
    * @returns {Promise<boolean>} whether the node serves this session
    */
   async #greet(socket) {
-    const { ok, error } = await socket.hello(this.#number);
+    const { ok, error } = await socket.hello(this.#number, this.#relay);
     if (!error) {
       this.#number = ok.session;
       this.#outbox.window = socket.limits.window ?? this.#outbox.window;
@@ -234,6 +240,7 @@ export class Session {
     while (this.state !== "closed") {
       const replies = await socket.replies(Math.min(PATIENCE_MS / 2, this.#pingIntervalMs));
       if (replies.length > 0) this.#silentSince = performance.now();
+      else this.#silentSince = Math.max(this.#silentSince, socket.lastSignOfLifeAt);
       for (const [id, result] of replies) this.#receive(id, result);
       if (this.#refusal && this.#outbox.inFlight.size === 0) {
         if (this.#refusal !== "overloaded") return;

@@ -15,6 +15,7 @@ import { addresses, withoutSecrets } from "./route.js";
  * @property {string} [certKey] a file with its key; by default the same name, ending in `.key`
  * @property {number} [deadline] how long each call may take, in milliseconds; 10,000 by default
  * @property {boolean} [sessionless] use any node; a write whose answer is lost is `Unknown`
+ * @property {boolean} [relay] let a follower serve this client; list the nearest node first
  * @property {(state: State) => void} [onState] called when `Client.state` changes
  * @property {(message: string) => void} [log] called with the reason for each reconnect
  */
@@ -22,7 +23,7 @@ import { addresses, withoutSecrets } from "./route.js";
 
 const LOCAL_CLUSTER = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";
 const FILES = /** @type {const} */ (["tokenFile", "ca", "cert", "certKey"]);
-const NAMES = [...FILES, "token", "tls", "deadline", "sessionless", "onState", "log"];
+const NAMES = [...FILES, "token", "tls", "deadline", "sessionless", "relay", "onState", "log"];
 
 /**
  * Checks the settings. Without endpoints, the environment fills in those that are missing.
@@ -41,6 +42,7 @@ export function configure(endpoints, given) {
     security: new Security(settings, encrypted, log),
     deadline: settings.deadline ?? 10_000,
     sessionless: settings.sessionless ?? false,
+    relay: settings.relay ?? false,
     onState: guarded("onState", settings.onState),
     log,
   };

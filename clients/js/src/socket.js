@@ -69,6 +69,9 @@ export class Socket {
   limits = {};
   /** Whether the connection failed in a way that an HTTP status could explain. */
   mayBeRefused = false;
+  /** When the last empty message arrived. A busy node sends them after a `hello` with `relay`. */
+  lastSignOfLifeAt = -Infinity;
+  #expectsSignsOfLife = false;
   /** @type {WebSocket & {terminate?: () => void}} */
   #socket;
   #token;
@@ -113,18 +116,31 @@ export class Socket {
   /**
    * Sends `hello` and returns the answer.
    * @param {number | null} session the session to resume, null for a new one, or 0 for none
+   * @param {boolean} [relay] whether a follower should serve the connection
    * @returns {Promise<Result>}
    */
-  async hello(session) {
+  async hello(session, relay = false) {
+    this.#expectsSignsOfLife = relay;
     const hello = { session, token: this.#token ?? null, client: CLIENT_NAME };
-    this.send([{ id: 0, op: encode({ hello }) }]);
-    const [reply] = await this.replies(PATIENCE_MS);
+    this.send([{ id: 0, op: encode({ hello: relay ? { ...hello, relay: "always" } : hello }) }]);
+    const reply = await this.#firstReply();
     if (!reply) return { error: { code: "timeout", message: "no answer to hello" } };
     const [, { ok, error }] = reply;
     if (error) return { error };
     if (!Number.isSafeInteger(ok?.session) || !isMap(ok.limits)) throw new Error(NOT_A_NODE);
     this.limits = ok.limits;
     return { ok };
+  }
+
+  /** Waits for a reply. Each sign of life extends the wait. */
+  async #firstReply() {
+    let leftMs = PATIENCE_MS;
+    while (leftMs > 0) {
+      const [reply] = await this.replies(leftMs);
+      if (reply) return reply;
+      leftMs = this.lastSignOfLifeAt + PATIENCE_MS - performance.now();
+    }
+    return undefined;
   }
 
   /**
@@ -219,6 +235,7 @@ export class Socket {
       this.#received.push(reply);
     }
     if (replies.length > 0) this.#changed.wake();
+    else if (this.#expectsSignsOfLife) this.lastSignOfLifeAt = performance.now();
   }
 
   /**

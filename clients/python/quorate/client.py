@@ -56,13 +56,14 @@ class Client:
         tls: Trust | ssl.SSLContext | None,
         on_state: Callable[[State], None] | None,
         sessionless: bool = False,
+        relay: bool = False,
     ) -> None:
         tokens = token if isinstance(token, TokenSource) else TokenSource(token)
         route = Route(endpoints, tls)
         self._deadline = deadline
         self._resources = Resources()
         self._line_reads: dict[bytes, asyncio.Task[Line | None]] = {}
-        session = Session(route, tokens, on_state, sessionless, self._resources.is_busy)
+        session = Session(route, tokens, on_state, sessionless, self._resources.is_busy, relay)
         self._session = session
         self._watches = WatchPool(route, tokens, lambda: session._token)
 
@@ -346,7 +347,10 @@ class Client:
         return list((await self.call("members", {}))["members"])
 
     async def status(self) -> dict[str, Any]:
-        """Return the status of the node that this client is connected to."""
+        """Return the status of the node that this client is connected to.
+
+        With `relay`, a follower returns the status of the leader.
+        """
         return await self.call("status", {})
 
     async def __aenter__(self) -> Client:
@@ -421,6 +425,7 @@ def connect(
     cert_key: FileName | None = None,
     deadline: float = 10,
     sessionless: bool = False,
+    relay: bool = False,
     on_state: Callable[[State], None] | None = None,
 ) -> Connecting:
     """Connect to a cluster, given the `host:port` of one or more of its nodes.
@@ -434,6 +439,7 @@ def connect(
     A `wss://` or `https://` address also turns it on, by default with the system's CAs.
     `deadline` is how many seconds each call may take.
     `sessionless` connects even without a leader. A write whose answer is lost is then `Unknown`.
+    `relay` lets a follower serve this client and pass its writes on. List the nearest node first.
     `on_state` is called with `connecting`, `connected` or `closed`.
 
     >>> async with quorate.connect("127.0.0.1:7101,127.0.0.1:7102") as db:
@@ -443,7 +449,9 @@ def connect(
     found = settings.addresses
     tokens = settings.tokens
     tls = settings.tls
-    return Connecting(lambda: Client(found, deadline, tokens, tls, on_state, sessionless), deadline)
+    return Connecting(
+        lambda: Client(found, deadline, tokens, tls, on_state, sessionless, relay), deadline
+    )
 
 
 __all__ = ["Client", "Connecting", "Consistency", "NotExecuted", "connect"]

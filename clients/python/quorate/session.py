@@ -1,4 +1,4 @@
-"""Keeps a session connected to the leader, and carries its calls there.
+"""Keeps a session connected to the leader or a relaying follower, and carries its calls there.
 
 One task owns the connection. After a reconnect it first sends the unanswered writes again,
 with the same ids and in the same order. `calls.py` does the bookkeeping.
@@ -48,6 +48,7 @@ class Session(Calls):
         on_state: Callable[[State], None] | None,
         sessionless: bool,
         is_needed: Callable[[], bool],
+        relay: bool = False,
     ) -> None:
         super().__init__(sessionless)
         self.state: State = "connecting"
@@ -56,6 +57,7 @@ class Session(Calls):
         self._turned_away = ""
         """Why a node refused to connect. The replies of followers would hide it."""
         self._route = route
+        self._relay = relay
         self._tokens = tokens
         self._token = tokens.current()
         """The token that the session belongs to."""
@@ -261,7 +263,7 @@ class Session(Calls):
     async def _hello(self, socket: Socket) -> Result:
         """Prefer a new token, but keep a working session if the cluster refuses that token."""
         if token := self._next_token():
-            result = await socket.hello(0 if self._sessionless else None, token)
+            result = await socket.hello(0 if self._sessionless else None, token, self._relay)
             if "ok" in result:
                 self._adopt(token)
             elif result["error"]["code"] == "unauthenticated":
@@ -269,7 +271,7 @@ class Session(Calls):
                 log.warning("the new token was refused: %s", result["error"]["message"])
                 raise failed(result["error"])
             return result
-        result = await socket.hello(self.number, self._token)
+        result = await socket.hello(self.number, self._token, self._relay)
         if "error" in result and self._is_outdated_token(result["error"]["code"]):
             self._adopt(self._tokens.current())
             raise failed(result["error"])

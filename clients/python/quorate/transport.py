@@ -88,6 +88,7 @@ class Socket(ClientConnection):
     """Counted so that a long message is not mistaken for silence."""
     on_replies: Callable[[list[tuple[int, Result]]], None] | None = None
     """Takes the replies of valid, unfragmented messages. Other messages go to `replies`."""
+    _expects_signs_of_life = False
 
     @functools.cached_property
     def _decoder(self) -> Decoder:
@@ -110,7 +111,9 @@ class Socket(ClientConnection):
             super().process_event(event)
             return
         try:
-            self.on_replies(self._decoder.decode(bytes(event.data)))
+            message = bytes(event.data)
+            if not self._is_sign_of_life(message):
+                self.on_replies(self._decoder.decode(message))
         except ProtocolError:
             self.on_replies = None
             super().process_event(event)
@@ -121,14 +124,23 @@ class Socket(ClientConnection):
         super().data_received(data)
 
     async def replies(self) -> list[tuple[int, Result]]:
-        """Wait for the next message and decode it."""
-        return decode(await self.recv(decode=False))
+        """Wait for the next message and decode it. A sign of life has no replies."""
+        message = await self.recv(decode=False)
+        return [] if self._is_sign_of_life(message) else decode(message)
 
-    async def hello(self, session: int | None, token: Token) -> Result:
+    def _is_sign_of_life(self, message: bytes) -> bool:
+        return not message and self._expects_signs_of_life
+
+    async def hello(self, session: int | None, token: Token, relay: bool = False) -> Result:
         """Send the first request of a connection and return its result."""
+        self._expects_signs_of_life = relay
         async with timeout(SILENCE_SECONDS):
-            await self.send(_encode_hello(session, token))
-            _, result = (await self.replies())[0]
+            await self.send(_encode_hello(session, token, relay))
+            replies = await self.replies()
+        while not replies:
+            async with timeout(SILENCE_SECONDS):
+                replies = await self.replies()
+        _, result = replies[0]
         if "error" in result:
             result["error"]["message"] = token.redact(result["error"]["message"])
         elif not result.get("ok", {}).keys() >= {"session", "limits", "cluster"}:
@@ -140,8 +152,11 @@ def _is_whole_message(frame: Frame) -> bool:
     return frame.fin and frame.opcode is Opcode.BINARY
 
 
-def _encode_hello(session: int | None, token: Token) -> bytes:
-    return encode(0, "hello", {"session": session, "token": token.reveal(), "client": CLIENT_NAME})
+def _encode_hello(session: int | None, token: Token, relay: bool) -> bytes:
+    arguments = {"session": session, "token": token.reveal(), "client": CLIENT_NAME}
+    if relay:
+        arguments["relay"] = "always"
+    return encode(0, "hello", arguments)
 
 
 @contextlib.asynccontextmanager

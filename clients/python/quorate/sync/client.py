@@ -187,7 +187,10 @@ class Client:
         return complete(self._direct.members())
 
     def status(self) -> dict[str, Any]:
-        """Return the status of the node that this client is connected to."""
+        """Return the status of the node that this client is connected to.
+
+        With `relay`, a follower returns the status of the leader.
+        """
         return complete(self._direct.status())
 
     def within(self, deadline: float) -> Client:
@@ -219,6 +222,7 @@ def connect(
     cert_key: FileName | None = None,
     deadline: float = 10,
     sessionless: bool = False,
+    relay: bool = False,
     on_state: Callable[[State], None] | None = None,
 ) -> Client:
     """Connect to a cluster. See `quorate.connect`. `on_state` runs on the background thread."""
@@ -231,6 +235,7 @@ def connect(
         cert_key=cert_key,
         deadline=deadline,
         sessionless=sessionless,
+        relay=relay,
         on_state=on_state,
     )
     client = Client(PerProcess(lambda: Background(connecting._make)), deadline)
