@@ -11,8 +11,8 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{
-    Admin, Append, Consistency, ErrorCode, Failure, Get, Hello, LeaseOp, Op, Put, Relay, Resolved,
-    Success,
+    AccessOp, Admin, Append, Consistency, ErrorCode, Failure, Get, Grant, Hello, LeaseOp, Mode, Op,
+    Put, Relay, Resolved, Role, Success, Token,
 };
 use quorate_harness::bare::{Deaf, Socket, encoded};
 use quorate_harness::proxy::{Delay, Way};
@@ -30,9 +30,13 @@ struct Three {
 }
 
 impl Three {
-    async fn start(more: &str) -> Self {
+    async fn start() -> Self {
+        Self::with_config(STEADY).await
+    }
+
+    async fn with_config(config: &str) -> Self {
         let program = Path::new(env!("CARGO_BIN_EXE_quorate"));
-        let cluster = Setup::new(program, 3).more(&format!("{STEADY}{more}")).proxies(1).start();
+        let cluster = Setup::new(program, 3).more(config).proxies(1).start();
         let leader = cluster.leader().await;
         Self { cluster, leader, follower: leader % 3 + 1, third: (leader + 1) % 3 + 1 }
     }
@@ -97,7 +101,7 @@ async fn read(socket: &mut Socket, id: u64, consistency: Consistency) -> String 
 
 #[tokio::test]
 async fn a_client_is_relayed_while_the_leader_is_far_and_redirected_once_it_is_close() {
-    let three = Three::start("").await;
+    let three = Three::start().await;
     three.move_apart().await;
     let (mut socket, session) = three.served(None, Relay::Near).await;
     socket.ask(1, append("a")).await.unwrap();
@@ -116,7 +120,7 @@ async fn a_client_is_relayed_while_the_leader_is_far_and_redirected_once_it_is_c
 
 #[tokio::test]
 async fn the_client_stays_at_a_follower_and_writes_exactly_once_across_a_failover() {
-    let mut three = Three::start("").await;
+    let mut three = Three::start().await;
     three.served(None, Relay::Always).await;
     let builder = quorate_client::Client::builder().relay(true).deadline(SOON);
     let endpoint = three.cluster.endpoint(three.follower).to_owned();
@@ -133,7 +137,7 @@ async fn the_client_stays_at_a_follower_and_writes_exactly_once_across_a_failove
 
 #[tokio::test]
 async fn every_kind_of_request_works_through_a_follower() {
-    let three = Three::start("").await;
+    let three = Three::start().await;
     let (mut socket, session) = three.served(None, Relay::Unreachable(NodeId(three.leader))).await;
     let first = socket.ask(1, append("a")).await.unwrap();
     assert_eq!(read(&mut socket, 2, Consistency::Stale).await, "a");
@@ -164,7 +168,7 @@ async fn every_kind_of_request_works_through_a_follower() {
 
 #[tokio::test]
 async fn a_write_whose_leader_dies_is_unknown_and_its_retry_is_executed_once() {
-    let mut three = Three::start("").await;
+    let mut three = Three::start().await;
     let (mut socket, session) = three.served(None, Relay::Always).await;
     three.hold_acknowledgements();
     three.hold(Way::nodes(three.leader, three.follower), "AppendEntries");
@@ -184,7 +188,7 @@ async fn a_write_whose_leader_dies_is_unknown_and_its_retry_is_executed_once() {
 
 #[tokio::test]
 async fn a_follower_answers_a_write_before_the_leader_knows_that_it_is_committed() {
-    let three = Three::start("").await;
+    let three = Three::start().await;
     three.move_apart().await;
     let (mut socket, _) = three.served(None, Relay::Always).await;
     three.hold_acknowledgements();
@@ -195,7 +199,9 @@ async fn a_follower_answers_a_write_before_the_leader_knows_that_it_is_committed
 
 #[tokio::test]
 async fn a_write_that_the_leader_refuses_holds_up_the_later_ones_of_its_connection_only() {
-    let three = Three::start("uncommitted_bytes = 4194304\n").await;
+    // Heartbeats wait while the large entries pass through the proxies.
+    let config = "[raft]\nelection_timeout_ms = 6000\nuncommitted_bytes = 4194304\n";
+    let three = Three::with_config(config).await;
     let (mut socket, _) = three.served(None, Relay::Always).await;
     let (mut other, _) = three.served(None, Relay::Always).await;
     three.hold_acknowledgements();
@@ -215,8 +221,26 @@ async fn a_write_that_the_leader_refuses_holds_up_the_later_ones_of_its_connecti
 }
 
 #[tokio::test]
+async fn a_lagging_follower_does_not_permit_an_operator_request_by_outdated_rights() {
+    let three = Three::start().await;
+    let (mut socket, _) = three.served(None, Relay::Always).await;
+    three.hold(Way::nodes(three.leader, three.follower), "AppendEntries");
+    let mut direct = Socket::connect(three.cluster.endpoint(three.leader)).await.unwrap();
+    direct.hello(None).await.unwrap();
+    let grant = Grant { role: Role::Admin, prefixes: vec![] };
+    let token = Token { name: "root".to_owned(), grant, ends_at: 0 };
+    direct.ask(1, Op::Access(AccessOp::Create { token, hash: [1; 32] })).await.unwrap();
+    direct.ask(2, Op::Access(AccessOp::Set(Mode::Require))).await.unwrap();
+
+    socket.send(&[(1, Op::Admin(Admin::Snapshot))]).await;
+    socket.ask(2, Op::Members).await.unwrap();
+    three.cluster.net().heal();
+    assert_eq!(socket.reply(1).await.unwrap_err().code, ErrorCode::Unauthenticated);
+}
+
+#[tokio::test]
 async fn http_is_redirected_unless_it_asks_for_relaying() {
-    let three = Three::start("").await;
+    let three = Three::start().await;
     three.cluster.settled().await;
     let address = &three.cluster.addresses[&three.follower];
     let ask = |method: &str, header: &str, body: &str| {

@@ -15,7 +15,9 @@ use std::sync::Arc;
 use actix::prelude::*;
 use bytes::BytesMut;
 use quorate_core::types::Moment;
-use quorate_core::wire::client::{Decoded, Failure, Malformed, OpResult, Requests, encode_answer};
+use quorate_core::wire::client::{
+    Admin, Decoded, Failure, Malformed, OpResult, Requests, encode_answer,
+};
 use tokio::sync::mpsc;
 
 use crate::client_session::batch::Batch;
@@ -81,6 +83,10 @@ pub struct ClientSessionActor {
     /// lease renewals that await their ownership check.
     pub(crate) acts: BTreeMap<u64, Act>,
     pub(crate) renewing: BTreeMap<u64, u64>,
+    /// Relayed operator requests that wait for this node to catch up.
+    pub(crate) unconfirmed: BTreeMap<u64, Admin>,
+    /// Whether pending reads may have been permitted before the token's limits applied.
+    pub(crate) has_unchecked_reads: bool,
     pub(crate) shared: Shared,
     gate: Gate,
     outgoing: mpsc::UnboundedSender<Outgoing>,
@@ -130,6 +136,8 @@ impl ClientSessionActor {
             caller: Caller::with_token(None),
             acts: BTreeMap::new(),
             renewing: BTreeMap::new(),
+            unconfirmed: BTreeMap::new(),
+            has_unchecked_reads: false,
             timers: Timers::new(&shared.metrics.requests),
             shared,
             gate,

@@ -5,7 +5,9 @@
 use actix::prelude::*;
 use quorate_core::kv::{Command, ReadOp, WriteOp, require_leases};
 use quorate_core::types::{Index, Moment};
-use quorate_core::wire::client::{Consistency, ErrorCode, Failure, LeaseOp, Op, Request, Success};
+use quorate_core::wire::client::{
+    Consistency, ErrorCode, Failure, Get, LeaseOp, Op, Request, Success,
+};
 
 use crate::client_session::batch::Batch;
 use crate::client_session::{ClientSessionActor, Phase};
@@ -62,11 +64,16 @@ impl ClientSessionActor {
             }
             Op::Status => self.status(id, batch, ctx),
             Op::Members => self.answer(id, Ok(Success::Members(self.shared.view.members())), ctx),
+            Op::Admin(admin) if self.is_relayed() => {
+                // The leader does not see the token, so catch up and then check it again.
+                self.unconfirmed.insert(id, admin);
+                self.read(id, session, ReadOp::Get(Get::default()), batch, ctx);
+            }
             Op::Admin(admin) => self.administer(id, admin, ctx),
             Op::Hello(_) => {}
             Op::Tokens => self.read(id, session, ReadOp::Tokens, batch, ctx),
             Op::Watch(op) => self.watch(id, op, ctx),
-            Op::Lease(LeaseOp::KeepAlive(lease)) if self.caller.is_limited() => {
+            Op::Lease(LeaseOp::KeepAlive(lease)) if self.reads_before_renewing() => {
                 self.renewing.insert(id, lease);
                 self.read(id, session, ReadOp::Lease(lease, true), batch, ctx);
             }

@@ -3,11 +3,12 @@
 #![warn(clippy::wildcard_enum_match_arm)]
 
 use actix::prelude::*;
-use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success};
+use quorate_core::wire::client::{ErrorCode, Failure, Op, OpResult, Success};
 
 use super::batch::Batch;
 use super::{ClientSessionActor, Phase};
 use crate::messages::reply::Outcome;
+use crate::shared::caller::rights_changed;
 
 impl ClientSessionActor {
     /// The error for a client whose token is no longer valid.
@@ -15,15 +16,23 @@ impl ClientSessionActor {
         let is_open = matches!(self.phase, Phase::Open(_));
         let was_limited = self.caller.is_limited();
         let refusal = is_open.then(|| self.caller.authenticate(&self.shared.view).err()).flatten();
+        let became_limited = refusal.is_none() && !was_limited && self.caller.is_limited();
+        self.has_unchecked_reads =
+            self.unanswered > 0 && (self.has_unchecked_reads || became_limited);
         // Watches that began while tokens were ignored are checked when the client reconnects.
-        if refusal.is_none() && self.notices.used && !was_limited && self.caller.is_limited() {
+        if became_limited && self.notices.used {
             self.notices.drops_events = true;
             self.end(1008, "the token's rights apply now: connect again".to_owned());
         }
         refusal
     }
 
-    /// Turns an outcome into the client's result. Returns `None` if a lease renewal must run first.
+    /// Whether a renewal needs a read first: of the lease's keys, or to learn of a revoked token.
+    pub(super) fn reads_before_renewing(&self) -> bool {
+        self.caller.is_limited() || (self.is_relayed() && self.caller.token() != 0)
+    }
+
+    /// Turns an outcome into the client's result. Returns `None` if the request has another step.
     pub(super) fn client_result(
         &mut self,
         id: u64,
@@ -32,6 +41,22 @@ impl ClientSessionActor {
         ctx: &mut Context<Self>,
     ) -> Option<OpResult> {
         let Outcome { index, mut result } = outcome;
+        if let Some(admin) = self.unconfirmed.remove(&id).filter(|_| result.is_ok()) {
+            let denied = self.caller.may(&Op::Admin(admin.clone())).err();
+            let Some(failure) = token_refusal.cloned().or(denied) else {
+                self.administer(id, admin, ctx);
+                return None;
+            };
+            result = Err(failure);
+        }
+        if self.has_unchecked_reads
+            && matches!(
+                result,
+                Ok(Success::Get { .. } | Success::Range { .. } | Success::Tokens(_))
+            )
+        {
+            result = Err(rights_changed());
+        }
         if let Some(act) = self.acts.remove(&id) {
             act.ended(index, result.as_ref().map(|_| ()));
         }

@@ -153,6 +153,10 @@ impl Call {
     /// Changes the members or the leader.
     pub(super) async fn admin(&self, admin: Admin) -> OpResult {
         let op = Op::Admin(admin.clone());
+        // The leader trusts this node's check, which must therefore use the newest rights.
+        if self.may(&op).is_ok() && !self.shared().view.leads() {
+            self.api.confirm().await?;
+        }
         let too_new = || levels::too_new(&op, &self.shared().view).map_or(Ok(()), Err);
         let checked = self.may(&op).and_then(|()| too_new());
         self.execute(checked.map(|()| forward::Call::Admin(admin)), self.act(&op)).await

@@ -56,6 +56,10 @@ pub(super) async fn hash(call: &Call, _: HashRequest) -> Result<HashResponse, Er
 
 pub(super) async fn hash_kv(call: &Call, request: HashKvRequest) -> Result<HashKvResponse, Error> {
     call.may_operate("hash")?;
+    // Another node may have committed the revision first.
+    if request.revision > call.api.revision().await?.cast_signed() {
+        call.api.confirm().await?;
+    }
     let turn = Arc::clone(&call.api.hashing).acquire_owned().await;
     let state = call.api.state().await?;
     let header = Some(call.header(state.revision()));

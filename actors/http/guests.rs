@@ -13,7 +13,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::Web;
 use crate::messages::{Question, Read};
 use crate::shared::audit::Act;
-use crate::shared::caller::Caller;
+use crate::shared::caller::{Caller, rights_changed};
 
 /// An authenticated caller. It holds one of the node's request slots until it is dropped.
 pub(super) struct Guest {
@@ -50,11 +50,23 @@ impl Web {
         if caller.authenticate(view).is_err() {
             strangers.admit(from, view.clock.now())?;
             // The token may be newer than this node's state.
-            let newest = |reply| self.shared.raft.do_send(Read(vec![Question::Status { reply }]));
-            self.outcome(newest).await?.result?;
+            self.catch_up().await?;
             caller.authenticate(view).inspect_err(|_| strangers.failed(from, view.clock.now()))?;
         }
         Ok(Guest { caller, from, is_forwarded: self.should_forward(request), _place: place })
+    }
+
+    /// Authenticates a guest by the newest tokens, if the leader will trust this node's check.
+    pub(super) async fn confirm(&self, guest: &mut Guest) -> Result<(), Failure> {
+        if guest.is_forwarded {
+            self.catch_up().await?;
+        }
+        guest.caller.authenticate(&self.shared.view)
+    }
+
+    async fn catch_up(&self) -> Result<(), Failure> {
+        let newest = |reply| self.shared.raft.do_send(Read(vec![Question::Status { reply }]));
+        self.outcome(newest).await?.result.map(drop)
     }
 }
 
@@ -96,6 +108,11 @@ impl Permit<'_> {
 
     /// Checks the token again once the answer is ready: this node may have been behind at first.
     pub(super) fn holds(&self, web: &Web) -> Result<(), Failure> {
-        self.0.caller.clone().authenticate(&web.shared.view)
+        let mut caller = self.0.caller.clone();
+        caller.authenticate(&web.shared.view)?;
+        if caller.is_limited() && !self.0.caller.is_limited() {
+            return Err(rights_changed());
+        }
+        Ok(())
     }
 }

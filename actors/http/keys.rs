@@ -152,7 +152,7 @@ async fn list_keys(request: &HttpRequest, web: &Web, body: web::Payload) -> Answ
     };
     match way(request, &params, web)? {
         // The client may have the revision from a follower that committed it first.
-        Way::Here if min_revision > 0 && web.shared.view.leads() => {
+        Way::Here if min_revision.max(revision) > 0 && web.shared.view.leads() => {
             let index = Index(web.shared.view.read_index.load(Ordering::Acquire));
             web.shared.state_machine.do_send(Query(vec![(index, question)]));
         }

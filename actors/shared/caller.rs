@@ -197,6 +197,11 @@ impl Caller {
     }
 }
 
+/// Refuses a read that was permitted before its token's limits applied. Clients retry it.
+pub(crate) fn rights_changed() -> Failure {
+    Failure::new(ErrorCode::Overloaded, "the token's rights changed during the read: try again")
+}
+
 fn unknown(why: &str) -> Failure {
     let text = format!("{why}: see --token-file, QUORATE_TOKEN_FILE or `Authorization: Bearer`");
     Failure::new(ErrorCode::Unauthenticated, text)

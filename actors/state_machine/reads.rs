@@ -34,7 +34,13 @@ impl StateMachineActor {
     /// have it from a follower that committed it first.
     pub(super) fn index_for_min_revision(&self, question: &Question) -> Index {
         let Question::Read { op, .. } = question else { return Index(0) };
-        let waits = op.min_revision() > self.state.revision() && self.view.leads();
+        let exact = match op {
+            ReadOp::Get(get) => get.revision,
+            ReadOp::Range(range, _) => range.revision,
+            ReadOp::Select(selection) => selection.range.revision,
+            ReadOp::Lease(..) | ReadOp::Leases(_) | ReadOp::Tokens => 0,
+        };
+        let waits = op.min_revision().max(exact) > self.state.revision() && self.view.leads();
         Index(if waits { self.view.read_index.load(Ordering::Acquire) } else { 0 })
     }
 

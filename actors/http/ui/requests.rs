@@ -142,12 +142,15 @@ pub(super) async fn operate(
 }
 
 async fn run_action(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
-    let guest = web.guest(request).await?;
+    let mut guest = web.guest(request).await?;
     let action = web.body(&guest, body).await?;
     let action: Action = serde_json::from_slice(&action)
         .map_err(|error| Failure::new(ErrorCode::BadRequest, error.to_string()))?;
     let act = format!("{action:?}").to_lowercase();
     let admin = Admin::from(action);
+    if admin != Admin::Snapshot {
+        web.confirm(&mut guest).await?;
+    }
     let permit = guest.permit(&Op::Admin(admin.clone()));
     guest.audit(&act, permit.as_ref().err());
     let permit = permit?;

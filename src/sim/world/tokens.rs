@@ -40,10 +40,13 @@ impl World {
     }
 
     /// Renews a lease. If the token is limited to some keys, the lease's keys are checked first.
+    /// A follower makes that read for any token, to learn whether it was revoked.
     pub(super) fn renew_if_own(&mut self, node: NodeId, conn: u64, id: u64, lease: u64) {
         let is_limited = self.limited_token(conn).is_some_and(|it| !it.grant.is_for_all_keys());
-        let question = Question { conn, id, op: ReadOp::Lease(lease, is_limited) };
-        if !is_limited {
+        let has_token = self.conns.get(&conn).is_some_and(|known| known.token != 0);
+        let reads_first = is_limited || (has_token && self.is_relayed(conn));
+        let question = Question { conn, id, op: ReadOp::Lease(lease, reads_first) };
+        if !reads_first {
             return self.renew(node, lease, question);
         }
         self.conns.entry(conn).and_modify(|known| known.renewing.push(id));
@@ -55,14 +58,17 @@ impl World {
     pub(super) fn answer_restricted(&mut self, conn: u64, id: u64, mut result: OpResult) {
         if let Ok(Success::Lease(lease)) = &mut result
             && lease.keys.is_some()
-            && let Some(token) = self.limited_token(conn)
         {
-            let is_own = token.grant.restrict(lease);
+            let is_own = self.limited_token(conn).is_none_or(|token| token.grant.restrict(lease));
             if let Some(known) = self.conns.get(&conn).filter(|known| known.renewing.contains(&id))
             {
+                let node = known.node;
+                if self.is_turned_out(conn, node) {
+                    return;
+                }
                 if is_own {
                     let op = ReadOp::Lease(lease.lease, false);
-                    return self.renew(known.node, lease.lease, Question { conn, id, op });
+                    return self.renew(node, lease.lease, Question { conn, id, op });
                 }
                 result = Err(Failure::new(ErrorCode::PermissionDenied, "it has others' keys"));
             }
