@@ -50,7 +50,8 @@ async fn every_view_fits_into_every_window_and_complains_of_nothing() {
         browser.look(Look { width, height, dark }).await;
         for view in VIEWS {
             browser.open(&format!("{}#{view}", playground.page)).await;
-            browser.until(&format!("{HEALTH} === 'healthy'")).await;
+            let state = if view == "film" { "replay" } else { "healthy" };
+            browser.until(&format!("{HEALTH} === '{state}'")).await;
             let ready = match view {
                 "film" => "document.querySelector('.steps li')",
                 "keys" => "document.querySelector('.keylist button')",
