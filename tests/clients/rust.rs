@@ -158,8 +158,11 @@ impl Rust {
 
     async fn resolve(&self, client: &Client) -> Came {
         let unknown = self.state.lock().await.unknown.clone().unwrap();
+        let began = std::time::Instant::now();
         loop {
             match client.resolve(&unknown).await {
+                // The scenario's short deadline may end before the client has found the leader.
+                Err(error) if error.may_resolve() && began.elapsed().as_secs() < 10 => {}
                 Ok(_) => return Ok(json!("executed")),
                 Err(error) if error.may_retry() => {}
                 Err(error) => return Err(how(&error)),
