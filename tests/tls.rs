@@ -273,8 +273,7 @@ async fn a_node_joins_an_encrypted_cluster() {
     let (peer, client) = cluster.addresses_of(2);
     let add = ["member", "add", "2", "--peer", &peer, "--client", &client];
     wait_until("the new member", || cluster.quorate(&add).code == Some(0));
-    let members = done(&cluster.config, &["members"]);
-    assert_eq!(members.matches("voter").count(), 2, "{members}");
+    wait_until("its promotion", || done(&cluster.config, &["members"]).contains("2 voters"));
 }
 
 #[tokio::test]
