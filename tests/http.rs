@@ -22,6 +22,8 @@ mod goodbyes;
 mod monitoring;
 #[path = "http/plain.rs"]
 mod plain;
+#[path = "http/shortcut.rs"]
+mod shortcut;
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))

@@ -1,5 +1,6 @@
 //! Converts results and failures to HTTP responses.
 
+use actix_http::RequestHead;
 use actix_web::http::header::{ALLOW, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE};
 use actix_web::http::uri::PathAndQuery;
 use actix_web::http::{Method, StatusCode};
@@ -12,9 +13,13 @@ use crate::server::connections::Scheme;
 use crate::server::origin::is_cross_origin;
 
 /// The response for a failure. A redirect keeps the request's path and query.
-fn failed(request: &HttpRequest, failure: &Failure) -> HttpResponse {
+pub(super) fn failed(
+    request: &RequestHead,
+    scheme: Option<&Scheme>,
+    failure: &Failure,
+) -> HttpResponse {
     // The leader would refuse another origin's page after a redirect: see `forwarding.rs`.
-    let can_follow = !is_cross_origin(request.uri(), request.headers());
+    let can_follow = !is_cross_origin(&request.uri, request.headers());
     let status = match failure.code {
         ErrorCode::NotLeader if failure.leader.is_some() && can_follow => {
             StatusCode::TEMPORARY_REDIRECT
@@ -38,8 +43,8 @@ fn failed(request: &HttpRequest, failure: &Failure) -> HttpResponse {
         && let Some(leader) = &failure.leader
     {
         // A URI may be absolute, and name this node.
-        let path = request.uri().path_and_query().map_or("/", PathAndQuery::as_str);
-        let scheme = request.conn_data::<Scheme>().map_or("http", |scheme| scheme.0);
+        let path = request.uri.path_and_query().map_or("/", PathAndQuery::as_str);
+        let scheme = scheme.map_or("http", |scheme| scheme.0);
         response.insert_header((LOCATION, format!("{scheme}://{}{path}", leader.address)));
     }
     if status == StatusCode::UNAUTHORIZED {
@@ -56,7 +61,7 @@ fn failed(request: &HttpRequest, failure: &Failure) -> HttpResponse {
 }
 
 pub(crate) fn respond(request: &HttpRequest, answer: Answer) -> HttpResponse {
-    answer.unwrap_or_else(|failure| failed(request, &failure))
+    answer.unwrap_or_else(|failure| failed(request.head(), request.conn_data(), &failure))
 }
 
 /// Answers OPTIONS, and refuses a method that the path does not support (RFC 9110 §15.5.6).
@@ -72,7 +77,7 @@ pub(super) fn no_method(request: &HttpRequest, allowed: &'static str) -> HttpRes
 
 /// The response if the routes for keys are disabled.
 pub(super) async fn no_keys(request: HttpRequest) -> HttpResponse {
-    failed(&request, &Failure::new(ErrorCode::NotFound, "no such path: http.enabled is false"))
+    respond(&request, Err(Failure::new(ErrorCode::NotFound, "no such path: http.enabled is false")))
 }
 
 /// The response for an unknown path.

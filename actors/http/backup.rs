@@ -18,7 +18,7 @@ pub(super) const MOST: usize = 2;
 
 /// Checks that the caller may take a backup, and reserves a download slot.
 async fn admitted(web: &Web, request: &HttpRequest) -> Result<(Guest, Place), Failure> {
-    let guest = web.guest(request).await?;
+    let guest = web.guest(request.head()).await?;
     let needed = [Op::Range(Range::of(KeyRange::all())), Op::Admin(Admin::Snapshot)];
     let refused = needed.iter().find_map(|op| guest.permit(op).err());
     guest.audit("backup", refused.as_ref());

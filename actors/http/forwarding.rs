@@ -2,7 +2,7 @@
 //! redirected. A browser would follow a redirect to another node without its token and with
 //! `Origin: null`, which is refused.
 
-use actix_web::HttpRequest;
+use actix_http::RequestHead;
 use actix_web::http::header::{HeaderName, ORIGIN};
 use bytes::BytesMut;
 use quorate_core::kv::Command;
@@ -18,7 +18,7 @@ use crate::server::browsers::is_browser;
 /// The header by which a client asks not to be redirected.
 static RELAY: HeaderName = HeaderName::from_static("quorate-relay");
 
-pub(super) fn check_header(request: &HttpRequest) -> Result<(), Failure> {
+pub(super) fn check_header(request: &RequestHead) -> Result<(), Failure> {
     if request.headers().get_all(&RELAY).all(|value| value == "always") {
         return Ok(());
     }
@@ -27,7 +27,7 @@ pub(super) fn check_header(request: &HttpRequest) -> Result<(), Failure> {
 
 impl Web {
     /// Whether this node answers the request in the leader's place.
-    pub(super) fn should_forward(&self, request: &HttpRequest) -> bool {
+    pub(super) fn should_forward(&self, request: &RequestHead) -> bool {
         let headers = request.headers();
         (headers.contains_key(&RELAY) || headers.contains_key(ORIGIN) || is_browser(headers))
             && !self.shared.view.leads()

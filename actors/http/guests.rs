@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use actix_web::HttpRequest;
+use actix_http::RequestHead;
 use actix_web::http::header::AUTHORIZATION;
 use quorate_core::types::Index;
 use quorate_core::wire::client::{ErrorCode, Failure, Op};
@@ -28,14 +28,14 @@ pub(super) struct Permit<'guest>(&'guest Guest);
 
 impl Web {
     /// Authenticates a request and takes a slot for it. Call this before reading the body.
-    pub(super) async fn guest(&self, request: &HttpRequest) -> Result<Guest, Failure> {
+    pub(super) async fn guest(&self, request: &RequestHead) -> Result<Guest, Failure> {
         self.guest_with_token(request, bearer(request)).await
     }
 
     /// Like [`Self::guest`], for a token that does not come from the request's headers.
     pub(super) async fn guest_with_token(
         &self,
-        request: &HttpRequest,
+        request: &RequestHead,
         token: Option<&str>,
     ) -> Result<Guest, Failure> {
         super::forwarding::check_header(request)?;
@@ -43,7 +43,7 @@ impl Web {
             let text = "too many HTTP requests wait: nothing was done, retry after a pause";
             Failure::new(ErrorCode::Overloaded, text)
         })?;
-        let from = request.peer_addr().map(|address| address.ip());
+        let from = request.peer_addr.map(|address| address.ip());
         let mut caller = Caller::with_token(token);
         let view = &self.shared.view;
         let strangers = &self.shared.strangers;
@@ -71,7 +71,7 @@ impl Web {
 }
 
 /// The request's bearer token. Other schemes are meant for a proxy in front of the node.
-fn bearer(request: &HttpRequest) -> Option<&str> {
+fn bearer(request: &RequestHead) -> Option<&str> {
     let shown = request.headers().get(AUTHORIZATION)?.to_str().ok()?;
     let (scheme, token) = shown.trim().split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())

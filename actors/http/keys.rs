@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use actix_http::{Payload, RequestHead};
 use actix_web::http::header::{CONTENT_TYPE, ETAG};
 use actix_web::{HttpRequest, HttpResponse, web};
 use quorate_core::kv::{Page, ReadOp};
@@ -13,8 +14,9 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+use super::body::no_body;
 use super::conditions::entry_tag;
-use super::params::{Params, bad_request, key_of, no_body, text_or_base64};
+use super::params::{Params, bad_request, key_of, text_or_base64};
 use super::{ANSWER_TIME, Answer, Permit, Web, respond};
 use crate::messages::{Query, Question, Read};
 use crate::server::browsers::is_unmarked_navigation;
@@ -32,11 +34,11 @@ pub(super) async fn get(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = web.shared.metrics.measure("get", get_key(&request, &web, body)).await;
-    respond(&request, answer)
+    let answer = get_key(request.head(), &web, body.into_inner());
+    respond(&request, web.shared.metrics.measure("get", answer).await)
 }
 
-async fn get_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
+pub(super) async fn get_key(request: &RequestHead, web: &Web, body: Payload) -> Answer {
     let guest = web.guest(request).await?;
     no_body(body).await?;
     let key = key_of(request)?;
@@ -88,7 +90,7 @@ async fn get_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
 
 /// Decides where a read is answered. A follower redirects linearizable HTTP reads to the leader,
 /// although it answers them itself over a websocket and for browsers.
-fn way(request: &HttpRequest, params: &Params, web: &Web) -> Result<Way, Failure> {
+fn way(request: &RequestHead, params: &Params, web: &Web) -> Result<Way, Failure> {
     let view = &web.shared.view;
     let max_age_ms = params.number("max_age_ms")?;
     let way = match params.consistency()? {
@@ -122,11 +124,11 @@ pub(super) async fn list(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = web.shared.metrics.measure("range", list_keys(&request, &web, body)).await;
-    respond(&request, answer)
+    let answer = list_keys(request.head(), &web, body.into_inner());
+    respond(&request, web.shared.metrics.measure("range", answer).await)
 }
 
-async fn list_keys(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
+async fn list_keys(request: &RequestHead, web: &Web, body: Payload) -> Answer {
     let guest = web.guest(request).await?;
     no_body(body).await?;
     let known = [&["prefix", "after", "limit", "revision"][..], &FRESHNESS].concat();

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use actix_web::body::{BodySize, BoxBody, MessageBody};
 use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::header::{
-    CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, ETAG, HeaderValue, UPGRADE,
+    CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, ETAG, HeaderMap, HeaderValue, UPGRADE,
 };
 use actix_web::http::{ConnectionType, Method, StatusCode, Version};
 use actix_web::middleware::Next;
@@ -44,10 +44,7 @@ pub async fn middleware(
         Ok(conditions) if reads => judged(&conditions, next.call(request).await?),
         _ => next.call(request).await?,
     };
-    forbid_embedding(answer.headers_mut());
-    if !answer.headers().contains_key(CACHE_CONTROL) {
-        answer.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    }
+    add_common_headers(answer.headers_mut());
     if is_head {
         return Ok(without_body(answer));
     }
@@ -58,6 +55,14 @@ pub async fn middleware(
         head.set_connection_type(ConnectionType::Close);
     }
     Ok(answer)
+}
+
+/// Adds the headers that every response has.
+pub(super) fn add_common_headers(headers: &mut HeaderMap) {
+    forbid_embedding(headers);
+    if !headers.contains_key(CACHE_CONTROL) {
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    }
 }
 
 /// Replaces a read's response with 304 or 412 if its condition is false.

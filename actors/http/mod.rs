@@ -18,12 +18,13 @@ use tokio::time::timeout;
 
 use crate::client_session::Shared;
 use crate::messages::reply::{Outcome, Reply};
-use crate::messages::{Proposal, Propose, Query, Question};
+use crate::messages::{Proposal, Query, Question};
 use crate::shared::settings::{ProcessUse, Settings};
 use crate::ui::Collector;
 
 mod answers;
 mod backup;
+mod body;
 mod conditions;
 mod exposition;
 mod forwarding;
@@ -32,8 +33,10 @@ mod keys;
 mod middleware;
 mod params;
 mod probes;
+mod proposer;
 mod revisions;
 mod sessions;
+mod shortcut;
 pub(crate) mod ui;
 mod writes;
 
@@ -43,6 +46,8 @@ use guests::{Guest, Permit};
 pub use middleware::middleware;
 use params::{bad_request, nothing};
 pub(crate) use params::{idempotency, no_params};
+use proposer::Proposer;
+pub(crate) use shortcut::Shortcut;
 
 /// The context shared by all HTTP handlers.
 #[derive(Clone)]
@@ -59,6 +64,7 @@ pub struct Web {
     pub metrics: bool,
     /// Returns the resource usage of the process.
     pub process: fn() -> ProcessUse,
+    proposer: Proposer,
 }
 
 /// After this time without an answer, a request's outcome is reported as unknown.
@@ -113,6 +119,7 @@ impl Web {
     #[must_use]
     pub fn new(shared: Shared, settings: &Settings, collector: Collector) -> Self {
         Self {
+            proposer: Proposer::new(shared.raft.clone()),
             shared,
             collector,
             permits: Arc::new(Semaphore::new(settings.queues.http_requests)),
@@ -127,9 +134,10 @@ impl Web {
         self.outcome(send).await
     }
 
-    async fn outcome(&self, send: impl FnOnce(Reply)) -> Result<Outcome, Failure> {
+    /// The guard that `send` returns is kept until the wait ends.
+    async fn outcome<G>(&self, send: impl FnOnce(Reply) -> G) -> Result<Outcome, Failure> {
         let (sender, answer) = oneshot::channel();
-        send(Reply::once(sender));
+        let _guard = send(Reply::once(sender));
         match timeout(ANSWER_TIME, answer).await {
             Ok(Ok(outcome)) => Ok(outcome),
             Ok(Err(_)) | Err(_) => {
@@ -141,15 +149,13 @@ impl Web {
 
     async fn propose(&self, permit: &Permit<'_>, command: &Command) -> Result<Outcome, Failure> {
         if permit.is_forwarded() {
-            return self.forward(permit, command.clone()).await;
+            // Boxed, so that the future of every other write stays small.
+            return Box::pin(self.forward(permit, command.clone())).await;
         }
         let mut encoded = BytesMut::new();
         command.encode_by(permit.token(), &mut encoded);
         let command = encoded.freeze();
-        self.ask(permit, |reply| {
-            self.shared.raft.do_send(Propose(vec![Proposal { command, reply, place: None }]));
-        })
-        .await
+        self.outcome(|reply| self.proposer.propose(Proposal { command, reply, place: None })).await
     }
 
     /// The store's unique number.
@@ -174,7 +180,7 @@ impl Web {
     }
 
     async fn status(&self, request: &HttpRequest) -> Result<Status, Failure> {
-        let guest = self.guest(request).await?;
+        let guest = self.guest(request.head()).await?;
         let permit = guest.permit(&Op::Status)?;
         let outcome = self
             .ask(&permit, |reply| {

@@ -1,25 +1,27 @@
 //! Parses percent-encoded keys and query parameters into bytes. Unknown parameters are refused,
 //! because ignoring a misspelt condition could lose data.
 
-use std::time::Duration;
-
-use actix_web::http::header::HeaderMap;
+use actix_http::RequestHead;
+use actix_web::http::header::{HeaderMap, HeaderName};
 use actix_web::{HttpRequest, web};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use quorate_core::wire::client::{Consistency, ErrorCode, Failure};
 use serde_json::{Map, Value};
-use tokio::time::timeout;
+
+use super::body::no_body;
 
 /// A query string, decoded to bytes.
 pub(super) struct Params(Vec<(String, Vec<u8>)>);
 
 impl Params {
     /// Parses the query. Refuses a parameter that is repeated or not in `known`.
-    pub(super) fn of(request: &HttpRequest, known: &[&str]) -> Result<Self, Failure> {
+    pub(super) fn of(request: &RequestHead, known: &[&str]) -> Result<Self, Failure> {
         let mut params = Self(Vec::new());
-        for pair in request.query_string().split('&').filter(|pair| !pair.is_empty()) {
+        for pair in
+            request.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty())
+        {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = String::from_utf8_lossy(&form_decode(name)?).into_owned();
             if !known.contains(&&name[..]) {
@@ -77,47 +79,28 @@ fn unknown(name: &str, known: &[&str]) -> Failure {
 
 /// Refuses any query parameter.
 pub(crate) fn no_params(request: &HttpRequest) -> Result<(), Failure> {
-    Params::of(request, &[]).map(|_| ())
+    Params::of(request.head(), &[]).map(|_| ())
 }
-
-/// The most bytes read from a body that should be empty.
-const NOTHING_BYTES: usize = 16;
-/// How long such a body may take to arrive.
-const BODY_TIME: Duration = Duration::from_secs(10);
 
 /// Refuses any query parameter or body.
 pub(super) async fn nothing(request: &HttpRequest, body: web::Payload) -> Result<(), Failure> {
     no_params(request)?;
-    no_body(body).await
-}
-
-/// Refuses a body that would be ignored: `curl -X DELETE -d if_mod_revision=3` intends a condition.
-/// Accepts `{}` and `null`, which many programs send as an empty body.
-pub(super) async fn no_body(body: web::Payload) -> Result<(), Failure> {
-    let read = timeout(BODY_TIME, body.to_bytes_limited(NOTHING_BYTES)).await;
-    match read {
-        Ok(Ok(Ok(bytes))) if matches!(bytes.trim_ascii(), b"" | b"{}" | b"null") => Ok(()),
-        _ => {
-            let text = "this request takes no body: what it asks for goes into the URL and the \
-                        headers";
-            Err(bad_request(text))
-        }
-    }
+    no_body(body.into_inner()).await
 }
 
 /// Decodes the key, which follows the third slash of the path. The prefix cannot simply be
 /// stripped, because the router also matches percent-encoded spellings of `/v1/kv/`.
-pub(super) fn key_of(request: &HttpRequest) -> Result<Bytes, Failure> {
-    let encoded = request.uri().path().splitn(4, '/').nth(3).unwrap_or_default();
+pub(super) fn key_of(request: &RequestHead) -> Result<Bytes, Failure> {
+    let encoded = request.uri.path().splitn(4, '/').nth(3).unwrap_or_default();
     percent_decode(encoded).map(Bytes::from)
 }
 
 /// The header that makes a retried write execute only once.
-const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
+static IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// Parses `Idempotency-Key: SESSION/ID`. Without the header, the write has no session.
 pub(crate) fn idempotency(headers: &HeaderMap) -> Result<(u64, u64), Failure> {
-    crate::shared::idempotency::parse(headers.get_all(IDEMPOTENCY_KEY).map(AsRef::as_ref))
+    crate::shared::idempotency::parse(headers.get_all(&IDEMPOTENCY_KEY).map(AsRef::as_ref))
 }
 
 /// Inserts the field `NAME_base64`, and also `NAME` if the bytes are UTF-8.

@@ -19,7 +19,7 @@ pub(super) async fn open(request: HttpRequest, web: web::Data<Web>) -> HttpRespo
         *max_sessions -= *max_sessions / RESERVED_ONE_IN;
     }
     let answer = async {
-        let guest = web.guest(&request).await?;
+        let guest = web.guest(request.head()).await?;
         let permit = guest.permit(&Op::Hello(Hello::default()))?;
         let outcome = web.propose(&permit, &command).await?;
         outcome.result.map_err(with_advice)?;
@@ -39,7 +39,7 @@ pub(super) async fn close(
     let answer = async {
         nothing(&request, body).await?;
         unconditional(request.headers())?;
-        let guest = web.guest(&request).await?;
+        let guest = web.guest(request.head()).await?;
         let permit = guest.permit(&Op::Bye)?;
         let session = request.match_info().query("id").parse().ok().filter(|id| *id != 0);
         let session =

@@ -1,34 +1,44 @@
 //! Writes over HTTP: set, append, remove. Each may have a condition on its key.
 
+use actix_http::{Payload, RequestHead};
 use actix_web::http::header::{
-    ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_RANGE, ETAG, IF_UNMODIFIED_SINCE,
+    ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_RANGE, CONTENT_TYPE, ETAG, HeaderValue,
+    IF_UNMODIFIED_SINCE,
 };
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::Bytes;
 use quorate_core::kv::{Command, WriteOp, require_leases};
 use quorate_core::wire::client::{Append, Delete, ErrorCode, Failure, LeaseOp, Op, Put, Success};
+use serde::Serialize;
 use serde_json::json;
-use tokio::time::timeout;
 
+use super::body::no_body;
 use super::conditions::{Conditions, entry_tag};
-use super::params::{Params, bad_request, idempotency, key_of, no_body};
+use super::params::{Params, bad_request, idempotency, key_of};
 use super::revisions::{Guarded, Revisions, unwrap};
-use super::{ANSWER_TIME, Answer, Guest, Permit, Web, respond};
+use super::{Answer, Permit, Web, respond};
 use crate::shared::levels;
 
 /// The query parameter that makes a write conditional.
 const IF_MOD_REVISION: &str = "if_mod_revision";
+
+/// The body of a put's response. It needs fewer allocations than `json!`.
+#[derive(Serialize)]
+struct Written {
+    index: u64,
+    revision: u64,
+}
 
 pub(super) async fn put(
     request: HttpRequest,
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = web.shared.metrics.measure("put", put_key(&request, &web, body)).await;
-    respond(&request, answer)
+    let answer = put_key(request.head(), &web, body.into_inner());
+    respond(&request, web.shared.metrics.measure("put", answer).await)
 }
 
-async fn put_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
+pub(super) async fn put_key(request: &RequestHead, web: &Web, body: Payload) -> Answer {
     let guest = web.guest(request).await?;
     let value = web.body(&guest, body).await?;
     let params = Params::of(request, &[IF_MOD_REVISION, "lease", "ttl_ms"])?;
@@ -45,13 +55,14 @@ async fn put_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer
     let mut put = Put { key: key.clone(), value, lease: lease.unwrap_or(0), ..Put::default() };
     let permit = guest.permit(&Op::Put(put.clone()))?;
     if let Some(ttl_ms) = ttl_ms {
-        put.lease = web.grant(&permit, ttl_ms).await?;
+        put.lease = Box::pin(web.grant(&permit, ttl_ms)).await?;
     }
     let op = Op::Put(put);
     match web.write(&permit, request, &params, &key, op).await? {
         Guarded::Done(Success::Put { revision, index, .. }) => Ok(HttpResponse::Ok()
             .insert_header((ETAG, entry_tag(web.store(), revision)))
-            .json(json!({"revision": revision, "index": index}))),
+            .insert_header((CONTENT_TYPE, HeaderValue::from_static("application/json")))
+            .json(Written { index, revision })),
         other => refused(request, &other),
     }
 }
@@ -61,11 +72,11 @@ pub(super) async fn post(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = web.shared.metrics.measure("append", post_key(&request, &web, body)).await;
-    respond(&request, answer)
+    let answer = post_key(request.head(), &web, body.into_inner());
+    respond(&request, web.shared.metrics.measure("append", answer).await)
 }
 
-async fn post_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
+pub(super) async fn post_key(request: &RequestHead, web: &Web, body: Payload) -> Answer {
     let guest = web.guest(request).await?;
     let value = web.body(&guest, body).await?;
     let params = Params::of(request, &["op", IF_MOD_REVISION])?;
@@ -91,11 +102,11 @@ pub(super) async fn delete(
     web: web::Data<Web>,
     body: web::Payload,
 ) -> HttpResponse {
-    let answer = web.shared.metrics.measure("delete", delete_key(&request, &web, body)).await;
-    respond(&request, answer)
+    let answer = delete_key(request.head(), &web, body.into_inner());
+    respond(&request, web.shared.metrics.measure("delete", answer).await)
 }
 
-async fn delete_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
+pub(super) async fn delete_key(request: &RequestHead, web: &Web, body: Payload) -> Answer {
     let guest = web.guest(request).await?;
     no_body(body).await?;
     let params = Params::of(request, &[IF_MOD_REVISION])?;
@@ -112,7 +123,7 @@ async fn delete_key(request: &HttpRequest, web: &Web, body: web::Payload) -> Ans
 
 /// The response for a write that was not executed: either its condition was false, or another
 /// request had already used its `Idempotency-Key`.
-fn refused(request: &HttpRequest, outcome: &Guarded) -> Answer {
+fn refused(request: &RequestHead, outcome: &Guarded) -> Answer {
     let Guarded::Refused { revision, index, found } = outcome else {
         let (session, id) = idempotency(request.headers())?;
         return Err(bad_request(format!(
@@ -129,7 +140,7 @@ fn refused(request: &HttpRequest, outcome: &Guarded) -> Answer {
 
 /// Refuses a `Content-Encoding`. The value would be stored encoded and later served as if it were
 /// plain (RFC 9110 §12.5.3, §15.5.16).
-fn encoded(request: &HttpRequest) -> Option<HttpResponse> {
+fn encoded(request: &RequestHead) -> Option<HttpResponse> {
     let mut encodings = request.headers().get_all(CONTENT_ENCODING);
     let coding = encodings.find(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"identity"))?;
     let text = format!("`Content-Encoding` {coding:?} is not understood: send the value as it is");
@@ -145,7 +156,7 @@ impl Web {
     async fn write(
         &self,
         permit: &Permit<'_>,
-        request: &HttpRequest,
+        request: &RequestHead,
         params: &Params,
         key: &Bytes,
         op: Op,
@@ -183,7 +194,7 @@ impl Web {
     }
 
     /// The revisions of the key at which the request allows the write.
-    fn revisions(&self, request: &HttpRequest, params: &Params) -> Result<Revisions, Failure> {
+    fn revisions(&self, request: &RequestHead, params: &Params) -> Result<Revisions, Failure> {
         let headers = request.headers();
         if headers.contains_key(CONTENT_RANGE) {
             return Err(bad_request(
@@ -204,20 +215,5 @@ impl Web {
             return Err(bad_request(format!("a condition may name {most} tags at most")));
         }
         Ok(revisions)
-    }
-
-    /// Reads the request's body, with limits on its size and time.
-    pub(super) async fn body(&self, _: &Guest, body: web::Payload) -> Result<Bytes, Failure> {
-        let most = self.shared.limits.value_bytes;
-        let limit = usize::try_from(most).unwrap_or(usize::MAX);
-        match timeout(ANSWER_TIME, body.to_bytes_limited(limit)).await {
-            Ok(Ok(Ok(bytes))) => Ok(bytes),
-            Ok(Ok(Err(error))) => Err(bad_request(format!("the body cannot be read: {error}"))),
-            Ok(Err(_)) => {
-                let text = format!("the value is larger than the limit of {most} bytes");
-                Err(Failure::new(ErrorCode::TooLarge, text))
-            }
-            Err(_) => Err(bad_request("the body did not arrive within 10 s")),
-        }
     }
 }

@@ -25,9 +25,8 @@ use futures_util::{FutureExt, TryFutureExt};
 use super::door::Door;
 use super::hangup::Observed;
 use super::{Parts, Routes, configure};
-use crate::etcd::Api;
-use crate::etcd::json::Shortcut;
-use crate::http::{Web, middleware};
+use crate::etcd::{Api, json};
+use crate::http::{Shortcut, Web, middleware};
 use crate::server::connections::Connections;
 use crate::shared::settings::Settings;
 
@@ -142,7 +141,8 @@ fn http(
 + use<> {
     let enabled = &parts.settings.web;
     let routes = Routes { for_peers, keys: enabled.http, page: enabled.page, etcd: enabled.etcd };
-    let shortcut = (routes.etcd && !for_peers).then(|| Shortcut(Rc::clone(&api)));
+    let calls = (routes.etcd && !for_peers).then(|| json::Shortcut(Rc::clone(&api)));
+    let keys = (routes.keys && !for_peers).then(|| Shortcut::new(&web, &parts.settings));
     let app = App::new()
         .wrap(from_fn(middleware))
         .configure(|config| configure(config, parts, web, api))
@@ -150,10 +150,16 @@ fn http(
         .into_factory()
         .map_err(|error: Error| error.error_response());
     let app = apply_fn_factory(app, move |mut request: Request, app| {
-        match shortcut.as_ref().and_then(|shortcut| shortcut.serve(&mut request)) {
-            Some(response) => response.map(Ok).left_future(),
-            None => Service::call(app, request).map_ok(Response::<BoxBody>::from).right_future(),
+        if let Some(response) = calls.as_ref().and_then(|calls| calls.serve(&mut request)) {
+            return response.map(Ok).left_future();
         }
+        if let Some(keys) = &keys {
+            match keys.serve(request) {
+                Ok(response) => return response.map(Ok).left_future(),
+                Err(unserved) => request = unserved,
+            }
+        }
+        Service::call(app, request).map_ok(Response::<BoxBody>::from).right_future()
     });
     HttpService::build()
         .graceful_shutdown_signal(move || {

@@ -21,6 +21,7 @@ use crate::server::connections::Counted;
 use crate::server::peers::{Acceptor, Lane};
 use crate::shared::guard::Arriving;
 use crate::shared::settings::Settings;
+use crate::shared::view::View;
 use crate::ui::Collector;
 
 pub(crate) mod authority;
@@ -150,6 +151,7 @@ async fn by_known_name(
 }
 
 /// Middleware for the other routes: enforces the connection limit and refuses foreign web pages.
+/// [`http::Shortcut`] must give back every request that this refuses.
 async fn admitted(
     parts: web::Data<Parts>,
     request: ServiceRequest,
@@ -199,17 +201,19 @@ fn surplus(parts: &Parts, request: &ServiceRequest) -> Option<String> {
 }
 
 fn origin_refusal(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<HttpResponse> {
-    let view = &parts.shared.view;
-    let clients = || {
-        let current = view.members().into_iter().map(|member| member.client);
-        current.chain(view.former.recent(view.clock.now())).collect()
-    };
+    let clients = || client_addresses(&parts.shared.view);
     let uri = request.uri();
     let headers = request.headers();
     let web = &parts.settings.web;
     let why = origin::refusal(uri, headers, web, nameless, clients);
     let why = why.inspect(|why| parts.clients.log_refusal(request.request(), why));
     why.map(|why| origin::forbidden(&why))
+}
+
+/// The client addresses of the current and recent members.
+pub(crate) fn client_addresses(view: &View) -> Vec<String> {
+    let current = view.members().into_iter().map(|member| member.client);
+    current.chain(view.former.recent(view.clock.now())).collect()
 }
 
 /// The response if too many connections are open. It closes the connection.

@@ -79,7 +79,7 @@ async fn show_until(
     };
     let greeting: Greeting = serde_json::from_str(&first)
         .map_err(|error| Failure::new(ErrorCode::BadRequest, error.to_string()))?;
-    let guest = web.guest_with_token(request, greeting.token.as_deref()).await?;
+    let guest = web.guest_with_token(request.head(), greeting.token.as_deref()).await?;
     let permit = guest.permit(&Op::Status)?;
     let Some(mut feed) = Feed::open(&web.collector) else {
         drop(session.text(refusal(&crowded(), &web.shared.view.members())).await);

@@ -13,7 +13,8 @@ use tokio::time::sleep;
 
 use super::crowded;
 use crate::forward::Call;
-use crate::http::params::{Params, no_body, nothing};
+use crate::http::body::no_body;
+use crate::http::params::{Params, nothing};
 use crate::http::{Answer, Web, respond};
 use crate::messages::{Command, Holdings, Operation, Query, Question};
 use crate::ui::Feed;
@@ -34,9 +35,9 @@ pub(super) async fn film(
 }
 
 async fn film_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
-    let term = Params::of(request, &["term"])?.number("term")?;
-    no_body(body).await?;
-    let guest = web.guest(request).await?;
+    let term = Params::of(request.head(), &["term"])?.number("term")?;
+    no_body(body.into_inner()).await?;
+    let guest = web.guest(request.head()).await?;
     guest.permit(&Op::Status)?;
     let mut feed = Feed::open(&web.collector).ok_or_else(crowded)?;
     let view = &web.shared.view;
@@ -71,7 +72,7 @@ pub(super) async fn held(
 
 async fn held_by(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
     nothing(request, body).await?;
-    let guest = web.guest(request).await?;
+    let guest = web.guest(request.head()).await?;
     // Leases and watches can reveal any key, so this needs the right to read all keys.
     let permit = guest.permit(&Op::Lease(LeaseOp::List(0)))?;
     let (reply, answer) = oneshot::channel();
@@ -142,8 +143,8 @@ pub(super) async fn operate(
 }
 
 async fn run_action(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
-    let mut guest = web.guest(request).await?;
-    let action = web.body(&guest, body).await?;
+    let mut guest = web.guest(request.head()).await?;
+    let action = web.body(&guest, body.into_inner()).await?;
     let action: Action = serde_json::from_slice(&action)
         .map_err(|error| Failure::new(ErrorCode::BadRequest, error.to_string()))?;
     let act = format!("{action:?}").to_lowercase();
@@ -176,8 +177,8 @@ pub(super) async fn act(
 }
 
 async fn forward_command(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
-    let guest = web.guest(request).await?;
-    let words = web.body(&guest, body).await?;
+    let guest = web.guest(request.head()).await?;
+    let words = web.body(&guest, body.into_inner()).await?;
     guest.permit(&Op::Admin(Admin::TransferLeadership { to: NodeId(0) }))?;
     let none = || Failure::new(ErrorCode::NotFound, "this node is not part of a playground");
     let playground = web.collector.playground().ok_or_else(none)?;

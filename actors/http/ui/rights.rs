@@ -18,7 +18,7 @@ pub(super) async fn rights(
 
 async fn rights_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
     nothing(request, body).await?;
-    let guest = web.guest(request).await?;
+    let guest = web.guest(request.head()).await?;
     guest.permit(&Op::Status)?;
     let caller = guest.caller();
     let grant = caller.grant();
