@@ -149,6 +149,8 @@ pub struct Node {
     pub dial: BTreeMap<NodeId, String>,
     /// Whether the node may listen on all addresses without encryption.
     pub insecure_listen: bool,
+    /// Leadership moves to the voter with the highest priority.
+    pub priority: u16,
 }
 
 /// A validated configuration.

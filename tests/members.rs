@@ -15,6 +15,8 @@ use quorate_harness::{Cluster, Setup, split, wait_for};
 mod founding;
 #[path = "members/health.rs"]
 mod health;
+#[path = "members/priorities.rs"]
+mod priorities;
 
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))

@@ -115,6 +115,7 @@ impl Handler<Stop> for RaftActor {
     type Result = ();
     fn handle(&mut self, Stop { now }: Stop, ctx: &mut Self::Context) {
         self.stopping = true;
+        self.report_surroundings(true, ctx);
         if now {
             self.absorb(Input::StepDown, ctx);
             self.act();
@@ -159,6 +160,7 @@ impl Handler<Command> for RaftActor {
 impl Handler<HandOver> for RaftActor {
     type Result = ();
     fn handle(&mut self, _: HandOver, ctx: &mut Self::Context) {
+        self.report_surroundings(true, ctx);
         let ticket = self.ticket(Waiting::Write(Reply::nobody()));
         self.absorb(Input::TransferLeadership { ticket, to: None }, ctx);
     }

@@ -32,6 +32,7 @@ mod handlers;
 mod members;
 mod outbound;
 mod shortcuts;
+mod surroundings;
 mod upkeep;
 mod witness;
 mod writes;

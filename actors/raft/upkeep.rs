@@ -38,6 +38,7 @@ impl RaftActor {
             self.absorb(Input::ShortOfSpace(short), ctx);
         }
         self.choose_shortcuts(ctx);
+        self.report_surroundings(self.view.stopping.load(Ordering::Relaxed), ctx);
         self.absorb(Input::Tick, ctx);
         self.awaited.forget();
         self.disconnect_former_members();

@@ -94,7 +94,9 @@ impl Event {
             Note::Members { voters, others, joint, .. } => {
                 Self::about(EventKind::Members, NodeId(0)).because(&members(voters, others, *joint))
             }
-            Note::Transfers { to } => Self::about(EventKind::HandsOver, *to),
+            Note::Transfers { to, by_priority: false } => Self::about(EventKind::HandsOver, *to),
+            Note::Transfers { to, by_priority: true } => Self::about(EventKind::HandsOver, *to)
+                .because(&format!("n{to} has a higher priority")),
             Note::TransferFailed { to } => Self::about(EventKind::KeepsLeading, *to),
             Note::Installed { position, .. } => {
                 let upto = format!("up to {}", position.index);

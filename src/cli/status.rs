@@ -16,6 +16,7 @@ use super::output::{Failed, exit, is_read, print_line};
 
 mod distance;
 mod level;
+mod priorities;
 mod stopping;
 mod survey;
 
@@ -224,7 +225,8 @@ fn print_table(survey: &Survey) -> Result<(), Failed> {
     }
     // Scripts read the lines above by position, so new lines go last.
     print_line(Level::of(survey).line())?;
-    distance::line(survey).into_iter().chain(stopping::lines(survey)).try_for_each(print_line)
+    let placement = distance::line(survey).into_iter().chain(priorities::line(survey));
+    placement.chain(stopping::lines(survey)).try_for_each(print_line)
 }
 
 /// Formats ids as `nodes 2, 3`. Scripts search for `n2` to find that node's row.

@@ -294,6 +294,7 @@ impl Check<'_> {
         }
         self.data_dir(raw);
         let dial = self.dial(raw, ids);
+        let priority = self.priority(raw);
         let [client, peer] = <[_; 2]>::try_from(addresses).ok()?;
         let [client_advertise, peer_advertise] = <[_; 2]>::try_from(advertised).ok()?;
         let client = client?;
@@ -307,6 +308,16 @@ impl Check<'_> {
             data_dir: data_dir?,
             dial,
             insecure_listen: raw.insecure_listen,
+            priority,
+        })
+    }
+
+    fn priority(&mut self, raw: &RawNode) -> u16 {
+        let Some((text, _)) = raw.fields.get("priority") else { return 0 };
+        text.replace('_', "").parse().unwrap_or_else(|_| {
+            let what = "priority is not an integer from 0 to 65535".to_owned();
+            self.field(raw, "priority", what, "the default is 0, and the highest priority leads");
+            0
         })
     }
 

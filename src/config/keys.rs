@@ -397,6 +397,10 @@ pub const NODE_KEYS: &[(&str, &str)] = &[
         "{ 2 = \"host:port\" }: this node reaches node 2 through another address, such as a proxy.",
     ),
     ("insecure_listen", "Set to true to allow listening on all addresses without encryption."),
+    (
+        "priority",
+        "0 (default) to 65_535. Leadership moves to the healthy voter with the highest priority.",
+    ),
 ];
 
 /// Sections and keys reserved for later versions. They get their own error, unlike typos.
@@ -414,7 +418,6 @@ pub const LATER: &[&str] = &[
     "limits.message_depth",
     "log.slow_request_ms",
     "metrics.listen",
-    "node.priority",
     "node.labels",
 ];
 

@@ -57,6 +57,9 @@ fn table(node: &Node) -> String {
             out.push_str(&format!("{name} = {}\n", quoted(advertised)));
         }
     }
+    if node.priority > 0 {
+        out.push_str(&format!("priority = {}\n", node.priority));
+    }
     if node.insecure_listen {
         out.push_str("insecure_listen = true\n");
     }

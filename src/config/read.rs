@@ -122,6 +122,11 @@ impl RawConfig {
                     raw.id = integer(value.get_ref()).map(|id| (id, span));
                 }
                 ("insecure_listen", DeValue::Boolean(allowed)) => raw.insecure_listen = *allowed,
+                ("priority", DeValue::Integer(written)) => {
+                    let text =
+                        integer(value.get_ref()).map_or(written.to_string(), |it| it.to_string());
+                    raw.fields.insert(key.to_owned(), (text, span));
+                }
                 ("dial", DeValue::Table(dials)) => {
                     for (to, address) in dials {
                         let text = address.get_ref().as_str().unwrap_or_default().to_owned();
@@ -177,7 +182,7 @@ impl RawConfig {
         for (name, text) in env {
             let Some(field) = name.strip_prefix("QUORATE_NODE_") else { continue };
             let field = field.to_ascii_lowercase();
-            if is_node_text(&field) {
+            if has_variable(&field) {
                 raw.variables.insert(field.clone(), name.clone());
                 raw.fields.insert(field, (text.clone(), raw.span.clone()));
             } else if let Some(problem) = nearly_read(name, &field) {
@@ -252,7 +257,7 @@ const NODE_TEXTS: [&str; 5] = ["client", "peer", "data_dir", "client_advertise",
 
 /// Whether this environment variable sets a configuration value.
 pub(super) fn is_read(name: &str) -> bool {
-    let of_node = |field: &str| is_node_text(&field.to_ascii_lowercase());
+    let of_node = |field: &str| has_variable(&field.to_ascii_lowercase());
     name.starts_with("QUORATE__") || name.strip_prefix("QUORATE_NODE_").is_some_and(of_node)
 }
 
@@ -278,7 +283,7 @@ fn not_read(name: &str, right: &str) -> Problem {
 /// services, such as `QUORATE_NODE_CLIENT_PORT`, because Kubernetes sets those.
 fn nearly_read(name: &str, field: &str) -> Option<Problem> {
     let foreign = field == "id" || field.contains("port") || field.contains("service");
-    let near = nearest(field, NODE_TEXTS.into_iter()).filter(|_| !foreign)?;
+    let near = nearest(field, NODE_TEXTS.into_iter().chain(["priority"])).filter(|_| !foreign)?;
     Some(not_read(name, &format!("QUORATE_NODE_{}", near.to_ascii_uppercase())))
 }
 
@@ -286,9 +291,15 @@ fn is_node_text(key: &str) -> bool {
     NODE_TEXTS.contains(&key)
 }
 
+/// Whether a `QUORATE_NODE_*` variable can set this key.
+fn has_variable(key: &str) -> bool {
+    is_node_text(key) || key == "priority"
+}
+
 fn node_type(key: &str) -> &'static str {
     match key {
         "id" => "expected an integer, 1 to 65535",
+        "priority" => "expected an integer, 0 to 65535",
         "dial" => "expected a table, such as { 2 = \"127.0.0.1:9102\" }",
         "insecure_listen" => "expected true or false",
         _ => "expected a string",

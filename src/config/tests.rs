@@ -341,3 +341,20 @@ fn a_wrong_address_to_join_is_a_warning() {
     let said: Vec<String> = warnings.iter().map(ToString::to_string).collect();
     assert!(said.len() == 1 && said[0].contains("http://a:1"), "{said:?}");
 }
+
+#[test]
+fn a_priority_comes_from_the_file_or_the_environment_and_is_checked() {
+    let file = |value: &str| format!("{GOOD}priority = {value}\n");
+    let (config, _) = parse_with(&file("1_000"), &[], &[]).unwrap();
+    assert!(print(&config, false).contains("\npriority = 1000\n"));
+    let (config, _) = parse_with(&file("1"), &[("QUORATE_NODE_PRIORITY", "7")], &[]).unwrap();
+    assert_eq!(config.nodes[0].priority, 7);
+    for bad in ["-1", "65536", "1.5", "\"3\"", "true", "99999999999999999999"] {
+        let in_file = parse_with(&file(bad), &[], &[]);
+        let in_variable = parse_with(GOOD, &[("QUORATE_NODE_PRIORITY", bad)], &[]);
+        for parsed in [in_file, in_variable] {
+            let said = parsed.unwrap_err().to_string();
+            assert!(said.contains("0 to 65535"), "{said}");
+        }
+    }
+}

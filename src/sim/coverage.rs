@@ -43,6 +43,8 @@ sometimes! {
     AskedStepDown,
     /// leadership was handed over
     LeadershipTransferred,
+    /// a leader began to hand over to a voter of higher priority
+    PriorityTransfer,
     /// leadership was not handed over in time
     TransferFailed,
     /// writes ended as unknown at a leader that stepped down

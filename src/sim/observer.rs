@@ -293,6 +293,7 @@ impl Observer {
             | Message::Heartbeat { .. }
             | Message::HeartbeatReply { .. }
             | Message::TimeoutNow { .. }
+            | Message::Priority { .. }
             | Message::ReadIndex { .. }
             | Message::ReadIndexReply { .. }
             | Message::Shortcut { .. }
@@ -362,7 +363,8 @@ impl Observer {
             | Note::Dropped { .. }
             | Note::NeedsSnapshot { .. }
             | Note::Members { .. }
-            | Note::Transfers { .. } => {}
+            | Note::Transfers { by_priority: false, .. } => {}
+            Note::Transfers { .. } => self.sometimes(Sometimes::PriorityTransfer),
             Note::TransferFailed { .. } => self.sometimes(Sometimes::TransferFailed),
             Note::SnapshotSent { .. } => self.sometimes(Sometimes::SnapshotSent),
             Note::Installed { reset: true, .. } => self.sometimes(Sometimes::InstallReplacedTheLog),

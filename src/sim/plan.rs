@@ -137,6 +137,9 @@ pub struct Knobs {
     /// Whether followers count majorities themselves, as they do far from their leader.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shortcuts: bool,
+    /// Whether nodes have priorities, which are drawn from the seed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub priorities: bool,
 }
 
 /// The clients' workload.

@@ -208,6 +208,7 @@ pub fn kind(message: &Message) -> &'static str {
         Message::ReadIndexReply { .. } => "ReadIndexReply",
         Message::WantSnapshot { .. } => "WantSnapshot",
         Message::Shortcut { .. } => "Shortcut",
+        Message::Priority { .. } => "Priority",
     }
 }
 
@@ -238,6 +239,7 @@ pub fn message_words(message: &Message) -> String {
             format!("{name} term {term}")
         }
         Message::Shortcut { step, .. } => format!("{name} term {term}, {step:?}"),
+        Message::Priority { step, .. } => format!("{name} term {term}, {step:?}"),
         Message::ReadIndex { id, .. } => format!("{name} term {term}, question {id}"),
         Message::ReadIndexReply { id, index, .. } => {
             format!("{name} term {term}, question {id}, index {index}")

@@ -28,7 +28,10 @@ pub(in crate::ui) fn sentence(nodes: &[u64], event: &Event) -> String {
         }
         EventKind::Follows => format!("{who} follow{s} n{other} in term {term}."),
         EventKind::StepsDown => format!("{who} steps down: {why}."),
-        EventKind::HandsOver => format!("{who} hands leadership over to n{other}."),
+        EventKind::HandsOver if why.is_empty() => {
+            format!("{who} hands leadership over to n{other}.")
+        }
+        EventKind::HandsOver => format!("{who} hands leadership over to n{other}: {why}."),
         EventKind::KeepsLeading => {
             format!("{who} remains the leader: n{other} did not take over in time.")
         }

@@ -147,7 +147,7 @@ pub struct RecoverArgs {
 pub enum LeaderCommand {
     /// Transfer leadership to another node
     Transfer {
-        /// The new leader [default: the most up-to-date follower]
+        /// The new leader [default: the nearest voter of the highest priority]
         #[arg(long, value_parser = node_id)]
         to: Option<u64>,
     },

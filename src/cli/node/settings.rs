@@ -64,7 +64,7 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
             .collect(),
         tls: None,
         secret: config.secret.clone(),
-        raft: raft(config, node.id),
+        raft: raft::Config { priority: node.priority, ..raft(config, node.id) },
         limits: limits(config),
         queues: queues(config),
         web: Web {

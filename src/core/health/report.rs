@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use crate::raft::{self, Follower, RoleKind};
 use crate::types::{Membership, Moment};
-use crate::wire::client::{DISK_HANGS, LACKS_STATE, Leader, MemberInfo, PeerStatus, Status};
+use crate::wire::client::{
+    DISK_HANGS, LACKS_STATE, Leader, MemberInfo, PeerStatus, Status, Successor,
+};
 
 /// The fields of `status` that Raft knows. The others have their defaults.
 #[must_use]
@@ -29,6 +31,8 @@ pub fn report(raft: &raft::Status, now: Moment) -> Status {
         disconnected: raft.disconnected.clone(),
         election_timeout_ms: Some(millis(raft.election_timeout)),
         leader_contact_ms: raft.leader_contact.map(|contact| millis(now.since(contact))),
+        priority: raft.priority,
+        successor: raft.successor.map(|(id, wait)| Successor { id, wait_ms: millis(wait) }),
         ..Status::default()
     }
 }

@@ -11,6 +11,8 @@ use crate::types::{
 pub struct Config {
     /// This node.
     pub id: NodeId,
+    /// This node's priority. A leader hands over to a voter with a higher one.
+    pub priority: u16,
     /// The leader's heartbeat interval.
     pub heartbeat: Duration,
     /// The shortest election timeout `T`; each election draws from `[T, 2T)`.
@@ -67,6 +69,7 @@ impl Config {
     pub fn new(id: NodeId, seed: u64) -> Self {
         Self {
             id,
+            priority: 0,
             heartbeat: Duration::from_millis(100),
             election_timeout: Duration::from_millis(500),
             seed,

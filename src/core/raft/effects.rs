@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::message::Message;
 use super::notes::Note;
+use super::priority::Surroundings;
 use crate::store::{Fetched, LogStore, StoreError};
 use crate::types::{
     Change, ChangeRefusal, Entry, HardState, Index, Membership, NodeId, Position, Ticket,
@@ -69,7 +70,7 @@ pub enum Input {
     TransferLeadership {
         /// Answered when the transfer has succeeded or failed.
         ticket: Ticket,
-        /// The target; `None` picks the most up-to-date connected voter.
+        /// The target; `None` picks the nearest voter of the highest priority.
         to: Option<NodeId>,
     },
     /// An operator wants a checkpoint now.
@@ -100,6 +101,8 @@ pub enum Input {
     /// Whether to send [`Message::Shortcut`], which all members must understand. Off at first.
     /// Safety does not depend on the members agreeing about it.
     Shortcuts(bool),
+    /// Updates what the choice of a successor depends on.
+    Surroundings(Surroundings),
     /// A distant member waits for the commands proposed so far: let followers commit them early.
     Expedite,
     /// This node has started to send a snapshot to a follower.

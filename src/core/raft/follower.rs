@@ -32,6 +32,9 @@ impl Node {
                 self.pre_vote_answered(now, from, term, granted);
             }
             Message::RequestVote { term, last, transfer } => {
+                if transfer {
+                    self.priorities.failures.expect(term, from);
+                }
                 self.vote_asked(now, from, term, last, transfer);
             }
             Message::RequestVoteReply { granted, .. } => self.vote_answered(now, from, granted),
@@ -56,6 +59,7 @@ impl Node {
                 if self.lacks_state() && self.compaction.installing.is_none() {
                     self.send(from, Message::WantSnapshot { term });
                 }
+                self.bid(now, from);
             }
             Message::HeartbeatReply { round, last, .. } => {
                 self.heartbeat_answered(now, from, round, last);
@@ -65,6 +69,7 @@ impl Node {
             Message::ReadIndexReply { id, index, .. } => self.read_index_answered(id, index),
             Message::WantSnapshot { .. } => self.snapshot_wanted(from),
             Message::Shortcut { step, .. } => self.shortcut_received(from, step),
+            Message::Priority { step, .. } => self.priority_received(now, from, step),
         }
     }
 
@@ -97,6 +102,7 @@ impl Node {
             | Message::HeartbeatReply { .. }
             | Message::WantSnapshot { .. }
             | Message::Shortcut { .. }
+            | Message::Priority { .. }
             | Message::ReadIndexReply { .. }
             | Message::ReadIndex { .. }
             | Message::TimeoutNow { .. } => {

@@ -46,6 +46,11 @@ impl KeepingUp {
         self.overdue
     }
 
+    /// Whether the follower is known to have all that was committed this long ago.
+    pub(super) fn lags_at_most(&self, now: Moment, lag: Duration) -> bool {
+        self.proven && self.goal.is_none_or(|goal| now.since(goal.level_at) <= lag)
+    }
+
     fn sample(&mut self, now: Moment, stored: Index, ends: Ends, longest: Duration) {
         let reached = self.goal.is_some_and(|goal| stored >= goal.index);
         self.proven |= reached || stored >= ends.last;

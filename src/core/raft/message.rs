@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::priority::PriorityStep;
 use super::shortcut::Shortcut;
 use crate::types::{Entry, Index, Position, Term};
 
@@ -130,6 +131,14 @@ pub enum Message {
         /// What the sender reports or asks.
         step: Shortcut,
     },
+    /// Helps a leader choose its successor. Versions up to 0.2.0 cannot decode it.
+    #[serde(rename = "py")]
+    Priority {
+        /// The sender's term.
+        term: Term,
+        /// What the sender reports or asks.
+        step: PriorityStep,
+    },
 }
 
 /// The result of an AppendEntries.
@@ -167,6 +176,7 @@ impl Message {
             | Message::ReadIndex { term, .. }
             | Message::ReadIndexReply { term, .. }
             | Message::Shortcut { term, .. }
+            | Message::Priority { term, .. }
             | Message::WantSnapshot { term } => *term,
         }
     }
@@ -192,6 +202,7 @@ impl Message {
             Message::PreVoteReply { .. }
             | Message::RequestVoteReply { .. }
             | Message::TimeoutNow { .. }
+            | Message::Priority { .. }
             | Message::WantSnapshot { .. } => (0, 0),
         };
         self.term().0.max(first).max(second) < LARGEST

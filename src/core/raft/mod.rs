@@ -128,6 +128,7 @@
 //! | snapshots | InstallSnapshot, tied to a term | sent outside of Raft's messages | committed state is valid from any sender; needs a separate channel |
 //! | a lost state | not considered | the node votes and stores entries, does not campaign, and asks for a snapshot | safety does not depend on the checkpoint |
 //! | transfer | dissertation §3.10 | also waits for the leader's pending writes | no write ends as unknown |
+//! | priorities | not considered | a leader transfers to a voter of higher priority | elections are unchanged; a failover may be followed by a transfer |
 //! | read lease | dissertation §6.4.1 | optional, off by default | relies on clocks running at similar speeds |
 //! | follower reads | dissertation §6.4 | the follower asks for the index | one more message each way |
 //! | counting a majority | only the leader | distant followers too (`docs/one-round-trip.md`) | saves a round trip; reads must cover what a follower may have committed |
@@ -140,6 +141,7 @@ mod direct_reads;
 mod early_commit;
 mod effects;
 mod election;
+mod failures;
 #[cfg(feature = "search")]
 mod fingerprint;
 mod follower;
@@ -152,6 +154,7 @@ mod members;
 mod message;
 mod node;
 mod notes;
+mod priority;
 mod progress;
 mod quorum;
 mod random;
@@ -159,6 +162,7 @@ mod reads;
 mod rest;
 mod shortcut;
 mod status;
+mod succession;
 #[cfg(test)]
 mod tests;
 mod transfer;
@@ -168,6 +172,7 @@ pub use effects::{Apply, Effects, Fetch, Input, Install, Persist, Refusal};
 pub use message::{AppendOutcome, Message};
 pub use node::Node;
 pub use notes::{NoVote, Note, StepDownReason};
+pub use priority::{Bid, PriorityStep, Surroundings};
 pub use progress::ProgressState;
 pub(crate) use quorum::reached;
 pub use random::Random;

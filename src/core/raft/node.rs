@@ -14,6 +14,7 @@ use super::loading::Loading;
 use super::log::Log;
 use super::message::Message;
 use super::notes::Note;
+use super::priority::Priorities;
 use super::random::Random;
 use super::reads::Asking;
 use super::status::Status;
@@ -43,6 +44,7 @@ pub struct Node {
     pub(super) takes_shortcuts: bool,
     pub(super) reports: Reports,
     pub(super) caught_up: CaughtUp,
+    pub(super) priorities: Priorities,
     pub(super) role: Role,
     pub(super) leader: Option<NodeId>,
     /// When this node last heard from the leader.
@@ -184,6 +186,7 @@ impl Node {
             takes_shortcuts: false,
             reports: Reports::default(),
             caught_up: CaughtUp::default(),
+            priorities: Priorities::default(),
             role: Role::Follower,
             leader: None,
             leader_contact: None,
@@ -256,6 +259,7 @@ impl Node {
             Input::ShortOfSpace(short) => self.short_of_space(now, short),
             Input::Committed(position) => self.reported_commit = self.reported_commit.max(position),
             Input::Shortcuts(is_on) => self.takes_shortcuts = is_on,
+            Input::Surroundings(current) => self.priorities.surroundings = current,
             Input::Expedite => self.expedite(),
             Input::SnapshotStarted { peer, index } => self.snapshot_started(peer, index),
             Input::SnapshotSent { peer, index } => self.snapshot_sent(peer, index),
@@ -274,6 +278,7 @@ impl Node {
     /// In the same cases as `step`.
     pub fn drain(&mut self, now: Moment) -> Effects {
         self.check_deadlines(now);
+        self.track_leadership(now);
         self.lead(now);
         self.check_successor(now);
         self.adopt_reported_commit();

@@ -111,6 +111,8 @@ pub enum Note {
     Transfers {
         /// The target.
         to: NodeId,
+        /// Whether the target's priority caused it, rather than an operator or a stop.
+        by_priority: bool,
     },
     /// Leadership was not handed over.
     TransferFailed {
@@ -232,7 +234,10 @@ impl fmt::Display for Note {
                 }
                 f.write_str(change)
             }
-            Note::Transfers { to } => write!(f, "hands leadership over to node {to}"),
+            Note::Transfers { to, by_priority } => {
+                let why = if *by_priority { ", which has a higher priority" } else { "" };
+                write!(f, "hands leadership over to node {to}{why}")
+            }
             Note::TransferFailed { to } => {
                 write!(f, "leadership did not go to node {to} in time, and stays here")
             }

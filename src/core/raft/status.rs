@@ -60,6 +60,10 @@ pub struct Status {
     pub lacks_state: bool,
     /// The target of the leadership transfer in progress.
     pub transfers_to: Option<NodeId>,
+    /// The node's priority.
+    pub priority: u16,
+    /// On a leader, the voter of higher priority that takes over next, and its remaining wait.
+    pub successor: Option<(NodeId, Duration)>,
     /// The other members to which it has no connection.
     pub disconnected: Vec<NodeId>,
     /// The node's election timeout.
@@ -169,6 +173,8 @@ impl Status {
             lacks_state: node.lacks_state(),
             disconnected: node.membership.ids().filter(is_missed).collect(),
             election_timeout: node.config.election_timeout,
+            priority: node.config.priority,
+            successor: node.next_by_priority(node.last_drain),
             transfers_to: match &node.role {
                 Role::Leader(leader) => leader.transfer.as_ref().map(|transfer| transfer.to),
                 Role::Follower | Role::PreCandidate(_) | Role::Candidate(_) => None,

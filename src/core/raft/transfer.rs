@@ -6,37 +6,56 @@ use super::effects::Refusal;
 use super::message::Message;
 use super::node::{Node, Role};
 use super::notes::{Note, StepDownReason};
+use super::priority::PriorityStep;
 use crate::types::{Moment, NodeId, Ticket};
 
 /// A transfer that is under way.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Transfer {
     pub(super) to: NodeId,
-    ticket: Ticket,
+    /// `None` if the target's priority started the transfer.
+    ticket: Option<Ticket>,
     /// When the transfer is abandoned.
     deadline: Moment,
     /// When TimeoutNow was last sent to the target.
     sent_at: Option<Moment>,
 }
 
+impl Transfer {
+    fn refusal(self) -> Option<(Ticket, Refusal)> {
+        Some((self.ticket?, Refusal::TransferFailed))
+    }
+}
+
 impl Node {
     /// Starts a transfer, for an operator or before a shutdown. The ticket is answered when the
     /// target leads or the transfer has failed.
     pub(super) fn transfer_leadership(&mut self, now: Moment, ticket: Ticket, to: Option<NodeId>) {
-        match self.transfer_target(to) {
+        match self.transfer_target(now, to) {
             Err(refusal) => self.out.refused.push((ticket, refusal)),
-            Ok(None) => self.out.done.push(ticket),
+            Ok(None) => {
+                self.priorities.chosen = Some((self.term(), now));
+                self.out.done.push(ticket);
+            }
             Ok(Some(to)) => {
-                self.note(Note::Transfers { to });
-                let deadline = now + self.config.election_timeout;
-                let Role::Leader(leader) = &mut self.role else { return };
-                leader.transfer = Some(Transfer { to, ticket, deadline, sent_at: None });
+                let surroundings = &self.priorities.surroundings;
+                if surroundings.allows_priorities && !surroundings.is_stopping {
+                    self.send_priority(to, PriorityStep::Chosen);
+                }
+                self.start_transfer(now, Some(ticket), to);
             }
         }
     }
 
+    pub(super) fn start_transfer(&mut self, now: Moment, ticket: Option<Ticket>, to: NodeId) {
+        self.note(Note::Transfers { to, by_priority: ticket.is_none() });
+        let deadline = now + self.config.election_timeout + self.travel_time(to);
+        let Role::Leader(leader) = &mut self.role else { return };
+        leader.transfer = Some(Transfer { to, ticket, deadline, sent_at: None });
+    }
+
     /// Chooses and checks the target. Returns `None` if there is nothing to do.
-    fn transfer_target(&self, to: Option<NodeId>) -> Result<Option<NodeId>, Refusal> {
+    fn transfer_target(&self, now: Moment, to: Option<NodeId>) -> Result<Option<NodeId>, Refusal> {
         let Role::Leader(leader) = &self.role else {
             return Err(self.leader.map_or(Refusal::NoLeader, Refusal::NotLeader));
         };
@@ -47,6 +66,7 @@ impl Node {
         if to == Some(self.config.id) {
             return Ok(None);
         }
+        let to = to.or_else(|| self.nearest_successor(now));
         let to = to.or_else(|| self.best_successor()).ok_or(Refusal::NoTarget)?;
         let votes = self.membership.voters().any(|voter| voter == to);
         if votes { Ok(Some(to)) } else { Err(Refusal::NoTarget) }
@@ -59,8 +79,9 @@ impl Node {
         let Some(transfer) = &mut leader.transfer else { return };
         let to = transfer.to;
         let votes = self.membership.voters().any(|voter| voter == to);
-        if now >= transfer.deadline || !votes {
-            return self.give_up_transfer();
+        let is_withdrawn = transfer.ticket.is_none() && !self.priorities.still_bids(to);
+        if now >= transfer.deadline || !votes || is_withdrawn {
+            return self.give_up_transfer(now);
         }
         let last = self.log.last().index;
         let level = leader.progress.get(&to).is_some_and(|progress| progress.match_index == last);
@@ -77,13 +98,18 @@ impl Node {
         }
     }
 
-    /// Abandons a transfer that timed out or whose target is no longer a voter. The leader accepts
+    /// Abandons a transfer that timed out or whose target can no longer lead. The leader accepts
     /// proposals again.
-    fn give_up_transfer(&mut self) {
+    fn give_up_transfer(&mut self, now: Moment) {
         let Role::Leader(leader) = &mut self.role else { return };
         if let Some(transfer) = leader.transfer.take() {
             self.note(Note::TransferFailed { to: transfer.to });
-            self.out.refused.push((transfer.ticket, Refusal::TransferFailed));
+            self.priorities.failed_target = Some(transfer.to);
+            if transfer.ticket.is_none() {
+                self.priorities.failures.add(now, self.config.election_timeout, transfer.to);
+                self.priorities.bidders.remove(&transfer.to);
+            }
+            self.out.refused.extend(transfer.refusal());
         }
     }
 
@@ -94,15 +120,15 @@ impl Node {
             let deadline = transfer.deadline + self.config.election_timeout;
             self.handed_over = Some(Transfer { deadline, ..transfer });
         } else {
-            self.out.refused.push((transfer.ticket, Refusal::TransferFailed));
+            self.out.refused.extend(transfer.refusal());
         }
     }
 
     /// Reports a transfer that is still waiting for the next leader as failed.
     pub(super) fn forget_successor(&mut self) {
-        if let Some(Transfer { to, ticket, .. }) = self.handed_over.take() {
-            self.note(Note::TransferFailed { to });
-            self.out.refused.push((ticket, Refusal::TransferFailed));
+        if let Some(transfer) = self.handed_over.take() {
+            self.note(Note::TransferFailed { to: transfer.to });
+            self.out.refused.extend(transfer.refusal());
         }
     }
 
@@ -112,7 +138,7 @@ impl Node {
         match self.leader {
             Some(leader) if leader == to => {
                 self.handed_over = None;
-                self.out.done.push(ticket);
+                self.out.done.extend(ticket);
             }
             None if now < deadline => {}
             Some(_) | None => self.forget_successor(),
@@ -123,7 +149,8 @@ impl Node {
     /// would refuse them. The vote requests are marked as part of a transfer.
     pub(super) fn timeout_now(&mut self, now: Moment, from: NodeId) {
         let follows = matches!(self.role, Role::Follower) && self.leader == Some(from);
-        if follows && self.may_campaign(now) {
+        if follows && self.may_campaign(now) && !self.withdraws_bid() {
+            self.priorities.failures.expect(self.term().next(), self.config.id);
             self.campaign_asked = true;
             self.campaign(now);
         }

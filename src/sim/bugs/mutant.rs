@@ -111,6 +111,14 @@ mutants! {
     TransferForgetsWhoWaits,
     /// The target of a transfer is asked to campaign before it has the leader's whole log.
     TransferDoesNotWait,
+    /// A leader hands over to a preferred node that is stopping or short of space.
+    HandsOverToUnfitNodes,
+    /// Nodes of equal priority pass leadership back and forth.
+    HandsOverToEqualPriorities,
+    /// A preferred node takes over as soon as it is back.
+    HandsOverWithoutWaiting,
+    /// A preferred node never finishes its wait.
+    EachBidRestartsTheWait,
     // Memberships in the log.
     /// A membership counts only once it is committed.
     MembershipTakesEffectOnCommit,

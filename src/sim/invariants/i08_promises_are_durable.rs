@@ -52,6 +52,7 @@ fn broken(known: &Known, from: NodeId, to: NodeId, message: &Message) -> Option<
         | Message::RequestVoteReply { .. }
         | Message::AppendEntries { .. }
         | Message::TimeoutNow { .. }
+        | Message::Priority { .. }
         | Message::ReadIndex { .. }
         | Message::ReadIndexReply { .. }
         | Message::Shortcut { .. }

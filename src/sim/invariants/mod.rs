@@ -43,6 +43,7 @@ mod i34_no_id_is_used_twice;
 mod i35_time_is_counted_once;
 mod i36_progress_on_demand;
 mod i37_followers_count;
+mod i38_priorities;
 mod rounds;
 #[cfg(test)]
 mod tests;
@@ -191,5 +192,6 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i35_time_is_counted_once::TimeIsCountedOnce::default()),
         Box::new(i36_progress_on_demand::ProgressOnDemand::default()),
         Box::new(i37_followers_count::FollowersCount::default()),
+        Box::new(i38_priorities::Priorities::default()),
     ]
 }

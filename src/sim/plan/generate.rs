@@ -72,6 +72,7 @@ impl Plan {
         plan.upkeep.part_events = chance.pick(&[1, 3, 20, 2_048]);
         plan.knobs.announce_commits = Chance::stream(seed, "announce", 0, 0).percent(50);
         plan.knobs.shortcuts = Chance::stream(seed, "shortcuts", 0, 0).percent(50);
+        plan.knobs.priorities = Chance::stream(seed, "priorities", 0, 0).percent(25);
         if Chance::stream(seed, "leases", 0, 0).percent(25) {
             plan.lease_reads();
         }
@@ -146,6 +147,7 @@ fn knobs(chance: &mut Chance) -> Knobs {
         lease_reads: false,
         announce_commits: false,
         shortcuts: false,
+        priorities: false,
     }
 }
 

@@ -68,6 +68,7 @@ impl Happened<'_> {
             | Message::Heartbeat { .. }
             | Message::HeartbeatReply { .. }
             | Message::TimeoutNow { .. }
+            | Message::Priority { .. }
             | Message::ReadIndex { .. }
             | Message::ReadIndexReply { .. }
             | Message::Shortcut { .. }

@@ -250,6 +250,7 @@ impl Machine {
             Message::AppendEntries { term, .. }
             | Message::Heartbeat { term, .. }
             | Message::Shortcut { term, .. }
+            | Message::Priority { term, .. }
             | Message::HeartbeatReply { term, .. } => *term > self.disk.hard_state.term,
             Message::RequestVote { .. }
             | Message::RequestVoteReply { .. }

@@ -50,6 +50,7 @@ fn is_moot(packet: &Packet, sender: &Machine, receiver: &Machine) -> bool {
         | Message::PreVoteReply { .. }
         | Message::HeartbeatReply { .. }
         | Message::TimeoutNow { .. }
+        | Message::Priority { .. }
         | Message::ReadIndex { .. }
         | Message::ReadIndexReply { .. }
         | Message::WantSnapshot { .. } => true,
@@ -73,6 +74,7 @@ fn is_idle(packet: &Packet, receiver: &Machine) -> bool {
         | Message::PreVoteReply { .. }
         | Message::HeartbeatReply { .. }
         | Message::TimeoutNow { .. }
+        | Message::Priority { .. }
         | Message::ReadIndex { .. }
         | Message::ReadIndexReply { .. }
         | Message::WantSnapshot { .. } => true,
@@ -92,6 +94,7 @@ fn is_refusal(message: &Message) -> bool {
         | Message::PreVoteReply { .. }
         | Message::HeartbeatReply { .. }
         | Message::TimeoutNow { .. }
+        | Message::Priority { .. }
         | Message::ReadIndex { .. }
         | Message::ReadIndexReply { .. }
         | Message::Shortcut { .. }

@@ -285,6 +285,7 @@ impl fmt::Display for Words<'_> {
             | Message::PreVoteReply { .. }
             | Message::HeartbeatReply { .. }
             | Message::TimeoutNow { .. }
+            | Message::Priority { .. }
             | Message::ReadIndex { .. }
             | Message::ReadIndexReply { .. }
             | Message::Shortcut { .. }
@@ -307,6 +308,7 @@ pub(super) fn is_followed(message: &Message) -> bool {
         | Message::PreVoteReply { .. }
         | Message::HeartbeatReply { .. }
         | Message::TimeoutNow { .. }
+        | Message::Priority { .. }
         | Message::ReadIndex { .. }
         | Message::ReadIndexReply { .. }
         | Message::WantSnapshot { .. } => false,

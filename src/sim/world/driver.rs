@@ -62,6 +62,7 @@ impl World {
             self.found_store(id);
             self.propose_clock(id);
             self.try_shortcuts(id);
+            self.report_surroundings(id);
         }
         self.tend_watches(id);
         self.tend_relays(id);

@@ -22,6 +22,8 @@ use crate::known::is_quorum;
 use crate::oracle::Execution;
 use crate::plan::{Ending, Power};
 
+mod priorities;
+
 /// The id of the client that probes the cluster at the end.
 pub(super) const PROBE: u64 = 1_000_000;
 
@@ -39,6 +41,7 @@ impl World {
         }
         let core = self.heal();
         self.settle(&core);
+        self.await_preferred_leader(&core);
         self.probe(&core);
         self.await_watches(&core);
         if self.plan.idle_ms > 0

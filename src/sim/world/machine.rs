@@ -410,6 +410,7 @@ impl Machine {
     fn config(&self, plan: &Plan) -> Config {
         let knobs = &plan.knobs;
         let seed = Chance::stream(plan.seed, "node", self.id.0, self.epoch).draw();
+        let priority = Chance::stream(plan.seed, "priority", self.id.0, 0).pick(&[0, 1, 2, 2]);
         Config {
             heartbeat: Duration::from_millis(knobs.heartbeat_ms),
             election_timeout: Duration::from_millis(knobs.election_timeout_ms),
@@ -426,6 +427,7 @@ impl Machine {
             catch_up_bytes: plan.upkeep.catch_up_bytes as u64,
             promote_learners: plan.members.promote,
             promote_after: Duration::from_millis(plan.members.promote_after_ms),
+            priority: if knobs.priorities { priority } else { 0 },
             lease_reads: knobs.lease_reads,
             announce_pause: knobs.announce_commits.then_some(Config::ANNOUNCE_PAUSE),
             ..Config::new(self.id, seed)

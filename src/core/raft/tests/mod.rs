@@ -18,6 +18,7 @@ mod machine;
 mod members;
 mod memory;
 mod partitions;
+mod priorities;
 mod removal;
 mod replication;
 mod reported;

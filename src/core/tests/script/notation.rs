@@ -135,6 +135,7 @@ pub(crate) fn kind(message: &Message) -> &'static str {
         Message::ReadIndexReply { .. } => "ReadIndexReply",
         Message::WantSnapshot { .. } => "WantSnapshot",
         Message::Shortcut { .. } => "Shortcut",
+        Message::Priority { .. } => "Priority",
     }
 }
 
@@ -160,6 +161,7 @@ pub(crate) fn message(message: &Message) -> String {
             return format!("{} term {term}", kind(message));
         }
         Message::Shortcut { step, .. } => format!("{step:?}"),
+        Message::Priority { step, .. } => format!("{step:?}"),
         Message::ReadIndex { id, .. } => format!("question {id}"),
         Message::ReadIndexReply { id, index, .. } => format!("question {id}, index {index}"),
     };

@@ -101,6 +101,19 @@ pub struct Status {
     pub levels: Vec<MemberLevel>,
     /// The round trips to the peers that answer.
     pub round_trips: Vec<RoundTrip>,
+    /// The node's `node.priority`.
+    pub priority: u16,
+    /// On the leader, the voter of higher priority that takes over next.
+    pub successor: Option<Successor>,
+}
+
+/// A voter that is ready to take over because of its priority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Successor {
+    /// The voter.
+    pub id: NodeId,
+    /// How long it must still wait, in milliseconds.
+    pub wait_ms: u64,
 }
 
 /// A member's feature level, which says what log entries it can read.

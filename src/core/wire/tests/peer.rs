@@ -2,7 +2,7 @@
 //! in proportion to its size.
 
 use super::*;
-use crate::raft::{AppendOutcome, Message, Offer, Shortcut};
+use crate::raft::{AppendOutcome, Bid, Message, Offer, PriorityStep, Shortcut};
 use crate::types::{Entry, Index, Member, Membership, Payload, Position, Term};
 use crate::wire::peer::{
     Challenge, Handshake, PeerHello, Refused, RefusedWhy, SEAL_BYTES, decode_handshake,
@@ -43,7 +43,7 @@ fn message() -> impl Strategy<Value = Message> {
             entries,
         },
     );
-    let small = (any::<[u64; 3]>(), position(), any::<bool>(), 0..17).prop_map(
+    let small = (any::<[u64; 3]>(), position(), any::<bool>(), 0..19).prop_map(
         |([term, index, round], last, granted, kind)| {
             let term = Term(term);
             let prev = Index(index);
@@ -69,6 +69,12 @@ fn message() -> impl Strategy<Value = Message> {
                 15 => {
                     let offer = Offer { index: last.index, commit, voters: vec![NodeId(round)] };
                     Message::Shortcut { term, step: Shortcut::Offer(round, Box::new(offer)) }
+                }
+                16 => Message::Priority { term, step: PriorityStep::Probe },
+                17 => {
+                    let reaches = vec![NodeId(round)];
+                    let bid = Bid { priority: 300, is_fit: granted, is_caught_up: true, reaches };
+                    Message::Priority { term, step: PriorityStep::Bid(Box::new(bid)) }
                 }
                 _ => Message::AppendEntries { term, prev: last, commit, entries: vec![] },
             }

@@ -182,6 +182,8 @@ fn status(id: u64, role: RoleKind, term: u64, indexes: [u64; 4]) -> Status {
         snapshot_floor: commit.next(),
         lacks_state: false,
         transfers_to: None,
+        priority: 0,
+        successor: None,
         disconnected: vec![],
         election_timeout: std::time::Duration::from_millis(500),
     }

@@ -257,3 +257,24 @@ fn i37_a_followers_read_needs_a_settled_leaders_reply_to_a_later_question() {
     feed.release(2, 8, 1).unwrap_err();
     feed.release(2, 7, 1).unwrap();
 }
+
+#[test]
+fn i38_an_unasked_transfer_needs_a_higher_bid_a_majority_and_a_wait() {
+    use quorate_core::raft::{Bid, PriorityStep};
+    let say = |step| Message::Priority { term: Term(1), step };
+    let bid = |priority| {
+        let bid = Bid { priority, is_fit: true, is_caught_up: true, reaches: vec![] };
+        say(PriorityStep::Bid(Box::new(bid)))
+    };
+    let status = Status { transfers_to: Some(NodeId(2)), ..leader(1, 1, 1, 1) };
+    let mut feed = Feed::of("I38");
+    assert!(feed.drain(&status).unwrap_err().contains("not a fit voter"));
+    feed.send(2, 1, &bid(0)).unwrap();
+    assert!(feed.drain(&status).unwrap_err().contains("no higher priority"));
+    feed.send(2, 1, &bid(1)).unwrap();
+    assert!(feed.drain(&status).unwrap_err().contains("majority"));
+    feed.send(3, 2, &say(PriorityStep::Echo)).unwrap();
+    assert!(feed.drain(&status).unwrap_err().contains("not waited"));
+    let now = Moment(0) + status.election_timeout * 3;
+    feed.tell(&Fact::Drained { node: NodeId(1), now, status: &status }).unwrap();
+}

@@ -1,0 +1,31 @@
+//! Shows the nodes' priorities, and when leadership will follow them.
+
+use quorate_core::levels::V0_3;
+use quorate_core::wire::client::{Status, Successor};
+
+use super::Survey;
+
+/// The priority that each node reports; `None` if no node has one.
+pub(super) fn line(survey: &Survey) -> Option<String> {
+    let mut reports = Vec::from_iter(survey.reports());
+    reports.sort_by_key(|report| report.node);
+    reports.dedup_by_key(|report| report.node);
+    let best = reports.iter().filter(|it| it.priority > 0).max_by_key(|it| it.priority)?;
+    let show = |report: &&Status| format!("node {}: {}", report.node, report.priority);
+    let shown: Vec<String> = reports.iter().map(show).collect();
+    let leader = reports.iter().filter(|it| it.role == "leader").max_by_key(|it| it.term);
+    let outranked = leader.filter(|leader| leader.priority < best.priority);
+    let outlook = outranked.map(|leader| format!("; {}", outlook(leader, best)));
+    Some(format!("priorities  {}{}", shown.join(", "), outlook.unwrap_or_default()))
+}
+
+fn outlook(leader: &Status, best: &Status) -> String {
+    if let Some(Successor { id, wait_ms }) = leader.successor {
+        format!("node {id} takes over in {} s", wait_ms.div_ceil(1_000))
+    } else if leader.levels.iter().any(|member| member.level < V0_3) {
+        "they apply once all members are upgraded".to_owned()
+    } else {
+        let needs = "a vote, the whole log, disk space and links to all voters";
+        format!("node {} is not ready to take over: it needs {needs}", best.node)
+    }
+}

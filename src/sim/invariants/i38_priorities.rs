@@ -1,0 +1,88 @@
+//! I38: a transfer that nobody asked for goes to a node that should and can lead.
+//!
+//! Priorities rise with each such transfer, so leadership cannot go back and forth.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_core::raft::{Message, PriorityStep, RoleKind, Status};
+use quorate_core::types::{Moment, NodeId, Term, Ticket};
+
+use super::Invariant;
+use crate::facts::Fact;
+use crate::known::{Known, is_quorum};
+
+/// What was sent by and to one follower in one term.
+#[derive(Debug, Default)]
+struct Bidder {
+    /// The priority in its fit bids.
+    priority: Option<u16>,
+    echoed_by: BTreeSet<NodeId>,
+}
+
+/// Unasked transfers follow priorities.
+#[derive(Debug, Default)]
+pub(super) struct Priorities {
+    bidders: BTreeMap<(NodeId, Term), Bidder>,
+    /// The transfers that operators are waiting for.
+    orders: BTreeSet<(NodeId, Ticket)>,
+    /// When each term's leader began, by its own clock.
+    began: BTreeMap<Term, Moment>,
+}
+
+impl Priorities {
+    fn check_leader(&mut self, now: Moment, leader: &Status) -> Result<(), String> {
+        let began = *self.began.entry(leader.term).or_insert(now);
+        let is_asked = self.orders.iter().any(|(node, _)| *node == leader.id);
+        let Some(to) = leader.transfers_to.filter(|_| !is_asked) else { return Ok(()) };
+        let bidder = self.bidders.entry((to, leader.term)).or_default();
+        let fault = if bidder.priority.is_none() || !leader.membership.votes(to) {
+            "is not a fit voter"
+        } else if bidder.priority <= Some(leader.priority) {
+            "has no higher priority"
+        } else if !is_quorum(&leader.membership, |id| id == to || bidder.echoed_by.contains(&id)) {
+            "has not reached a majority"
+        } else if now.since(began) < leader.election_timeout * 3 {
+            "has not waited"
+        } else {
+            return Ok(());
+        };
+        Err(format!("node {} hands over to node {to}, which {fault}", leader.id))
+    }
+}
+
+impl Invariant for Priorities {
+    fn id(&self) -> &'static str {
+        "I38"
+    }
+
+    fn claim(&self) -> &'static str {
+        "a leader hands over unasked only after a wait, to a fit voter of higher priority that has \
+         reached a majority"
+    }
+
+    fn check(&mut self, _: &Known, fact: &Fact<'_>) -> Result<(), String> {
+        match *fact {
+            Fact::Ordered { node, ticket, changes: false } => {
+                self.orders.insert((node, ticket));
+            }
+            Fact::Done { node, ticket } | Fact::Refused { node, ticket, .. } => {
+                self.orders.remove(&(node, ticket));
+            }
+            Fact::Stopped { node, .. } => self.orders.retain(|(at, _)| *at != node),
+            Fact::Sent { from, to, message: Message::Priority { term, step } } => match step {
+                PriorityStep::Bid(bid) if bid.is_fit => {
+                    self.bidders.entry((from, *term)).or_default().priority = Some(bid.priority);
+                }
+                PriorityStep::Echo => {
+                    self.bidders.entry((to, *term)).or_default().echoed_by.insert(from);
+                }
+                PriorityStep::Bid(_) | PriorityStep::Probe | PriorityStep::Chosen => {}
+            },
+            Fact::Drained { now, status, .. } if status.role == RoleKind::Leader => {
+                return self.check_leader(now, status);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}

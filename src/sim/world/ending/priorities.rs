@@ -1,0 +1,74 @@
+//! Switches priorities on, and checks L6: after healing, leadership goes to the highest priority.
+
+use std::time::Duration;
+
+use quorate_core::levels::LEVEL;
+use quorate_core::raft::{Input, Surroundings};
+use quorate_core::types::NodeId;
+
+use super::World;
+use crate::chance::Chance;
+use crate::plan::Ending;
+
+impl World {
+    /// At some ticks, reports changing round trips. Some nodes claim to be stopping until healed.
+    pub(in crate::world) fn report_surroundings(&mut self, node: NodeId) {
+        if !self.plan.knobs.priorities || self.calm || !self.machine_mut(node).chance.percent(10) {
+            return;
+        }
+        let ids = self.ids();
+        let allows_priorities = ids.iter().all(|id| self.level(*id) == LEVEL);
+        let is_stopping = Chance::stream(self.plan.seed, "stopping", node.0, 0).percent(15);
+        let chance = &mut self.machine_mut(node).chance;
+        let measure = |id| (id, Duration::from_millis(chance.below(30)));
+        let round_trips = ids.into_iter().map(measure).collect();
+        let surroundings = Surroundings { allows_priorities, is_stopping, round_trips };
+        self.feed(node, Input::Surroundings(surroundings));
+    }
+
+    /// Checks L6, and then switches priorities off, because later checks need a leader that stays.
+    pub(super) fn await_preferred_leader(&mut self, core: &[NodeId]) {
+        if !self.plan.knobs.priorities {
+            return;
+        }
+        let timeout_us = self.plan.knobs.election_timeout_ms * 1_000;
+        let mut rounds = 0..self.patience() / timeout_us;
+        while self.has_steady_links() && !self.follows_priorities(core) {
+            if rounds.next().is_none() {
+                return self.observer.violated("L6", "a voter of higher priority never takes over");
+            }
+            self.allow_priorities(true);
+            self.until(self.now + timeout_us, |_| false);
+        }
+        self.allow_priorities(false);
+        // A transfer may have just begun.
+        self.until(self.now + 2 * timeout_us, |_| false);
+        self.settle(core);
+    }
+
+    fn allow_priorities(&mut self, allows_priorities: bool) {
+        for id in self.ids() {
+            let surroundings = Surroundings { allows_priorities, ..Surroundings::default() };
+            self.feed(id, Input::Surroundings(surroundings));
+        }
+    }
+
+    /// Whether all nodes can bid, and their bids arrive without gaps of an election timeout.
+    fn has_steady_links(&self) -> bool {
+        let plan = &self.plan;
+        plan.ending == Ending::All
+            && plan.upgrade_ms.is_empty()
+            && plan.knobs.election_timeout_ms >= 5 * plan.knobs.heartbeat_ms
+            && plan.network.jitter_us <= 5_000
+            && plan.clock_rates.iter().all(|rate| (900_000..=1_100_000).contains(rate))
+    }
+
+    /// Whether no voter outranks the leader, or the leader has announced a long wait.
+    fn follows_priorities(&self, core: &[NodeId]) -> bool {
+        let Some((leader, well)) = self.common_leader(core) else { return false };
+        let voters = well.into_iter().filter(|id| leader.membership.votes(*id));
+        let mut voters = voters.filter_map(|id| self.machine(id).status());
+        voters.all(|voter| voter.priority <= leader.priority)
+            || leader.successor.is_some_and(|(_, wait)| wait > leader.election_timeout * 12)
+    }
+}
