@@ -18,6 +18,9 @@ use quorate_harness::bare::{Deaf, Socket, encoded};
 use quorate_harness::proxy::{Delay, Way};
 use quorate_harness::{Cluster, Setup, wait_for};
 
+#[path = "relay/choosing.rs"]
+mod choosing;
+
 const SOON: Duration = Duration::from_secs(30);
 /// Keeps the leader in place on a loaded machine.
 const STEADY: &str = "[raft]\nelection_timeout_ms = 1500\n";

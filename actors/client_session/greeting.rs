@@ -107,6 +107,10 @@ impl ClientSessionActor {
             }
             Greeting::Binds(session) => {
                 self.relaying.tunnel = Some(outcome.index.0).filter(|tunnel| *tunnel != 0);
+                if self.is_relayed() {
+                    // An older follower also welcomes a sessionless client, but does not relay.
+                    self.send_sign();
+                }
                 let mut batch = Batch::default();
                 self.enter(session, &mut batch, ctx);
                 self.dispatch(batch);

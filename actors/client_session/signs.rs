@@ -28,10 +28,14 @@ impl ClientSessionActor {
             let relayed = session.is_relayed().then(|| session.shared.relayed.bytes());
             if session.is_awaited() && session.signs.schedule.is_due(relayed) && session.unsent == 0
             {
-                drop(session.outgoing.send(Outgoing::Replies(Bytes::new())));
+                session.send_sign();
             }
             session.show_life(ctx);
         });
+    }
+
+    pub(super) fn send_sign(&self) {
+        drop(self.outgoing.send(Outgoing::Replies(Bytes::new())));
     }
 
     fn is_awaited(&self) -> bool {

@@ -41,7 +41,7 @@ impl Default for Builder {
     fn default() -> Self {
         let client_name = Some(concat!("quorate-client/", env!("CARGO_PKG_VERSION")).to_owned());
         let seed = RandomState::new().build_hasher().finish();
-        let config = Config { client_name, seed, ..Config::default() };
+        let config = Config { client_name, seed, relay: Some(Relay::Near), ..Config::default() };
         Self {
             config,
             deadline: Duration::from_secs(10),
@@ -88,7 +88,7 @@ impl Builder {
     }
 
     /// Adds several client addresses, ignoring surrounding spaces and empty strings. The client
-    /// tries them in turn, and learns more addresses from the nodes.
+    /// prefers the nearest, and learns more addresses from the nodes.
     #[must_use]
     pub fn endpoints<A: Into<String>>(mut self, addresses: impl IntoIterator<Item = A>) -> Self {
         self.config.endpoints.extend(addresses.into_iter().map(Into::into));
@@ -135,9 +135,10 @@ impl Builder {
         self
     }
 
-    /// Lets a follower serve this client and pass its writes on, with the same guarantees. Use it if
-    /// the leader is far away or out of reach, and list the nearest node first. After a lost
-    /// connection, the client may continue at another node. Default: false.
+    /// Sets whether a follower serves this client and passes its writes on, with the same
+    /// guarantees. By default it does if that is faster, or if the leader is out of reach. With
+    /// `true` it does whenever it can. With `false` the client uses only the leader, and opens one
+    /// connection at a time.
     #[must_use]
     pub fn relay(mut self, relay: bool) -> Self {
         self.config.relay = relay.then_some(Relay::Always);

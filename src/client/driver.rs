@@ -47,6 +47,7 @@ pub struct Connection {
 pub(crate) struct Driver {
     session: Session,
     link: Link,
+    probe: Link,
     rotation: Rotation,
     commands: mpsc::Receiver<Command>,
     waiting: HashMap<u64, Reply>,
@@ -56,6 +57,7 @@ pub(crate) struct Driver {
 enum Wake {
     Command(Option<Command>),
     Socket(Event),
+    Probe(Event),
     Due,
 }
 
@@ -66,9 +68,10 @@ impl Driver {
         commands: mpsc::Receiver<Command>,
     ) -> Self {
         let link = Link::new("connection", credentials);
+        let probe = link.sibling("probe");
         let rotation = Rotation::new();
         let waiting = HashMap::new();
-        Self { session, link, rotation, commands, waiting, origin: Instant::now() }
+        Self { session, link, probe, rotation, commands, waiting, origin: Instant::now() }
     }
 
     /// Runs until no handle is left and every call has ended.
@@ -83,23 +86,38 @@ impl Driver {
             let wake = tokio::select! {
                 command = self.commands.recv(), if takes_calls => Wake::Command(command),
                 event = self.link.event() => Wake::Socket(event),
+                event = self.probe.event() => Wake::Probe(event),
                 () = sleep_until(wake_at) => Wake::Due,
             };
             let mut frame = None;
             match wake {
                 Wake::Command(None) => handles = false,
                 Wake::Command(Some(command)) => self.handle_commands(command),
-                Wake::Socket(Event::Connected) => self.session.connected(self.now()),
+                Wake::Socket(Event::Connected) => {
+                    self.session.connected_to(self.now(), self.link.address());
+                }
+                Wake::Socket(Event::Arriving) => self.session.arriving(self.now()),
                 Wake::Socket(Event::Frame(bytes)) => {
                     self.session.frame(self.now(), frame.insert(bytes));
                 }
                 Wake::Socket(Event::Lost(reason)) => self.session.disconnected(self.now(), &reason),
+                Wake::Probe(event) => self.probed(event),
                 Wake::Due => self.session.tick(self.now()),
             }
             self.carry_out(frame.as_ref());
             self.rotate_token();
         }
         self.link.close().await;
+    }
+
+    fn probed(&mut self, event: Event) {
+        let now = self.now();
+        match event {
+            Event::Connected => self.session.probe_connected(now, self.probe.address()),
+            Event::Frame(frame) => self.session.probe_frame(now, &frame),
+            Event::Arriving => {}
+            Event::Lost(_) => self.session.probe_lost(now),
+        }
     }
 
     fn now(&self) -> Moment {
@@ -158,7 +176,17 @@ impl Driver {
     fn carry_out(&mut self, frame: Option<&Bytes>) {
         while let Some(action) = self.session.poll() {
             match action {
-                Action::Connect { address } => self.link.connect(address),
+                Action::Connect(dial) => self.link.race(dial),
+                Action::Probe(dial) => {
+                    // The token may have been replaced since the last probe.
+                    self.probe = self.link.sibling("probe");
+                    self.probe.race(dial);
+                }
+                Action::SendProbe(message) => self.probe.send(message),
+                Action::EndProbe => self.probe.finish(),
+                Action::Disconnect if self.session.has_moved() => {
+                    self.link.leave("another node is faster")
+                }
                 Action::Disconnect => self.link.leave(&reason_to_leave(frame)),
                 Action::Send(message) => self.link.send(message),
                 Action::Complete { token, outcome } => {

@@ -86,6 +86,7 @@ mod lease;
 mod line;
 mod link;
 mod lock;
+mod metered;
 mod outcomes;
 mod pages;
 mod past;

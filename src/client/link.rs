@@ -2,6 +2,7 @@
 //! connection ends.
 
 use bytes::Bytes;
+use quorate_core::client::Dial;
 use quorate_core::wire::client::{Hello, Op, Replies, Success, decode_success};
 use quorate_net::tls::Security;
 
@@ -37,11 +38,25 @@ impl Link {
         self.credentials.token_file.as_mut()
     }
 
+    /// An unconnected link with this link's current credentials.
+    pub(crate) fn sibling(&self, name: &'static str) -> Self {
+        Self::new(name, self.credentials.clone())
+    }
+
+    /// The address of the connection, or the preferred one while a race is undecided.
+    pub(crate) fn address(&self) -> &str {
+        &self.address
+    }
+
     pub(crate) fn connect(&mut self, address: String) {
-        log::debug!("opening a {} to {address}", self.name);
+        self.race(Dial::race(address, &[]));
+    }
+
+    pub(crate) fn race(&mut self, dial: Dial) {
+        log::debug!("opening a {} to {}", self.name, dial.address);
         self.socket.leave();
-        self.socket = Socket::open(address.clone(), self.turn, self.credentials.security.clone());
-        self.address = address;
+        self.address.clone_from(&dial.address);
+        self.socket = Socket::open(dial, self.turn, self.credentials.security.clone());
         self.turn += 1;
         self.has_greeted = false;
     }
@@ -58,6 +73,9 @@ impl Link {
     /// Writes the queued messages and waits for the next event. Safe to cancel.
     pub(crate) async fn event(&mut self) -> Event {
         let event = self.socket.event().await;
+        if let (Event::Connected, Socket::Open(.., winner)) = (&event, &self.socket) {
+            self.address.clone_from(winner);
+        }
         if let Event::Lost(reason) = &event {
             log::info!("{} to {} lost: {reason}", self.name, self.address);
         }
@@ -72,6 +90,11 @@ impl Link {
         if !matches!(self.socket, Socket::Closed) {
             log::info!("{} to {} closed: {reason}", self.name, self.address);
         }
+        self.socket.leave();
+    }
+
+    /// Closes a connection that has served its purpose.
+    pub(crate) fn finish(&mut self) {
         self.socket.leave();
     }
 

@@ -7,14 +7,17 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{FutureExt, Sink, Stream as _};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, Sink, Stream as _, StreamExt};
+use quorate_core::client::Dial;
 use quorate_core::wire::client::SESSION_PATH;
-use quorate_net::Stream;
 use quorate_net::tls::{self, Security};
 use tokio_tungstenite::tungstenite::http::StatusCode;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
+
+use crate::metered::Metered;
 
 /// The largest message or frame accepted from a node. A transaction's reply can carry two values of
 /// the largest configurable size, plus some overhead.
@@ -24,8 +27,8 @@ const READ_BYTES: usize = 16 << 10;
 /// How long closing a connection may take.
 const CLOSE_WITHIN: Duration = Duration::from_secs(1);
 
-type Ws = WebSocketStream<Stream>;
-type Opening = Pin<Box<dyn Future<Output = Result<Ws, String>> + Send>>;
+type Ws = WebSocketStream<Metered>;
+type Opening = Pin<Box<dyn Future<Output = Result<(String, Ws), String>> + Send>>;
 
 /// An event on the socket.
 pub(crate) enum Event {
@@ -33,6 +36,8 @@ pub(crate) enum Event {
     Connected,
     /// A binary message has arrived.
     Frame(Bytes),
+    /// A part of a long message has arrived.
+    Arriving,
     /// The connection is gone, or could not be made.
     Lost(String),
 }
@@ -43,19 +48,19 @@ pub(crate) enum Socket {
     Closed,
     /// Connecting.
     Opening(Opening),
-    /// Connected, with the messages that have not been written yet.
-    Open(Box<Ws>, VecDeque<Bytes>),
+    /// Connected, with the messages that have not been written yet, and the address.
+    Open(Box<Ws>, VecDeque<Bytes>, String),
 }
 
 impl Socket {
     /// Begins to connect; `turn` counts the attempts, see [`quorate_net::connect`].
-    pub(crate) fn open(address: String, turn: usize, security: Security) -> Self {
-        Socket::Opening(Box::pin(connect(address, turn, security)))
+    pub(crate) fn open(dial: Dial, turn: usize, security: Security) -> Self {
+        Socket::Opening(Box::pin(race(dial, turn, security)))
     }
 
     /// Queues a message, or drops it if there is no connection.
     pub(crate) fn send(&mut self, message: Bytes) {
-        if let Socket::Open(_, outbox) = self {
+        if let Socket::Open(_, outbox, _) = self {
             outbox.push_back(message);
         }
     }
@@ -67,7 +72,7 @@ impl Socket {
 
     /// Closes the connection without waiting for the close frame to be sent.
     pub(crate) fn leave(&mut self) {
-        if let Socket::Open(ws, _) = self {
+        if let Socket::Open(ws, ..) = self {
             let _ = ws.close(None).now_or_never();
         }
         *self = Socket::Closed;
@@ -75,7 +80,7 @@ impl Socket {
 
     /// Closes the connection, and waits briefly for the close frame to be sent.
     pub(crate) async fn close(self) {
-        if let Socket::Open(mut ws, _) = self {
+        if let Socket::Open(mut ws, ..) = self {
             let _ = tokio::time::timeout(CLOSE_WITHIN, ws.close(None)).await;
         }
     }
@@ -84,14 +89,14 @@ impl Socket {
         let event = match self {
             Socket::Closed => Poll::Pending,
             Socket::Opening(opening) => opening.as_mut().poll(context).map(Ok),
-            Socket::Open(ws, outbox) => match write(ws, outbox, context) {
+            Socket::Open(ws, outbox, _) => match write(ws, outbox, context) {
                 Poll::Ready(Err(error)) => Poll::Ready(Err(Event::Lost(error))),
                 Poll::Ready(Ok(())) | Poll::Pending => read(ws, context).map(Err),
             },
         };
         event.map(|event| match event {
-            Ok(Ok(ws)) => {
-                *self = Socket::Open(Box::new(ws), VecDeque::new());
+            Ok(Ok((address, ws))) => {
+                *self = Socket::Open(Box::new(ws), VecDeque::new(), address);
                 Event::Connected
             }
             Ok(Err(reason)) | Err(Event::Lost(reason)) => {
@@ -103,19 +108,38 @@ impl Socket {
     }
 }
 
-async fn connect(address: String, turn: usize, security: Security) -> Result<Ws, String> {
-    if let Security::Tls { keyring, .. } = &security
+/// Returns the first connection that opens, with its address.
+async fn race(dial: Dial, turn: usize, security: Security) -> Result<(String, Ws), String> {
+    let security = &security;
+    let mut others = FuturesUnordered::new();
+    for (address, delay) in dial.others {
+        others.push(async move {
+            tokio::time::sleep(delay).await;
+            let ws = connect(&address, turn, security).await.ok()?;
+            Some((address, ws))
+        });
+    }
+    let mut opened = others.by_ref().filter_map(std::future::ready);
+    tokio::select! {
+        biased;
+        ws = connect(&dial.address, turn, security) => Ok((dial.address.clone(), ws?)),
+        Some(winner) = opened.next() => Ok(winner),
+    }
+}
+
+async fn connect(address: &str, turn: usize, security: &Security) -> Result<Ws, String> {
+    if let Security::Tls { keyring, .. } = security
         && let Err(why) = keyring.refresh()
     {
         log::warn!("certificates have changed and cannot be used, the old ones stay: {why}");
     }
-    let stream = tls::dial(&address, turn, &security).await.map_err(|error| error.to_string())?;
+    let stream = tls::dial(address, turn, security).await.map_err(|error| error.to_string())?;
     let config = WebSocketConfig::default()
         .read_buffer_size(READ_BYTES)
         .max_message_size(Some(MAX_MESSAGE_BYTES))
         .max_frame_size(Some(MAX_MESSAGE_BYTES));
     let url = format!("ws://{address}{SESSION_PATH}");
-    match client_async_with_config(url, stream, Some(config)).await {
+    match client_async_with_config(url, Metered::new(stream), Some(config)).await {
         Ok((ws, _)) => Ok(ws),
         Err(Error::Http(answer)) if answer.status() == StatusCode::UPGRADE_REQUIRED => {
             Err("the node takes encrypted connections only: name its CA (Builder::ca, --ca, QUORATE_CA)".to_owned())
@@ -166,7 +190,10 @@ fn write(
 
 fn read(ws: &mut Ws, context: &mut Context<'_>) -> Poll<Event> {
     loop {
-        let message = match Pin::new(&mut *ws).poll_next(context) {
+        let polled = Pin::new(&mut *ws).poll_next(context);
+        let has_read = ws.get_mut().take_progress();
+        let message = match polled {
+            Poll::Pending if has_read => return Poll::Ready(Event::Arriving),
             Poll::Pending => return Poll::Pending,
             Poll::Ready(message) => message,
         };

@@ -241,6 +241,7 @@ impl Driver {
                 Wake::Due => self.watcher.tick(now),
                 Wake::Socket(Event::Connected) => self.watcher.connected(now),
                 Wake::Socket(Event::Frame(bytes)) => self.watcher.frame(now, frame.insert(bytes)),
+                Wake::Socket(Event::Arriving) => self.watcher.frame(now, &Bytes::new()),
                 Wake::Socket(Event::Lost(_)) => self.watcher.disconnected(now),
             }
             self.carry_out(frame.as_ref());

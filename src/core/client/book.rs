@@ -425,6 +425,11 @@ impl Book {
         self.waiting > 0
     }
 
+    /// The size of the writes that wait for an answer.
+    pub(super) fn bytes_in_flight(&self) -> u64 {
+        self.room.in_flight()
+    }
+
     pub(super) fn has_unsent(&self) -> bool {
         !self.fresh.is_empty() || !self.resend.is_empty()
     }

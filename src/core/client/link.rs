@@ -1,12 +1,15 @@
 //! A session's connection: choosing a node, backing off, sending requests, and leaving the node.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
 use super::{Action, Config, Outcome, Session, Trouble};
 use crate::types::Moment;
-use crate::wire::client::{ErrorCode, Expect, Failure, Hello, Limits, Op, Success, encode_request};
+use crate::wire::client::{
+    ErrorCode, Expect, Failure, Hello, Limits, Op, Relay, Success, encode_request,
+};
 
 /// The client stops learning addresses once it knows this many.
 const MAX_ENDPOINTS: usize = 64;
@@ -38,6 +41,8 @@ pub(super) struct Leaving {
     pub(super) next: Option<String>,
     /// Whether a new session is needed.
     pub(super) expired: bool,
+    /// Whether to stay instead if replies are missing, because the node still serves the client.
+    pub(super) is_optional: bool,
 }
 
 impl Link {
@@ -91,6 +96,10 @@ impl Route {
         }
     }
 
+    pub(super) fn endpoints(&self) -> &[String] {
+        &self.endpoints
+    }
+
     pub(super) fn count(&self) -> usize {
         self.endpoints.len()
     }
@@ -121,6 +130,13 @@ impl Route {
             self.tried.push(next.clone());
         }
         next
+    }
+
+    /// Like [`Self::next`], but skips the `failed` endpoints unless a redirect leads there.
+    pub(super) fn next_except(&mut self, failed: &BTreeSet<String>) -> String {
+        let turns = if self.hint.is_some() { 0 } else { 2 * self.count() };
+        let found = (0..turns).map(|_| self.next()).find(|address| !failed.contains(address));
+        found.unwrap_or_else(|| self.next())
     }
 
     /// The next endpoint in turn, preferring those not tried since the last pause.
@@ -168,25 +184,29 @@ impl Session {
         if until > self.now || !self.is_wanted() {
             return;
         }
-        let address = self.route.next();
+        let dial = self.next_dial();
         self.heard = self.now;
-        self.link = Link::Connecting { address: address.clone() };
-        self.actions.push_back(Action::Connect { address });
+        self.link = Link::Connecting { address: dial.address.clone() };
+        self.actions.push_back(Action::Connect(dial));
     }
 
     /// Sends `hello` on the newly established connection.
-    pub(super) fn greet(&mut self) {
-        let Link::Connecting { address } = &self.link else { return };
-        self.link = Link::Greeting { address: address.clone() };
+    pub(super) fn greet(&mut self, address: &str) {
+        let Link::Connecting { .. } = &self.link else { return };
+        self.link = Link::Greeting { address: address.to_owned() };
+        self.dialing.opened(self.now, address);
+        self.patience.has_signs = false;
         self.heard = self.now;
         self.resumed_idle = self.session.is_some_and(|number| number != 0) && self.book.is_empty();
+        self.actions.push_back(Action::Send(self.hello(self.session, self.wish())));
+    }
+
+    pub(super) fn hello(&self, session: Option<u64>, relay: Option<Relay>) -> Bytes {
         let token = self.config.token.clone();
         let client = self.config.client_name.clone();
-        let relay = self.config.relay.filter(|_| !self.config.pinned);
-        let hello = Op::Hello(Hello { session: self.session, token, client, relay });
         let mut out = BytesMut::new();
-        encode_request(&mut out, 0, &hello, 0);
-        self.actions.push_back(Action::Send(out.freeze()));
+        encode_request(&mut out, 0, &Op::Hello(Hello { session, token, client, relay }), 0);
+        out.freeze()
     }
 
     /// Sends all calls that are ready, in as few messages as the size limit allows.
@@ -231,6 +251,7 @@ impl Session {
 
     fn send(&mut self, message: Bytes, owed: bool) {
         if !owed {
+            self.patience.progress = self.now;
             self.heard = self.now;
         }
         self.actions.push_back(Action::Send(message));
@@ -274,7 +295,9 @@ impl Session {
     pub(super) fn leave(&mut self, next: Option<String>, expired: bool) {
         let until = self.now + self.config.drain;
         let Link::Open { leaving, .. } = &mut self.link else { return };
-        let leaving = leaving.get_or_insert(Leaving { until, next: None, expired: false });
+        leaving.take_if(|plan| plan.is_optional);
+        let plan = Leaving { until, next: None, expired: false, is_optional: false };
+        let leaving = leaving.get_or_insert(plan);
         leaving.expired |= expired;
         if next.is_some() {
             leaving.next = next;
@@ -285,6 +308,9 @@ impl Session {
     /// leader, or if the last node was unreachable and an untried endpoint remains. Otherwise it
     /// follows a growing pause.
     fn move_on(&mut self, next: Option<String>, unreachable: bool) {
+        self.end_probe();
+        self.probing.has_moved =
+            matches!(&self.link, Link::Open { leaving: Some(plan), .. } if plan.is_optional);
         if self.link.address().is_some() {
             self.actions.push_back(Action::Disconnect);
         }
@@ -313,13 +339,26 @@ impl Session {
         self.move_on(next, false);
     }
 
+    fn is_relayed(&self) -> bool {
+        let Some(welcome) = self.welcome.as_ref().filter(|_| self.wish().is_some()) else {
+            return false;
+        };
+        welcome.leader.as_ref().is_some_and(|leader| leader.id != welcome.node)
+    }
+
     /// Handles a connection that failed or was closed by the node.
     pub(super) fn lose(&mut self, reason: &str) {
         let unreachable = matches!(self.link, Link::Connecting { .. });
+        let is_relayed = self.is_relayed();
         let (next, expired) = match &mut self.link {
             Link::Idle { .. } => return,
             Link::Open { leaving: Some(leaving), .. } => (leaving.next.take(), leaving.expired),
-            Link::Connecting { .. } | Link::Greeting { .. } | Link::Open { .. } => (None, false),
+            // A follower closes the connection when the leader changes, but remains the nearest.
+            Link::Open { address, .. } => (is_relayed.then(|| address.clone()), false),
+            Link::Connecting { address } | Link::Greeting { address } => {
+                self.dialing.missed(address);
+                (None, false)
+            }
         };
         let address = self.link.address().unwrap_or_default();
         let lost = format!("{address}: {reason}");
@@ -354,6 +393,11 @@ impl Session {
                     self.abandon();
                 }
             }
+            Link::Open { leaving: plan @ Some(Leaving { is_optional: true, .. }), .. }
+                if self.book.is_waiting() =>
+            {
+                plan.take_if(|plan| plan.until <= self.now);
+            }
             Link::Open { leaving: Some(leaving), .. } => {
                 if leaving.until <= self.now || !self.book.is_waiting() {
                     let next = leaving.next.take();
@@ -373,6 +417,8 @@ impl Session {
         let address = self.link.address().unwrap_or_default();
         let silence = self.silence().as_millis();
         self.trouble = Some(Trouble::Lost(format!("{address}: no answer for {silence} ms")));
+        self.dialing.missed(address);
+        self.extend_patience();
         self.depart(None);
     }
 
@@ -402,9 +448,8 @@ impl Session {
     }
 
     pub(super) fn keep_alive(&mut self) {
-        if !matches!(self.link, Link::Open { leaving: None, .. })
-            || self.ping_at().is_none_or(|at| at > self.now)
-        {
+        let due = self.ping_at().into_iter().chain(self.question_at()).min();
+        if !self.is_open() || due.is_none_or(|at| at > self.now) {
             return;
         }
         let owed = self.book.owes();

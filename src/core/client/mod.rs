@@ -54,10 +54,14 @@ use crate::wire::client::{ErrorCode, Failure, Limits, Op, Relay, Success, Welcom
 use book::Book;
 use link::{Link, Route};
 
+pub use dialing::Dial;
 pub use watching::{Watcher, WatcherAction};
 
 mod book;
+mod dialing;
 mod link;
+mod patience;
+mod probing;
 mod replies;
 mod room;
 mod stores;
@@ -77,6 +81,7 @@ pub struct Config {
     /// Stay on the given endpoints, and return `not_leader` instead of following redirects.
     pub pinned: bool,
     /// When a follower should serve the connection instead of redirecting it. Ignored if pinned.
+    /// With this, the client also looks for the nearest node, and asks others about a silent one.
     pub relay: Option<Relay>,
     /// Connect without a session, so a write that may have been executed is never resent.
     pub sessionless: bool,
@@ -181,15 +186,18 @@ pub enum Outcome {
 /// An action for the driver. Actions must be carried out in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Open a connection, then call [`Session::connected`] or [`Session::disconnected`].
-    Connect {
-        /// The node's client address.
-        address: String,
-    },
+    /// Open a connection, then call [`Session::connected_to`] or [`Session::disconnected`].
+    Connect(Dial),
     /// Close the connection, or stop opening it. Report no more events from it.
     Disconnect,
     /// Send a binary message.
     Send(Bytes),
+    /// Open a second connection, then call [`Session::probe_connected`] or [`Session::probe_lost`].
+    Probe(Dial),
+    /// Send a binary message on the second connection. Pass replies to [`Session::probe_frame`].
+    SendProbe(Bytes),
+    /// Close the second connection, or stop opening it. Report no more events from it.
+    EndProbe,
     /// A call has ended.
     Complete {
         /// The token that [`Session::submit`] returned.
@@ -207,6 +215,9 @@ pub struct Session {
     book: Book,
     link: Link,
     route: Route,
+    dialing: dialing::Dialing,
+    patience: patience::Patience,
+    probing: probing::Probing,
     /// The session's number once it is created, or 0 for a sessionless client.
     session: Option<u64>,
     /// The reply to the latest `hello`.
@@ -256,6 +267,9 @@ impl Session {
             book: Book::new(next_id),
             link: Link::Idle { until: now },
             route: Route::new(&config),
+            dialing: dialing::Dialing::default(),
+            patience: patience::Patience::default(),
+            probing: probing::Probing::default(),
             session,
             welcome: None,
             store: stores::Store::default(),
@@ -287,16 +301,28 @@ impl Session {
         token
     }
 
-    /// Reports that the connection is established.
+    /// Reports that the connection to the preferred address is established.
     pub fn connected(&mut self, now: Moment) {
+        self.connected_to(now, &self.here());
+    }
+
+    /// Reports that the connection is established, and which address won the race.
+    pub fn connected_to(&mut self, now: Moment, address: &str) {
         self.advance(now);
-        self.greet();
+        self.greet(address);
+    }
+
+    /// Reports that a part of a long message has arrived.
+    pub fn arriving(&mut self, now: Moment) {
+        self.heard = self.now.max(now);
+        self.advance(now);
     }
 
     /// Handles a binary message from the node.
     pub fn frame(&mut self, now: Moment, frame: &Bytes) {
         self.now = self.now.max(now);
         self.heard = self.now;
+        self.patience.has_signs |= frame.is_empty();
         self.receive(frame);
         self.advance(now);
     }
@@ -334,10 +360,10 @@ impl Session {
                 let resume = paused.then_some(self.pause_until);
                 let silent = self.book.owes().then(|| self.heard + self.silence());
                 let ping = self.ping_at();
-                [resume, silent, ping].into_iter().flatten().min()
+                [resume, silent, ping, self.question_at()].into_iter().flatten().min()
             }
         };
-        [by_link, self.book.first_deadline()].into_iter().flatten().min()
+        [by_link, self.probe_at(), self.book.first_deadline()].into_iter().flatten().min()
     }
 
     /// The session's number once it is created, or 0 for a sessionless client.
@@ -364,10 +390,9 @@ impl Session {
         self.link.address()
     }
 
-    /// How long a node may be silent while a reply is outstanding. This allows time to transfer the
-    /// longest request to the node and on to a quorum.
-    fn silence(&self) -> Duration {
-        self.config.silence.max(2 * self.limits().longest_transfer())
+    /// A copy of [`Self::address`], or an empty string.
+    fn here(&self) -> String {
+        self.address().unwrap_or_default().to_owned()
     }
 
     fn limits(&self) -> Limits {
@@ -403,6 +428,7 @@ impl Session {
             self.expire_call(token);
         }
         self.check_link();
+        self.check_probe();
         self.keep_alive();
     }
 

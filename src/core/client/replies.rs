@@ -23,6 +23,7 @@ impl Session {
     fn protocol_error(&mut self, reason: &str) {
         let address = self.link.address().unwrap_or_default();
         self.trouble = Some(Trouble::Lost(format!("{address}: {reason}")));
+        self.dialing.refused(address);
         self.depart(None);
     }
 
@@ -73,17 +74,21 @@ impl Session {
         self.inherit(welcome.next_id);
         let elsewhere = welcome.leader.clone().filter(|leader| leader.id != welcome.node);
         self.session = Some(welcome.session);
-        self.welcome = Some(welcome);
+        // A follower up to 0.2.0 welcomes a sessionless client without serving it. One that relays
+        // sends a sign of life first.
+        let may_relay = self.wish().is_some() && (welcome.session != 0 || self.patience.has_signs);
+        let address = self.here();
+        let welcome = self.welcome.insert(welcome);
         self.alive = self.now;
-        if let Some(leader) = elsewhere
-            && !self.config.pinned
-            && self.config.relay.is_none()
-        {
-            return self.depart(Some(leader.address));
+        if let Some(leader) = elsewhere.filter(|_| !self.config.pinned) {
+            self.route.learn(&leader.address);
+            if !may_relay {
+                self.dialing.redirected(&address, leader.clone());
+                return self.depart(Some(leader.address));
+            }
         }
-        if let Some(address) = self.link.address() {
-            self.link = Link::Open { address: address.to_owned(), leaving: None };
-        }
+        self.dialing.welcomed(&address, welcome);
+        self.link = Link::Open { address, leaving: None };
     }
 
     fn not_greeted(&mut self, failure: Failure) {
@@ -111,6 +116,10 @@ impl Session {
             | ErrorCode::NotFound
             | ErrorCode::Internal => {
                 let next = self.hint(&failure);
+                match failure.leader.clone().filter(|_| next.is_some()) {
+                    Some(leader) => self.dialing.redirected(&self.here(), leader),
+                    None => self.dialing.refused(&self.here()),
+                }
                 self.trouble = Some(Trouble::Refused(failure));
                 self.depart(next);
             }
@@ -153,10 +162,15 @@ impl Session {
         }
         self.route.succeeded();
         self.trouble = None;
+        self.patience.progress = self.now;
+        if is_write {
+            self.patience.doublings = 0;
+        }
         if is_bye {
             self.ended = true;
             self.leave(None, !self.config.sessionless);
         }
+        self.search();
     }
 
     fn learn(&mut self, success: &Success) {
@@ -224,6 +238,11 @@ impl Session {
         match failure.code {
             ErrorCode::NotLeader | ErrorCode::NoLeader => {
                 let next = self.hint(&failure);
+                if let Some(leader) = &failure.leader {
+                    self.dialing.learn_leader(leader.clone());
+                } else if self.welcome.as_ref().is_some_and(|welcome| welcome.leader.is_none()) {
+                    self.dialing.refused(&self.here());
+                }
                 if next.is_none() {
                     self.pause();
                 }

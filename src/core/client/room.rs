@@ -17,6 +17,10 @@ impl Room {
         self.most.is_none_or(|most| self.under_way == 0 || self.under_way + bytes <= most)
     }
 
+    pub(super) fn in_flight(&self) -> u64 {
+        self.under_way
+    }
+
     pub(super) fn sent(&mut self, bytes: u64) {
         self.under_way += bytes;
     }

@@ -12,6 +12,7 @@ use crate::wire::client::{
 };
 
 mod deadlines;
+mod distance;
 mod failover;
 mod promises;
 mod resolved;
@@ -30,6 +31,9 @@ struct Rig {
     sent: Vec<Request>,
     messages: usize,
     connects: Vec<String>,
+    /// The other addresses of the latest race.
+    others: Vec<(String, Duration)>,
+    probe: Option<Dial>,
     disconnects: usize,
     completed: Vec<(u64, Outcome)>,
 }
@@ -46,6 +50,8 @@ impl Rig {
             sent: Vec::new(),
             messages: 0,
             connects: Vec::new(),
+            others: Vec::new(),
+            probe: None,
             disconnects: 0,
             completed: Vec::new(),
         };
@@ -78,7 +84,13 @@ impl Rig {
             actions += 1;
             assert!(actions < 10_000, "the session never rests");
             match action {
-                Action::Connect { address } => self.connects.push(address),
+                Action::Connect(dial) => {
+                    self.connects.push(dial.address);
+                    self.others = dial.others;
+                }
+                Action::Probe(dial) => assert_eq!(self.probe.replace(dial), None),
+                Action::SendProbe(_) => assert!(self.probe.is_some()),
+                Action::EndProbe => assert!(self.probe.take().is_some()),
                 Action::Disconnect => self.disconnects += 1,
                 Action::Complete { token, outcome } => self.completed.push((token, outcome)),
                 Action::Send(frame) => {

@@ -145,6 +145,7 @@ impl World {
             self.complete(id, token, outcome);
         }
         self.hang_up(id);
+        self.end_probe(id);
         self.observer.sometimes(Sometimes::SessionTakenOver);
         self.pump(id);
     }
@@ -153,7 +154,11 @@ impl World {
         let now = Moment(self.now);
         let Some(client) = self.clients.get_mut(&id) else { return };
         match what {
-            Noticed::Connected => client.session.connected(now),
+            Noticed::Connected => {
+                let conn = self.ends.get(&id).and_then(|end| self.conns.get(&end.conn?));
+                let node = conn.expect("the connection has just opened").node;
+                client.session.connected_to(now, &format!("n{node}"));
+            }
             Noticed::Frame(frame) => client.session.frame(now, frame),
             Noticed::Lost => client.session.disconnected(now, "the connection was lost"),
             Noticed::Time => client.session.tick(now),
@@ -165,7 +170,10 @@ impl World {
     pub(super) fn pump(&mut self, id: u64) {
         while let Some(action) = self.clients.get_mut(&id).and_then(|c| c.session.poll()) {
             match action {
-                Action::Connect { address } => self.connect(id, &address),
+                Action::Connect(dial) => self.race(id, &dial),
+                Action::Probe(dial) => self.begin_probe(id, &dial),
+                Action::SendProbe(frame) => self.send_probe(id, frame),
+                Action::EndProbe => self.end_probe(id),
                 Action::Disconnect => self.hang_up(id),
                 Action::Send(frame) => self.post(id, frame),
                 Action::Complete { token, outcome } => self.complete(id, token, outcome),

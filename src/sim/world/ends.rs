@@ -1,11 +1,15 @@
 //! The client side of connections, shared by calling and watching clients.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use quorate_core::client::Session;
 use quorate_core::types::{Moment, NodeId};
 
 use super::World;
 use super::gateway::{Conn, Standing};
 use super::queue::Event;
+use super::races::Races;
 use crate::chance::Chance;
 
 /// How many immediate wake-ups in a row mean that a client is in a busy loop.
@@ -15,6 +19,7 @@ const MOST_SPINS: u64 = 10_000;
 pub(super) struct End {
     /// The client's newest connection.
     pub(super) conn: Option<u64>,
+    pub(super) races: Races,
     chance: Chance,
     wake_at: u64,
     /// How often the client has asked to be woken at a time in the past.
@@ -39,7 +44,8 @@ fn node_of(address: &str) -> NodeId {
 impl World {
     /// Registers a client and wakes it.
     pub(super) fn add_end(&mut self, id: u64, chance: Chance) {
-        self.ends.insert(id, End { conn: None, chance, wake_at: u64::MAX, spins: 0 });
+        let races = Races::default();
+        self.ends.insert(id, End { conn: None, races, chance, wake_at: u64::MAX, spins: 0 });
         self.queue.push(self.now, Event::Wake { client: id });
     }
 
@@ -96,6 +102,12 @@ impl World {
     }
 
     pub(super) fn connect(&mut self, id: u64, address: &str) {
+        let conn = self.dial_after(id, address, Duration::ZERO);
+        self.ends.entry(id).and_modify(|end| end.conn = Some(conn));
+    }
+
+    /// Begins to open a connection after `delay`, and returns its number.
+    pub(super) fn dial_after(&mut self, id: u64, address: &str, delay: Duration) -> u64 {
         let conn = self.next_conn;
         self.next_conn += 1;
         let known = Conn {
@@ -112,11 +124,10 @@ impl World {
             last_to_client: 0,
         };
         self.conns.insert(conn, known);
-        if let Some(end) = self.ends.get_mut(&id) {
-            end.conn = Some(conn);
-        }
+        let Moment(start) = Moment(self.now) + delay;
         let latency = self.latency(conn);
-        self.queue.push(self.now + latency, Event::Open { conn });
+        self.queue.push(start + latency, Event::Open { conn });
+        conn
     }
 
     /// A connection attempt reaches the node's address. The node may be down.
@@ -140,7 +151,9 @@ impl World {
         if !stands {
             return self.lost(conn);
         }
+        self.win(conn);
         if let Some(client) = self.on(conn) {
+            self.end_race(client);
             self.noticed(client, &Noticed::Connected);
         }
     }
@@ -154,9 +167,11 @@ impl World {
 
     /// The client notices that its connection is gone.
     pub(super) fn lost(&mut self, conn: u64) {
+        self.report_probe(conn, Session::probe_lost);
         let client = self.on(conn);
         self.closed(conn);
         let Some(client) = client else { return };
+        self.end_race(client);
         if let Some(end) = self.ends.get_mut(&client) {
             end.conn = None;
         }
@@ -179,6 +194,7 @@ impl World {
 
     /// The client disconnects. The node notices after receiving the data sent before.
     pub(super) fn hang_up(&mut self, id: u64) {
+        self.end_race(id);
         let Some(conn) = self.ends.get_mut(&id).and_then(|end| end.conn.take()) else { return };
         let latency = self.latency(conn);
         if let Some(known) = self.conns.get_mut(&conn) {
@@ -208,6 +224,10 @@ impl World {
     /// Sends a frame from a client, if it is connected.
     pub(super) fn send_up(&mut self, id: u64, frame: Bytes) {
         let Some(conn) = self.ends.get(&id).and_then(|end| end.conn) else { return };
+        self.send_on(conn, frame);
+    }
+
+    pub(super) fn send_on(&mut self, conn: u64, frame: Bytes) {
         let latency = self.latency(conn);
         let now = self.now;
         if let Some(known) = self.conns.get_mut(&conn) {
@@ -224,6 +244,8 @@ impl World {
         }
         if let Some(client) = self.on(conn) {
             self.noticed(client, &Noticed::Frame(frame));
+        } else {
+            self.report_probe(conn, |session, now| session.probe_frame(now, frame));
         }
     }
 }

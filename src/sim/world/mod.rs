@@ -14,7 +14,7 @@
 //! | `network.rs`, `handshake.rs`, `snapshots.rs` | links and transfers between nodes |
 //! | `gateway.rs`, `admission.rs`, `order.rs`, `tokens.rs`, `watches.rs` | the node's side of clients |
 //! | `relays.rs`, `lanes.rs` | followers that serve clients through the leader |
-//! | `ends.rs` | the client's side of connections |
+//! | `ends.rs`, `races.rs` | the client's side of connections |
 //! | `clients.rs`, `workload.rs`, `puzzles.rs` | clients that make and resolve calls |
 //! | `watchers.rs` | clients that watch |
 //! | `faults.rs`, `operator.rs`, `versions.rs` | faults, membership changes, upgrades |
@@ -62,6 +62,7 @@ mod order;
 mod proposals;
 mod puzzles;
 mod queue;
+mod races;
 mod recreate;
 mod relays;
 mod shortcuts;

@@ -183,6 +183,7 @@ impl World {
             Admission::Direct => self.enter(conn, node, session),
             Admission::Through(tunnel) => {
                 guest.tunnel = Some(tunnel);
+                self.send_down(conn, Bytes::new());
                 self.enter(conn, node, session);
             }
             Admission::Redirect => {

@@ -135,7 +135,8 @@ impl World {
     fn carry_out(&mut self) {
         while let Some(action) = self.session.poll() {
             match action {
-                Action::Connect { .. } => {
+                Action::Probe(_) | Action::SendProbe(_) | Action::EndProbe => panic!("a probe"),
+                Action::Connect(_) => {
                     assert!(!self.connecting && !self.connected);
                     self.connecting = true;
                 }

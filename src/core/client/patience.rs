@@ -1,0 +1,74 @@
+//! Tells a slow node from a lost one. Leaving a slow node only adds to its load, because all
+//! unanswered writes are sent again.
+
+use std::time::Duration;
+
+use super::Session;
+use super::link::Link;
+use crate::types::Moment;
+
+/// The shortest silence that is suspicious. Nodes send a sign of life every 250 ms.
+const OVERDUE: Duration = Duration::from_millis(400);
+/// For how many times the allowed silence a node may answer pings and nothing else.
+const PINGED_SILENCES: u32 = 3;
+/// With this many bytes in flight, a ping may be stuck in the queue of a narrow link.
+const LARGE_BYTES: u64 = 64 << 10;
+/// How often the allowed silence may double.
+const MOST_DOUBLINGS: u32 = 3;
+
+/// What the client knows about the current wait for answers.
+#[derive(Debug, Default)]
+pub(super) struct Patience {
+    /// When a call last succeeded, or the wait began.
+    pub(super) progress: Moment,
+    /// Whether this connection has carried a sign of life. Nodes up to 0.2.0 send none.
+    pub(super) has_signs: bool,
+    /// How often the client has left with large writes in flight, since a write last succeeded.
+    pub(super) doublings: u32,
+}
+
+impl Session {
+    /// Whether the node owes an answer and has been silent for unusually long.
+    #[must_use]
+    pub fn is_overdue(&self) -> bool {
+        self.overdue_at().is_some_and(|at| at <= self.now)
+    }
+
+    pub(super) fn overdue_at(&self) -> Option<Moment> {
+        let owes = match self.link {
+            Link::Idle { .. } | Link::Connecting { .. } => false,
+            Link::Greeting { .. } => true,
+            Link::Open { .. } => self.book.owes(),
+        };
+        let is_watched = owes && self.wish().is_some();
+        is_watched.then(|| self.heard + OVERDUE.max(2 * self.dialing.opening))
+    }
+
+    /// How long a node may be silent while a reply is outstanding. This allows time to transfer the
+    /// longest request to the node and on to a quorum.
+    pub(super) fn silence(&self) -> Duration {
+        let usual = self.config.silence.max(2 * self.limits().longest_transfer());
+        let doublings = if self.may_be_congested() { self.patience.doublings } else { 0 };
+        usual.saturating_mul(1 << doublings)
+    }
+
+    /// When to ask a node that sends no signs of life whether it is still there.
+    pub(super) fn question_at(&self) -> Option<Moment> {
+        if self.patience.has_signs || self.book.is_pinging() {
+            return None;
+        }
+        let longest = self.config.silence.saturating_mul(PINGED_SILENCES);
+        self.overdue_at().filter(|at| at.since(self.patience.progress) < longest)
+    }
+
+    /// Allows more time on the next connection, if this one may only have been narrow.
+    pub(super) fn extend_patience(&mut self) {
+        if self.may_be_congested() && self.wish().is_some() {
+            self.patience.doublings = (self.patience.doublings + 1).min(MOST_DOUBLINGS);
+        }
+    }
+
+    fn may_be_congested(&self) -> bool {
+        self.book.bytes_in_flight() >= LARGE_BYTES
+    }
+}

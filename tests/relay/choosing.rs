@@ -1,0 +1,90 @@
+//! Which node the Rust client chooses by itself.
+
+use std::time::Duration;
+
+use quorate_client::{Builder, Client};
+use quorate_core::wire::client::Relay;
+use quorate_harness::proxy::{Delay, Place, Rules, Way};
+use quorate_harness::wait_for;
+
+use super::{SOON, Three};
+
+impl Three {
+    /// A client's default settings, with the leader listed first.
+    fn builder(&self) -> Builder {
+        let endpoints =
+            [self.leader, self.third, self.follower].map(|id| self.cluster.endpoint(id));
+        Client::builder().endpoints(endpoints).deadline(SOON)
+    }
+}
+
+fn way_to(node: u64) -> Way {
+    Way::new(Place::Clients, Place::Node(node))
+}
+
+async fn node_of(client: &Client) -> u64 {
+    client.connection().await.unwrap().node.unwrap().0
+}
+
+async fn count(client: &Client) -> i64 {
+    client.increment("count", 1).await.unwrap().number
+}
+
+/// Counts until the client is at `node`. No step may be lost or doubled on the way.
+async fn count_until_at(client: &Client, node: u64) {
+    wait_for("the client at the expected node", SOON, async || {
+        let (first, second) = tokio::join!(count(client), count(client));
+        assert_eq!(first.abs_diff(second), 1);
+        (node_of(client).await == node).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_client_finds_the_follower_beside_it_even_if_it_was_given_only_the_leader() {
+    let three = Three::start().await;
+    three.move_apart().await;
+    three.served(None, Relay::Near).await;
+    for far in [three.leader, three.third] {
+        let delay = Delay::Fixed(Duration::from_millis(200));
+        three.cluster.net().change(way_to(far), |rules| rules.delay = delay);
+    }
+    let leader_only = Client::builder().endpoint(three.cluster.endpoint(three.leader));
+    for builder in [three.builder(), three.builder().sessionless(true), leader_only] {
+        count_until_at(&builder.connect().await.unwrap(), three.follower).await;
+    }
+    let direct = three.builder().relay(false).connect().await.unwrap();
+    assert_eq!(node_of(&direct).await, three.leader);
+}
+
+#[tokio::test]
+async fn a_client_writes_through_a_follower_while_it_does_not_hear_the_leader() {
+    let three = Three::start().await;
+    let client = three.builder().connect().await.unwrap();
+    count_until_at(&client, three.leader).await;
+    let before = count(&client).await;
+    three.cluster.net().set(way_to(three.leader).back(), Rules::cut());
+    assert_eq!(count(&client).await, before + 1);
+    assert_ne!(node_of(&client).await, three.leader);
+
+    three.cluster.net().heal();
+    count_until_at(&client, three.leader).await;
+}
+
+#[tokio::test]
+async fn a_new_client_writes_although_the_leader_does_not_hear_it() {
+    let three = Three::start().await;
+    three.cluster.net().set(way_to(three.leader), Rules::cut());
+    let follower_only = Client::builder().endpoint(three.cluster.endpoint(three.follower));
+    assert_eq!(count(&follower_only.deadline(SOON).start().unwrap()).await, 1);
+    assert_eq!(count(&three.builder().sessionless(true).start().unwrap()).await, 2);
+}
+
+#[tokio::test]
+async fn a_client_does_not_wait_out_the_silence_of_a_vanished_leader() {
+    let three = Three::start().await;
+    let client = three.builder().silence(10 * SOON).connect().await.unwrap();
+    assert_eq!(count(&client).await, 1);
+    three.cluster.pause(three.leader);
+    assert_eq!(count(&client).await, 2);
+}
