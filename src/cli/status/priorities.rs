@@ -22,7 +22,7 @@ pub(super) fn line(survey: &Survey) -> Option<String> {
 fn outlook(leader: &Status, best: &Status) -> String {
     if let Some(Successor { id, wait_ms }) = leader.successor {
         format!("node {id} takes over in {} s", wait_ms.div_ceil(1_000))
-    } else if leader.levels.iter().any(|member| member.level < V0_3) {
+    } else if best.levels.iter().any(|member| member.level < V0_3) {
         "they apply once all members are upgraded".to_owned()
     } else {
         let needs = "a vote, the whole log, disk space and links to all voters";

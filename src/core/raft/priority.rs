@@ -71,8 +71,8 @@ pub(super) struct Priorities {
     /// When each voter last answered a probe.
     echoes: BTreeMap<NodeId, Moment>,
     pub(super) bidders: BTreeMap<NodeId, Bidder>,
-    /// The target of the last transfer that was abandoned.
-    pub(super) failed_target: Option<NodeId>,
+    /// The target of the last transfer that was abandoned, and until when it is avoided.
+    pub(super) failed_target: Option<(NodeId, Moment)>,
 }
 
 impl Node {

@@ -63,9 +63,10 @@ impl Node {
 
     /// Among the level voters, the nearest of those with the highest priority.
     pub(super) fn nearest_successor(&self, now: Moment) -> Option<NodeId> {
+        let failed = self.priorities.failed_target.filter(|(_, until)| now < *until);
         let ranked = self.membership.voters().filter_map(|id| {
             let progress = self.level_voter(now, id)?;
-            let is_able = self.priorities.failed_target != Some(id)
+            let is_able = failed.is_none_or(|(target, _)| target != id)
                 && self.bidder(now, id).is_none_or(|it| self.could_lead(now, id, &it.bid));
             let is_steady = !self.priorities.failures.are_repeated(now, id);
             let bid = self.ready_bid(now, id).filter(|(_, wait)| is_steady || wait.is_zero());

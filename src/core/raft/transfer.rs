@@ -104,9 +104,10 @@ impl Node {
         let Role::Leader(leader) = &mut self.role else { return };
         if let Some(transfer) = leader.transfer.take() {
             self.note(Note::TransferFailed { to: transfer.to });
-            self.priorities.failed_target = Some(transfer.to);
+            let timeout = self.config.election_timeout;
+            self.priorities.failed_target = Some((transfer.to, now + timeout * 4));
             if transfer.ticket.is_none() {
-                self.priorities.failures.add(now, self.config.election_timeout, transfer.to);
+                self.priorities.failures.add(now, timeout, transfer.to);
                 self.priorities.bidders.remove(&transfer.to);
             }
             self.out.refused.extend(transfer.refusal());

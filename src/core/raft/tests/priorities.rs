@@ -42,6 +42,8 @@ fn stays(cluster: &mut Cluster, leader: u64, ms: u64) {
 
 fn transfer(cluster: &mut Cluster, from: u64, to: Option<u64>) {
     let ticket = cluster.ticket();
+    // The checks must know the ticket, in case it is refused.
+    cluster.checks.asked_to_read(from, ticket);
     cluster.feed(from, Input::TransferLeadership { ticket, to: to.map(NodeId) });
 }
 
@@ -167,6 +169,19 @@ fn a_stopping_leader_picks_the_nearest_able_voter_of_the_highest_priority() {
     assert_eq!(successor([0; 5], |it| it.feed(3, Input::ShortOfSpace(true))), 4);
     assert_eq!(successor([9, 2, 0, 1, 2], |_| {}), 5);
     assert_eq!(successor([9, 2, 0, 1, 2], |it| it.cut(5, 4)), 2);
+}
+
+#[test]
+fn a_stopping_leader_tries_another_voter_if_the_first_does_not_take_over() {
+    let mut cluster = cluster(&[9, 5, 0]);
+    cluster.run(500);
+    cluster.feed(1, Input::Surroundings(stopping()));
+    cluster.feed(2, Input::Surroundings(stopping()));
+    transfer(&mut cluster, 1, None);
+    cluster.run(520);
+    assert_eq!(cluster.leader(), Some(1));
+    transfer(&mut cluster, 1, None);
+    await_leader(&mut cluster, 3, 50);
 }
 
 #[test]
