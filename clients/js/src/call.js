@@ -30,6 +30,11 @@ export class Call {
   isBarrier = false;
   /** A node has refused the token once, and the call has been tried with the current one. */
   wasUnauthenticated = false;
+  /** It was open when a connection ended. */
+  wasInterrupted = false;
+  hasEnded = false;
+  /** @type {{minRevision: number, retries: number} | undefined} Set for a stale read. */
+  stale;
   /** @type {SharedDeadline | undefined} */
   deadline;
   deadlineIndex = 0;
@@ -69,6 +74,7 @@ export class Call {
   }
 
   #finish() {
+    this.hasEnded = true;
     this.deadline?.remove(this);
     this.stopListening();
   }

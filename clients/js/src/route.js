@@ -73,7 +73,7 @@ export function withoutCredentials(text) {
  * When all have been tried, there is a pause that grows with each round.
  */
 export class Route {
-  /** @type {string | undefined} The address that `next` returned last. */
+  /** @type {string | undefined} The address that was chosen last. */
   current;
   /** @type {string | undefined} */
   #hint;
@@ -103,9 +103,19 @@ export class Route {
    */
   hint(address) {
     if (!address) return;
+    this.learn(address);
+    this.#hint = address;
+  }
+
+  /** @param {string} address */
+  learn(address) {
     const isNew = !this.endpoints.includes(address);
     if (isNew && this.endpoints.length < MAX_ADDRESSES) this.endpoints.push(address);
-    this.#hint = address;
+  }
+
+  /** @param {string} address */
+  others(address) {
+    return this.endpoints.filter((other) => other !== address);
   }
 
   /**

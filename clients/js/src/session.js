@@ -4,18 +4,21 @@
 // order (docs/protocol.md, sections 4 and 10).
 
 import { Call } from "./call.js";
+import { Calls } from "./calls.js";
 import { SharedDeadline } from "./deadlines.js";
-import { NotExecuted, SetupError, Unknown, closedError, errorFrom, outcome } from "./errors.js";
-import { Outbox } from "./outbox.js";
+import { SetupError, closedError, errorFrom, outcome } from "./errors.js";
+import { CHECK_MS, Monitor, Silence } from "./monitor.js";
+import { Probes } from "./probes.js";
 import { Refusal } from "./refusal.js";
 import { withoutCredentials } from "./route.js";
-import { PATIENCE_MS } from "./socket.js";
+import { Selector } from "./selector.js";
+import { StaleReads } from "./stale.js";
 import { onAbort, sleep } from "./waiting.js";
 
 /**
  * @import { Failure } from "./errors.js"
  * @import { Route } from "./route.js"
- * @import { Dial, Result, Socket } from "./socket.js"
+ * @import { Dial, Dialer, Result, Socket } from "./socket.js"
  * @import { Arguments } from "./wire.js"
  */
 /** @typedef {"connecting" | "connected" | "closed"} State */
@@ -23,6 +26,10 @@ import { onAbort, sleep } from "./waiting.js";
 /** Refusals of `hello` that every other node would repeat. */
 const FINAL_CODES = ["unauthenticated", "permission_denied", "bad_request", "unsupported"];
 const BYE_DEADLINE_MS = 1000;
+/** Holds back new calls like a refusal, until the connection has answered all of its own. */
+const MOVING = "another node is a shorter way";
+/** How long a move may hold back new calls. */
+const MOVE_MS = 1000;
 const SLOW = "the cluster is slow to answer";
 
 export class Session {
@@ -30,12 +37,9 @@ export class Session {
   state = "connecting";
   /** Aborted and replaced whenever the session leaves a node. */
   connection = new AbortController();
-  /** @type {number | null} Null until the cluster has made the session; 0 if sessionless. */
-  #number;
-  #isSessionless;
-  #relay;
   #route;
-  #dial;
+  #selector;
+  #dialer;
   #onState;
   #log;
   #isClosing = false;
@@ -43,7 +47,9 @@ export class Session {
   #latestDeadline;
   #running;
   #closed = new AbortController();
-  #outbox = new Outbox();
+  #calls;
+  #stale;
+  #monitor = new Monitor();
   /** @type {Socket | undefined} */
   #socket;
   /** @type {string | undefined} The code of a temporary refusal that stops new requests. */
@@ -52,26 +58,24 @@ export class Session {
   #lastProblem = "no node has answered yet";
   /** @type {string | undefined} Why a node refused to connect. Followers' replies would hide it. */
   #turnedAway;
-  #silentSince = 0;
-  #lastWriteAt = 0;
-  #pingIntervalMs = 0;
   #isFlushScheduled = false;
 
   /**
    * @param {Route} route
-   * @param {Dial} dial
+   * @param {Dialer} dialer
    * @param {object} options
    * @param {boolean} options.sessionless
-   * @param {boolean} options.relay
+   * @param {boolean | undefined} options.relay
    * @param {(state: State) => void} options.onState
    * @param {(text: string) => void} options.log
    */
-  constructor(route, dial, { sessionless, relay, onState, log }) {
-    this.#isSessionless = sessionless;
-    this.#number = sessionless ? 0 : null;
-    this.#relay = relay;
+  constructor(route, dialer, { sessionless, relay, onState, log }) {
+    this.#calls = new Calls(sessionless, () => this.#scheduleFlush());
     this.#route = route;
-    this.#dial = dial;
+    this.#selector = new Selector(route, relay);
+    this.#dialer = dialer;
+    const main = () => (this.#takesCalls && !this.#monitor.isOverdue ? this.#socket : undefined);
+    this.#stale = new StaleReads(this.#calls, this.#selector, dialer, main, this.#closed.signal);
     this.#onState = onState;
     this.#log = log;
     this.#running = this.#run();
@@ -93,13 +97,13 @@ export class Session {
     if (this.state === "closed") throw closedError();
     const call = new Call(name, args);
     call.isBarrier = isBarrier;
-    if (signal) call.stopListening = onAbort(signal, () => this.#abort(call, signal.reason));
-    this.#outbox.add(call);
+    if (signal) call.stopListening = onAbort(signal, () => this.#calls.abort(call, signal.reason));
+    if (args?.consistency !== "stale" || !this.#stale.take(call, args)) this.#calls.add(call);
     this.#scheduleFlush();
     if (!this.#latestDeadline?.accepts(deadline)) {
       this.#latestDeadline = new SharedDeadline(deadline, (late) => {
         const reasons = new Set([this.#turnedAway ?? this.#lastProblem, this.#lastProblem]);
-        this.#abandon(late, `no answer within ${deadline} ms: ${[...reasons].join("; ")}`);
+        this.#calls.abandon(late, `no answer within ${deadline} ms: ${[...reasons].join("; ")}`);
       });
     }
     this.#latestDeadline.add(call);
@@ -112,19 +116,19 @@ export class Session {
    * @param {number} id
    */
   forget(session, id) {
-    if (session === this.#number) this.#outbox.unresolved.delete(id);
+    if (session === this.#calls.session) this.#calls.unresolved.delete(id);
   }
 
   /** Ends the session and fails the calls that still wait. It is safe to call this twice. */
   async close() {
     this.#isClosing = true;
     if (this.state !== "closed") {
-      const canSayBye = this.#number && this.#socket && !this.#refusal;
+      const canSayBye = this.#calls.session && this.#socket && !this.#refusal;
       // Without a `bye`, the session expires by itself.
       if (canSayBye) await this.call("bye", {}, BYE_DEADLINE_MS).catch(() => {});
       this.#setState("closed");
       this.#closed.abort();
-      for (const call of this.#outbox.all()) this.#abandon(call, "this client was closed");
+      for (const call of this.#calls.all()) this.#calls.abandon(call, "this client was closed");
     }
     await this.#running;
   }
@@ -136,68 +140,62 @@ export class Session {
     this.#onState(state);
   }
 
-  /**
-   * Gives up a call that has no answer.
-   * @param {Call} call
-   * @param {string} reason
-   */
-  #abandon(call, reason) {
-    if (this.#outbox.mayBeExecuted(call)) this.#fail(call, this.#unknown(call, reason));
-    else this.#fail(call, new NotExecuted("unreachable", reason));
-  }
-
-  /**
-   * @param {Call} call
-   * @param {unknown} cause the reason of the caller's signal
-   */
-  #abort(call, cause) {
-    if (!this.#outbox.mayBeExecuted(call)) return this.#fail(call, cause);
-    const error = this.#unknown(call, "it was aborted before the answer");
-    error.cause = cause;
-    this.#fail(call, error);
-  }
-
-  /**
-   * @param {Call} call
-   * @param {string} reason
-   */
-  #unknown(call, reason) {
-    return new Unknown(this.#number ?? 0, call.id, reason);
-  }
-
-  /**
-   * @param {Call} call
-   * @param {unknown} error
-   */
-  #fail(call, error) {
-    const mayBeExecuted = this.#outbox.mayBeExecuted(call);
-    if (this.#outbox.remove(call) && mayBeExecuted) this.#outbox.unresolved.add(call.id);
-    call.fail(error);
-    // The call may have held others back.
-    this.#scheduleFlush();
+  get #takesCalls() {
+    return this.state === "connected" && !this.#refusal;
   }
 
   async #run() {
+    const { signal } = this.#closed;
     while (this.state !== "closed") {
-      const address = this.#route.next();
       try {
-        this.#socket = await this.#dial(address, this.#closed.signal);
-        if (await this.#greet(this.#socket)) await this.#serve(this.#socket);
+        const dial = await this.#dialer(signal);
+        this.#socket = await this.#selector.open(dial, signal, this.#report.bind(this));
+        if (this.#socket) await this.#use(this.#socket, dial);
       } catch (error) {
-        const message = error instanceof Error ? error.message : error;
-        this.#lastProblem = withoutCredentials(`${address}: ${message}`);
-        if (error instanceof Refusal) this.#turnedAway = this.#lastProblem;
-        if (error instanceof SetupError) {
-          this.#refuseAll({ code: "bad_request", message: error.message });
-        }
+        this.#report(this.#route.current ?? this.#route.endpoints[0], error);
+        await sleep(this.#route.backOff(), signal);
       }
-      const node = withoutCredentials(address);
-      const reason = this.#lastProblem.replace(`${node}: `, "");
-      if (!this.#isClosing) this.#log(`reconnecting: ${node}: ${this.#refusal ?? reason}`);
       const wasUnreachable = !this.#socket;
       this.#disconnect();
-      await sleep(this.#route.pause(wasUnreachable), this.#closed.signal);
+      await sleep(this.#route.pause(wasUnreachable), signal);
     }
+  }
+
+  /**
+   * @param {Socket} socket
+   * @param {Dial} dial
+   */
+  async #use(socket, dial) {
+    let problem;
+    try {
+      if (await this.#greet(socket)) await this.#serve(socket, dial);
+    } catch (error) {
+      problem = error;
+    }
+    if (this.state === "connected" && !this.#calls.markInterrupted()) this.#selector.reset();
+    else this.#selector.onRefused(socket.address);
+    if (problem instanceof Silence) this.#selector.onSilence(socket);
+    this.#report(socket.address, problem);
+  }
+
+  /**
+   * Records why a node is not used.
+   * @param {string} address
+   * @param {unknown} error nothing if the node has given its own reason
+   */
+  #report(address, error) {
+    const message = error instanceof Error ? error.message : error;
+    if (error) this.#lastProblem = withoutCredentials(`${address}: ${message}`);
+    if (error instanceof Refusal) {
+      this.#turnedAway = this.#lastProblem;
+      this.#selector.onTurnedAway();
+    }
+    if (error instanceof SetupError) {
+      this.#calls.refuseAll({ code: "bad_request", message: error.message });
+    }
+    const node = withoutCredentials(address);
+    const reason = this.#lastProblem.replace(`${node}: `, "");
+    if (!this.#isClosing) this.#log(`reconnecting: ${node}: ${this.#refusal ?? reason}`);
   }
 
   /**
@@ -205,65 +203,84 @@ export class Session {
    * @returns {Promise<boolean>} whether the node serves this session
    */
   async #greet(socket) {
-    const { ok, error } = await socket.hello(this.#number, this.#relay);
+    const relay = this.#selector.relayArguments(this.#calls.needsLeader);
+    const { ok, error } = await socket.hello(this.#calls.session, relay);
     if (!error) {
-      this.#number = ok.session;
-      this.#outbox.window = socket.limits.window ?? this.#outbox.window;
-      this.#pingIntervalMs = (socket.limits.session_ttl_ms ?? 60_000) / 3;
+      this.#calls.session = ok.session;
+      this.#calls.window = socket.limits.window ?? this.#calls.window;
+      this.#selector.onWelcome(socket);
+      this.#stale.onWelcome(socket);
       this.#lastProblem = SLOW;
       this.#turnedAway = undefined;
       return true;
     }
     this.#lastProblem = `${error.code}: ${error.message}`;
-    if (error.code === "session_expired") this.#expire();
-    if (FINAL_CODES.includes(error.code)) this.#refuseAll(error);
-    this.#route.hint(error.leader?.address);
+    if (error.code === "session_expired") this.#calls.expire();
+    if (FINAL_CODES.includes(error.code)) this.#calls.refuseAll(error);
+    this.#selector.onLeaderNamed(error.leader);
     return false;
-  }
-
-  /** @param {Failure} failure */
-  #refuseAll(failure) {
-    for (const call of this.#outbox.all()) {
-      if (!call.inDoubt) this.#fail(call, errorFrom(failure));
-    }
   }
 
   /**
    * Sends and receives until the connection ends or another node must be tried.
    * @param {Socket} socket
+   * @param {Dial} dial
    */
-  async #serve(socket) {
+  async #serve(socket, dial) {
     this.#log(withoutCredentials(`connected to ${this.#route.current}`));
+    this.#monitor.onConnected();
     this.#setState("connected");
-    this.#lastWriteAt = performance.now();
     this.#resend();
+    const probes = new Probes(socket, this.#selector, dial, this.connection.signal);
+    this.#moveToBetterNode(probes, this.connection.signal);
     while (this.state !== "closed") {
-      const replies = await socket.replies(Math.min(PATIENCE_MS / 2, this.#pingIntervalMs));
-      if (replies.length > 0) this.#silentSince = performance.now();
-      else this.#silentSince = Math.max(this.#silentSince, socket.lastSignOfLifeAt);
+      const replies = await socket.replies(CHECK_MS);
+      if (replies.length > 0) this.#monitor.onReplies();
       for (const [id, result] of replies) this.#receive(id, result);
-      if (this.#refusal && this.#outbox.inFlight.size === 0) {
+      if (this.#refusal && this.#calls.inFlight.size === 0) {
         if (this.#refusal !== "overloaded") return;
         await sleep(this.#route.backOff(), this.#closed.signal);
         this.#resend();
       } else {
-        this.#checkLiveness();
+        if (this.#monitor.check(socket, this.#calls.inFlight)) this.#ping();
+        if (this.#monitor.isOverdue) this.#askOtherNodes(socket, probes);
         this.#flush();
       }
     }
   }
 
-  /** Leaves a silent node, and keeps the session alive while nothing is written. */
-  #checkLiveness() {
-    const now = performance.now();
-    const silentMs = this.#outbox.inFlight.size > 0 ? now - this.#silentSince : 0;
-    if (silentMs > PATIENCE_MS) throw new Error(`no answer for ${PATIENCE_MS} ms`);
-    const needsPing = silentMs > PATIENCE_MS / 3 || now - this.#lastWriteAt > this.#pingIntervalMs;
-    if (this.#refusal || !needsPing) return;
+  /**
+   * @param {Socket} socket a connection whose answers are overdue
+   * @param {Probes} probes
+   */
+  async #askOtherNodes(socket, probes) {
+    this.#stale.rescue();
+    const address = await probes.findNewLeader();
+    if (!address || !this.#monitor.isOverdue) return;
+    this.#route.hint(address);
+    socket.close(new Silence("no answer, and another node has become the leader"));
+  }
+
+  /**
+   * @param {Probes} probes
+   * @param {AbortSignal} signal
+   */
+  async #moveToBetterNode(probes, signal) {
+    for await (const address of probes.betterNodes()) {
+      if (!this.#takesCalls) continue;
+      this.#route.hint(address);
+      this.#refusal = MOVING;
+      await sleep(MOVE_MS, signal);
+      if (this.#refusal === MOVING) this.#refusal = undefined;
+    }
+  }
+
+  #ping() {
+    if (this.#refusal) return;
     const ping = new Call("ping", {});
     // Any reply shows that the node is alive.
     ping.answer.catch(() => {});
-    this.#outbox.assignId(ping);
+    this.#calls.assignId(ping);
     this.#send([ping]);
   }
 
@@ -278,36 +295,36 @@ export class Session {
   }
 
   #flush() {
-    if (this.state === "connected" && !this.#refusal) this.#send(this.#outbox.admit());
+    if (this.#takesCalls) this.#send(this.#calls.admit());
   }
 
   /** Sends the unanswered writes again, before anything new. */
   #resend() {
     this.#refusal = undefined;
-    this.#outbox.requeueReads();
-    this.#send(this.#outbox.numbered());
+    this.#calls.requeueReads();
+    this.#send(this.#calls.numbered());
     this.#flush();
   }
 
   /** @param {Call[]} calls */
   #send(calls) {
     if (!this.#socket || calls.length === 0) return;
-    const wasIdle = this.#outbox.inFlight.size === 0;
-    const acked = this.#outbox.acked();
+    const wasIdle = this.#calls.inFlight.size === 0;
+    const acked = this.#calls.acked();
     const now = performance.now();
     const requests = [];
     for (const call of calls) {
       const tooLarge = !call.inDoubt && this.#socket.sizeError(call.name, call.op.length);
       if (tooLarge) {
-        this.#fail(call, tooLarge);
+        this.#calls.fail(call, tooLarge);
         continue;
       }
-      this.#outbox.inFlight.add(call);
+      this.#calls.inFlight.add(call);
       requests.push(call);
-      if (call.isWrite || call.name === "ping") this.#lastWriteAt = now;
+      if (call.isWrite || call.name === "ping") this.#monitor.keptAliveAt = now;
     }
     this.#socket.send(requests, acked);
-    if (wasIdle) this.#silentSince = performance.now();
+    if (wasIdle) this.#monitor.silentSince = performance.now();
   }
 
   /**
@@ -315,13 +332,15 @@ export class Session {
    * @param {Result} result
    */
   #receive(id, { ok, error }) {
-    const call = this.#outbox.find(id);
+    const call = this.#calls.find(id);
     if (call && error) {
       this.#receiveFailure(call, error);
     } else if (call && ok) {
-      this.#outbox.remove(call);
+      this.#calls.remove(call);
       this.#route.succeeded();
       this.#lastProblem = SLOW;
+      this.#stale.noteRevision(ok);
+      if (call.stale && this.#socket?.isFollower && this.#stale.delayIfOld(call, ok)) return;
       call.succeed(ok);
     }
   }
@@ -331,7 +350,7 @@ export class Session {
    * @param {Failure} failure
    */
   #receiveFailure(call, failure) {
-    this.#outbox.inFlight.delete(call);
+    this.#calls.inFlight.delete(call);
     this.#lastProblem = `${failure.code}: ${failure.message}`;
     // The next connection presents the current token, which may be a new one.
     const needsNewToken = failure.code === "unauthenticated" && !call.wasUnauthenticated;
@@ -339,41 +358,26 @@ export class Session {
     const meaning = needsNewToken ? "again" : outcome(failure.code);
     call.inDoubt ||= call.isWrite && (meaning === "again in doubt" || meaning === "unknown");
     if (meaning === "not executed" || meaning === "unknown") {
-      this.#fail(call, call.inDoubt ? this.#unknown(call, this.#lastProblem) : errorFrom(failure));
+      if (call.inDoubt) this.#calls.abandon(call, this.#lastProblem);
+      else this.#calls.fail(call, errorFrom(failure));
       return;
     }
     // To keep the order of writes, nothing new is sent until all calls in flight are answered.
-    if (!this.#refusal || this.#refusal === "overloaded") this.#refusal = failure.code;
-    this.#route.hint(failure.leader?.address);
+    if ([undefined, MOVING, "overloaded"].includes(this.#refusal)) this.#refusal = failure.code;
+    this.#selector.onLeaderNamed(failure.leader);
     // Without a session, a retry could execute the write twice.
-    if (this.#isSessionless && call.inDoubt) this.#abandon(call, this.#lastProblem);
+    if (this.#calls.isSessionless && call.inDoubt) this.#calls.abandon(call, this.#lastProblem);
   }
 
-  /** Drops the connection. The writes that it has not answered are now in doubt. */
   #disconnect() {
     this.#socket?.close();
     this.#socket = undefined;
     this.connection.abort();
     this.connection = new AbortController();
-    for (const call of this.#outbox.inFlight) {
-      call.inDoubt = call.isWrite;
-      if (this.#isSessionless && call.inDoubt) {
-        this.#abandon(call, "the connection was lost before the answer");
-      }
-    }
-    this.#outbox.inFlight.clear();
-    if (this.#refusal === "session_expired") this.#expire();
+    this.#calls.onDisconnect();
+    if (this.#refusal === "session_expired") this.#calls.expire();
     this.#refusal = undefined;
     this.#setState("connecting");
-  }
-
-  /** Writes in doubt stay unknown. All other calls move to the next session. */
-  #expire() {
-    for (const call of this.#outbox.numbered()) {
-      if (call.inDoubt) this.#abandon(call, "the session has expired");
-    }
-    this.#outbox.requeue(this.#outbox.numbered());
-    this.#outbox.unresolved.clear();
-    this.#number = this.#isSessionless ? 0 : null;
+    this.#stale.rescue();
   }
 }

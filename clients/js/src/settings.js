@@ -15,7 +15,7 @@ import { addresses, withoutSecrets } from "./route.js";
  * @property {string} [certKey] a file with its key; by default the same name, ending in `.key`
  * @property {number} [deadline] how long each call may take, in milliseconds; 10,000 by default
  * @property {boolean} [sessionless] use any node; a write whose answer is lost is `Unknown`
- * @property {boolean} [relay] let a follower serve this client; list the nearest node first
+ * @property {boolean} [relay] use a follower always or never; by default, when that is faster
  * @property {(state: State) => void} [onState] called when `Client.state` changes
  * @property {(message: string) => void} [log] called with the reason for each reconnect
  */
@@ -42,7 +42,7 @@ export function configure(endpoints, given) {
     security: new Security(settings, encrypted, log),
     deadline: settings.deadline ?? 10_000,
     sessionless: settings.sessionless ?? false,
-    relay: settings.relay ?? false,
+    relay: settings.relay ?? undefined,
     onState: guarded("onState", settings.onState),
     log,
   };

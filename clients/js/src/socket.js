@@ -30,23 +30,26 @@ const NOT_A_NODE = "the answer is not Quorate's protocol: does another program u
 const batch = new Writer();
 
 /**
- * Connects to a node.
- * @param {string} address
+ * Reads the token and the certificates, so that the time of a dial depends only on the node.
  * @param {Security} security
- * @param {AbortSignal} signal closes the socket, also after it has opened
+ * @param {AbortSignal} stop
+ * @returns {Promise<Dial>}
  */
-export async function dial(address, security, signal) {
-  const token = await currentToken(security, signal);
+export async function dialer(security, stop) {
+  const token = await currentToken(security, stop);
   const open = await webSocketOpener(await security.certificates());
-  signal.throwIfAborted();
-  const url = `${security.encrypted ? "wss" : "ws"}://${address}/v1/session`;
-  const socket = new Socket(open(url), token, signal);
-  try {
-    await socket.opened();
-  } catch (error) {
-    throw (socket.mayBeRefused && (await refusalAt(url, PATIENCE_MS, signal))) || error;
-  }
-  return socket;
+  return async (address, signal, limitMs = PATIENCE_MS) => {
+    signal.throwIfAborted();
+    const url = `${security.encrypted ? "wss" : "ws"}://${address}/v1/session`;
+    const socket = new Socket(open(url), address, token);
+    socket.closeOn(signal);
+    try {
+      await socket.opened(limitMs);
+    } catch (error) {
+      throw (socket.mayBeRefused && (await refusalAt(url, limitMs, signal))) || error;
+    }
+    return socket;
+  };
 }
 
 /**
@@ -62,7 +65,13 @@ function currentToken(security, signal) {
   });
 }
 
-/** @typedef {(address: string, signal: AbortSignal) => Promise<Socket>} Dial */
+/**
+ * Connects to a node. The signal closes the socket, also after it has opened.
+ * @typedef {(address: string, signal: AbortSignal, limitMs?: number) => Promise<Socket>} Dial
+ */
+/** @typedef {(signal: AbortSignal) => Promise<Dial>} Dialer */
+/** @typedef {{id: number, address: string}} Leader */
+/** @typedef {{relay: "near" | "always", unreachable?: number}} Relay */
 
 export class Socket {
   /** @type {Record<string, number>} The limits from the node's answer to `hello`. */
@@ -71,11 +80,18 @@ export class Socket {
   mayBeRefused = false;
   /** When the last empty message arrived. A busy node sends them after a `hello` with `relay`. */
   lastSignOfLifeAt = -Infinity;
-  #expectsSignsOfLife = false;
+  /** How long the connection took to open, which is a measure of distance. */
+  openingMs = 0;
+  /** @type {Relay | undefined} What `hello` has asked of a follower. */
+  relay;
+  node = 0;
+  store = 0;
+  /** @type {Leader | undefined} The leader at the time of the welcome. */
+  leader;
   /** @type {WebSocket & {terminate?: () => void}} */
   #socket;
   #token;
-  #stopListening;
+  #stopListening = () => {};
   /** @type {Reply[]} */
   #received = [];
   #changed = new Wakeup();
@@ -84,13 +100,13 @@ export class Socket {
 
   /**
    * @param {any} socket a WebSocket; programs for Node.js may not have that type
+   * @param {string} address
    * @param {string | undefined} token
-   * @param {AbortSignal} signal
    */
-  constructor(socket, token, signal) {
+  constructor(socket, address, token) {
     this.#socket = socket;
+    this.address = address;
     this.#token = token;
-    this.#stopListening = onAbort(signal, () => this.close());
     this.#socket.binaryType = "arraybuffer";
     // Only `ws` has this event.
     socket.on?.("unexpected-response", this.#readRefusal.bind(this));
@@ -106,9 +122,36 @@ export class Socket {
     };
   }
 
-  /** Waits until the connection is open. */
-  async opened() {
-    await waitAtMost(PATIENCE_MS, this.#changed.wait());
+  /** Whether the welcome has named another node as the leader. */
+  get isFollower() {
+    return this.leader !== undefined && this.leader.id !== this.node;
+  }
+
+  /**
+   * Whether the node has that store, as far as is known.
+   * @param {number} store
+   */
+  hasStore(store) {
+    return !store || !this.store || store === this.store;
+  }
+
+  /**
+   * Replaces the signal that closes the connection.
+   * @param {AbortSignal} signal
+   */
+  closeOn(signal) {
+    this.#stopListening();
+    if (!this.#closeReason) this.#stopListening = onAbort(signal, () => this.close());
+  }
+
+  /**
+   * Waits until the connection is open.
+   * @param {number} limitMs
+   */
+  async opened(limitMs) {
+    const startedAt = performance.now();
+    await waitAtMost(limitMs, this.#changed.wait());
+    this.openingMs = performance.now() - startedAt;
     if (this.#socket.readyState === this.#socket.CONNECTING) this.close("no answer");
     if (this.#closeReason) throw this.#closeReason;
   }
@@ -116,24 +159,27 @@ export class Socket {
   /**
    * Sends `hello` and returns the answer.
    * @param {number | null} session the session to resume, null for a new one, or 0 for none
-   * @param {boolean} [relay] whether a follower should serve the connection
+   * @param {Relay} [relay] when a follower should serve the connection
    * @returns {Promise<Result>}
    */
-  async hello(session, relay = false) {
-    this.#expectsSignsOfLife = relay;
-    const hello = { session, token: this.#token ?? null, client: CLIENT_NAME };
-    this.send([{ id: 0, op: encode({ hello: relay ? { ...hello, relay: "always" } : hello }) }]);
-    const reply = await this.#firstReply();
+  async hello(session, relay) {
+    this.relay = relay;
+    const hello = { session, token: this.#token ?? null, client: CLIENT_NAME, ...relay };
+    this.send([{ id: 0, op: encode({ hello }) }]);
+    const reply = await this.firstReply();
     if (!reply) return { error: { code: "timeout", message: "no answer to hello" } };
     const [, { ok, error }] = reply;
     if (error) return { error };
     if (!Number.isSafeInteger(ok?.session) || !isMap(ok.limits)) throw new Error(NOT_A_NODE);
     this.limits = ok.limits;
+    this.node = ok.node ?? 0;
+    this.store = ok.store ?? 0;
+    if (ok.leader?.address && typeof ok.leader.address === "string") this.leader = ok.leader;
     return { ok };
   }
 
   /** Waits for a reply. Each sign of life extends the wait. */
-  async #firstReply() {
+  async firstReply() {
     let leftMs = PATIENCE_MS;
     while (leftMs > 0) {
       const [reply] = await this.replies(leftMs);
@@ -235,7 +281,7 @@ export class Socket {
       this.#received.push(reply);
     }
     if (replies.length > 0) this.#changed.wake();
-    else if (this.#expectsSignsOfLife) this.lastSignOfLifeAt = performance.now();
+    else if (this.relay) this.lastSignOfLifeAt = performance.now();
   }
 
   /**

@@ -6,7 +6,7 @@ import { writeWithTtl } from "./lease.js";
 import { Route } from "./route.js";
 import { Session } from "./session.js";
 import { configure } from "./settings.js";
-import { dial } from "./socket.js";
+import { dialer } from "./socket.js";
 import { asBytes, asField, entryOrNull, keysOf } from "./wire.js";
 
 /**
@@ -39,9 +39,10 @@ const PUT_OPTIONS = [...CALL_OPTIONS, "lease", "ttl"];
 export function openSession(endpoints, settings) {
   const checked = configure(endpoints, settings);
   const route = new Route(checked.found);
+  const prepare = (/** @type {AbortSignal} */ signal) => dialer(checked.security, signal);
   /** @type {Dial} */
-  const dialNode = (address, signal) => dial(address, checked.security, signal);
-  return { ...checked, route, dialNode, session: new Session(route, dialNode, checked) };
+  const dialNode = async (address, signal) => (await prepare(signal))(address, signal);
+  return { ...checked, route, dialNode, session: new Session(route, prepare, checked) };
 }
 
 /** Each method checks and copies its arguments before it returns. */

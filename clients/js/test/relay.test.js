@@ -37,14 +37,14 @@ test("a client stays at a follower and appends exactly once across a failover", 
   assert.equal((await db.get("log")).text, parts.join(""));
 });
 
-test("only the session asks for relaying, and only on request", async (t) => {
-  for (const [settings, expected] of [[{}, undefined], [{ relay: true }, "always"]]) {
+test("only the session asks for relaying", async (t) => {
+  for (const [relay, expected] of [[undefined, "near"], [false, undefined], [true, "always"]]) {
     const asked = [];
     const address = await mockNode(t, ({ hello }) => {
       if (!hello) return { ok: { revision: 1 } };
       asked.push(hello.relay);
     });
-    const db = await connect(address, settings);
+    const db = await connect(address, { relay });
     t.after(() => db.close());
     collect(db.watch({ key: "a" })).catch(() => {});
     await eventually(() => asked.length >= 2);

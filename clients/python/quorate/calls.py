@@ -39,8 +39,8 @@ BATCH_BYTES = 1 << 20
 """The size at which a message takes no further request."""
 ENVELOPE_BYTES = 32
 """The most that a request adds to its operation."""
-NEW_TOKEN = "new_token"
-"""Holds back new calls like a refusal, until the old session has answered all of its own."""
+LEAVING = "leaving"
+"""Holds back new calls like a refusal, until the connection has answered all of its own."""
 MAX_UNKNOWN = 4_096
 """The most writes with an unknown outcome that a client remembers."""
 HOUSEKEEPING = frozenset({"bye", "lease_grant", "lease_revoke"})
@@ -59,6 +59,16 @@ class Answer(Protocol):
 
     def set_exception(self, error: BaseException, /) -> None:
         """Deliver an error."""
+
+
+@dataclass(slots=True)
+class Staleness:
+    """How old the answer to a stale read may be."""
+
+    has_revision: bool
+    """The read names a revision, so that every node gives the same answer."""
+    min_revision: int = 0
+    retries: int = 0
 
 
 @dataclass(eq=False, slots=True)
@@ -80,13 +90,19 @@ class Call:
     result: Result | None = None
     was_refused: bool = False
     timer: asyncio.TimerHandle | None = None
+    was_interrupted: bool = False
+    """It was open when a connection ended."""
+    stale: Staleness | None = None
 
 
 def new_call(name: str, arguments: Arguments, answer: Answer, deadline: float) -> Call:
     """Check and encode a request. Any thread may do this."""
     if not deadline > 0:
         raise ValueError(f"a deadline must be more than 0 seconds, not {deadline}")
-    return Call(name, pack({name: arguments}), answer, float(deadline), name not in READS)
+    call = Call(name, pack({name: arguments}), answer, float(deadline), name not in READS)
+    if not call.is_write and arguments and arguments.get("consistency") == "stale":
+        call.stale = Staleness(bool(arguments.get("revision")))
+    return call
 
 
 @dataclass(slots=True)
@@ -104,6 +120,11 @@ class Calls:
         self.number: int | None = 0 if sessionless else None
         """The session. `None` asks the cluster for a new one."""
         self.limits: dict[str, int] = {}
+        self.store = 0
+        self._revision = 0
+        """The newest revision of that store in any answer. Stale reads must not be older."""
+        self._delayed: set[Call] = set()
+        """Stale reads that wait for their node to catch up."""
         self._sessionless = sessionless
         # Unlike dict, OrderedDict finds its first item in constant time after many removals.
         self._queue: OrderedDict[Call, None] = OrderedDict()
@@ -138,6 +159,37 @@ class Calls:
         if unknown.session == self.number:
             self._unresolved.discard(unknown.id)
 
+    def stale_reads(self) -> list[Call]:
+        """Return the open calls that any node may answer."""
+        return [call for call in self._open_calls() if call.stale and not call.is_barrier]
+
+    def note_revision(self, ok: Result) -> None:
+        """Remember the revision of an answer, or of the write that `resolve` has found."""
+        revision = ok.get("revision")
+        if revision is None:
+            if reply := ok.get("reply"):
+                self.note_revision(reply.get("ok", {}))
+        elif revision > self._revision:
+            self._revision = revision
+
+    def _note_store(self, store: int) -> None:
+        if store and self.store not in (0, store):
+            self._revision = 0
+        self.store = store or self.store
+
+    def is_recent(self, call: Call, ok: Result) -> bool:
+        """Return whether an answer includes all that the client had seen before the call."""
+        # The client's revision starts again when the store is replaced.
+        wanted = min(call.stale.min_revision, self._revision) if call.stale else 0
+        return bool(ok.get("revision", 0) >= wanted)
+
+    def succeed(self, call: Call, ok: Result) -> None:
+        """End a call with its result."""
+        self._finish(call)
+        call.result = ok
+        if not call.answer.done():
+            call.answer.set_result(ok)
+
     @property
     def _window(self) -> int:
         return self.limits.get("window", MAX_SENT)
@@ -166,7 +218,7 @@ class Calls:
             call.timer.cancel()
 
     def _open_calls(self) -> list[Call]:
-        return [*self._sent.values(), *self._queue]
+        return [*self._sent.values(), *self._queue, *self._delayed]
 
     def _unknown(self, call: Call, reason: str) -> Unknown:
         if call.session and call.session == self.number:
@@ -261,11 +313,12 @@ class Calls:
             return
         if "error" in result:
             self._on_error(call, result["error"])
-            return
-        self._finish(call)
-        call.result = result["ok"]
-        if not call.answer.done():
-            call.answer.set_result(result["ok"])
+        elif not (call.stale and self._delay_if_old(call, call.stale, result["ok"])):
+            self.succeed(call, result["ok"])
+
+    @abstractmethod
+    def _delay_if_old(self, call: Call, stale: Staleness, ok: Result) -> bool:
+        """Repeat a stale read later if its answer is too old. Return whether it is repeated."""
 
     def _on_error(self, call: Call, error: dict[str, Any]) -> None:
         refusal = failed(error)
@@ -275,7 +328,7 @@ class Calls:
         if verdict in ("unknown", "not executed"):
             self._fail(call, str(refusal), refusal)
             return
-        if self._refusal in (None, "overloaded", NEW_TOKEN):
+        if self._refusal in (None, "overloaded", LEAVING):
             self._refusal = refusal.code
         self._prepare_retry(call, str(refusal))
 
@@ -285,6 +338,20 @@ class Calls:
         elif call.in_doubt and self._sessionless:
             # Without a session, a second attempt could be executed as well.
             self._fail(call, reason)
+
+    def _mark_interrupted(self) -> bool:
+        """Note that a connection ends. Return whether a call has waited through all of it."""
+        calls = self._open_calls()
+        is_stuck = any(call.was_interrupted for call in calls)
+        for call in calls:
+            call.was_interrupted = True
+        return is_stuck
+
+    def _needs_leader(self) -> bool:
+        """Without a session any node answers reads, even if there is no leader."""
+        if not self._sessionless:
+            return True
+        return any(call.is_write or call.name == "lease_keep_alive" for call in self._open_calls())
 
     def _on_disconnect(self) -> None:
         for call in reversed(list(self._sent.values())):

@@ -56,7 +56,7 @@ class Client:
         tls: Trust | ssl.SSLContext | None,
         on_state: Callable[[State], None] | None,
         sessionless: bool = False,
-        relay: bool = False,
+        relay: bool | None = None,
     ) -> None:
         tokens = token if isinstance(token, TokenSource) else TokenSource(token)
         route = Route(endpoints, tls)
@@ -349,7 +349,7 @@ class Client:
     async def status(self) -> dict[str, Any]:
         """Return the status of the node that this client is connected to.
 
-        With `relay`, a follower returns the status of the leader.
+        A follower that relays returns the status of the leader.
         """
         return await self.call("status", {})
 
@@ -425,7 +425,7 @@ def connect(
     cert_key: FileName | None = None,
     deadline: float = 10,
     sessionless: bool = False,
-    relay: bool = False,
+    relay: bool | None = None,
     on_state: Callable[[State], None] | None = None,
 ) -> Connecting:
     """Connect to a cluster, given the `host:port` of one or more of its nodes.
@@ -439,7 +439,7 @@ def connect(
     A `wss://` or `https://` address also turns it on, by default with the system's CAs.
     `deadline` is how many seconds each call may take.
     `sessionless` connects even without a leader. A write whose answer is lost is then `Unknown`.
-    `relay` lets a follower serve this client and pass its writes on. List the nearest node first.
+    `relay` lets a follower serve this client always, or never. By default it does if that helps.
     `on_state` is called with `connecting`, `connected` or `closed`.
 
     >>> async with quorate.connect("127.0.0.1:7101,127.0.0.1:7102") as db:

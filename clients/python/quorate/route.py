@@ -60,8 +60,16 @@ class Route:
         if not leader:
             return
         self._hint = leader
-        if leader not in self.endpoints and len(self.endpoints) < MAX_ADDRESSES:
-            self.endpoints.append(leader)
+        self.learn(leader)
+
+    def learn(self, address: str) -> None:
+        """Remember the address of a node."""
+        if address not in self.endpoints and len(self.endpoints) < MAX_ADDRESSES:
+            self.endpoints.append(address)
+
+    def others(self, address: str) -> list[str]:
+        """Return the known addresses except this one."""
+        return [other for other in self.endpoints if other != address]
 
     def pause(self, was_down: bool) -> float:
         """Return the seconds to wait before the next address. `was_down` is about the last one."""

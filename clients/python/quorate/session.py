@@ -15,19 +15,28 @@ from typing import Any, Literal, TypeAlias
 
 from websockets.exceptions import InvalidStatus
 
-from .calls import NEW_TOKEN, Call, Calls, new_call
+from .calls import LEAVING, Call, Calls, Staleness, new_call
 from .clock import now
+from .dialing import dial_nearest
 from .errors import CLOSED, NotExecuted, QuorateError, Unknown, closed, failed
+from .monitor import Monitor, SilenceError
+from .probes import Probes
 from .route import Route
 from .secret import Token, TokenSource
+from .selector import Selector
+from .stale import StaleReads
 from .tasks import CLEANUP_SECONDS, cancel, ignore_outcome, race
-from .transport import SILENCE_SECONDS, Socket, dial, explain, log
-from .wire import Arguments, Result
+from .transport import CHECK_SECONDS, Socket, explain, log
+from .wire import Arguments, Result, leader_in
 
 State: TypeAlias = Literal["connecting", "connected", "closed"]
 
-CHECK_SECONDS = 0.25
-"""How often the connection is checked for silence."""
+CATCH_UP_SECONDS = 0.02
+"""The pause before a stale read is repeated at a follower that was too far behind."""
+SESSIONLESS_RETRIES = 25
+"""Without a session a stale read must work without a leader, so it then takes an old answer."""
+MOVE_SECONDS = 1.0
+"""How long a move to a better node may hold back new calls."""
 UNTIMED_SECONDS = 0.25
 """How long a call may be open before it gets a timer. Most calls end sooner, and need none."""
 TOKEN_SECONDS = 1.0
@@ -48,7 +57,7 @@ class Session(Calls):
         on_state: Callable[[State], None] | None,
         sessionless: bool,
         is_needed: Callable[[], bool],
-        relay: bool = False,
+        relay: bool | None = None,
     ) -> None:
         super().__init__(sessionless)
         self.state: State = "connecting"
@@ -57,7 +66,12 @@ class Session(Calls):
         self._turned_away = ""
         """Why a node refused to connect. The replies of followers would hide it."""
         self._route = route
-        self._relay = relay
+        self._selector = Selector(route, relay)
+        self._monitor = Monitor()
+        self._socket: Socket | None = None
+        self._stale = StaleReads(
+            self, self._selector, lambda: self._token, self._working_socket, self._take_back
+        )
         self._tokens = tokens
         self._token = tokens.current()
         """The token that the session belongs to."""
@@ -119,8 +133,12 @@ class Session(Calls):
         if self.state == "closed":
             self._fail(call, CLOSED, closed())
             return
-        self._enqueue(call)
         self._limit_time(call)
+        if call.stale and not call.is_barrier:
+            call.stale.min_revision = 0 if call.stale.has_revision else self._revision
+            if self._stale.take(call):
+                return
+        self._enqueue(call)
         socket = self._idle_socket
         if socket and not self._owed and socket.is_writable:
             for message in self._outgoing(self._take_ready()):
@@ -143,6 +161,29 @@ class Session(Calls):
                 await self.call("bye", {}, 1)
         self._mark_closed()
         await cancel(self._task)
+        await self._stale.close()
+
+    def _working_socket(self) -> Socket | None:
+        return None if self._refusal or self._monitor.overdue.is_set() else self._socket
+
+    def _take_back(self, call: Call) -> None:
+        """Queue a stale read that has no usable answer yet."""
+        self._delayed.discard(call)
+        if not call.answer.done() and call.id not in self._sent:
+            self._enqueue(call)
+            self._wake.set()
+
+    def _delay_if_old(self, call: Call, stale: Staleness, ok: Result) -> bool:
+        # A follower may lack a write that was answered on an earlier connection.
+        if not (self._socket and self._socket.is_follower) or self.is_recent(call, ok):
+            return False
+        if self._sessionless and stale.retries >= SESSIONLESS_RETRIES:
+            return False
+        stale.retries += 1
+        self._remove(call)
+        self._delayed.add(call)
+        self._loop.call_later(CATCH_UP_SECONDS, self._take_back, call)
+        return True
 
     def _limit_time(self, call: Call) -> None:
         if call.deadline <= UNTIMED_SECONDS:
@@ -169,7 +210,7 @@ class Session(Calls):
         self._set_state("closed")
         if self._sweep:
             self._sweep.cancel()
-        for call in self._open_calls():
+        for call in [*self._open_calls(), *self._stale.pending.values()]:
             self._fail(call, CLOSED)
 
     def _set_state(self, state: State) -> None:
@@ -191,6 +232,7 @@ class Session(Calls):
                 # Those that hold or await a lock need a connection to give it up.
                 await race(self._stay_connected(), self._wait_for_cleanup())
             self._mark_closed()
+            await self._stale.close()
             raise
 
     async def _wait_for_cleanup(self) -> None:
@@ -200,23 +242,51 @@ class Session(Calls):
 
     async def _stay_connected(self) -> None:
         while self.state != "closed":
-            address = self._route.next()
-            was_down = True
-            try:
-                async with dial(address, self._route.tls) as socket:
-                    was_down = False
-                    if await self._greet(socket):
-                        await self._serve(socket, address)
-            except Exception as error:  # Whatever one node does, the next one is tried.
-                reason = explain(error, self._route.tls is not None)
-                self.trouble = self._token.redact(f"{address}: {reason}")
-                if isinstance(error, InvalidStatus):
-                    self._turned_away = self.trouble
-            finally:
-                self._on_disconnect()
-            self._log_failure(address)
+            was_down = not await self._connect()
             self._set_state("connecting")
+            self._stale.rescue()
             await asyncio.sleep(self._route.pause(was_down))
+
+    async def _connect(self) -> bool:
+        """Use one connection until it ends. Return whether any has opened."""
+        addresses = self._selector.candidates()
+        limit = self._selector.dial_limit()
+        started_at = now()
+        socket = None
+        problem = None
+        try:
+            async with dial_nearest(addresses, self._route.tls, limit, self._on_failure) as socket:
+                self._selector.on_open(socket)
+                if await self._greet(socket):
+                    await self._serve(socket)
+        except Exception as error:  # Whatever one node does, the next one is tried.
+            problem = error
+        finally:
+            self._on_disconnect()
+        if socket:
+            self._on_end(socket, problem)
+        else:
+            self._selector.on_dial_failed(addresses, timed_out=now() - started_at > limit / 2)
+        return socket is not None
+
+    def _on_end(self, socket: Socket, problem: Exception | None) -> None:
+        if self.state == "connected" and not self._mark_interrupted():
+            self._selector.reset()
+        else:
+            self._selector.on_refused(socket.address)
+        if isinstance(problem, SilenceError):
+            self._selector.on_silence(socket)
+            self._monitor.allow_for(sum(len(call.encoded) for call in self._sent.values()))
+        self._on_failure(socket.address, problem)
+
+    def _on_failure(self, address: str, error: Exception | None) -> None:
+        if error:
+            reason = explain(error, self._route.tls is not None)
+            self.trouble = self._token.redact(f"{address}: {reason}")
+        if isinstance(error, InvalidStatus):
+            self._turned_away = self.trouble
+            self._selector.on_turned_away()
+        self._log_failure(address)
 
     def _log_failure(self, address: str) -> None:
         """Log each reason once, however long an outage lasts."""
@@ -228,18 +298,48 @@ class Session(Calls):
             log.info("cannot use %s", reason)
             self._logged.add(reason)
 
-    async def _serve(self, socket: Socket, address: str) -> None:
-        log.info("connected to %s", self._token.redact(address))
+    async def _serve(self, socket: Socket) -> None:
+        log.info("connected to %s", self._token.redact(socket.address))
         self._logged.clear()
+        self._socket = socket
+        self._monitor.reset()
         self._set_state("connected")
         socket.on_replies = self._on_replies
+        probes = Probes(socket, self._selector, self._token)
         try:
             await race(
-                self._write(socket), self._read(socket), self._monitor(socket), self._poll_token()
+                self._write(socket),
+                self._read(socket),
+                self._check_liveness(socket),
+                self._poll_token(),
+                self._follow_new_leader(probes),
+                self._move_to_better_node(probes),
             )
         finally:
             socket.on_replies = None
+            self._socket = None
             self._idle_socket = None
+
+    async def _follow_new_leader(self, probes: Probes) -> None:
+        self._route.hint(await probes.find_new_leader(self._monitor.overdue))
+        raise SilenceError("no answer, and another node has become the leader")
+
+    async def _move_to_better_node(self, probes: Probes) -> None:
+        while True:
+            address = await probes.find_better_node()
+            if not self._refusal:
+                self._route.hint(address)
+                self._leave(self._token.redact(f"{address} is a shorter way"))
+                await asyncio.sleep(MOVE_SECONDS)
+                if self._refusal == LEAVING:
+                    self._refusal = None
+                    self._wake.set()
+
+    def _leave(self, reason: str) -> None:
+        """End the connection once it has answered its calls."""
+        self._refusal = LEAVING
+        self.trouble = reason
+        self._wake.set()
 
     def _next_token(self) -> Token | None:
         """Return a new token, unless a write still needs the session of the old one."""
@@ -253,17 +353,16 @@ class Session(Calls):
         while True:
             await asyncio.sleep(TOKEN_SECONDS)
             if not self._refusal and self._next_token():
-                self._refusal = NEW_TOKEN
-                self.trouble = "the token has changed"
-                self._wake.set()
+                self._leave("the token has changed")
 
     def _is_outdated_token(self, code: str) -> bool:
         return code == "unauthenticated" and self._tokens.current() != self._token
 
     async def _hello(self, socket: Socket) -> Result:
         """Prefer a new token, but keep a working session if the cluster refuses that token."""
+        relay = self._selector.relay_arguments(self._needs_leader())
         if token := self._next_token():
-            result = await socket.hello(0 if self._sessionless else None, token, self._relay)
+            result = await socket.hello(0 if self._sessionless else None, token, relay)
             if "ok" in result:
                 self._adopt(token)
             elif result["error"]["code"] == "unauthenticated":
@@ -271,7 +370,7 @@ class Session(Calls):
                 log.warning("the new token was refused: %s", result["error"]["message"])
                 raise failed(result["error"])
             return result
-        result = await socket.hello(self.number, self._token, self._relay)
+        result = await socket.hello(self.number, self._token, relay)
         if "error" in result and self._is_outdated_token(result["error"]["code"]):
             self._adopt(self._tokens.current())
             raise failed(result["error"])
@@ -286,6 +385,8 @@ class Session(Calls):
         """Open or resume the session. Return whether this node serves it."""
         result = await self._hello(socket)
         if "ok" in result:
+            self._selector.on_welcome(socket)
+            self._note_store(socket.store)
             self.number = result["ok"]["session"]
             self.limits = result["ok"]["limits"]
             self.trouble = f"{result['ok']['cluster']} is slow to answer"
@@ -304,7 +405,7 @@ class Session(Calls):
     def _note_error(self, error: dict[str, Any]) -> NotExecuted:
         refusal = failed(error)
         self.trouble = str(refusal)
-        self._route.hint((error.get("leader") or {}).get("address"))
+        self._selector.on_leader_named(leader_in(error))
         return refusal
 
     async def _write(self, socket: Socket) -> None:
@@ -346,34 +447,29 @@ class Session(Calls):
                 if self._is_outdated_token(self._note_error(result["error"]).code):
                     # The call moves to the session of the new token.
                     result["error"]["code"] = "session_expired"
-            else:
+            elif "ok" in result:
                 has_succeeded = True
+                self.note_revision(result["ok"])
             self._on_reply(number, result)
         if has_succeeded:
             self._route.succeeded()
+            self._monitor.on_answer()
             if not self._refusal:
                 self.trouble = "the cluster is slow to answer"
         if self._queue or self._refusal:
             self._wake.set()
 
-    async def _monitor(self, socket: Socket) -> None:
+    async def _check_liveness(self, socket: Socket) -> None:
         """Leave a silent node, and keep an idle session alive."""
         idle_seconds = self.limits.get("session_ttl_ms", 60_000) / 3_000
-        # Counted in checks, not by the clock: a blocked event loop is not the node's fault.
-        silent_seconds = 0.0
-        while silent_seconds < SILENCE_SECONDS:
-            received = socket.received_bytes
-            unsent = socket.transport.get_write_buffer_size()
+        while True:
             await asyncio.sleep(CHECK_SECONDS)
-            is_receiving = socket.received_bytes > received
-            is_sending = socket.transport.get_write_buffer_size() < unsent
-            if is_receiving or is_sending or not self._owed:
-                silent_seconds = 0.0
-            else:
-                silent_seconds += CHECK_SECONDS
-            if silent_seconds > SILENCE_SECONDS / 3 or now() - self._kept_alive_at > idle_seconds:
+            self._monitor.check(socket, is_waiting=bool(self._owed))
+            is_overdue = self._monitor.overdue.is_set()
+            if is_overdue:
+                self._stale.rescue()
+            if is_overdue or now() - self._kept_alive_at > idle_seconds:
                 self._send_ping()
-        raise TimeoutError(f"no answer for {SILENCE_SECONDS:g} s")
 
     def _send_ping(self) -> None:
         if self._ping is None or self._ping.done():

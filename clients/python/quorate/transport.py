@@ -8,8 +8,9 @@ import functools
 import logging
 import os
 import ssl
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from http import HTTPStatus
+from types import MappingProxyType
 from typing import TypeAlias, cast
 
 from websockets.asyncio.client import ClientConnection, connect
@@ -17,14 +18,26 @@ from websockets.exceptions import ConnectionClosed, InvalidMessage, InvalidStatu
 from websockets.frames import Frame, Opcode
 from websockets.protocol import Event, State
 
-from .clock import timeout
+from .clock import now, timeout
 from .secret import Token, redact
-from .wire import MAX_MESSAGE_BYTES, Decoder, ProtocolError, Result, decode, encode
+from .wire import (
+    MAX_MESSAGE_BYTES,
+    Arguments,
+    Decoder,
+    Leader,
+    ProtocolError,
+    Result,
+    decode,
+    encode,
+    leader_in,
+)
 
 FileName: TypeAlias = str | os.PathLike[str]
 
 SILENCE_SECONDS = 2.0
 """How long a node may be silent while it owes an answer."""
+CHECK_SECONDS = 0.1
+"""How often a connection with calls is checked for silence."""
 NEXT_IP_SECONDS = 0.25
 """How long one IP address of a host is tried before the next one joins in (RFC 8305)."""
 CLIENT_NAME = "quorate-python/0.2.0"
@@ -88,7 +101,24 @@ class Socket(ClientConnection):
     """Counted so that a long message is not mistaken for silence."""
     on_replies: Callable[[list[tuple[int, Result]]], None] | None = None
     """Takes the replies of valid, unfragmented messages. Other messages go to `replies`."""
-    _expects_signs_of_life = False
+    address = ""
+    opening_seconds = 0.0
+    """How long the connection took to open, which is a measure of distance."""
+    relay: Mapping[str, object] = MappingProxyType({})
+    """What `hello` has asked of a follower. Signs of life come only if it has asked."""
+    node = 0
+    store = 0
+    leader: Leader | None = None
+    """The leader at the time of the welcome."""
+
+    @property
+    def is_follower(self) -> bool:
+        """Whether the welcome has named another node as the leader."""
+        return self.leader is not None and self.leader.id != self.node
+
+    def has_store(self, store: int) -> bool:
+        """Return whether the node has that store, as far as is known."""
+        return not store or self.store in (0, store)
 
     @functools.cached_property
     def _decoder(self) -> Decoder:
@@ -129,60 +159,81 @@ class Socket(ClientConnection):
         return [] if self._is_sign_of_life(message) else decode(message)
 
     def _is_sign_of_life(self, message: bytes) -> bool:
-        return not message and self._expects_signs_of_life
+        return not message and bool(self.relay)
 
-    async def hello(self, session: int | None, token: Token, relay: bool = False) -> Result:
-        """Send the first request of a connection and return its result."""
-        self._expects_signs_of_life = relay
-        async with timeout(SILENCE_SECONDS):
-            await self.send(_encode_hello(session, token, relay))
-            replies = await self.replies()
-        while not replies:
+    async def first_result(self) -> Result:
+        """Wait for the answer to a single request. Each sign of life extends the wait."""
+        while True:
             async with timeout(SILENCE_SECONDS):
-                replies = await self.replies()
-        _, result = replies[0]
+                for _, result in await self.replies():
+                    return result
+
+    async def hello(
+        self, session: int | None, token: Token, relay: Arguments | None = None
+    ) -> Result:
+        """Send the first request of a connection and return its result."""
+        self.relay = relay or {}
+        async with timeout(SILENCE_SECONDS):
+            await self.send(_encode_hello(session, token, self.relay))
+        result = await self.first_result()
         if "error" in result:
             result["error"]["message"] = token.redact(result["error"]["message"])
         elif not result.get("ok", {}).keys() >= {"session", "limits", "cluster"}:
             raise ProtocolError
+        else:
+            self.node = result["ok"].get("node", 0)
+            self.store = result["ok"].get("store", 0)
+            self.leader = leader_in(result["ok"])
         return result
+
+    async def leave(self) -> None:
+        """Close without waiting for the node."""
+        if self.transport.get_write_buffer_size():
+            # A close frame would wait for a node that has stopped reading.
+            self.transport.abort()
+        await self.close()
 
 
 def _is_whole_message(frame: Frame) -> bool:
     return frame.fin and frame.opcode is Opcode.BINARY
 
 
-def _encode_hello(session: int | None, token: Token, relay: bool) -> bytes:
+def _encode_hello(session: int | None, token: Token, relay: Mapping[str, object]) -> bytes:
     arguments = {"session": session, "token": token.reveal(), "client": CLIENT_NAME}
-    if relay:
-        arguments["relay"] = "always"
-    return encode(0, "hello", arguments)
+    return encode(0, "hello", {**arguments, **relay})
 
 
 @contextlib.asynccontextmanager
 async def dial(address: str, tls: Trust | ssl.SSLContext | None) -> AsyncIterator[Socket]:
+    """Connect to a node for the length of a block."""
+    socket = await open_socket(address, tls, SILENCE_SECONDS)
+    try:
+        yield socket
+    finally:
+        await socket.leave()
+
+
+async def open_socket(address: str, tls: Trust | ssl.SSLContext | None, limit: float) -> Socket:
     """Connect to a node directly, whatever proxy the environment names."""
     scheme = "wss" if tls else "ws"
-    socket = await connect(
+    started_at = now()
+    connection = await connect(
         f"{scheme}://{address}/v1/session",
         ssl=tls.context() if isinstance(tls, Trust) else tls,
         proxy=None,
         compression=None,
         max_size=MAX_MESSAGE_BYTES,
-        open_timeout=SILENCE_SECONDS,
+        open_timeout=limit,
         close_timeout=0,
         ping_interval=None,
         happy_eyeballs_delay=NEXT_IP_SECONDS,
         logger=_socket_log,
         create_connection=Socket,
     )
-    try:
-        yield cast(Socket, socket)
-    finally:
-        if socket.transport.get_write_buffer_size():
-            # A close frame would wait for a node that has stopped reading.
-            socket.transport.abort()
-        await socket.close()
+    socket = cast(Socket, connection)
+    socket.address = address
+    socket.opening_seconds = now() - started_at
+    return socket
 
 
 def explain(error: Exception, is_encrypted: bool) -> str:

@@ -184,3 +184,17 @@ def prefix_end(prefix: bytes) -> bytes | None:
 
 behind = prefix_end
 """Deprecated: use `prefix_end`."""
+
+
+@dataclass(frozen=True)
+class Leader:
+    """A leader's id and client address."""
+
+    id: int
+    address: str
+
+
+def leader_in(reply: Result) -> Leader | None:
+    """Return the leader that a welcome or an error names."""
+    leader = reply.get("leader") or {}
+    return Leader(leader.get("id", 0), leader["address"]) if leader.get("address") else None

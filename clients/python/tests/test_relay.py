@@ -49,8 +49,11 @@ async def test_a_client_stays_at_a_follower_and_appends_exactly_once_across_a_fa
             assert (await db.get("log")).text == "".join(parts)
 
 
-@pytest.mark.parametrize(("options", "expected"), [({}, "absent"), ({"relay": True}, "always")])
-async def test_only_the_session_asks_for_relaying_and_only_on_request(options, expected):
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [({}, "near"), ({"relay": False}, "absent"), ({"relay": True}, "always")],
+)
+async def test_only_the_session_asks_for_relaying(options, expected):
     hellos = asyncio.Queue()
 
     def answer(name, arguments):

@@ -189,7 +189,7 @@ class Client:
     def status(self) -> dict[str, Any]:
         """Return the status of the node that this client is connected to.
 
-        With `relay`, a follower returns the status of the leader.
+        A follower that relays returns the status of the leader.
         """
         return complete(self._direct.status())
 
@@ -222,7 +222,7 @@ def connect(
     cert_key: FileName | None = None,
     deadline: float = 10,
     sessionless: bool = False,
-    relay: bool = False,
+    relay: bool | None = None,
     on_state: Callable[[State], None] | None = None,
 ) -> Client:
     """Connect to a cluster. See `quorate.connect`. `on_state` runs on the background thread."""

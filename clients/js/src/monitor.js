@@ -1,0 +1,64 @@
+// Tells a slow node from one that is gone, and says when the session needs a ping.
+
+import { overdueMs } from "./dialing.js";
+import { PATIENCE_MS } from "./socket.js";
+
+/**
+ * @import { Call } from "./call.js"
+ * @import { Socket } from "./socket.js"
+ */
+
+/** How often a connection is checked for silence. */
+export const CHECK_MS = 100;
+/** Requests of this total size can hold up a ping on a narrow link. */
+const LARGE_BYTES = 64 << 10;
+const MAX_SILENCE_MS = 16_000;
+
+/** The session leaves a node that does not answer. */
+export class Silence extends Error {}
+
+export class Monitor {
+  isOverdue = false;
+  /** When the last write or ping was sent. */
+  keptAliveAt = 0;
+  silentSince = 0;
+  #limitMs = PATIENCE_MS;
+
+  onConnected() {
+    this.isOverdue = false;
+    this.keptAliveAt = performance.now();
+  }
+
+  onReplies() {
+    this.silentSince = performance.now();
+    this.#limitMs = PATIENCE_MS;
+  }
+
+  /**
+   * Throws `Silence` once the limit is reached.
+   * @param {Socket} socket
+   * @param {Set<Call>} inFlight
+   * @returns {boolean} whether a ping is due
+   */
+  check(socket, inFlight) {
+    const now = performance.now();
+    const heardAt = Math.max(this.silentSince, socket.lastSignOfLifeAt);
+    const silentMs = inFlight.size > 0 ? now - heardAt : 0;
+    const wasOverdue = this.isOverdue;
+    this.isOverdue = silentMs > overdueMs(socket);
+    if (this.isOverdue && !wasOverdue) return true;
+    if (silentMs > this.#limitMs) throw this.#giveUp(inFlight);
+    return now - this.keptAliveAt > (socket.limits.session_ttl_ms ?? 60_000) / 3;
+  }
+
+  /**
+   * Waits longer next time if the requests may still have been on their way.
+   * @param {Set<Call>} inFlight
+   */
+  #giveUp(inFlight) {
+    const silence = new Silence(`no answer for ${this.#limitMs} ms`);
+    const bytes = [...inFlight].reduce((sum, call) => sum + call.op.length, 0);
+    if (bytes >= LARGE_BYTES) this.#limitMs = Math.min(2 * this.#limitMs, MAX_SILENCE_MS);
+    return silence;
+  }
+}

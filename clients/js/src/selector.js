@@ -1,0 +1,127 @@
+// Chooses the nodes that a session dials, from how earlier attempts ended.
+
+import { dialNearest } from "./dialing.js";
+import { PATIENCE_MS } from "./socket.js";
+
+/**
+ * @import { Route } from "./route.js"
+ * @import { Dial, Leader, Relay, Socket } from "./socket.js"
+ */
+
+/** How long a dial may take at first, if nodes that were left out could be asked again instead. */
+const MIN_DIAL_MS = 500;
+
+/** Leaves out nodes that have just failed. Otherwise the nearest would win every race. */
+export class Selector {
+  /** @type {Leader | undefined} A leader that only followers can reach. */
+  unreachable;
+  /** @type {Set<string>} */
+  #avoided = new Set();
+  /** @type {Leader | undefined} */
+  #namedLeader;
+  /** @type {string | undefined} */
+  #redirectedBy;
+  #dialMs = MIN_DIAL_MS;
+
+  /**
+   * @param {Route} route
+   * @param {boolean | undefined} relay always, never, or when it helps
+   */
+  constructor(route, relay) {
+    this.route = route;
+    this.relay = relay;
+  }
+
+  /**
+   * Opens a connection to the best candidate, if any answers.
+   * @param {Dial} dial
+   * @param {AbortSignal} signal
+   * @param {(address: string, error: unknown) => void} onFailure
+   */
+  async open(dial, signal, onFailure) {
+    const addresses = this.#candidates();
+    const limitMs = this.#avoided.size > 0 ? Math.min(this.#dialMs, PATIENCE_MS) : PATIENCE_MS;
+    const startedAt = performance.now();
+    const socket = await dialNearest(dial, addresses, signal, { limitMs, onFailure });
+    if (socket) {
+      this.route.current = socket.address;
+      this.#dialMs = Math.max(this.#dialMs, 4 * socket.openingMs);
+    } else {
+      if (performance.now() - startedAt > limitMs / 2) this.#dialMs = 2 * limitMs;
+      this.#onDialFailed(addresses);
+    }
+    this.#namedLeader = undefined;
+    this.#redirectedBy = undefined;
+    return socket;
+  }
+
+  #candidates() {
+    if (this.route.endpoints.every((address) => this.#avoided.has(address))) this.#avoided.clear();
+    const preferred = this.route.next();
+    if (this.#redirectedBy) return [preferred];
+    const addresses = [preferred, ...this.route.others(preferred)];
+    return addresses.filter((address) => !this.#avoided.has(address));
+  }
+
+  /** @param {string[]} addresses */
+  #onDialFailed(addresses) {
+    for (const address of addresses) this.#avoided.add(address);
+    if (!this.#redirectedBy || this.#namedLeader?.id === this.unreachable?.id) return;
+    this.unreachable = this.#namedLeader;
+    this.#avoided.delete(this.#redirectedBy);
+  }
+
+  /**
+   * The arguments of `hello` that ask a follower to serve this client.
+   * @returns {Relay | undefined}
+   */
+  relayArguments(needsLeader = true) {
+    if (this.relay) return { relay: "always" };
+    if (this.relay === false || !needsLeader) return undefined;
+    return { relay: "near", unreachable: this.unreachable?.id };
+  }
+
+  /** @param {Socket} socket */
+  onWelcome(socket) {
+    const leader = socket.isFollower ? socket.leader : undefined;
+    // A leader's own address is not learned: from this side of a proxy it may lead elsewhere.
+    if (leader && socket.relay) this.route.learn(leader.address);
+    this.unreachable = leader?.id === this.unreachable?.id ? leader : undefined;
+  }
+
+  /**
+   * Prefers the leader that an error names.
+   * @param {Leader | null | undefined} leader
+   */
+  onLeaderNamed(leader) {
+    if (!leader?.address) return;
+    this.#namedLeader = leader;
+    this.route.hint(leader.address);
+  }
+
+  /**
+   * Notes that a node was of no use. If it has named a leader, only that is dialed next.
+   * @param {string} address
+   */
+  onRefused(address) {
+    this.#avoided.add(address);
+    if (this.#namedLeader) this.#redirectedBy = address;
+  }
+
+  /** Notes that a node has refused to connect. A follower must not get around its limits. */
+  onTurnedAway() {
+    this.#redirectedBy = undefined;
+  }
+
+  /** @param {Socket} socket */
+  onSilence(socket) {
+    this.#avoided.add(socket.address);
+    if (!socket.isFollower) this.unreachable = socket.leader;
+  }
+
+  /** Gives every node a new chance, after a connection that has worked. */
+  reset() {
+    this.#avoided.clear();
+    this.#dialMs = MIN_DIAL_MS;
+  }
+}

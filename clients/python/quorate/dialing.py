@@ -1,0 +1,89 @@
+"""Finds the nearest node by dialing several, and keeping the connection that opens first."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+from collections.abc import AsyncIterator, Callable, Sequence
+
+from .tasks import cancel
+from .transport import SILENCE_SECONDS, Socket, Trust, open_socket
+
+NEAR_SECONDS = 0.005
+"""A node is far if its connection takes longer than this to open."""
+OVERDUE_SECONDS = 0.4
+"""The shortest silence that is suspicious. Busy nodes send a sign of life every 250 ms."""
+
+
+def is_far(socket: Socket) -> bool:
+    """Return whether another node could be noticeably nearer."""
+    return socket.opening_seconds > NEAR_SECONDS
+
+
+def is_nearer(socket: Socket, other: Socket) -> bool:
+    """Return whether the first connection leads to a clearly nearer node than the second."""
+    is_faster = 2 * socket.opening_seconds < other.opening_seconds
+    return is_faster and is_far(other) and socket.address != other.address
+
+
+def overdue_seconds(socket: Socket) -> float:
+    """Return how long a node may be silent before other nodes are asked."""
+    return max(OVERDUE_SECONDS, 2 * socket.opening_seconds)
+
+
+@contextlib.asynccontextmanager
+async def dial_nearest(
+    addresses: Sequence[str],
+    tls: Trust | ssl.SSLContext | None,
+    limit: float = SILENCE_SECONDS,
+    on_failure: Callable[[str, Exception], None] | None = None,
+) -> AsyncIterator[Socket]:
+    """Dial the first address, and the rest unless it is near. If all fail, raise its error."""
+
+    async def attempt(address: str) -> Socket:
+        try:
+            return await open_socket(address, tls, limit)
+        except Exception as error:
+            if on_failure:
+                on_failure(address, error)
+            raise
+
+    attempts = [asyncio.create_task(attempt(addresses[0]))]
+    socket = None
+    try:
+        await asyncio.wait(attempts, timeout=NEAR_SECONDS)
+        if not _has_opened(attempts[0]):
+            attempts += [asyncio.create_task(attempt(address)) for address in addresses[1:]]
+        socket = await _first_open(attempts)
+        _drop_others(attempts, socket)
+        yield socket
+    finally:
+        if socket:
+            await socket.leave()
+        else:
+            _drop_others(attempts, None)
+        await cancel(*attempts)
+
+
+def _has_opened(attempt: asyncio.Task[Socket]) -> bool:
+    return attempt.done() and not attempt.cancelled() and attempt.exception() is None
+
+
+async def _first_open(attempts: list[asyncio.Task[Socket]]) -> Socket:
+    pending = set(attempts)
+    while pending and not any(map(_has_opened, attempts)):
+        _, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
+    return next(filter(_has_opened, attempts), attempts[0]).result()
+
+
+def _drop_others(attempts: list[asyncio.Task[Socket]], winner: Socket | None) -> None:
+    """Close without waiting, because the node judges the distance by how soon `hello` comes."""
+
+    def drop(attempt: asyncio.Task[Socket]) -> None:
+        if _has_opened(attempt) and attempt.result() is not winner:
+            attempt.result().transport.abort()
+
+    for attempt in attempts:
+        attempt.cancel()
+        attempt.add_done_callback(drop)

@@ -1,0 +1,93 @@
+"""Asks other nodes, over short connections, whether a session should leave its node."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+from .clock import timeout
+from .dialing import dial_nearest, is_far, is_nearer
+from .secret import Token
+from .selector import Selector
+from .transport import SILENCE_SECONDS, Socket
+from .wire import encode
+
+PROBE_SECONDS = 0.15
+"""The pause between questions about a silent node."""
+MIN_RETURN_SECONDS = 2.0
+MAX_RETURN_SECONDS = 30.0
+"""The pause between searches for a nearer node doubles up to this."""
+
+
+class Probes:
+    """The probes for one connection. A probe that fails is repeated later."""
+
+    def __init__(self, current: Socket, selector: Selector, token: Token) -> None:
+        self._current = current
+        self._selector = selector
+        self._route = selector.route
+        self._token = token
+        self._return_seconds = MIN_RETURN_SECONDS
+
+    async def find_new_leader(self, overdue: asyncio.Event) -> str:
+        """Ask while answers are overdue. Return the address of a node that knows a new leader."""
+        turn = 0
+        while True:
+            await overdue.wait()
+            if others := self._route.others(self._current.address):
+                turn = (turn + 1) % len(others)
+                with contextlib.suppress(Exception):
+                    address = await self._ask_for_leader(others[turn:] + others[:turn])
+                    if address and overdue.is_set():
+                        return address
+            await asyncio.sleep(PROBE_SECONDS)
+
+    async def _ask_for_leader(self, addresses: list[str]) -> str | None:
+        current = self._current
+        known = {current.node, current.leader and current.leader.id}
+        async with dial_nearest(addresses, self._route.tls) as socket:
+            await socket.hello(0, self._token)
+            is_new = socket.leader and socket.leader.id not in known
+            return socket.address if is_new and socket.has_store(current.store) else None
+
+    async def find_better_node(self) -> str:
+        """Return the address of a nearer node that would serve, or of a leader that is back."""
+        while True:
+            await asyncio.sleep(self._return_seconds)
+            self._return_seconds = min(2 * self._return_seconds, MAX_RETURN_SECONDS)
+            for probe in (self._try_nearer_node, self._try_unreachable_leader):
+                with contextlib.suppress(Exception):
+                    if address := await probe():
+                        return address
+
+    async def _try_nearer_node(self) -> str | None:
+        current = self._current
+        others = self._route.others(current.address)
+        if not others or not is_far(current) or self._selector.relay is False:
+            return None
+        async with dial_nearest([current.address, *others], self._route.tls) as socket:
+            if socket.address == current.address:
+                # The first dial may have been slow only because the machine was busy.
+                current.opening_seconds = min(current.opening_seconds, socket.opening_seconds)
+            is_better = is_nearer(socket, current) and await self._would_serve(socket)
+            return socket.address if is_better else None
+
+    async def _try_unreachable_leader(self) -> str | None:
+        leader = self._selector.unreachable
+        if not leader or "unreachable" not in self._current.relay:
+            return None
+        async with dial_nearest([leader.address], self._route.tls) as socket:
+            if not await self._would_serve(socket):
+                return None
+        self._selector.unreachable = None
+        return leader.address
+
+    async def _would_serve(self, socket: Socket) -> bool:
+        welcome = await socket.hello(0, self._token, self._selector.relay_arguments())
+        if "error" in welcome or not socket.has_store(self._current.store):
+            return False
+        # Old followers accept that hello too, but only one that relays has the leader's status.
+        async with timeout(SILENCE_SECONDS):
+            await socket.send(encode(1, "status", {}))
+            status = await socket.first_result()
+        return bool(status.get("ok", {}).get("role") == "leader")
