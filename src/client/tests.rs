@@ -372,3 +372,29 @@ fn work_under_a_lock_may_be_a_task_of_its_own(client: Client) {
         client.lock("nightly").run(work).await
     });
 }
+
+#[tokio::test]
+async fn a_reply_may_take_longer_to_arrive_than_a_node_may_be_silent() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("bound").to_string();
+    let client = Client::builder().endpoint(address).start().expect("started");
+    let node = async {
+        let (stream, _) = listener.accept().await.expect("a client");
+        let mut ws = accept_async(stream).await.expect("a websocket");
+        let mut out = BytesMut::new();
+        ws.next().await;
+        encode_reply(&mut out, 0, &encode_result(&Ok(Success::Hello(welcome()))));
+        ws.send(Message::Binary(out.split().freeze())).await.expect("sent");
+        ws.next().await;
+        encode_reply(&mut out, 1, &encode_result(&Ok(Success::Empty)));
+        // One binary frame, sent byte by byte over three seconds.
+        let length = u8::try_from(out.len()).expect("a short reply");
+        for byte in [0x82, length].into_iter().chain(out) {
+            tokio::time::sleep(Duration::from_secs(3) / u32::from(length + 2)).await;
+            ws.get_ref().try_write(&[byte]).expect("the client has stayed");
+        }
+        ws
+    };
+    let (reply, _open) = tokio::join!(client.call(Op::Ping, None), node);
+    assert_eq!(reply.expect("answered"), Success::Empty);
+}

@@ -10,6 +10,13 @@ use quorate_harness::wait_for;
 use super::{SOON, Three};
 
 impl Three {
+    fn move_clients_to_follower(&self) {
+        for far in [self.leader, self.third] {
+            let delay = Delay::Fixed(Duration::from_millis(200));
+            self.cluster.net().change(way_to(far), |rules| rules.delay = delay);
+        }
+    }
+
     /// A client's default settings, with the leader listed first.
     fn builder(&self) -> Builder {
         let endpoints =
@@ -45,10 +52,7 @@ async fn a_client_finds_the_follower_beside_it_even_if_it_was_given_only_the_lea
     let three = Three::start().await;
     three.move_apart().await;
     three.served(None, Relay::Near).await;
-    for far in [three.leader, three.third] {
-        let delay = Delay::Fixed(Duration::from_millis(200));
-        three.cluster.net().change(way_to(far), |rules| rules.delay = delay);
-    }
+    three.move_clients_to_follower();
     let leader_only = Client::builder().endpoint(three.cluster.endpoint(three.leader));
     for builder in [three.builder(), three.builder().sessionless(true), leader_only] {
         count_until_at(&builder.connect().await.unwrap(), three.follower).await;
@@ -87,4 +91,15 @@ async fn a_client_does_not_wait_out_the_silence_of_a_vanished_leader() {
     assert_eq!(count(&client).await, 1);
     three.cluster.pause(three.leader);
     assert_eq!(count(&client).await, 2);
+}
+
+#[tokio::test]
+async fn a_client_leaves_the_node_beside_it_when_that_is_cut_off() {
+    let three = Three::start().await;
+    three.move_clients_to_follower();
+    let client = three.builder().relay(true).connect().await.unwrap();
+    count_until_at(&client, three.follower).await;
+    let before = count(&client).await;
+    three.cluster.net().split(&[three.follower], &[three.leader, three.third]);
+    assert_eq!(count(&client).await, before + 1);
 }
