@@ -4,7 +4,6 @@
 //! costs only that delay, and a node that is merely slow still gets its chance.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::Session;
@@ -49,8 +48,7 @@ impl Dial {
 }
 
 fn near_within(address: &str) -> Duration {
-    let is_loopback = address.starts_with("localhost:")
-        || address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
+    let is_loopback = ["127.", "[::1]:", "localhost:"].iter().any(|it| address.starts_with(it));
     if is_loopback { NEAR_ON_LOOPBACK } else { NEAR }
 }
 
