@@ -21,6 +21,11 @@ use quorate_harness::{Cluster, Setup, wait_for};
 #[path = "relay/choosing.rs"]
 mod choosing;
 
+#[path = "relay/single_commands.rs"]
+mod single_commands;
+#[path = "relay/stale_reads.rs"]
+mod stale_reads;
+
 const SOON: Duration = Duration::from_secs(30);
 /// Keeps the leader in place on a loaded machine.
 const STEADY: &str = "[raft]\nelection_timeout_ms = 1500\n";

@@ -15,10 +15,12 @@ use crate::client_session::ClientSessionActor;
 use crate::client_session::outbox::Outbox;
 use crate::client_session::socket::{self, Gate};
 use crate::http;
-use crate::messages::Close;
+use crate::messages::{Close, Frame};
 use crate::shared::guard::{FrameLimit, guarded};
 use crate::shared::repeated::Repeated;
 use crate::shared::settings::Settings;
+
+mod early_hello;
 
 /// The longest reason that is logged: it may quote a header.
 const LOGGED_CHARS: usize = 400;
@@ -119,7 +121,7 @@ pub(super) async fn upgrade(
     let most = client_message_bytes(settings);
     let limit = FrameLimit::among(most, parts.arriving.clone());
     let body = guarded(&request, body, limit.clone()).await?;
-    let (response, socket, stream) = match actix_ws::handle(&request, body) {
+    let (mut response, socket, stream) = match actix_ws::handle(&request, body) {
         Ok(upgraded) => upgraded,
         Err(error) => {
             let text = format!("websockets are opened here, and POST makes a session: {error}");
@@ -134,6 +136,9 @@ pub(super) async fn upgrade(
     let (slot, session) = parts.clients.add(from, |number| {
         ClientSessionActor::new(number, from, parts.shared.clone(), gate.clone(), outgoing).start()
     });
+    if let Some(hello) = early_hello::accept(request.headers(), response.headers_mut()) {
+        session.do_send(Frame(hello));
+    }
     let outbox = Outbox::default();
     let patience = settings.queues.client_patience;
     let response = outbox.watch(response);

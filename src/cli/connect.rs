@@ -16,6 +16,7 @@ use super::output::{Failed, exit, unescape};
 use crate::config::{Config, Warning, address_of, shipped};
 
 pub(super) mod refusal;
+pub(super) mod short;
 
 /// The client addresses of the built-in configuration.
 const DEFAULT_ENDPOINTS: [&str; 3] = ["127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103"];

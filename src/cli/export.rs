@@ -4,7 +4,7 @@ use quorate_client::{Client, KeyRange, Range};
 use serde_json::{Map, Value};
 
 use super::args::{Common, ExportArgs};
-use super::connect::{builder, key, run};
+use super::connect::{key, run, short};
 use super::output::{Failed, exit, insert_bytes, is_read, print_line};
 use super::range::warn_if_torn;
 
@@ -18,7 +18,7 @@ pub fn export(common: &Common, args: &ExportArgs) -> Result<(), Failed> {
     let prefix = key(&args.prefix, &args.escapes)?;
     let mut has_connected = false;
     let result = run(async {
-        let client = builder(common)?.sessionless(true).connect().await?;
+        let client = short::sessionless(common).await?;
         has_connected = true;
         print_range(common, &client, KeyRange::Prefix(prefix.clone())).await
     });

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::args::{
     AppendArgs, CasArgs, Common, DelArgs, Format, Freshness, GetArgs, IncrArgs, PutArgs,
 };
-use super::connect::{self, builder};
+use super::connect::{self, short};
 use super::output::{Failed, entry_json, escape, exit, insert_bytes, print_bytes, print_line};
 use super::{lease, range};
 
@@ -24,9 +24,9 @@ struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    async fn open(common: &'a Common, reads: bool) -> Result<Self, Failed> {
+    async fn open(common: &'a Common) -> Result<Self, Failed> {
         let started = Instant::now();
-        let client = builder(common)?.sessionless(reads).connect().await?;
+        let client = short::with_session(common).await?;
         Ok(Self { common, client, started })
     }
 
@@ -49,7 +49,7 @@ impl<'a> Session<'a> {
 
     /// Ends the session at once, so that the cluster need not wait for it to expire.
     async fn close(self) {
-        let _ = self.client.close().await;
+        short::leave(self.client).await;
     }
 
     /// Prints a write's result: JSON if requested, a short line on a terminal, otherwise nothing.
@@ -76,7 +76,7 @@ pub async fn put(common: &Common, args: &PutArgs) -> Result<(), Failed> {
         return_previous: args.previous,
         lease: args.lease.unwrap_or(0),
     };
-    let session = Session::open(common, false).await?;
+    let session = Session::open(common).await?;
     let lease = match args.ttl {
         Some(ttl_ms) => lease::grant(&session.client, ttl_ms).await?.lease,
         None => put.lease,
@@ -116,9 +116,8 @@ pub async fn get(common: &Common, args: &GetArgs) -> Result<(), Failed> {
     if get.max_age_ms.is_some() && consistency != Consistency::Stale {
         return Err(Failed::usage("--max-age-ms requires --consistency stale"));
     }
-    let session = Session::open(common, true).await?;
-    let answer = session.call(Op::Get(get.clone())).await?;
-    session.close().await;
+    let client = short::reader(common, consistency).await?;
+    let answer = client.call(Op::Get(get.clone()), None).await?;
     let Success::Get { revision, entry, .. } = answer else {
         return Err(Failed::surprised(&answer));
     };
@@ -158,7 +157,7 @@ fn print_entry(common: &Common, entry: &KeyValue, revision: u64, meta: bool) -> 
 pub async fn append(common: &Common, args: &AppendArgs) -> Result<(), Failed> {
     let key = connect::key(&args.key, &args.escapes)?;
     let value = connect::value(args.value.as_deref(), &args.escapes)?;
-    let session = Session::open(common, false).await?;
+    let session = Session::open(common).await?;
     match session.call(Op::Append(Append { key, value })).await? {
         Success::Append { revision, index, length } if common.json() => {
             print_line(json!({"revision": revision, "index": index, "length": length}))?;
@@ -180,7 +179,7 @@ pub async fn del(common: &Common, args: &DelArgs) -> Result<(), Failed> {
     }
     let keys = args.keys.iter().map(|key| connect::key(key, &args.escapes));
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
-    let session = Session::open(common, false).await?;
+    let session = Session::open(common).await?;
     let mut total = 0;
     let mut last = 0;
     for key in keys {
@@ -216,7 +215,7 @@ pub async fn cas(common: &Common, args: &CasArgs) -> Result<(), Failed> {
         (Some(value), false) => Some(connect::value(Some(value), &args.escapes)?),
         _ => None,
     };
-    let session = Session::open(common, false).await?;
+    let session = Session::open(common).await?;
     let op = CompareAndSwap { key: key.clone(), expect, value };
     let answer = session.call(Op::CompareAndSwap(op)).await?;
     let Success::CompareAndSwap { swapped, entry, revision, index } = answer else {
@@ -254,7 +253,7 @@ pub async fn cas(common: &Common, args: &CasArgs) -> Result<(), Failed> {
 /// If the request fails.
 pub async fn incr(common: &Common, args: &IncrArgs) -> Result<(), Failed> {
     let key = connect::key(&args.key, &args.escapes)?;
-    let session = Session::open(common, false).await?;
+    let session = Session::open(common).await?;
     let increment = Op::Increment(Increment { key: key.clone(), by: args.by });
     let answer = match session.call(increment).await {
         Err(failed) if failed.exit == exit::USAGE => {

@@ -7,7 +7,7 @@ use quorate_core::wire::client::{ErrorCode, Lease, LeaseOp, Op, Success};
 use serde_json::{Value, json};
 
 use super::args::{Common, LeaseCommand};
-use super::connect::builder;
+use super::connect::short;
 use super::output::{Failed, escape, exit, print_line, print_list};
 
 /// Runs `quorate lease`.
@@ -15,7 +15,7 @@ use super::output::{Failed, escape, exit, print_line, print_list};
 /// # Errors
 /// If a request fails. Exit code 1 if there is no such lease.
 pub async fn lease(common: &Common, command: &LeaseCommand) -> Result<(), Failed> {
-    let client = builder(common)?.connect().await?;
+    let client = short::with_session(common).await?;
     let done = match command {
         LeaseCommand::Grant { ttl } => grant(&client, *ttl).await.and_then(|lease| {
             let object = json!({"lease": lease.lease, "ttl_ms": lease.ttl_ms});
@@ -27,7 +27,7 @@ pub async fn lease(common: &Common, command: &LeaseCommand) -> Result<(), Failed
         LeaseCommand::List => list(common, &client).await,
     };
     // Close the session now, so that the cluster need not wait for it to expire.
-    let _ = client.close().await;
+    short::leave(client).await;
     done
 }
 

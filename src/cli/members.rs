@@ -14,7 +14,7 @@ use quorate_core::wire::client::{Admin, MemberInfo, Op, Success};
 use serde_json::json;
 
 use super::args::{AddArgs, Common, LeaderCommand, MemberCommand, ReplaceArgs};
-use super::connect::{builder, client, endpoints, load};
+use super::connect::{client, endpoints, load, short};
 use super::output::{Failed, exit, print_line};
 use super::say::{ask, say};
 use super::status::{Answer, Survey, ask_all, leader};
@@ -24,9 +24,8 @@ use super::status::{Answer, Survey, ask_all, leader};
 /// # Errors
 /// If the request fails. Exit code 1 if the nodes belong to different clusters.
 pub async fn members(common: &Common) -> Result<(), Failed> {
-    let client = builder(common)?.sessionless(true).connect().await?;
-    let members = member_list(common, &client).await?;
-    let survey = Survey::take_now(common).await?;
+    let listing = async { member_list(common, &short::sessionless(common).await?).await };
+    let (members, survey) = tokio::try_join!(listing, Survey::take_now(common))?;
     print(common, &members, &survey.health)?;
     survey.one_cluster()
 }
@@ -77,7 +76,7 @@ fn tolerance(voters: usize, health: &Health) -> String {
 /// # Errors
 /// If the leader refuses the change, or the request fails.
 pub async fn member(common: &Common, command: &MemberCommand) -> Result<(), Failed> {
-    let client = builder(common)?.sessionless(true).connect().await?;
+    let client = short::sessionless(common).await?;
     match command {
         MemberCommand::Add(add) => self::add(common, &client, add).await,
         MemberCommand::Promote { id, force } => {
@@ -292,7 +291,7 @@ pub async fn leadership(common: &Common, command: Option<&LeaderCommand>) -> Res
     let timeout = Duration::from_millis(common.timeout_ms.min(2_000));
     let addresses = endpoints(common)?;
     if let Some(LeaderCommand::Transfer { to }) = command {
-        let client = builder(common)?.sessionless(true).connect().await?;
+        let client = short::sessionless(common).await?;
         let to = NodeId(to.unwrap_or(0));
         if let Err(mut failed) = call(&client, Admin::TransferLeadership { to }).await {
             let members = client.members().await.unwrap_or_default();
@@ -338,9 +337,14 @@ pub async fn snapshot(common: &Common) -> Result<(), Failed> {
     let mut last = String::from("no endpoint");
     // A failure to print must not prevent checkpoints on the remaining nodes.
     let mut printed = Ok(());
-    for address in endpoints(common)? {
-        let client = client().endpoint(&address).pinned(true).sessionless(true);
-        let client = client.deadline(Duration::from_millis(common.timeout_ms)).connect().await;
+    let connect = |address: String| {
+        let client = client().endpoint(&address).pinned(true).short_lived(true);
+        (address, tokio::spawn(client.deadline(Duration::from_millis(common.timeout_ms)).connect()))
+    };
+    // Connect to all nodes at once, but keep only one disk busy at a time.
+    let connecting: Vec<_> = endpoints(common)?.into_iter().map(connect).collect();
+    for (address, client) in connecting {
+        let Ok(client) = client.await else { continue };
         let asked = match client {
             Ok(client) => {
                 let time = Some(Duration::from_secs(60));

@@ -5,7 +5,7 @@ use quorate_core::wire::client::{Get, Op, Resolved, Success};
 use serde_json::json;
 
 use super::args::{Common, HistoryArgs, SessionCommand};
-use super::connect::{self, builder};
+use super::connect::{self, short};
 use super::output::{Failed, exit, print_line, print_list};
 use super::say::say;
 use super::watch;
@@ -16,7 +16,7 @@ use super::watch;
 /// If a request fails. Exit code 1 if the key does not exist and has no changes in the history.
 pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> {
     let key = connect::key(&args.key, &args.escapes)?;
-    let client = builder(common)?.sessionless(true).connect().await?;
+    let client = short::sessionless(common).await?;
     let answer = client.call(Op::Get(Get { key: key.clone(), ..Get::default() }), None).await?;
     let Success::Get { revision: now, entry, .. } = answer else {
         return Err(Failed::surprised(&answer));
@@ -62,9 +62,9 @@ pub async fn history(common: &Common, args: &HistoryArgs) -> Result<(), Failed> 
 /// # Errors
 /// If the request fails.
 pub async fn compact(common: &Common, revision: u64) -> Result<(), Failed> {
-    let client = builder(common)?.connect().await?;
+    let client = short::with_session(common).await?;
     let answer = client.call(Op::Compact { revision }, None).await;
-    let _ = client.close().await;
+    short::leave(client).await;
     match answer? {
         Success::Compact { revision, oldest, .. } if common.json() => {
             print_line(json!({"revision": revision, "oldest": oldest}))
@@ -83,7 +83,7 @@ pub async fn compact(common: &Common, revision: u64) -> Result<(), Failed> {
 /// outcome is no longer known.
 pub async fn session(common: &Common, command: &SessionCommand) -> Result<(), Failed> {
     let SessionCommand::Resolve { write: (session, id) } = *command;
-    let client = builder(common)?.sessionless(true).connect().await?;
+    let client = short::sessionless(common).await?;
     let answer = client.call(Op::Resolve { session, id }, None).await?;
     let Success::Resolved(resolved) = answer else { return Err(Failed::surprised(&answer)) };
     let (state, revision, why) = match &*resolved {

@@ -9,7 +9,7 @@ use quorate_client::{
 use serde_json::{Value, json};
 
 use super::args::{Common, DelArgs, Format, Freshness, ListArgs, RangeArgs};
-use super::connect::{builder, key};
+use super::connect::{key, short};
 use super::members::confirm;
 use super::output::{
     Failed, entry_json, escape, exit, insert_bytes, is_read, print_line, unread_is_fine,
@@ -68,7 +68,7 @@ pub async fn range(common: &Common, args: &RangeArgs) -> Result<(), Failed> {
         revision: args.revision.unwrap_or(0),
         ..Range::of(keys)
     };
-    let client = builder(common)?.sessionless(true).connect().await?;
+    let client = short::reader(common, consistency).await?;
     if args.count {
         let found = client.page(range).await?;
         return if common.json() {
@@ -222,7 +222,7 @@ async fn delete_in_parts(client: &Client, keys: KeyRange) -> Result<DeletedRange
 pub async fn delete_prefix(common: &Common, args: &DelArgs, prefix: &str) -> Result<(), Failed> {
     let prefix = key(prefix, &args.escapes)?;
     let keys = KeyRange::Prefix(prefix.clone());
-    let client = builder(common)?.connect().await?;
+    let client = short::with_session(common).await?;
     if !args.yes {
         let count = Range { count_only: true, ..Range::of(keys.clone()) };
         let count = client.page(count).await?.count;
@@ -234,7 +234,7 @@ pub async fn delete_prefix(common: &Common, args: &DelArgs, prefix: &str) -> Res
         }
         removed => removed?,
     };
-    let _ = client.close().await;
+    short::leave(client).await;
     if common.json() {
         let mut map = serde_json::Map::new();
         insert_bytes(&mut map, "prefix", &prefix);

@@ -89,7 +89,7 @@ async fn ask_each(addresses: &[String], timeout: Duration, closed: ClosedPort) -
 async fn ask(address: String, timeout: Duration, closed: ClosedPort) -> Answer {
     let started = Instant::now();
     let asking = async {
-        let client = client().endpoint(&address).pinned(true).sessionless(true);
+        let client = client().endpoint(&address).pinned(true).short_lived(true);
         // Expire before the outer timeout, so that the error names the actual cause.
         let client = client.deadline(timeout * 3 / 4);
         let client = match closed {

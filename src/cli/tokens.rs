@@ -7,7 +7,7 @@ use quorate_net::tls::certificate::day;
 use serde_json::{Value, json};
 
 use super::args::{AuthCommand, Common, CreateArgs, Escapes, TokenCommand};
-use super::connect::{builder, key};
+use super::connect::{builder, key, short};
 use super::output::{Failed, escape, exit, insert_bytes, print_line, print_list, warn};
 use super::say::say;
 use super::token_file::Destination;
@@ -17,7 +17,7 @@ use super::token_file::Destination;
 /// # Errors
 /// If a request fails. Exit code 1 if `init` finds authentication already on.
 pub async fn auth(common: &Common, command: &AuthCommand) -> Result<(), Failed> {
-    let client = builder(common)?.connect().await?;
+    let client = short::with_session(common).await?;
     match command {
         AuthCommand::Init { name, accept, out } => {
             let out = Destination::open(common, out.as_deref())?;
@@ -69,7 +69,7 @@ async fn init(
 /// # Errors
 /// If a request fails. Exit code 1 if there is no such token.
 pub async fn token(common: &Common, command: &TokenCommand) -> Result<(), Failed> {
-    let client = builder(common)?.connect().await?;
+    let client = short::with_session(common).await?;
     match command {
         TokenCommand::Create(args) => create(common, &client, args).await,
         TokenCommand::Revoke { name } if quorate_net::secrets::kind_in(name).is_some() => {

@@ -7,7 +7,7 @@ use quorate_core::wire::client::Success;
 use serde_json::{Map, Value, json};
 
 use super::args::{Common, Format, TxnArgs};
-use super::connect::{builder, read_bounded};
+use super::connect::{read_bounded, short};
 use super::output::{Failed, entry_json, exit, print_bytes, print_line};
 use super::records::without_at;
 
@@ -35,9 +35,9 @@ pub async fn txn(common: &Common, args: &TxnArgs) -> Result<(), Failed> {
         return Err(Failed::usage("there is no transaction: the input is empty"));
     }
     let transaction = parse::transaction(&text)?;
-    let client = builder(common)?.connect().await?;
+    let client = short::with_session(common).await?;
     let result = client.transaction(transaction).await?;
-    let _ = client.close().await;
+    short::leave(client).await;
     if common.json() {
         print_line(json!({
             "succeeded": result.succeeded,

@@ -14,8 +14,10 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use crate::driver::Driver;
-use crate::link::Credentials;
+use crate::early_hello::EarlyHello;
+use crate::link::{Credentials, Link};
 use crate::secure::{TlsOptions, refuse_secret};
+use crate::stale::StaleReads;
 use crate::token_file::TokenFile;
 use crate::watching::Watches;
 use crate::{Client, Error};
@@ -35,6 +37,7 @@ pub struct Builder {
     token_file: Option<TokenFile>,
     /// Whether `QUORATE_ENDPOINTS` applies if no endpoint is added.
     uses_environment: bool,
+    is_short_lived: bool,
 }
 
 impl Default for Builder {
@@ -48,6 +51,7 @@ impl Default for Builder {
             tls: TlsOptions::default(),
             token_file: None,
             uses_environment: false,
+            is_short_lived: false,
         }
     }
 }
@@ -145,6 +149,15 @@ impl Builder {
         self
     }
 
+    /// Connects in fewer round trips, for a program that makes a few calls and ends. A distant
+    /// follower serves the client instead of redirecting it, and [`connect`](Self::connect) does not
+    /// wait for the list of members. The guarantees are the same. Default: false.
+    #[must_use]
+    pub fn short_lived(mut self, short_lived: bool) -> Self {
+        self.is_short_lived = short_lived;
+        self
+    }
+
     /// Sets the time limit for calls that have none of their own. Default: 10 s.
     #[must_use]
     pub fn deadline(mut self, deadline: Duration) -> Self {
@@ -227,18 +240,18 @@ impl Builder {
     /// # Panics
     /// See [`Builder::connect`].
     pub async fn connect_now(self) -> Result<Client, Error> {
-        let mut reason = String::new();
         let (endpoints, _) = self.checked_endpoints()?;
-        for endpoint in &endpoints {
-            match TcpStream::connect(endpoint).await {
-                Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
-                    reason = format!("{endpoint}: {error}");
-                }
-                // The node is listening, or may only be slow to answer.
-                Ok(_) | Err(_) => return self.connect().await,
-            }
+        // Checking first costs a round trip, but leaves no task that retries until the deadline.
+        if !self.is_short_lived {
+            return match refusal_by_all(&endpoints).await {
+                Some(reason) => Err(Error::Unreachable { reason }),
+                None => self.connect().await,
+            };
         }
-        Err(Error::Unreachable { reason })
+        tokio::select! {
+            Some(reason) = refusal_by_all(&endpoints) => Err(Error::Unreachable { reason }),
+            connected = self.connect() => connected,
+        }
     }
 
     /// Starts the client's task on the current runtime, and waits until a node has accepted the
@@ -250,8 +263,13 @@ impl Builder {
     /// # Panics
     /// Outside a tokio runtime with time and I/O.
     pub async fn connect(self) -> Result<Client, Error> {
+        let is_short_lived = self.is_short_lived;
         let client = self.start()?;
-        client.call(Op::Members, None).await?;
+        if is_short_lived {
+            client.await_welcome().await?;
+        } else {
+            client.call(Op::Members, None).await?;
+        }
         Ok(client)
     }
 
@@ -271,8 +289,13 @@ impl Builder {
         self.config.wall_clock = wall_clock();
         let (sender, receiver) = mpsc::channel(self.config.queue.max(1));
         let watches = Watches::new(self.config.clone(), credentials.clone());
+        let stale = StaleReads::new(&self.config, credentials.clone());
+        // A token file is consulted only for an ordinary `hello`.
+        let greets_early = self.is_short_lived && credentials.token_file.is_none();
+        let hello = greets_early.then(|| EarlyHello::new(&self.config)).flatten();
+        let link = Link::new("connection", credentials).with_early_hello(hello);
         let session = Session::new(self.config, Moment(0));
-        tokio::spawn(Driver::new(session, credentials, receiver).run());
+        tokio::spawn(Driver::new(session, link, stale, receiver).run());
         Ok(Client::new(sender, self.deadline, watches))
     }
 
@@ -300,6 +323,21 @@ impl Builder {
             Some(_) => Ok((endpoints, security)),
         }
     }
+}
+
+/// The last error, if every endpoint refuses a connection.
+async fn refusal_by_all(endpoints: &[String]) -> Option<String> {
+    let mut reason = None;
+    for endpoint in endpoints {
+        match TcpStream::connect(endpoint).await {
+            Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
+                reason = Some(format!("{endpoint}: {error}"));
+            }
+            // The node is listening, or may only be slow to answer.
+            Ok(_) | Err(_) => return None,
+        }
+    }
+    reason
 }
 
 fn is_address(endpoint: &str) -> bool {

@@ -5,15 +5,16 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use quorate_core::client::{Action, Outcome, Resume, Session};
 use quorate_core::types::{Moment, NodeId};
-use quorate_core::wire::client::{Limits, Op};
+use quorate_core::wire::client::{Limits, Op, Success};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::error::FORGOTTEN;
-use crate::link::{Credentials, Link, reason_to_leave};
+use crate::link::{Link, reason_to_leave};
 use crate::outcomes::Reply;
 use crate::rotation::Rotation;
 use crate::socket::Event;
+use crate::stale::StaleReads;
 
 /// A request from a client handle to the task.
 #[derive(Debug)]
@@ -22,6 +23,8 @@ pub(crate) enum Command {
     Call { op: Op, deadline: Instant, reply: Reply },
     /// Resolves a write whose outcome was unknown.
     Resolve { session: u64, id: u64, deadline: Instant, reply: Reply },
+    /// Asks for the members, but replies as soon as a node has accepted the client.
+    AwaitWelcome { deadline: Instant, reply: Reply },
     /// Describes the current connection.
     Describe { reply: oneshot::Sender<Connection> },
 }
@@ -48,6 +51,9 @@ pub(crate) struct Driver {
     session: Session,
     link: Link,
     probe: Link,
+    stale: StaleReads,
+    /// The token of a waiting [`Command::AwaitWelcome`].
+    awaits_welcome: Option<u64>,
     rotation: Rotation,
     commands: mpsc::Receiver<Command>,
     waiting: HashMap<u64, Reply>,
@@ -58,28 +64,40 @@ enum Wake {
     Command(Option<Command>),
     Socket(Event),
     Probe(Event),
+    Side(Event),
     Due,
 }
 
 impl Driver {
     pub(crate) fn new(
         session: Session,
-        credentials: Credentials,
+        link: Link,
+        stale: StaleReads,
         commands: mpsc::Receiver<Command>,
     ) -> Self {
-        let link = Link::new("connection", credentials);
         let probe = link.sibling("probe");
         let rotation = Rotation::new();
         let waiting = HashMap::new();
-        Self { session, link, probe, rotation, commands, waiting, origin: Instant::now() }
+        Self {
+            session,
+            link,
+            probe,
+            stale,
+            awaits_welcome: None,
+            rotation,
+            commands,
+            waiting,
+            origin: Instant::now(),
+        }
     }
 
     /// Runs until no handle is left and every call has ended.
     pub(crate) async fn run(mut self) {
         let mut handles = true;
         self.carry_out(None);
-        while handles || !self.waiting.is_empty() {
-            let wake_at = self.session.wake_at().map(|at| self.instant(at));
+        while handles || !self.is_idle() {
+            let wake_at = self.session.wake_at().into_iter().chain(self.stale.wake_at()).min();
+            let wake_at = wake_at.map(|at| self.instant(at));
             let rotate_at = self.link.token_file().map(|_| self.rotation.due);
             let wake_at = wake_at.into_iter().chain(rotate_at).min();
             let takes_calls = handles && !self.rotation.is_draining;
@@ -87,6 +105,7 @@ impl Driver {
                 command = self.commands.recv(), if takes_calls => Wake::Command(command),
                 event = self.link.event() => Wake::Socket(event),
                 event = self.probe.event() => Wake::Probe(event),
+                event = self.stale.side_event() => Wake::Side(event),
                 () = sleep_until(wake_at) => Wake::Due,
             };
             let mut frame = None;
@@ -102,9 +121,18 @@ impl Driver {
                 }
                 Wake::Socket(Event::Lost(reason)) => self.session.disconnected(self.now(), &reason),
                 Wake::Probe(event) => self.probed(event),
-                Wake::Due => self.session.tick(self.now()),
+                Wake::Side(event) => {
+                    let now = self.now();
+                    self.stale.handle_side_event(&mut self.session, now, event);
+                }
+                Wake::Due => {
+                    let now = self.now();
+                    self.session.tick(now);
+                    self.stale.tick(&mut self.session, now);
+                }
             }
             self.carry_out(frame.as_ref());
+            self.report_welcome();
             self.rotate_token();
         }
         self.link.close().await;
@@ -139,6 +167,10 @@ impl Driver {
         let mut next = Some(command);
         while let Some(command) = next {
             match command {
+                Command::Call { op, deadline, reply } if self.stale.takes(&op) => {
+                    let deadline = self.moment(deadline);
+                    self.stale.submit(&mut self.session, now, op, deadline, reply);
+                }
                 Command::Call { op, deadline, reply } => {
                     let token = self.session.submit(now, op, self.moment(deadline));
                     self.waiting.insert(token, reply);
@@ -153,6 +185,11 @@ impl Driver {
                         }),
                     }
                 }
+                Command::AwaitWelcome { deadline, reply } => {
+                    let token = self.session.submit(now, Op::Members, self.moment(deadline));
+                    self.waiting.insert(token, reply);
+                    self.awaits_welcome = Some(token);
+                }
                 Command::Describe { reply } => {
                     let _ = reply.send(self.describe());
                 }
@@ -161,12 +198,25 @@ impl Driver {
         }
     }
 
+    fn is_idle(&self) -> bool {
+        self.waiting.is_empty() && self.stale.is_empty()
+    }
+
+    fn report_welcome(&mut self) {
+        let token = self.awaits_welcome.take_if(|_| self.session.is_open());
+        if let Some(reply) = token.and_then(|token| self.waiting.remove(&token)) {
+            reply.send(Outcome::Done(Success::Empty));
+        }
+    }
+
     fn rotate_token(&mut self) {
+        let is_idle = self.is_idle();
         if let Some(file) = self.link.token_file()
-            && self.rotation.step(file, self.waiting.is_empty())
+            && self.rotation.step(file, is_idle)
         {
             let reason = "the token has been replaced";
             self.link.leave(reason);
+            self.stale.close_side(reason);
             self.session.disconnected(self.now(), reason);
             self.carry_out(None);
         }
@@ -193,12 +243,19 @@ impl Driver {
                     if matches!(outcome, Outcome::Unknown { .. }) {
                         self.rotation = Rotation::postponed();
                     }
-                    if let Some(reply) = self.waiting.remove(&token) {
-                        reply.send(outcome);
-                    }
+                    self.complete(token, outcome);
                 }
             }
         }
+    }
+
+    fn complete(&mut self, token: u64, outcome: Outcome) {
+        if let Some(reply) = self.waiting.remove(&token) {
+            self.stale.observe(&outcome);
+            return reply.send(outcome);
+        }
+        let now = self.now();
+        self.stale.complete(&mut self.session, now, token, outcome);
     }
 
     fn describe(&self) -> Connection {

@@ -93,7 +93,8 @@ impl Client {
         self.read(Get { key: key.into(), ..Get::default() }).await
     }
 
-    /// Reads a key from the connected node's local state, which may be out of date.
+    /// Reads a key from the nearest node's local state, which may be out of date. It needs no
+    /// leader. Unless the client is pinned, the result includes the client's own answered writes.
     ///
     /// # Errors
     /// See [`Client::call`].
@@ -310,7 +311,9 @@ impl Client {
         let deadline = Instant::now() + within;
         let refused = |command: Command, error: Error| match command {
             Command::Call { reply, .. } => Err((reply, error)),
-            Command::Describe { .. } | Command::Resolve { .. } => Ok(()),
+            Command::Describe { .. } | Command::Resolve { .. } | Command::AwaitWelcome { .. } => {
+                Ok(())
+            }
         };
         match self.commands.try_send(Command::Call { op, deadline, reply }) {
             Ok(()) => Ok(()),
@@ -320,6 +323,15 @@ impl Client {
             }
             Err(mpsc::error::TrySendError::Closed(command)) => refused(command, stopped(false)),
         }
+    }
+
+    /// Waits until a node has accepted the client.
+    pub(crate) async fn await_welcome(&self) -> Result<(), Error> {
+        let (reply, outcome) = oneshot::channel();
+        let deadline = Instant::now() + self.deadline.min(LONGEST_DEADLINE);
+        let command = Command::AwaitWelcome { deadline, reply: Reply::one(reply) };
+        self.commands.send(command).await.map_err(|_| stopped(false))?;
+        outcome.await.map_or_else(|_| Err(stopped(false)), result).map(drop)
     }
 
     /// Returns the current session and the connected node.

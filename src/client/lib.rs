@@ -77,6 +77,7 @@ mod answers;
 mod builder;
 mod clock;
 mod driver;
+mod early_hello;
 mod election;
 mod error;
 mod following;
@@ -95,6 +96,7 @@ mod queue;
 mod rotation;
 mod secure;
 mod socket;
+mod stale;
 mod store;
 mod task;
 #[cfg(test)]
@@ -128,7 +130,7 @@ pub use quorate_core::wire::client::{
     ErrorCode, Event, EventKind, Events, Expect, Failure, Get, Grant, Increment, KeyRange,
     KeyValue, Leader, Lease as LeaseInfo, LeaseOp, Limits, MemberInfo, MemberLevel, Mode, Op,
     PeerStatus, Put, Range, Relation, Resolved, Role, RoundTrip, StateHash, Status, Success,
-    Target, Token, TokenHash, Tokens, Transaction, Watch, Watched, Welcome,
+    Successor, Target, Token, TokenHash, Tokens, Transaction, Watch, Watched, Welcome,
 };
 pub use quorate_net::tls::Security;
 pub use store::{Scan, Store};

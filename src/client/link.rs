@@ -1,11 +1,14 @@
 //! A task's connection to one node after another. It presents the credentials, and logs why each
 //! connection ends.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use quorate_core::client::Dial;
 use quorate_core::wire::client::{Hello, Op, Replies, Success, decode_success};
 use quorate_net::tls::Security;
 
+use crate::early_hello::EarlyHello;
 use crate::socket::{Event, Socket};
 use crate::token_file::TokenFile;
 
@@ -26,12 +29,26 @@ pub(crate) struct Link {
     /// The number of connection attempts so far.
     turn: usize,
     has_greeted: bool,
+    /// Kept until the first connection opens.
+    early_hello: Option<Arc<EarlyHello>>,
 }
 
 impl Link {
     pub(crate) fn new(name: &'static str, credentials: Credentials) -> Self {
         let socket = Socket::Closed;
-        Self { name, credentials, socket, address: String::new(), turn: 0, has_greeted: false }
+        Self {
+            name,
+            credentials,
+            socket,
+            address: String::new(),
+            turn: 0,
+            has_greeted: false,
+            early_hello: None,
+        }
+    }
+
+    pub(crate) fn with_early_hello(self, hello: Option<EarlyHello>) -> Self {
+        Self { early_hello: hello.map(Arc::new), ..self }
     }
 
     pub(crate) fn token_file(&mut self) -> Option<&mut TokenFile> {
@@ -56,15 +73,22 @@ impl Link {
         log::debug!("opening a {} to {}", self.name, dial.address);
         self.socket.leave();
         self.address.clone_from(&dial.address);
-        self.socket = Socket::open(dial, self.turn, self.credentials.security.clone());
+        self.socket = Socket::open(
+            dial,
+            self.turn,
+            self.credentials.security.clone(),
+            self.early_hello.clone(),
+        );
         self.turn += 1;
         self.has_greeted = false;
     }
 
     pub(crate) fn send(&mut self, mut message: Bytes) {
-        if !std::mem::replace(&mut self.has_greeted, true)
-            && let Some(file) = self.token_file()
-        {
+        let is_hello = !std::mem::replace(&mut self.has_greeted, true);
+        if is_hello && matches!(&self.socket, Socket::Open(.., remote) if remote.is_greeted) {
+            return;
+        }
+        if is_hello && let Some(file) = self.token_file() {
             message = file.present(message);
         }
         self.socket.send(message);
@@ -74,7 +98,8 @@ impl Link {
     pub(crate) async fn event(&mut self) -> Event {
         let event = self.socket.event().await;
         if let (Event::Connected, Socket::Open(.., winner)) = (&event, &self.socket) {
-            self.address.clone_from(winner);
+            self.address.clone_from(&winner.address);
+            self.early_hello = None;
         }
         if let Event::Lost(reason) = &event {
             log::info!("{} to {} lost: {reason}", self.name, self.address);

@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
@@ -12,11 +13,13 @@ use futures_util::{FutureExt, Sink, Stream as _, StreamExt};
 use quorate_core::client::Dial;
 use quorate_core::wire::client::SESSION_PATH;
 use quorate_net::tls::{self, Security};
+use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::http::StatusCode;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
+use crate::early_hello::EarlyHello;
 use crate::metered::Metered;
 
 /// The largest message or frame accepted from a node. A transaction's reply can carry two values of
@@ -28,7 +31,14 @@ const READ_BYTES: usize = 16 << 10;
 const CLOSE_WITHIN: Duration = Duration::from_secs(1);
 
 type Ws = WebSocketStream<Metered>;
-type Opening = Pin<Box<dyn Future<Output = Result<(String, Ws), String>> + Send>>;
+type Opening = Pin<Box<dyn Future<Output = Result<(Remote, Ws), String>> + Send>>;
+
+/// The node at the other end of a connection.
+pub(crate) struct Remote {
+    pub(crate) address: String,
+    /// Whether it has accepted an [`EarlyHello`].
+    pub(crate) is_greeted: bool,
+}
 
 /// An event on the socket.
 pub(crate) enum Event {
@@ -48,14 +58,19 @@ pub(crate) enum Socket {
     Closed,
     /// Connecting.
     Opening(Opening),
-    /// Connected, with the messages that have not been written yet, and the address.
-    Open(Box<Ws>, VecDeque<Bytes>, String),
+    /// Connected, with the messages that have not been written yet, and the node.
+    Open(Box<Ws>, VecDeque<Bytes>, Remote),
 }
 
 impl Socket {
     /// Begins to connect; `turn` counts the attempts, see [`quorate_net::connect`].
-    pub(crate) fn open(dial: Dial, turn: usize, security: Security) -> Self {
-        Socket::Opening(Box::pin(race(dial, turn, security)))
+    pub(crate) fn open(
+        dial: Dial,
+        turn: usize,
+        security: Security,
+        hello: Option<Arc<EarlyHello>>,
+    ) -> Self {
+        Socket::Opening(Box::pin(race(dial, turn, security, hello)))
     }
 
     /// Queues a message, or drops it if there is no connection.
@@ -95,8 +110,8 @@ impl Socket {
             },
         };
         event.map(|event| match event {
-            Ok(Ok((address, ws))) => {
-                *self = Socket::Open(Box::new(ws), VecDeque::new(), address);
+            Ok(Ok((remote, ws))) => {
+                *self = Socket::Open(Box::new(ws), VecDeque::new(), remote);
                 Event::Connected
             }
             Ok(Err(reason)) | Err(Event::Lost(reason)) => {
@@ -109,38 +124,59 @@ impl Socket {
 }
 
 /// Returns the first connection that opens, with its address.
-async fn race(dial: Dial, turn: usize, security: Security) -> Result<(String, Ws), String> {
+async fn race(
+    dial: Dial,
+    turn: usize,
+    security: Security,
+    hello: Option<Arc<EarlyHello>>,
+) -> Result<(Remote, Ws), String> {
     let security = &security;
+    let hello = hello.as_deref();
     let mut others = FuturesUnordered::new();
     for (address, delay) in dial.others {
         others.push(async move {
             tokio::time::sleep(delay).await;
-            let ws = connect(&address, turn, security).await.ok()?;
-            Some((address, ws))
+            connect(&address, turn, security, hello).await.ok()
         });
     }
     let mut opened = others.by_ref().filter_map(std::future::ready);
     tokio::select! {
         biased;
-        ws = connect(&dial.address, turn, security) => Ok((dial.address.clone(), ws?)),
+        preferred = connect(&dial.address, turn, security, hello) => preferred,
         Some(winner) = opened.next() => Ok(winner),
     }
 }
 
-async fn connect(address: &str, turn: usize, security: &Security) -> Result<Ws, String> {
+async fn connect(
+    address: &str,
+    turn: usize,
+    security: &Security,
+    hello: Option<&EarlyHello>,
+) -> Result<(Remote, Ws), String> {
     if let Security::Tls { keyring, .. } = security
         && let Err(why) = keyring.refresh()
     {
         log::warn!("certificates have changed and cannot be used, the old ones stay: {why}");
     }
+    let started = Instant::now();
     let stream = tls::dial(address, turn, security).await.map_err(|error| error.to_string())?;
     let config = WebSocketConfig::default()
         .read_buffer_size(READ_BYTES)
         .max_message_size(Some(MAX_MESSAGE_BYTES))
         .max_frame_size(Some(MAX_MESSAGE_BYTES));
     let url = format!("ws://{address}{SESSION_PATH}");
-    match client_async_with_config(url, Metered::new(stream), Some(config)).await {
-        Ok((ws, _)) => Ok(ws),
+    let mut request = url.into_client_request().map_err(|error| plain(&error))?;
+    // On a loopback address, a slow connection only means a busy machine.
+    let is_remote = || stream.tcp().peer_addr().is_ok_and(|peer| !peer.ip().is_loopback());
+    if let Some(hello) = hello {
+        let dialing = if is_remote() { started.elapsed() } else { Duration::ZERO };
+        request.headers_mut().extend(hello.headers(dialing).await);
+    }
+    match client_async_with_config(request, Metered::new(stream), Some(config)).await {
+        Ok((ws, response)) => {
+            let is_greeted = EarlyHello::is_accepted(response.headers());
+            Ok((Remote { address: address.to_owned(), is_greeted }, ws))
+        }
         Err(Error::Http(answer)) if answer.status() == StatusCode::UPGRADE_REQUIRED => {
             Err("the node takes encrypted connections only: name its CA (Builder::ca, --ca, QUORATE_CA)".to_owned())
         }

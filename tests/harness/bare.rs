@@ -13,6 +13,8 @@ use quorate_core::wire::client::{
 };
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, setrlimit};
 use tokio::net::TcpStream as AsyncStream;
+use tokio_tungstenite::tungstenite::client::IntoClientRequest;
+use tokio_tungstenite::tungstenite::http::HeaderMap;
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
@@ -51,6 +53,20 @@ impl Socket {
             }
             Err(error) => Err((0, error.to_string())),
         }
+    }
+
+    /// Connects with extra headers in the upgrade request. Also returns the response's headers.
+    pub async fn with_headers(
+        address: &str,
+        headers: &[(&'static str, &str)],
+    ) -> (Self, HeaderMap) {
+        let mut request =
+            format!("ws://{address}/v1/session").into_client_request().expect("a URL");
+        for (name, value) in headers {
+            request.headers_mut().insert(*name, value.parse().expect("a header value"));
+        }
+        let (inner, response) = connect_async(request).await.expect("an upgrade");
+        (Self { inner, replies: BTreeMap::new() }, response.headers().clone())
     }
 
     /// Connects and sends `hello`. Returns the socket and its session. Pass 0 for no session.

@@ -22,7 +22,7 @@ mod workload;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use quorate_client::{Client, MemberInfo};
+use quorate_client::{Client, Consistency, MemberInfo};
 
 use super::args::{BenchArgs, BenchWhat, Common, word};
 use super::connect::builder;
@@ -80,12 +80,17 @@ pub async fn bench(common: &Common, args: &BenchArgs) -> Result<(), Failed> {
 
 /// Connects all clients, and checks the key and value sizes against the cluster's limits.
 async fn connect(common: &Common, settings: &Settings) -> Result<Vec<Client>, Failed> {
+    // Opening a session needs a quorum, and stale reads do not.
+    let sessionless = settings.what == BenchWhat::Get
+        && settings.consistency == Consistency::Stale
+        && !settings.prefill;
     let mut clients = Vec::new();
     for number in 0..settings.clients {
         let window = settings.share(number) as u64;
         // During the prefill, all outstanding requests may belong to one client.
         let queue = settings.outstanding.max(1_024);
-        clients.push(builder(common)?.window(window).queue(queue).connect().await?);
+        let builder = builder(common)?.sessionless(sessionless).window(window).queue(queue);
+        clients.push(builder.connect().await?);
     }
     if let Some(first) = clients.first() {
         settings.fit(&first.connection().await?.limits)?;

@@ -1,0 +1,42 @@
+//! Clients for commands that make a few requests and end. Between distant hosts, most of such a
+//! command's time goes into connecting and leaving.
+
+use std::time::Duration;
+
+use quorate_client::Client;
+use quorate_core::wire::client::{Consistency, Op};
+
+use super::builder;
+use crate::cli::args::Common;
+use crate::cli::output::Failed;
+
+/// How long a command waits for the reply to `bye`. The session ends without that, too.
+const BYE_WAIT: Duration = Duration::from_millis(1);
+
+/// Connects with a session, so that writes can be retried.
+pub(in crate::cli) async fn with_session(common: &Common) -> Result<Client, Failed> {
+    Ok(builder(common)?.short_lived(true).connect().await?)
+}
+
+pub(in crate::cli) async fn sessionless(common: &Common) -> Result<Client, Failed> {
+    Ok(builder(common)?.sessionless(true).short_lived(true).connect().await?)
+}
+
+/// A client for reads. Stale reads do not wait for the way to the leader.
+pub(in crate::cli) async fn reader(
+    common: &Common,
+    consistency: Consistency,
+) -> Result<Client, Failed> {
+    if consistency == Consistency::Stale {
+        return Ok(builder(common)?.sessionless(true).start()?);
+    }
+    sessionless(common).await
+}
+
+/// Ends the session, so that the cluster need not wait for it to expire.
+pub(in crate::cli) async fn leave(client: Client) {
+    let bye = client.submit(Op::Bye, None);
+    // The client's task handles calls in order, so after this reply it has taken up `bye`.
+    let _ = client.connection().await;
+    let _ = tokio::time::timeout(BYE_WAIT, bye).await;
+}

@@ -1,0 +1,77 @@
+//! Single commands wait for as few replies as possible.
+
+use std::time::Duration;
+
+use quorate_core::wire::client::{ErrorCode, Grant, Mode, Op};
+use quorate_harness::bare::Socket;
+use quorate_harness::proxy::{Delay, Place, Way};
+use quorate_harness::wait_for;
+
+use super::{Relay, SOON, Three, append};
+
+const HELLO: &str = "quorate-hello";
+
+#[tokio::test]
+async fn commands_end_their_sessions_at_a_leader_and_at_a_follower() {
+    let three = Three::start().await;
+    three.move_apart().await;
+    three.served(Some(0), Relay::Near).await;
+    for node in [three.leader, three.follower] {
+        // The command has ended before its `bye` arrives.
+        let way = Way::new(Place::Clients, Place::Node(node));
+        let delay = Delay::Fixed(Duration::from_millis(20));
+        three.cluster.net().change(way, |rules| rules.delay = delay);
+        for line in ["put a 1", "incr a", "append log x", "del a", "lease grant 60s"] {
+            let at = ["--endpoints", three.cluster.endpoint(node)];
+            three.cluster.quorate(&line.split(' ').chain(at).collect::<Vec<_>>()).success();
+        }
+    }
+    assert_eq!(three.cluster.quorate(&["get", "log"]).success().trim(), "xx");
+    // Much sooner than sessions expire.
+    wait_for("no session", SOON / 3, async || {
+        three.cluster.status(three.leader).await.filter(|status| status.sessions == 0)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_hello_in_the_upgrade_request_is_answered_like_any_other() {
+    let three = Three::start().await;
+    three.served(Some(0), Relay::Always).await;
+    let follower = three.cluster.endpoint(three.follower);
+    let (mut socket, response) = Socket::with_headers(follower, &[(HELLO, "session, relay")]).await;
+    assert_eq!(response[HELLO], "accepted");
+    socket.reply(0).await.unwrap();
+    let first = socket.ask(1, append("a")).await.unwrap();
+    assert_eq!(socket.ask(1, append("a")).await.unwrap(), first);
+
+    let (mut socket, _) = Socket::with_headers(follower, &[(HELLO, "session")]).await;
+    assert_eq!(socket.reply(0).await.unwrap_err().code, ErrorCode::NotLeader);
+
+    for unusable in ["", "relay", "session, newer", "session, token"] {
+        let (mut socket, response) = Socket::with_headers(follower, &[(HELLO, unusable)]).await;
+        assert!(!response.contains_key(HELLO), "{unusable}");
+        assert_eq!(socket.hello(Some(0)).await, Ok(0));
+    }
+}
+
+#[tokio::test]
+async fn a_hello_in_the_upgrade_request_needs_a_valid_token() {
+    let mut three = Three::start().await;
+    let client = three.cluster.client().await;
+    let secret = client.create_token("root", Grant::all(), None).await.unwrap();
+    three.cluster.show(&secret);
+    three.cluster.client().await.set_access(Mode::Require).await.unwrap();
+    let refused = Some(ErrorCode::Unauthenticated);
+    for (words, token, expected) in [
+        ("sessionless, token", secret.as_str(), None),
+        ("sessionless, token", "wrong", refused),
+        ("sessionless", secret.as_str(), refused),
+    ] {
+        let bearer = format!("Bearer {token}");
+        let headers = [(HELLO, words), ("authorization", bearer.as_str())];
+        let leader = three.cluster.endpoint(three.leader);
+        let (mut socket, _) = Socket::with_headers(leader, &headers).await;
+        assert_eq!(socket.ask(1, Op::Members).await.err().map(|it| it.code), expected, "{words}");
+    }
+}
