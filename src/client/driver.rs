@@ -235,7 +235,7 @@ impl Driver {
                 Action::SendProbe(message) => self.probe.send(message),
                 Action::EndProbe => self.probe.finish(),
                 Action::Disconnect if self.session.has_moved() => {
-                    self.link.leave("another node is faster")
+                    self.link.leave("another node is faster");
                 }
                 Action::Disconnect => self.link.leave(&reason_to_leave(frame)),
                 Action::Send(message) => self.link.send(message),
