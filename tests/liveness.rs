@@ -16,6 +16,9 @@ use quorate_harness::load::Load;
 use quorate_harness::proxy::Way;
 use quorate_harness::{Cluster, Setup};
 
+#[path = "liveness/narrow.rs"]
+mod narrow;
+
 /// The longest allowed time without an acknowledged write. It covers three election timeouts of 0.5
 /// to 1 s: for the old leader to step down, for the others to notice, and for a split vote. That is
 /// doubled to allow for a busy machine.

@@ -11,14 +11,15 @@
 //! | [`Bind`], [`Unbind`], [`PassOn`] | client session → tunnel |
 //! | [`Unbound`] | tunnel → client session |
 //! | [`Committed`], [`Expedite`] | forward → raft |
-//! | [`Received`], [`Silenced`] | accepted peer connection → raft |
+//! | [`Received`], [`BytesArrived`], [`Silenced`] | accepted peer connection → raft |
 //! | [`Connected`], [`Disconnected`] | peer → raft |
 //! | [`Persist`], [`Fetch`] | raft → log store |
 //! | [`Persisted`], [`Fetched`] | log store → raft |
 //! | [`Transmit`] | raft, log store → peer |
 //! | [`LinkUp`], [`LinkDown`] | dialling task → peer |
 //! | [`Apply`], [`Query`] | raft → state machine (stale queries: client session, HTTP) |
-//! | [`Applied`] | state machine → raft |
+//! | [`Recall`] | raft → state machine |
+//! | [`Applied`], [`ProposeAgain`] | state machine → raft |
 //! | [`Answered`] | raft, state machine → client session, forward |
 //! | [`Frame`], [`PartArrived`], [`SocketClosed`], [`Written`] | socket tasks → client session |
 //! | [`Close`] | node → client session |
@@ -28,7 +29,7 @@
 //! | [`Command`] | client session, HTTP, forward → raft |
 //! | [`Introduced`] | accepted peer connection → raft |
 //! | [`Peers`], [`Trim`] | raft → log store |
-//! | [`Retire`] | raft → peer |
+//! | [`Retire`], [`DropBacklog`] | raft → peer |
 //! | [`Capture`] | raft, snapshot → state machine |
 //! | [`Save`] | state machine, snapshot → checkpoint |
 //! | [`Discard`] | state machine → checkpoint |
@@ -60,6 +61,7 @@ use crate::messages::reply::{Outcome, Reply};
 mod compaction;
 mod forwards;
 mod members;
+mod narrow;
 mod questions;
 pub mod reply;
 mod tunnels;
@@ -68,6 +70,7 @@ mod watches;
 pub use compaction::*;
 pub use forwards::*;
 pub use members::*;
+pub use narrow::*;
 pub use questions::*;
 pub use tunnels::*;
 pub use watches::*;

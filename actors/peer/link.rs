@@ -1,6 +1,7 @@
 //! The task of a PeerActor. It dials the peer, performs the handshake and sends frames. When the
 //! connection fails, it pauses and dials again.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -8,18 +9,18 @@ use actix::Recipient;
 use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt, StreamExt};
 use quorate_core::founding::Answer;
-use quorate_core::raft::Random;
+use quorate_core::raft::{self, Random};
 use quorate_core::wire::forward::{ANSWERS_BYTES, FORWARD_PATH};
-use quorate_core::wire::peer::HANDSHAKE_BYTES;
+use quorate_core::wire::peer::{HANDSHAKE_BYTES, RAFT_PATH, decode_messages};
 use quorate_net::Stream;
 use quorate_net::tls::certificate::judge_member;
 use tokio::io::BufWriter;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::{sleep, timeout};
 use tokio_tungstenite::tungstenite::{Message, protocol::WebSocketConfig};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
-use crate::messages::{LinkDown, LinkUp};
+use crate::messages::{LinkDown, LinkUp, Received};
 use crate::peer::complaints::{Complaints, NoConnection, not_upgraded, plain, plain_end};
 use crate::peer::dial::Dial;
 use crate::peer::greeting::shake_hands;
@@ -56,6 +57,8 @@ pub(crate) async fn keep_connected(
     mut dial: Dial,
     up: Recipient<LinkUp>,
     down: Recipient<LinkDown>,
+    received: Recipient<Received>,
+    hang_up: Arc<Notify>,
 ) {
     let mut random = Random::new(dial.seed);
     let mut pause = SHORTEST_PAUSE;
@@ -74,7 +77,12 @@ pub(crate) async fn keep_connected(
                 let (sender, frames) = mpsc::unbounded_channel();
                 up.do_send(LinkUp(sender));
                 let pings = Pings::new(dial.peer, &dial.view);
-                let ended = carry(socket, frames, &dial.queued, pings).await;
+                let deliver = |messages| received.do_send(Received { from: dial.peer, messages });
+                let ended = tokio::select! {
+                    biased;
+                    ended = carry(socket, frames, &dial.queued, pings, deliver) => ended,
+                    () = hang_up.notified() => "the entries that wait are outdated".to_owned(),
+                };
                 log::info!(
                     "peer: lost the connection to node {}: {}",
                     dial.peer,
@@ -117,6 +125,9 @@ async fn connect_now(dial: &mut Dial) -> Result<Socket, NoConnection> {
     let dialled = quorate_net::tls::dial(&dial.way.address, dial.way.turn, &security).await;
     let stream = dialled.map_err(plain)?;
     keepalive::watch(stream.tcp(), None);
+    if dial.path == RAFT_PATH {
+        limit_unsent(stream.tcp());
+    }
     if let Some(certificate) = stream.certificate() {
         judge_member(certificate, &dial.settings.cluster, dial.peer.0)
             .map_err(NoConnection::unverified)?;
@@ -145,12 +156,24 @@ async fn connect_now(dial: &mut Dial) -> Result<Socket, NoConnection> {
     Ok(socket)
 }
 
+/// Keeps a backlog in this process. The kernel would go on sending it after a crash, and the
+/// followers would take that for a living leader.
+fn limit_unsent(stream: &tokio::net::TcpStream) {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = socket2::SockRef::from(stream).set_tcp_notsent_lowat(128 << 10) {
+        log::debug!("tcp: cannot limit the unsent bytes: {error}");
+    }
+    #[cfg(not(target_os = "linux"))]
+    let _ = stream;
+}
+
 /// Writes frames until either side closes the connection. Returns the reason.
 async fn carry(
     mut socket: Socket,
     mut frames: mpsc::UnboundedReceiver<Bytes>,
     queued: &AtomicUsize,
     mut pings: Pings<'_>,
+    deliver: impl Fn(Vec<raft::Message>),
 ) -> String {
     loop {
         tokio::select! {
@@ -174,6 +197,7 @@ async fn carry(
                     return frame.map_or("closed".to_owned(), |frame| frame.reason.to_string());
                 }
                 Some(Ok(Message::Pong(payload))) => pings.answered(&payload),
+                Some(Ok(Message::Binary(frame))) => deliver(fast_heartbeats(&frame)),
                 Some(Ok(_)) => {}
                 Some(Err(error)) => return error.to_string(),
                 None => return "closed".to_owned(),
@@ -185,6 +209,13 @@ async fn carry(
             }
         }
     }
+}
+
+/// Decodes what the accepting side sends. Anything else is ignored, as older versions do.
+fn fast_heartbeats(frame: &[u8]) -> Vec<raft::Message> {
+    let mut messages = decode_messages(frame).unwrap_or_default();
+    messages.retain(|message| matches!(message, raft::Message::FastHeartbeat { .. }));
+    messages
 }
 
 /// Joins the queued frames into one websocket message, up to a size limit.

@@ -1,6 +1,7 @@
 //! PeerActor owns the outgoing connection to one other member, which a task dials (`link.rs`). It
 //! limits the queued bytes, and drops messages while disconnected, because Raft resends them.
-//! Messages from the peer arrive at the server, on a connection that the peer dials.
+//! Messages from the peer arrive at the server, on a connection that the peer dials. Only its fast
+//! heartbeats arrive on this one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,10 +9,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use actix::prelude::*;
 use bytes::Bytes;
 use quorate_core::types::NodeId;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 
-use crate::messages::{Connected, Disconnected, LinkDown, LinkUp, Retire, Transmit};
+use crate::messages::{
+    Connected, Disconnected, DropBacklog, LinkDown, LinkUp, Received, Retire, Transmit,
+};
 use crate::peer::dial::Dial;
 
 pub(crate) mod complaints;
@@ -20,6 +23,9 @@ mod greeting;
 pub mod handshake;
 pub mod link;
 mod pings;
+
+/// Fewer queued bytes are not worth a new connection.
+const BACKLOG_BYTES: usize = 64 << 10;
 
 /// The actor that sends to one peer.
 pub struct PeerActor {
@@ -30,6 +36,8 @@ pub struct PeerActor {
     /// Bytes handed to the link and not yet written.
     queued: Arc<AtomicUsize>,
     queue_bytes: usize,
+    /// Makes the task drop its connection, and dial again.
+    hang_up: Arc<Notify>,
     /// The task that dials.
     dialling: Option<JoinHandle<()>>,
 }
@@ -40,13 +48,24 @@ pub struct Above {
     pub connected: Recipient<Connected>,
     /// Notified when the connection is lost.
     pub disconnected: Recipient<Disconnected>,
+    /// Receives the peer's fast heartbeats.
+    pub received: Recipient<Received>,
 }
 
 impl PeerActor {
     /// Creates the actor, which begins dialling when it is started.
     pub fn new(peer: NodeId, above: Above, dial: Dial, queue_bytes: usize) -> Self {
         let queued = Arc::clone(&dial.queued);
-        Self { peer, above, dial: Some(dial), link: None, queued, queue_bytes, dialling: None }
+        Self {
+            peer,
+            above,
+            dial: Some(dial),
+            link: None,
+            queued,
+            queue_bytes,
+            hang_up: Arc::default(),
+            dialling: None,
+        }
     }
 }
 
@@ -60,6 +79,8 @@ impl Actor for PeerActor {
                 dial,
                 address.clone().recipient(),
                 address.recipient(),
+                self.above.received.clone(),
+                Arc::clone(&self.hang_up),
             )));
         }
     }
@@ -81,6 +102,15 @@ impl Handler<Transmit> for PeerActor {
                 self.link = None;
                 return;
             }
+        }
+    }
+}
+
+impl Handler<DropBacklog> for PeerActor {
+    type Result = ();
+    fn handle(&mut self, _: DropBacklog, _: &mut Self::Context) {
+        if self.queued.load(Ordering::Relaxed) >= BACKLOG_BYTES {
+            self.hang_up.notify_waiters();
         }
     }
 }

@@ -32,6 +32,7 @@ impl PeerFactory {
         let above = peer::Above {
             connected: self.raft.clone().recipient(),
             disconnected: self.raft.clone().recipient(),
+            received: self.raft.clone().recipient(),
         };
         let dial = self.dialler.raft(id, address);
         PeerActor::new(id, above, dial, self.queue_bytes).start()

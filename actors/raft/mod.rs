@@ -30,6 +30,7 @@ use crate::state_machine::StateMachineActor;
 
 mod handlers;
 mod members;
+mod narrow;
 mod outbound;
 mod shortcuts;
 mod surroundings;
@@ -182,8 +183,9 @@ impl RaftActor {
             log_note(note);
             self.metrics.elections.count(note);
             self.witness.note(note);
+            self.drop_backlogs_after(note);
         }
-        transmit(std::mem::take(&mut effects.messages), &self.below.peers);
+        transmit(std::mem::take(&mut effects.messages), &self.below.peers, &self.view.return_paths);
         if let Some(persist) = effects.persist.take() {
             self.below.log_store.do_send(Persist(persist));
         }
@@ -212,6 +214,7 @@ impl RaftActor {
             }
         }
         self.compact(&mut effects);
+        self.recall(effects.repeats);
         self.release_reads(effects.reads, now);
         self.refuse(effects.refused);
         self.finish(effects.done);

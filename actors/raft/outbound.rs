@@ -10,15 +10,21 @@ use quorate_core::wire::peer::encode_message;
 
 use crate::messages::Transmit;
 use crate::peer::PeerActor;
+use crate::shared::return_paths::ReturnPaths;
 
 /// Sends messages to the peers. Identical messages, as up-to-date followers get, are encoded once.
 pub(crate) fn transmit(
     messages: Vec<(NodeId, raft::Message)>,
     peers: &BTreeMap<NodeId, (String, Addr<PeerActor>)>,
+    return_paths: &ReturnPaths,
 ) {
     let mut frames: BTreeMap<NodeId, Vec<Bytes>> = BTreeMap::new();
     let mut encoded: Vec<(raft::Message, Bytes)> = Vec::new();
     for (to, message) in messages {
+        if matches!(message, raft::Message::FastHeartbeat { .. }) {
+            return_paths.send(to, &message);
+            continue;
+        }
         let known = encoded.iter().find(|(other, _)| same_content(other, &message));
         let bytes = match known {
             Some((_, bytes)) => bytes.clone(),

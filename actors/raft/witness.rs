@@ -46,7 +46,11 @@ impl Witness {
         let is_leader = self.leader.is_some_and(|(leader, _)| leader == from);
         for message in messages {
             match message {
-                Message::AppendEntries { .. } | Message::Heartbeat { .. } if is_leader => {
+                Message::AppendEntries { .. }
+                | Message::Heartbeat { .. }
+                | Message::FastHeartbeat { .. }
+                    if is_leader =>
+                {
                     self.leader = Some((from, now));
                 }
                 Message::HeartbeatReply { .. } | Message::AppendEntriesReply { .. } => {

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use actix::prelude::*;
+use quorate_core::kv::Command;
 use quorate_core::order::Order;
 use quorate_core::raft::{Input, Refusal, RoleKind};
 use quorate_core::types::{Index, Moment, Ticket};
@@ -140,13 +141,14 @@ impl Handler<Propose> for RaftActor {
                 Some(place) => Waiting::Turn(reply, place),
                 None => Waiting::Write(reply),
             };
-            (self.ticket(waiting), command)
+            let write = Command::write_id(&command);
+            (self.ticket(waiting), command, write)
         });
         let ticketed: Vec<_> = ticketed.collect();
         if self.timed_write.is_none() {
             let now = self.view.clock.now();
-            self.timed_write = ticketed.first().map(|(ticket, _)| (*ticket, now));
+            self.timed_write = ticketed.first().map(|(ticket, ..)| (*ticket, now));
         }
-        self.absorb(Input::Propose(ticketed), ctx);
+        self.absorb(Input::ProposeOnce(ticketed), ctx);
     }
 }

@@ -9,12 +9,13 @@ use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::{HttpRequest, HttpResponse, Route, web};
 use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, CloseReason, Session};
 use futures_util::StreamExt;
+use quorate_core::types::{Moment, NodeId};
 use quorate_core::wire::peer::{
     HANDSHAKE_BYTES, Handshake, PeerHello, decode_messages, encode_handshake,
 };
 
 use crate::forward;
-use crate::messages::{Introduced, Received, Silenced};
+use crate::messages::{BytesArrived, Introduced, Received, Silenced};
 use crate::peer::complaints::plain_end;
 use crate::peer::handshake::Incarnations;
 use crate::peer::link::LONGEST_HANDSHAKE;
@@ -130,7 +131,12 @@ async fn serve(
         Lane::Raft => {
             log::info!("peer: node {peer} connected from {address}");
             acceptor.raft.do_send(Introduced { peer, address: hello.address.clone() });
-            let ended = acceptor.receive(&hello, &mut session, &mut stream).await;
+            let returning = acceptor.view.return_paths.serve(peer, session.clone());
+            let ended = tokio::select! {
+                biased;
+                ended = acceptor.receive(&hello, &mut session, &mut stream, &limit) => ended,
+                () = returning => "connection lost".to_owned(),
+            };
             acceptor.raft.do_send(Silenced { peer });
             ended
         }
@@ -166,14 +172,24 @@ impl Acceptor {
         hello: &PeerHello,
         session: &mut Session,
         stream: &mut AggregatedMessageStream,
+        limit: &FrameLimit,
     ) -> String {
         let peer = hello.from;
         let gate = &self.view.first_start;
         // Check the disk again: it was not recorded if the gate was closed during the handshake.
         let mut judged = None;
+        let mut reported = Moment(0);
         loop {
             let pause = if judged.is_none() { FIRST_START_POLL_INTERVAL } else { POLL_INTERVAL };
-            let next = tokio::time::timeout(pause, stream.next()).await;
+            let message = std::future::poll_fn(|context| {
+                let before = limit.partial_chunks();
+                let polled = stream.poll_next_unpin(context);
+                if limit.partial_chunks() != before && judged.is_some() {
+                    self.report_bytes(peer, &mut reported);
+                }
+                polled
+            });
+            let next = tokio::time::timeout(pause, message).await;
             if gate.is_closed()
                 && let Ok(Some(Ok(AggregatedMessage::Binary(frame)))) = &next
             {
@@ -201,6 +217,15 @@ impl Acceptor {
                 Ok(AggregatedMessage::Close(_)) => return "closed".to_owned(),
                 Err(error) => return error.to_string(),
             }
+        }
+    }
+
+    /// Reports that a part of a message has arrived, at most twice per heartbeat interval.
+    fn report_bytes(&self, peer: NodeId, reported: &mut Moment) {
+        let now = self.view.clock.now();
+        if now.since(*reported) >= self.settings.raft.heartbeat / 2 {
+            *reported = now;
+            self.raft.do_send(BytesArrived(peer));
         }
     }
 

@@ -22,6 +22,7 @@ pub mod pace;
 pub mod pulse;
 pub(crate) mod refusals;
 pub mod repeated;
+pub(crate) mod return_paths;
 pub mod round_trips;
 pub mod settings;
 pub mod space;

@@ -26,6 +26,7 @@ use crate::state_machine::watchers::Watchers;
 
 mod compacted;
 mod reads;
+mod repeats;
 mod selections;
 mod watchers;
 

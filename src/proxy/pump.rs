@@ -20,6 +20,9 @@ use super::{Connection, Shared, Way};
 /// The most bytes to buffer. Beyond this the sender has to wait.
 const AHEAD_BYTES: usize = 64 << 20;
 
+/// How many bytes arrive together under a bandwidth limit.
+const PIECE_BYTES: usize = 4 << 10;
+
 /// The most frames kept for replay.
 const KEPT_FRAMES: usize = 256;
 
@@ -72,7 +75,7 @@ pub(super) struct Pump {
     newest: u64,
     /// The delivery time of the last frame that must stay in order.
     latest: Instant,
-    /// When the bandwidth limit allows the next frame.
+    /// When the bandwidth limit allows the next bytes.
     free: Instant,
     kept: VecDeque<Bytes>,
 }
@@ -250,11 +253,6 @@ impl Pump {
         }
         let now = Instant::now();
         let mut at = now + rules.delay.draw(&mut self.random);
-        if let Some(speed) = rules.bytes_per_second {
-            let micros = (bytes.len() as u64 * 1_000_000).checked_div(speed).unwrap_or(0);
-            self.free = self.free.max(now) + Duration::from_micros(micros);
-            at = at.max(self.free);
-        }
         let late = rules.late_replies.filter(|_| treatment == Treatment::Reply);
         let late = late.filter(|(share, _)| self.hits(*share));
         if let Some((_, delay)) = late {
@@ -298,7 +296,7 @@ impl Pump {
         while let Some(first) = self.queue.first_entry()
             && first.key().0 <= Instant::now()
         {
-            let (_, number) = *first.key();
+            let (due, number) = *first.key();
             let bytes = first.remove();
             self.queued_bytes -= bytes.len();
             let overtook = self.newest > number;
@@ -308,9 +306,23 @@ impl Pump {
                 counts.bytes += bytes.len() as u64;
                 counts.overtook += u64::from(overtook);
             });
-            self.writer.write_all(&bytes).await?;
+            self.write_paced(due, bytes).await?;
         }
         Ok(())
+    }
+
+    /// Writes a frame. Under a bandwidth limit it arrives piece by piece, as on a narrow link.
+    async fn write_paced(&mut self, due: Instant, mut bytes: Bytes) -> io::Result<()> {
+        while !bytes.is_empty()
+            && let Some(speed) = self.shared.rules(self.way).bytes_per_second
+        {
+            let piece = bytes.split_to(bytes.len().min(PIECE_BYTES));
+            let micros = (piece.len() as u64 * 1_000_000).checked_div(speed).unwrap_or(0);
+            self.free = self.free.max(due) + Duration::from_micros(micros);
+            sleep_until(self.free).await;
+            self.writer.write_all(&piece).await?;
+        }
+        self.writer.write_all(&bytes).await
     }
 
     fn hits(&mut self, millionths: u64) -> bool {

@@ -187,6 +187,10 @@ sometimes! {
     HeldUp,
     /// a write that had blocked later ones was retried and accepted
     CameAgain,
+    /// a repeated write was answered without a second entry
+    RepeatRecalled,
+    /// a heartbeat overtook the appends before it
+    HeartbeatOvertook,
     /// a follower answered a request that it had relayed to the leader
     Relayed,
     /// a follower lost the leader while relayed requests were unanswered

@@ -84,6 +84,18 @@ pub enum Fact<'a> {
         /// Whether it is a membership change, which completes with its log entry.
         changes: bool,
     },
+    /// A repeated write was answered without an entry of its own.
+    Recalled {
+        /// The node.
+        node: NodeId,
+        /// The request.
+        ticket: Ticket,
+    },
+    /// Links are narrow, but nothing else is wrong.
+    OnlyNarrow {
+        /// The true time of the first fault.
+        until: u64,
+    },
     /// An operator's request completed without a log entry.
     Done {
         /// The node.

@@ -333,6 +333,8 @@ impl Known {
             | Fact::Asked { .. }
             | Fact::Ordered { .. }
             | Fact::Done { .. }
+            | Fact::Recalled { .. }
+            | Fact::OnlyNarrow { .. }
             | Fact::Sent { .. }
             | Fact::Released { .. }
             | Fact::Refused { .. }

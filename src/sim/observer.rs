@@ -181,6 +181,7 @@ impl Observer {
                 self.leaders.remove(node);
                 self.campaigned.remove(node);
             }
+            Fact::Recalled { .. } => self.sometimes(Sometimes::RepeatRecalled),
             Fact::Done { .. } => self.sometimes(Sometimes::LeadershipTransferred),
             Fact::Applied { result, .. } => self.cover_execution(*result),
             Fact::Replaced { .. } => self.sometimes(Sometimes::NodeReplaced),
@@ -189,6 +190,7 @@ impl Observer {
             }
             Fact::Started { .. }
             | Fact::StoreRecreated
+            | Fact::OnlyNarrow { .. }
             | Fact::Version { .. }
             | Fact::TooNew { .. }
             | Fact::Clock { .. }
@@ -297,6 +299,8 @@ impl Observer {
             | Message::ReadIndex { .. }
             | Message::ReadIndexReply { .. }
             | Message::Shortcut { .. }
+            | Message::FastHeartbeat { .. }
+            | Message::FastHeartbeatReply { .. }
             | Message::WantSnapshot { .. } => {}
         }
     }
@@ -417,6 +421,8 @@ fn mark(fact: &Fact<'_>) -> u64 {
         Fact::StoreRecreated => join(25, 0, 0),
         Fact::Clock { node, rate, jumped_us } => join(26, node.0, rate ^ (jumped_us << 24)),
         Fact::Ordered { node, ticket, .. } => join(18, node.0, ticket.0),
+        Fact::Recalled { node, ticket } => join(60, node.0, ticket.0),
+        Fact::OnlyNarrow { until } => join(61, 0, *until),
         Fact::Done { node, ticket } => join(19, node.0, ticket.0),
         Fact::Members { node, membership } => join(14, node.0, membership.members.len() as u64),
         Fact::Captured { node, position } => join(15, node.0, position.index.0),

@@ -226,6 +226,12 @@ pub struct NetworkPlan {
     pub duplicate_millionths: u64,
     /// How many of a million messages take a hundred times as long.
     pub late_millionths: u64,
+    /// How many bytes of entries a stream carries; 0 for no limit.
+    #[serde(default)]
+    pub bytes_per_second: u64,
+    /// Until this time, the plan has no other trouble than that limit.
+    #[serde(default)]
+    pub only_narrow_ms: u64,
 }
 
 /// Checkpoints, and snapshots for followers.

@@ -121,6 +121,7 @@ const PLAINER: &[fn(&mut Plan)] = &[
     },
     |plan| plan.network.jitter_us = 10,
     |plan| plan.network.delay_us = 500,
+    |plan| plan.network.bytes_per_second = 0,
     |plan| plan.network.streams = false,
     |plan| plan.workload.keys = 1,
     |plan| plan.workload.outstanding = 1,

@@ -74,6 +74,7 @@ fn subject(fact: &Fact<'_>) -> String {
         | Fact::Asked { node, .. }
         | Fact::Ordered { node, .. }
         | Fact::Done { node, .. }
+        | Fact::Recalled { node, .. }
         | Fact::Members { node, .. }
         | Fact::Installed { node, .. }
         | Fact::Applied { node, .. }
@@ -94,7 +95,7 @@ fn subject(fact: &Fact<'_>) -> String {
         | Fact::WatchBegan { client, .. }
         | Fact::WatchDelivered { client, .. }
         | Fact::WatchEnded { client, .. } => format!("client {client}    "),
-        Fact::TooNew { .. } | Fact::StoreRecreated => String::new(),
+        Fact::TooNew { .. } | Fact::OnlyNarrow { .. } | Fact::StoreRecreated => String::new(),
     }
 }
 
@@ -132,6 +133,8 @@ fn fact_words(fact: &Fact<'_>) -> String {
             let what = if *changes { "change the members" } else { "transfer leadership" };
             format!("is asked to {what}, ticket {}", number(ticket.0))
         }
+        Fact::Recalled { ticket, .. } => format!("answers repeated write {}", number(ticket.0)),
+        Fact::OnlyNarrow { until } => format!("links are narrow, without faults until {until} µs"),
         Fact::Done { ticket, .. } => format!("completes operator request {}", number(ticket.0)),
         Fact::Members { membership, .. } => format!("has members {}", members_words(membership)),
         Fact::Captured { position, .. } => format!("holds a checkpoint up to {position}"),
@@ -203,6 +206,8 @@ pub fn kind(message: &Message) -> &'static str {
         Message::AppendEntriesReply { .. } => "AppendEntriesReply",
         Message::Heartbeat { .. } => "Heartbeat",
         Message::HeartbeatReply { .. } => "HeartbeatReply",
+        Message::FastHeartbeat { .. } => "FastHeartbeat",
+        Message::FastHeartbeatReply { .. } => "FastHeartbeatReply",
         Message::TimeoutNow { .. } => "TimeoutNow",
         Message::ReadIndex { .. } => "ReadIndex",
         Message::ReadIndexReply { .. } => "ReadIndexReply",
@@ -232,7 +237,8 @@ pub fn message_words(message: &Message) -> String {
         Message::AppendEntriesReply { prev, outcome, .. } => {
             format!("{name} term {term}, after {prev}: {outcome:?}")
         }
-        Message::Heartbeat { commit, round, .. } => {
+        Message::FastHeartbeatReply { round, .. } => format!("{name} term {term}, round {round}"),
+        Message::Heartbeat { commit, round, .. } | Message::FastHeartbeat { commit, round, .. } => {
             format!("{name} term {term}, commit {commit}, round {round}")
         }
         Message::TimeoutNow { .. } | Message::WantSnapshot { .. } => {

@@ -17,6 +17,7 @@ use crate::shared::events::EventLog;
 use crate::shared::first_start::Gate;
 use crate::shared::levels::Levels;
 use crate::shared::pulse::Pulses;
+use crate::shared::return_paths::ReturnPaths;
 use crate::shared::round_trips::RoundTrips;
 use crate::shared::settings::Settings;
 use crate::shared::space::Space;
@@ -81,6 +82,7 @@ pub struct View {
     /// The round trips to the peers.
     pub round_trips: RoundTrips,
     pub(crate) echoes: Echoes,
+    pub(crate) return_paths: ReturnPaths,
     /// On a leader, the highest index that any node may have applied.
     pub(crate) read_index: AtomicU64,
     /// The peers that belong to another cluster, or to another founding of this one.
@@ -117,6 +119,7 @@ impl View {
             pulses: Pulses::default(),
             round_trips: RoundTrips::default(),
             echoes: Echoes::default(),
+            return_paths: ReturnPaths::default(),
             read_index: AtomicU64::new(0),
             conflicts: conflicts::Conflicts::default(),
             former: former::FormerAddresses::default(),

@@ -13,6 +13,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use super::write::{WriteOp, is_zero};
+use crate::raft::WriteId;
 use crate::wire::pack;
 use crate::wire::scan::{Reader, Token};
 use crate::wire::whole::whole;
@@ -237,6 +238,19 @@ impl Command {
         };
         let all = reader.rest().is_empty();
         all.then_some(Command::Write { session, id, acked, value_bytes, op })
+    }
+
+    /// Identifies an encoded write of a session, by its first bytes alone.
+    #[must_use]
+    pub fn write_id(bytes: &[u8]) -> Option<WriteId> {
+        /// The map, name and array that a [`Command::Write`] starts with.
+        const WRITE: &[u8] = b"\x81\xa1w\x95";
+        let body = bytes.strip_prefix(&[FORMAT])?;
+        let (token, write) = if body.starts_with(WRITE) { (0, body) } else { by(body)? };
+        let mut reader = Reader::new(write.strip_prefix(WRITE)?);
+        let mut next = || reader.token().ok()?.uint();
+        let session = next().filter(|session| *session != 0)?;
+        Some(WriteId { token, session, id: next()?, acked: next()? })
     }
 
     /// The key, if this command writes a single key.

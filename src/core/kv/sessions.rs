@@ -137,6 +137,19 @@ impl Sessions {
         Some(&reply.result)
     }
 
+    /// The reply to an executed write, unless its repeat has to extend the session's deadline.
+    pub(super) fn recall(&self, session: u64, id: u64) -> Option<&OpResult> {
+        let known = self.map.get(&session)?;
+        let left_ms = known.deadline_ms.saturating_sub(self.clock_ms);
+        let is_fresh = left_ms >= known.ttl_ms - known.ttl_ms / 4;
+        self.reply(session, id).filter(|reply| is_fresh && **reply != Ok(BARRED))
+    }
+
+    /// Whether a write with this id would be new to a session that exists.
+    pub(super) fn would_execute(&self, session: u64, id: u64) -> bool {
+        self.map.get(&session).is_some_and(|it| id > it.forgotten && it.replies.get(id).is_none())
+    }
+
     /// Returns a request id above all ids that the session has executed or blocked.
     pub(super) fn next_id(&self, session: u64) -> Result<u64, Failure> {
         let known = self.map.get(&session).ok_or_else(|| session_expired(session))?;

@@ -14,6 +14,8 @@ use crate::levels::of_command;
 use crate::types::{Entry, Index, Membership, Payload, Position};
 use crate::wire::client::{ErrorCode, Failure, OpResult, Success};
 
+mod recall;
+
 /// How many entries are decoded and prefetched together. It is small enough that their keys stay in
 /// the processor's first-level cache until they are applied.
 pub(super) const AHEAD: usize = 64;

@@ -27,6 +27,8 @@ pub struct Config {
     pub inflight_batches: usize,
     /// The most bytes in flight to one follower.
     pub inflight_bytes: usize,
+    /// From this many bytes in flight to a follower, it also gets fast heartbeats.
+    pub backlog_bytes: usize,
     /// Proposals are refused while at least this many bytes of entries are uncommitted.
     pub uncommitted_bytes: usize,
     /// The most bytes of entries that may be queued at the state machine.
@@ -77,6 +79,7 @@ impl Config {
             batch_bytes: 1 << 20,
             inflight_batches: 64,
             inflight_bytes: 8 << 20,
+            backlog_bytes: 16 << 10,
             uncommitted_bytes: 16 << 20,
             apply_bytes: 256 << 10,
             snapshot_entries: 100_000,

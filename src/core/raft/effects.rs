@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::message::Message;
 use super::notes::Note;
 use super::priority::Surroundings;
+use super::repeats::Proposal;
 use crate::store::{Fetched, LogStore, StoreError};
 use crate::types::{
     Change, ChangeRefusal, Entry, HardState, Index, Membership, NodeId, Position, Ticket,
@@ -24,8 +25,15 @@ pub enum Input {
         /// The message.
         message: Message,
     },
+    /// A part of a long message came in from a peer.
+    Arriving {
+        /// The sender.
+        from: NodeId,
+    },
     /// Commands to append, each with its request's ticket. If one is refused, so are all after it.
     Propose(Vec<(Ticket, Bytes)>),
+    /// Like `Propose`, but a write that this leader has appended before ends in `repeats`.
+    ProposeOnce(Vec<Proposal>),
     /// Linearizable reads, identified by their tickets.
     Read(Vec<Ticket>),
     /// The `Persist` with this sequence number and all earlier ones are durable.
@@ -151,9 +159,12 @@ pub struct Effects {
     pub persist: Option<Persist>,
     /// The entries to apply, and the requests that wait for them.
     pub apply: Option<Apply>,
+    /// Writes whose first copy is in this `apply` or an earlier one. Answer each from its session,
+    /// or else pass it to `Input::Propose`.
+    pub repeats: Vec<(Ticket, Bytes)>,
     /// Reads, each with the index that must be applied before it is answered.
     pub reads: Vec<(Ticket, Index)>,
-    /// Refused requests. Each ticket appears exactly once: here or in `apply`, `done` or `reads`.
+    /// Refused requests. Each ticket appears exactly once, here or in another field.
     pub refused: Vec<(Ticket, Refusal)>,
     /// Completed operator requests that have no log entry.
     pub done: Vec<Ticket>,
@@ -182,6 +193,7 @@ impl Effects {
         self.messages.is_empty()
             && self.persist.is_none()
             && self.apply.is_none()
+            && self.repeats.is_empty()
             && self.reads.is_empty()
             && self.refused.is_empty()
             && self.done.is_empty()

@@ -147,6 +147,7 @@ impl Node {
     /// exits. A live leader reconnects within a heartbeat or two, so the node waits only that long.
     /// A false alarm is harmless: nodes that still hear the leader refuse the pre-vote.
     pub(super) fn peer_silenced(&mut self, now: Moment, peer: NodeId) {
+        self.bytes_arrived.remove(&peer);
         self.priorities.bidders.remove(&peer);
         // With read leases, the promise not to elect another leader must be kept to its end.
         if self.leader != Some(peer) || self.config.lease_reads {

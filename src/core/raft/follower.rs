@@ -23,6 +23,12 @@ impl Node {
             self.note(Note::Dropped { from, what: "a number that no cluster reaches" });
             return;
         }
+        if matches!(message, Message::FastHeartbeat { .. }) && !self.gets_bytes_from(now, from) {
+            return;
+        }
+        if matches!(message, Message::AppendEntries { .. } | Message::Heartbeat { .. }) {
+            self.bytes_arrived.insert(from, now);
+        }
         if !self.passes_terms(now, from, &message) {
             return;
         }
@@ -64,6 +70,12 @@ impl Node {
             Message::HeartbeatReply { round, last, .. } => {
                 self.heartbeat_answered(now, from, round, last);
             }
+            Message::FastHeartbeat { commit, round, .. } => {
+                self.fast_heartbeat(now, from, commit, round);
+            }
+            Message::FastHeartbeatReply { round, .. } => {
+                self.round_answered(now, from, round, None);
+            }
             Message::TimeoutNow { .. } => self.timeout_now(now, from),
             Message::ReadIndex { id, .. } => self.read_index_asked(from, id),
             Message::ReadIndexReply { id, index, .. } => self.read_index_answered(id, index),
@@ -100,6 +112,8 @@ impl Node {
             | Message::RequestVoteReply { .. }
             | Message::AppendEntriesReply { .. }
             | Message::HeartbeatReply { .. }
+            | Message::FastHeartbeat { .. }
+            | Message::FastHeartbeatReply { .. }
             | Message::WantSnapshot { .. }
             | Message::Shortcut { .. }
             | Message::Priority { .. }
@@ -132,7 +146,7 @@ impl Node {
 
     /// Records contact with the term's leader. Panics on a second leader in the same term: some
     /// node has voted twice, so nothing that follows could be trusted.
-    fn hear_leader(&mut self, now: Moment, from: NodeId, term: Term) {
+    pub(super) fn hear_leader(&mut self, now: Moment, from: NodeId, term: Term) {
         let second = matches!(self.role, Role::Leader(_)) && term == self.term();
         assert!(!second, "two leaders in term {term}: this node and node {from}");
         assert!(

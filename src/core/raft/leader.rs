@@ -3,14 +3,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use bytes::Bytes;
-
 use super::effects::Refusal;
 use super::message::{AppendOutcome, Message};
 use super::node::{Node, Role};
 use super::notes::{Note, StepDownReason};
 use super::progress::{Progress, ProgressState};
 use super::reads::Reads;
+use super::repeats::{Proposal, Repeats};
 use super::status::Follower;
 use super::transfer::Transfer;
 use crate::types::{Entry, Index, Moment, NodeId, Payload, Ticket};
@@ -28,6 +27,7 @@ pub(super) struct Leader {
     /// Bytes of entries of this term that are not committed.
     pub(super) uncommitted_bytes: usize,
     pub(super) reads: Reads,
+    pub(super) repeats: Repeats,
     /// The number of the newest round of heartbeats.
     pub(super) round: u64,
     pub(super) heartbeat_due: Moment,
@@ -85,6 +85,7 @@ impl Node {
             waiting: VecDeque::new(),
             uncommitted_bytes: 0,
             reads: Reads::default(),
+            repeats: Repeats::default(),
             round: 0,
             heartbeat_due: now,
             ends: [Index(u64::MAX); 2],
@@ -111,9 +112,9 @@ impl Node {
 
     /// Appends commands until one is refused, and then refuses the rest: the caller relies on their
     /// order.
-    pub(super) fn propose(&mut self, proposals: Vec<(Ticket, Bytes)>) {
+    pub(super) fn propose(&mut self, proposals: impl IntoIterator<Item = Proposal>) {
         let mut refusal = None;
-        for (ticket, command) in proposals {
+        for (ticket, command, write) in proposals {
             refusal = refusal.or_else(|| match (&self.role, self.leader) {
                 (Role::Leader(leader), _) => self.proposal_refusal(leader),
                 (_, Some(leader)) => Some(Refusal::NotLeader(leader)),
@@ -121,6 +122,14 @@ impl Node {
             });
             if let Some(refusal) = refusal {
                 self.out.refused.push((ticket, refusal));
+                continue;
+            }
+            let next = self.log.last().index.next();
+            if let Role::Leader(leader) = &mut self.role
+                && let Some(write) = write
+                && let Some(first) = leader.repeats.find_or_add(write, next, self.applying.applied)
+            {
+                leader.repeats.wait(first, ticket, command);
                 continue;
             }
             let entry = self.append_own(Payload::Command(command));
@@ -141,7 +150,8 @@ impl Node {
             // The leader's removal is appended, and it leads only to complete that change.
             return Some(self.best_successor().map_or(Refusal::NoLeader, Refusal::Transferring));
         }
-        let full = leader.uncommitted_bytes >= self.config.uncommitted_bytes.max(1);
+        let held = leader.uncommitted_bytes.max(leader.repeats.waiting_bytes);
+        let full = held >= self.config.uncommitted_bytes.max(1);
         full.then_some(Refusal::Overloaded)
     }
 
@@ -204,6 +214,7 @@ impl Node {
                 .messages
                 .push((*peer, Message::Heartbeat { term, commit, round, kept_behind }));
         }
+        self.send_fast_heartbeats(now);
     }
 
     /// Sends as many appends as the follower's in-flight limits allow.
@@ -262,7 +273,7 @@ impl Node {
     }
 
     /// Records, for check-quorum, that a follower has replied in this term.
-    fn contacted(&mut self, now: Moment, from: NodeId) -> Option<&mut Progress> {
+    pub(super) fn contacted(&mut self, now: Moment, from: NodeId) -> Option<&mut Progress> {
         let Role::Leader(leader) = &mut self.role else { return None };
         let progress = leader.progress.get_mut(&from)?;
         progress.last_contact = now;
@@ -336,10 +347,21 @@ impl Node {
         round: u64,
         last: Index,
     ) {
-        let overdue = now - self.config.election_timeout;
-        if self.lost_its_log(from, last) {
-            return;
+        if !self.lost_its_log(from, last) {
+            self.round_answered(now, from, round, Some(last));
         }
+    }
+
+    /// Counts a reply to a round. `last` is where the follower's log ended after the appends that
+    /// were sent before the round, if the reply shows that.
+    pub(super) fn round_answered(
+        &mut self,
+        now: Moment,
+        from: NodeId,
+        round: u64,
+        last: Option<Index>,
+    ) {
+        let timeout = self.config.election_timeout;
         let Role::Leader(leader) = &self.role else { return };
         let newest = leader.round;
         // A round that is too old to be found gives no read lease.
@@ -351,7 +373,10 @@ impl Node {
                 return;
             }
             progress.acked_sent = progress.acked_sent.max(sent.unwrap_or_default());
-            progress.answered_round(round, last, overdue);
+            progress.acked_round = progress.acked_round.max(round);
+            if let Some(last) = last {
+                progress.detect_loss(round, last, now, timeout);
+            }
             self.confirm_reads(now);
         }
     }
@@ -444,7 +469,8 @@ impl Node {
         let Role::Leader(leader) = std::mem::replace(&mut self.role, Role::Follower) else {
             return;
         };
-        let leader = *leader;
+        let mut leader = *leader;
+        leader.repeats.add_to(&mut leader.waiting);
         let unknown = leader.waiting.len();
         self.note(Note::SteppedDown { term: self.term(), why, unknown });
         let writes = leader.waiting.into_iter().map(|(_, ticket)| (ticket, Refusal::Unknown));

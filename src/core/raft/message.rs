@@ -87,10 +87,29 @@ pub enum Message {
     HeartbeatReply {
         /// The follower's term.
         term: Term,
-        /// The heartbeat's round; 0 if the heartbeat was from an older term.
+        /// The heartbeat's round; 0 if it was from an older term, or if only bytes have arrived.
         round: u64,
         /// The index of the follower's last entry, durable or not.
         last: Index,
+    },
+    /// A copy of a heartbeat that overtakes the appends. It travels against the direction of the
+    /// follower's connection, where versions up to 0.2.0 ignore it.
+    #[serde(rename = "fh")]
+    FastHeartbeat {
+        /// The leader's term.
+        term: Term,
+        /// The leader's commit index, capped at the follower's match index.
+        commit: Index,
+        /// The heartbeat's round.
+        round: u64,
+    },
+    /// The answer to [`Message::FastHeartbeat`]. Says nothing about the log.
+    #[serde(rename = "fr")]
+    FastHeartbeatReply {
+        /// The term of both nodes.
+        term: Term,
+        /// The heartbeat's round.
+        round: u64,
     },
     /// Campaign at once: your log holds all of mine (dissertation §3.10).
     #[serde(rename = "tn")]
@@ -172,6 +191,8 @@ impl Message {
             | Message::AppendEntriesReply { term, .. }
             | Message::Heartbeat { term, .. }
             | Message::HeartbeatReply { term, .. }
+            | Message::FastHeartbeat { term, .. }
+            | Message::FastHeartbeatReply { term, .. }
             | Message::TimeoutNow { term }
             | Message::ReadIndex { term, .. }
             | Message::ReadIndexReply { term, .. }
@@ -196,6 +217,8 @@ impl Message {
                 (commit.0.max(kept_behind.0), *round)
             }
             Message::HeartbeatReply { round, last, .. } => (last.0, *round),
+            Message::FastHeartbeat { commit, round, .. } => (commit.0, *round),
+            Message::FastHeartbeatReply { round, .. } => (0, *round),
             Message::Shortcut { step, .. } => (0, step.largest_number()),
             Message::ReadIndex { id, .. } => (0, *id),
             Message::ReadIndexReply { id, index, .. } => (index.0, *id),

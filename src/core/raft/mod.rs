@@ -109,7 +109,7 @@
 //!
 //! Heartbeats are a separate message type. They carry a round number and the commit index, capped
 //! at the follower's match index. Their replies promise nothing about the disk, so neither reads
-//! nor check-quorum wait for a sync.
+//! nor check-quorum wait for a sync. `narrow.rs` keeps them from waiting for large appends.
 //!
 //! # Deviations and omissions
 //!
@@ -152,6 +152,7 @@ mod loading;
 mod log;
 mod members;
 mod message;
+mod narrow;
 mod node;
 mod notes;
 mod priority;
@@ -159,6 +160,7 @@ mod progress;
 mod quorum;
 mod random;
 mod reads;
+mod repeats;
 mod rest;
 mod shortcut;
 mod status;
@@ -176,5 +178,6 @@ pub use priority::{Bid, PriorityStep, Surroundings};
 pub use progress::ProgressState;
 pub(crate) use quorum::reached;
 pub use random::Random;
+pub use repeats::{Proposal, WriteId};
 pub use shortcut::{Offer, Shortcut};
 pub use status::{Follower, RoleKind, Status};

@@ -49,6 +49,8 @@ pub struct Node {
     pub(super) leader: Option<NodeId>,
     /// When this node last heard from the leader.
     pub(super) leader_contact: Option<Moment>,
+    /// When an append, a heartbeat or a part of a message last arrived from each peer.
+    pub(super) bytes_arrived: BTreeMap<NodeId, Moment>,
     pub(super) election_deadline: Moment,
     /// Whether each peer is connected. Tracked in every role, because a new leader needs it.
     pub(super) connected: BTreeMap<NodeId, bool>,
@@ -190,6 +192,7 @@ impl Node {
             role: Role::Follower,
             leader: None,
             leader_contact: None,
+            bytes_arrived: BTreeMap::new(),
             election_deadline: now,
             connected: BTreeMap::new(),
             out: Outbox::default(),
@@ -237,7 +240,11 @@ impl Node {
         match input {
             Input::Tick => {}
             Input::Received { from, message } => self.received(now, from, message),
-            Input::Propose(proposals) => self.propose(proposals),
+            Input::Arriving { from } => self.bytes_arrive(now, from),
+            Input::Propose(commands) => {
+                self.propose(commands.into_iter().map(|(ticket, command)| (ticket, command, None)));
+            }
+            Input::ProposeOnce(proposals) => self.propose(proposals),
             Input::Read(tickets) => self.read(tickets),
             Input::Persisted { seq } => self.persisted(now, seq),
             Input::Applied { index } => self.applied(index),
@@ -307,6 +314,7 @@ impl Node {
             messages: std::mem::take(&mut self.out.messages),
             persist,
             apply,
+            repeats: self.release_repeats(now),
             reads: std::mem::take(&mut self.out.reads),
             refused: std::mem::take(&mut self.out.refused),
             notes: std::mem::take(&mut self.out.notes),

@@ -49,6 +49,8 @@ pub(super) struct Flight {
     /// that the follower lacks these entries, the append was lost.
     pub(super) round: u64,
     sent: Moment,
+    /// When a reply first showed that the follower has these entries.
+    delivered: Option<Moment>,
 }
 
 /// The replication state of one follower.
@@ -171,7 +173,7 @@ impl Progress {
 
     /// Records that an append up to `last` was sent.
     pub(crate) fn sent(&mut self, last: Index, bytes: usize, round: u64, now: Moment) {
-        let flight = Flight { last, bytes, round, sent: now };
+        let flight = Flight { last, bytes, round, sent: now, delivered: None };
         self.appended_at = now;
         match self.state {
             ProgressState::Probe => self.probe = Some(flight),
@@ -220,19 +222,26 @@ impl Progress {
         }
     }
 
+    /// Whether at least `bytes` are in flight, some of them since `sent_before`.
+    pub(super) fn is_backed_up(&self, bytes: usize, sent_before: Moment) -> bool {
+        let oldest = self.probe.as_ref().or(self.flights.front());
+        oldest.is_some_and(|it| it.sent <= sent_before && self.flight_bytes.max(it.bytes) >= bytes)
+    }
+
     /// Handles the reply to heartbeat `round` from a follower whose log ends at `last`. An append
-    /// sent before that round counts as lost if its entries are missing, or if it was sent before
-    /// `overdue` and is still unacknowledged. A more recent one may be waiting for a sync.
-    pub(crate) fn answered_round(&mut self, round: u64, last: Index, overdue: Moment) {
-        self.acked_round = self.acked_round.max(round);
-        let lost =
-            |flight: &Flight| flight.round < round && (last < flight.last || flight.sent < overdue);
+    /// sent before that round counts as lost if its entries are missing, or if they have been there
+    /// for `timeout` without an acknowledgement. Its time on the link does not count.
+    pub(crate) fn detect_loss(&mut self, round: u64, last: Index, now: Moment, timeout: Duration) {
+        let oldest = self.probe.as_mut().or(self.flights.front_mut());
+        let Some(flight) = oldest.filter(|flight| flight.round < round) else { return };
+        let delivered = *flight.delivered.get_or_insert(now);
+        if last >= flight.last && now.since(delivered) < timeout {
+            return;
+        }
         match self.state {
-            ProgressState::Probe if self.probe.as_ref().is_some_and(lost) => self.probe = None,
-            ProgressState::Replicate if self.flights.front().is_some_and(lost) => {
-                self.probe_from(self.match_index.next());
-            }
-            ProgressState::Probe | ProgressState::Replicate | ProgressState::Snapshot => {}
+            ProgressState::Probe => self.probe = None,
+            ProgressState::Replicate => self.probe_from(self.match_index.next()),
+            ProgressState::Snapshot => {}
         }
     }
 }

@@ -477,6 +477,21 @@ mutants! {
     SleepsPastTheElection,
     /// Reads that arrive during a heartbeat round join that round instead of the next one.
     LatecomersJoinTheRound,
+    // Narrow links.
+    /// A follower hears its leader only when a whole message has arrived.
+    ArrivingBytesAreIgnored,
+    /// A follower's report that bytes arrive confirms the newest reads.
+    ArrivingBytesConfirmReads,
+    /// An append counts as lost if it took an election timeout to arrive.
+    SlowAppendsAreResent,
+    /// An append counts as lost if a fast heartbeat has overtaken it.
+    OvertakenAppendsAreResent,
+    /// A fast heartbeat commits entries that may differ from the leader's.
+    FastCommitIsUnclamped,
+    /// A leader appends a write again while its first copy waits in the log.
+    RepeatsAreAppended,
+    /// A leader that steps down does not answer the repeated writes that wait.
+    RepeatsAreForgotten,
     // Followers that count a majority.
     /// A leader reads at its commit index although a follower may have committed more.
     ReadsIgnoreEarlyCommits,

@@ -56,6 +56,8 @@ fn broken(known: &Known, from: NodeId, to: NodeId, message: &Message) -> Option<
         | Message::ReadIndex { .. }
         | Message::ReadIndexReply { .. }
         | Message::Shortcut { .. }
+        | Message::FastHeartbeat { .. }
+        | Message::FastHeartbeatReply { .. }
         | Message::WantSnapshot { .. }
         | Message::AppendEntriesReply { .. }
         | Message::Heartbeat { .. }

@@ -120,7 +120,9 @@ impl Invariant for NoWaiterLeft {
                 let waiting = if *changes { Waiting::Change } else { Waiting::NoEntry };
                 self.open.insert((*node, *ticket), waiting);
             }
-            Fact::Released { node, ticket, .. } | Fact::Done { node, ticket } => {
+            Fact::Released { node, ticket, .. }
+            | Fact::Done { node, ticket }
+            | Fact::Recalled { node, ticket } => {
                 self.end(*node, *ticket)?;
             }
             Fact::Refused { node, ticket, why } => self.refused(*node, *ticket, *why)?,

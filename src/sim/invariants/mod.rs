@@ -44,6 +44,8 @@ mod i35_time_is_counted_once;
 mod i36_progress_on_demand;
 mod i37_followers_count;
 mod i38_priorities;
+mod i39_appended_once;
+mod i40_slow_is_not_lost;
 mod rounds;
 #[cfg(test)]
 mod tests;
@@ -192,6 +194,8 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i35_time_is_counted_once::TimeIsCountedOnce::default()),
         Box::new(i36_progress_on_demand::ProgressOnDemand::default()),
         Box::new(i37_followers_count::FollowersCount::default()),
+        Box::new(i40_slow_is_not_lost::SlowIsNotLost::default()),
+        Box::new(i39_appended_once::AppendedOnce::default()),
         Box::new(i38_priorities::Priorities::default()),
     ]
 }

@@ -55,7 +55,8 @@ impl Rounds {
             }
             Fact::Sent { from, to, message } => {
                 self.began(*from, message);
-                if let Message::HeartbeatReply { term, round, .. } = message
+                if let Message::HeartbeatReply { term, round, .. }
+                | Message::FastHeartbeatReply { term, round } = message
                     && let Some(leadership) = self.of.get_mut(&(*to, *term))
                 {
                     let newest = leadership.answered.entry(*from).or_default();

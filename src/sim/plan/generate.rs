@@ -222,6 +222,8 @@ fn network(chance: &mut Chance) -> NetworkPlan {
         },
         duplicate_millionths: if streams { 0 } else { rare(chance, &[0, 10_000, 100_000]) },
         late_millionths: rare(chance, &[0, 1_000, 10_000]),
+        bytes_per_second: 0,
+        only_narrow_ms: 0,
     }
 }
 

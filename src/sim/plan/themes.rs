@@ -5,7 +5,7 @@ use quorate_core::levels::{V0_1, V0_2};
 use super::{Fault, Plan, Shape, Target, Timed};
 use crate::chance::Chance;
 
-/// A group of related settings. About a third of all seeds have a theme.
+/// A group of related settings. About two seeds in five have a theme.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Theme {
     /// Members of a released version are upgraded one by one.
@@ -16,6 +16,8 @@ pub enum Theme {
     Leaders,
     /// Clients stay idle at the end of the run.
     Idle,
+    /// An append may take longer than an election timeout.
+    Narrow,
 }
 
 impl Theme {
@@ -27,6 +29,7 @@ impl Theme {
             10..19 => Some(Self::Tokens),
             19..28 => Some(Self::Leaders),
             28..34 => Some(Self::Idle),
+            92..100 => Some(Self::Narrow),
             _ => None,
         }
     }
@@ -41,6 +44,7 @@ impl Plan {
             Some(Theme::Tokens) => self.limited_tokens(),
             Some(Theme::Leaders) => self.restless_leaders(chance),
             Some(Theme::Idle) => self.idle_clients(chance),
+            Some(Theme::Narrow) => self.narrow_links(chance),
             None => {}
         }
         if self.workload.explorer_percent > 0 {
@@ -61,6 +65,27 @@ impl Plan {
         // Version 0.1.0 has no tokens, and cannot tell one store from another.
         self.workload.wardens = 0;
         self.made_anew = false;
+    }
+
+    /// Links are narrow. In half of the plans, nothing else goes wrong at first.
+    fn narrow_links(&mut self, chance: &mut Chance) {
+        self.network.streams = true;
+        self.network.duplicate_millionths = 0;
+        self.network.loss_millionths = self.network.loss_millionths.min(1_000);
+        self.network.bytes_per_second = chance.pick(&[300, 1_000, 3_000, 10_000]);
+        self.workload.padding_bytes = chance.pick(&[200, 1_000]);
+        if chance.percent(50) {
+            return;
+        }
+        self.network.only_narrow_ms = self.run_ms * 2 / 3;
+        self.faults.retain(|timed| timed.at_ms > self.network.only_narrow_ms);
+        self.network.loss_millionths = 0;
+        self.network.late_millionths = 0;
+        self.network.jitter_us = self.network.jitter_us.min(1_000);
+        self.knobs.election_timeout_ms = self.knobs.election_timeout_ms.max(500);
+        self.disks.jitter_us = self.disks.jitter_us.min(1_000);
+        self.disks.slow_millionths = 0;
+        self.clock_rates.iter_mut().for_each(|rate| *rate = (*rate).clamp(900_000, 1_100_000));
     }
 
     fn limited_tokens(&mut self) {

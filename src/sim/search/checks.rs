@@ -72,6 +72,8 @@ impl Happened<'_> {
             | Message::ReadIndex { .. }
             | Message::ReadIndexReply { .. }
             | Message::Shortcut { .. }
+            | Message::FastHeartbeat { .. }
+            | Message::FastHeartbeatReply { .. }
             | Message::WantSnapshot { .. } => None,
         })
     }

@@ -246,6 +246,8 @@ impl Machine {
             | Message::TimeoutNow { .. }
             | Message::ReadIndex { .. }
             | Message::ReadIndexReply { .. }
+            | Message::FastHeartbeat { .. }
+            | Message::FastHeartbeatReply { .. }
             | Message::WantSnapshot { .. } => false,
             Message::AppendEntries { term, .. }
             | Message::Heartbeat { term, .. }

@@ -53,6 +53,8 @@ fn is_moot(packet: &Packet, sender: &Machine, receiver: &Machine) -> bool {
         | Message::Priority { .. }
         | Message::ReadIndex { .. }
         | Message::ReadIndexReply { .. }
+        | Message::FastHeartbeat { .. }
+        | Message::FastHeartbeatReply { .. }
         | Message::WantSnapshot { .. } => true,
     }
 }
@@ -77,6 +79,8 @@ fn is_idle(packet: &Packet, receiver: &Machine) -> bool {
         | Message::Priority { .. }
         | Message::ReadIndex { .. }
         | Message::ReadIndexReply { .. }
+        | Message::FastHeartbeat { .. }
+        | Message::FastHeartbeatReply { .. }
         | Message::WantSnapshot { .. } => true,
     }
 }
@@ -98,6 +102,8 @@ fn is_refusal(message: &Message) -> bool {
         | Message::ReadIndex { .. }
         | Message::ReadIndexReply { .. }
         | Message::Shortcut { .. }
+        | Message::FastHeartbeat { .. }
+        | Message::FastHeartbeatReply { .. }
         | Message::WantSnapshot { .. } => false,
     }
 }

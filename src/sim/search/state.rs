@@ -289,6 +289,8 @@ impl fmt::Display for Words<'_> {
             | Message::ReadIndex { .. }
             | Message::ReadIndexReply { .. }
             | Message::Shortcut { .. }
+            | Message::FastHeartbeat { .. }
+            | Message::FastHeartbeatReply { .. }
             | Message::WantSnapshot { .. } => write!(f, "{:?}", self.0),
         }
     }
@@ -311,6 +313,8 @@ pub(super) fn is_followed(message: &Message) -> bool {
         | Message::Priority { .. }
         | Message::ReadIndex { .. }
         | Message::ReadIndexReply { .. }
+        | Message::FastHeartbeat { .. }
+        | Message::FastHeartbeatReply { .. }
         | Message::WantSnapshot { .. } => false,
     }
 }

@@ -157,6 +157,9 @@ impl World {
         if let Some(apply) = apply {
             self.hand_to_state(id, Work::Apply(apply));
         }
+        if !effects.repeats.is_empty() {
+            self.hand_to_state(id, Work::Recall(effects.repeats));
+        }
         for (ticket, index) in reads {
             self.observer.tell(self.now, &Fact::Released { node: id, ticket, index });
             self.read_at(id, ticket, index);
@@ -293,6 +296,11 @@ impl World {
         }
         match work {
             Some(Work::Apply(apply)) => self.apply(id, apply),
+            Some(Work::Recall(repeats)) => {
+                for (ticket, command) in repeats {
+                    self.recall(id, ticket, command);
+                }
+            }
             Some(Work::Capture) => self.capture(id),
             Some(Work::Install(state)) => self.install(id, *state),
             None => {}

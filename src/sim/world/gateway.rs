@@ -301,7 +301,8 @@ impl World {
         let command = Some(&bytes);
         let lease = None;
         self.observer.tell(now, &Fact::Asked { node, ticket, command, lease });
-        self.feed(node, Input::Propose(vec![(ticket, bytes)]));
+        let write = Command::write_id(&bytes);
+        self.feed(node, Input::ProposeOnce(vec![(ticket, bytes, write)]));
     }
 
     /// A client reads, which keeps its session alive.

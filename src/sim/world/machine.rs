@@ -158,6 +158,8 @@ pub(super) struct Started {
 /// A piece of work for the state machine.
 pub(super) enum Work {
     Apply(Apply),
+    /// Answer these repeated writes.
+    Recall(Vec<(Ticket, bytes::Bytes)>),
     /// Make a checkpoint of the state as it is then.
     Capture,
     /// Replace the state with a snapshot.
@@ -418,6 +420,7 @@ impl Machine {
             batch_bytes: knobs.batch_bytes,
             inflight_batches: knobs.inflight_batches,
             inflight_bytes: knobs.inflight_bytes,
+            backlog_bytes: if plan.network.bytes_per_second > 0 { 1 } else { 4_096 },
             uncommitted_bytes: knobs.uncommitted_bytes,
             apply_bytes: knobs.apply_bytes,
             snapshot_entries: plan.upkeep.snapshot_entries,

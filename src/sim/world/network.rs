@@ -12,6 +12,8 @@ use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 
+mod narrow;
+
 /// The most messages that a cut stream buffers. One more breaks the connection.
 const BACKLOG: usize = 64;
 
@@ -107,9 +109,12 @@ impl World {
         {
             self.observer.sometimes(Sometimes::BatchFull);
         }
+        if matches!(message, Message::FastHeartbeat { .. }) {
+            return self.overtake(from, to, message);
+        }
         let (fate, connection) = self.fate(from, to);
         let disks = self.disks(from, to);
-        let packet = Packet { from, to, connection, disks, message };
+        let packet = Packet { from, to, connection, disks, message, is_part: false };
         match fate {
             Fate::Lost => self.observer.tally.lost += 1,
             Fate::Breaks => self.break_link(from, to),
@@ -123,6 +128,7 @@ impl World {
                     self.observer.tally.doubled += 1;
                     self.queue.push(again, Event::Deliver(packet.clone()));
                 }
+                let at = self.squeeze(&packet, at);
                 self.queue.push(at, Event::Deliver(packet));
             }
         }
@@ -180,9 +186,12 @@ impl World {
 
     /// Delivers a message, unless its link has been cut meanwhile.
     pub(super) fn deliver(&mut self, packet: Packet) {
-        let Packet { from, to, connection, disks, message } = &packet;
+        let Packet { from, to, connection, disks, message, is_part } = &packet;
         if !self.is_way(*from, *to, *connection, *disks) {
             return;
+        }
+        if *is_part {
+            return self.deliver_part(*from, *to);
         }
         let streams = self.plan.network.streams;
         let Some(link) = self.network.link(*from, *to) else { return };

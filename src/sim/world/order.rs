@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use quorate_core::order::{Order, Place};
 use quorate_core::raft::{Input, Refusal, RoleKind};
 use quorate_core::types::{NodeId, Ticket};
@@ -11,6 +12,7 @@ use quorate_core::wire::client::{ErrorCode, Failure};
 use super::World;
 use super::machine::{Process, Waiting};
 use crate::coverage::Sometimes;
+use crate::facts::Fact;
 
 /// The refused writes whose retries a process is waiting for.
 #[derive(Default)]
@@ -89,6 +91,20 @@ impl World {
         }
         process.awaited.refused.push((conn, id));
         self.feed(node, Input::Propose(vec![]));
+    }
+
+    /// Answers a repeated write from its session, or proposes it after all.
+    pub(super) fn recall(&mut self, node: NodeId, ticket: Ticket, command: Bytes) {
+        let Some(process) = &mut self.machine_mut(node).process else { return };
+        let index = process.state.applied();
+        let Some(result) = process.state.recall(&command, true) else {
+            if let Some(Waiting::Write { place, .. }) = process.tickets.get_mut(&ticket) {
+                *place = None;
+            }
+            return self.feed(node, Input::Propose(vec![(ticket, command)]));
+        };
+        self.observer.tell(self.now, &Fact::Recalled { node, ticket });
+        self.answer_write(node, ticket, index, result);
     }
 
     /// Refuses the blocked writes, after the core's own refusals have been sent.

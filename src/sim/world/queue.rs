@@ -82,6 +82,8 @@ pub(super) struct Packet {
     /// The disk incarnations of the sender and the receiver.
     pub(super) disks: (u64, u64),
     pub(super) message: Message,
+    /// Only some bytes of the message arrive now.
+    pub(super) is_part: bool,
 }
 
 struct Scheduled {

@@ -26,7 +26,7 @@ impl World {
     /// Treats most proposals as if a distant member had forwarded them.
     pub(super) fn should_expedite(&mut self, node: NodeId, input: &Input) -> bool {
         self.plan.knobs.shortcuts
-            && matches!(input, Input::Propose(_))
+            && matches!(input, Input::Propose(_) | Input::ProposeOnce(_))
             && self.machine_mut(node).chance.percent(70)
     }
 }

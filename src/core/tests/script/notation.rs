@@ -130,6 +130,8 @@ pub(crate) fn kind(message: &Message) -> &'static str {
         Message::AppendEntriesReply { .. } => "AppendEntriesReply",
         Message::Heartbeat { .. } => "Heartbeat",
         Message::HeartbeatReply { .. } => "HeartbeatReply",
+        Message::FastHeartbeat { .. } => "FastHeartbeat",
+        Message::FastHeartbeatReply { .. } => "FastHeartbeatReply",
         Message::TimeoutNow { .. } => "TimeoutNow",
         Message::ReadIndex { .. } => "ReadIndex",
         Message::ReadIndexReply { .. } => "ReadIndexReply",
@@ -155,7 +157,10 @@ pub(crate) fn message(message: &Message) -> String {
             AppendOutcome::Accepted(index) => format!("after {prev}, accepted to {index}"),
             AppendOutcome::Rejected(hint) => format!("after {prev}, rejected, could match {hint}"),
         },
-        Message::Heartbeat { commit, round, .. } => format!("commit {commit}, round {round}"),
+        Message::FastHeartbeatReply { round, .. } => format!("round {round}"),
+        Message::Heartbeat { commit, round, .. } | Message::FastHeartbeat { commit, round, .. } => {
+            format!("commit {commit}, round {round}")
+        }
         Message::HeartbeatReply { round, last, .. } => format!("round {round}, last {last}"),
         Message::TimeoutNow { term } | Message::WantSnapshot { term } => {
             return format!("{} term {term}", kind(message));

@@ -43,7 +43,7 @@ fn message() -> impl Strategy<Value = Message> {
             entries,
         },
     );
-    let small = (any::<[u64; 3]>(), position(), any::<bool>(), 0..19).prop_map(
+    let small = (any::<[u64; 3]>(), position(), any::<bool>(), 0..21).prop_map(
         |([term, index, round], last, granted, kind)| {
             let term = Term(term);
             let prev = Index(index);
@@ -76,6 +76,8 @@ fn message() -> impl Strategy<Value = Message> {
                     let bid = Bid { priority: 300, is_fit: granted, is_caught_up: true, reaches };
                     Message::Priority { term, step: PriorityStep::Bid(Box::new(bid)) }
                 }
+                18 => Message::FastHeartbeat { term, commit, round },
+                19 => Message::FastHeartbeatReply { term, round },
                 _ => Message::AppendEntries { term, prev: last, commit, entries: vec![] },
             }
         },

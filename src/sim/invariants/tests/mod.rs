@@ -17,6 +17,7 @@ mod clients;
 mod limits;
 mod logs;
 mod members;
+mod narrow;
 mod stores;
 mod votes;
 mod watches;

@@ -1,0 +1,32 @@
+//! The claims about narrow links.
+
+use quorate_core::raft::AppendOutcome;
+
+use super::*;
+
+#[test]
+fn a_narrow_link_excuses_no_resend_and_no_election_until_the_first_fault() {
+    let term = Term(2);
+    let outcome = AppendOutcome::Accepted(Index(1));
+    let entries = vec![noop(2, 2)];
+    let append = Message::AppendEntries { term, prev: at(1, 1), commit: Index(1), entries };
+    let pre_vote = Message::PreVote { term: Term(3), last: at(1, 1) };
+    let mut feed = Feed::of("I40");
+    feed.tell(&Fact::OnlyNarrow { until: 5 }).unwrap();
+    feed.drain(&Status { settled: true, ..status(1, RoleKind::Leader, 2, [1; 4]) }).unwrap();
+    feed.send(2, 1, &Message::AppendEntriesReply { term, prev: Index(1), outcome }).unwrap();
+    feed.send(1, 2, &append).unwrap();
+    feed.send(1, 2, &append).unwrap_err();
+    feed.send(2, 1, &pre_vote).unwrap_err();
+    feed.known.now = 5;
+    feed.send(2, 1, &pre_vote).unwrap();
+}
+
+#[test]
+fn a_write_that_waits_is_not_appended_again() {
+    let mut feed = Feed::of("I39");
+    feed.drain(&status(1, RoleKind::Leader, 1, [1; 4])).unwrap();
+    feed.stage(1, &entries(vec![write(2, 1, &put(7, 1, "a"))])).unwrap();
+    feed.stage(1, &entries(vec![write(3, 1, &put(7, 2, "a"))])).unwrap();
+    feed.stage(1, &entries(vec![write(4, 1, &put(7, 1, "a"))])).unwrap_err();
+}
