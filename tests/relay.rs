@@ -207,8 +207,7 @@ async fn a_follower_answers_a_write_before_the_leader_knows_that_it_is_committed
 
 #[tokio::test]
 async fn a_write_that_the_leader_refuses_holds_up_the_later_ones_of_its_connection_only() {
-    // Heartbeats wait while the large entries pass through the proxies.
-    let config = "[raft]\nelection_timeout_ms = 6000\nuncommitted_bytes = 4194304\n";
+    let config = "[raft]\nuncommitted_bytes = 4194304\n";
     let three = Three::with_config(config).await;
     let (mut socket, _) = three.served(None, Relay::Always).await;
     let (mut other, _) = three.served(None, Relay::Always).await;

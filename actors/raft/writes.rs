@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use quorate_core::kv::Command;
-use quorate_core::order::Order;
+use quorate_core::order::{Order, Place};
 use quorate_core::raft::{Input, Refusal, RoleKind};
 use quorate_core::types::{Index, Moment, Ticket};
 use quorate_core::wire::client::Failure;
@@ -128,6 +128,13 @@ impl RaftActor {
     }
 }
 
+fn waiting(reply: Reply, place: Option<Place>) -> Waiting {
+    match place {
+        Some(place) => Waiting::Turn(reply, place),
+        None => Waiting::Write(reply),
+    }
+}
+
 impl Handler<Propose> for RaftActor {
     type Result = ();
     fn handle(&mut self, Propose(proposals): Propose, ctx: &mut Self::Context) {
@@ -137,12 +144,8 @@ impl Handler<Propose> for RaftActor {
         self.initialize_store(ctx);
         let ticketed = self.admitted(proposals).into_iter().map(|proposal| {
             let Proposal { command, reply, place } = proposal;
-            let waiting = match place {
-                Some(place) => Waiting::Turn(reply, place),
-                None => Waiting::Write(reply),
-            };
             let write = Command::write_id(&command);
-            (self.ticket(waiting), command, write)
+            (self.ticket(waiting(reply, place)), command, write)
         });
         let ticketed: Vec<_> = ticketed.collect();
         if self.timed_write.is_none() {

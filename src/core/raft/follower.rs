@@ -56,6 +56,7 @@ impl Node {
             // A heartbeat does not check the log, so commit only entries that this node has. The
             // reply carries the round, which the leader uses to confirm reads.
             Message::Heartbeat { term, commit, round, kept_behind } => {
+                self.congestion.last_heartbeat = now;
                 self.hear_leader(now, from, term);
                 self.set_commit(commit.min(self.log.last().index));
                 self.compaction.kept_after = kept_behind;
@@ -161,6 +162,7 @@ impl Node {
         }
         self.leader_contact = Some(now);
         self.reset_election_deadline(now);
+        self.election_deadline = self.election_deadline + self.extra_patience(now);
     }
 
     /// Appends the entries if the log contains `prev`. Otherwise replies with a hint for finding

@@ -33,8 +33,8 @@ pub(super) struct Leader {
     pub(super) heartbeat_due: Moment,
     /// Where the log ended at the last two heartbeats, the older one first.
     pub(super) ends: [Index; 2],
-    /// Check-quorum is suspended until this moment, because this process was paused.
-    grace: Moment,
+    /// Check-quorum is suspended until this moment, after a pause or on a congested link.
+    pub(super) grace: Moment,
     /// The leadership transfer in progress.
     pub(super) transfer: Option<Transfer>,
     /// The request that waits for the current joint membership to complete.
@@ -350,6 +350,9 @@ impl Node {
         if !self.lost_its_log(from, last) {
             self.round_answered(now, from, round, Some(last));
         }
+        if round == 0 {
+            self.bytes_reported(now, from);
+        }
     }
 
     /// Counts a reply to a round. `last` is where the follower's log ended after the appends that
@@ -429,7 +432,7 @@ impl Node {
         let Role::Leader(leader) = &mut self.role else { return };
         // After a pause, first read the replies that arrived in the meantime.
         if absent {
-            leader.grace = grace;
+            leader.grace = leader.grace.max(grace);
             leader.lease_from = leader.lease_from.max(now);
         }
         if now.since(heard) >= timeout && now >= leader.grace {

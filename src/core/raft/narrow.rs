@@ -17,7 +17,39 @@ use crate::types::{Index, Moment, NodeId};
 /// repair a loss. It must be well below the time after which a stuck connection is replaced.
 const LONGEST_STALL: Duration = Duration::from_millis(2_500);
 
+/// How long a congested link may be silent. A full queue drops packets of every connection, and
+/// makes TCP slow to send them again.
+const CONGESTED_SILENCE: Duration = Duration::from_secs(2);
+
+/// What a follower knows about the link from its leader.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Congestion {
+    /// When the last heartbeat arrived that had followed the appends.
+    pub(super) last_heartbeat: Moment,
+    until: Moment,
+}
+
 impl Node {
+    /// How much longer than usual a follower waits for its leader.
+    pub(super) fn extra_patience(&self, now: Moment) -> Duration {
+        if now >= self.congestion.until {
+            return Duration::ZERO;
+        }
+        CONGESTED_SILENCE.saturating_sub(self.config.election_timeout)
+    }
+
+    /// Handles a follower's report that bytes arrive. If they are slow, check-quorum waits longer.
+    pub(super) fn bytes_reported(&mut self, now: Moment, from: NodeId) {
+        let heard = self.contact().unwrap_or(now).min(now);
+        let sent_before = now - self.config.heartbeat / 2;
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(progress) = leader.progress.get(&from)
+            && progress.is_backed_up(self.config.backlog_bytes, sent_before)
+        {
+            leader.grace = leader.grace.max(heard + CONGESTED_SILENCE);
+        }
+    }
+
     /// Repeats the newest round for the followers whose appends are backed up.
     pub(super) fn send_fast_heartbeats(&mut self, now: Moment) {
         let term = self.term();
@@ -56,6 +88,9 @@ impl Node {
         self.bytes_arrived.insert(from, now);
         self.contacted(now, from);
         if matches!(self.role, Role::Follower) && self.leader == Some(from) {
+            if now.since(self.congestion.last_heartbeat) > self.config.heartbeat * 3 / 2 {
+                self.congestion.until = now + CONGESTED_SILENCE;
+            }
             let term = self.term();
             self.hear_leader(now, from, term);
             // Leaders of every version take round 0 as contact, and as nothing more.

@@ -13,6 +13,7 @@ use super::leader::Leader;
 use super::loading::Loading;
 use super::log::Log;
 use super::message::Message;
+use super::narrow::Congestion;
 use super::notes::Note;
 use super::priority::Priorities;
 use super::random::Random;
@@ -51,6 +52,7 @@ pub struct Node {
     pub(super) leader_contact: Option<Moment>,
     /// When an append, a heartbeat or a part of a message last arrived from each peer.
     pub(super) bytes_arrived: BTreeMap<NodeId, Moment>,
+    pub(super) congestion: Congestion,
     pub(super) election_deadline: Moment,
     /// Whether each peer is connected. Tracked in every role, because a new leader needs it.
     pub(super) connected: BTreeMap<NodeId, bool>,
@@ -193,6 +195,7 @@ impl Node {
             leader: None,
             leader_contact: None,
             bytes_arrived: BTreeMap::new(),
+            congestion: Congestion::default(),
             election_deadline: now,
             connected: BTreeMap::new(),
             out: Outbox::default(),

@@ -194,8 +194,8 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i35_time_is_counted_once::TimeIsCountedOnce::default()),
         Box::new(i36_progress_on_demand::ProgressOnDemand::default()),
         Box::new(i37_followers_count::FollowersCount::default()),
-        Box::new(i40_slow_is_not_lost::SlowIsNotLost::default()),
-        Box::new(i39_appended_once::AppendedOnce::default()),
         Box::new(i38_priorities::Priorities::default()),
+        Box::new(i39_appended_once::AppendedOnce::default()),
+        Box::new(i40_slow_is_not_lost::SlowIsNotLost::default()),
     ]
 }

@@ -26,6 +26,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use quorate_core::types::NodeId;
 
+use crate::facts::Fact;
 use crate::history::Operation;
 use crate::invariants::Violation;
 use crate::observer::Observer;
@@ -168,6 +169,9 @@ impl World {
             plan,
         };
         world.tell_clocks();
+        if let until @ 1.. = world.plan.network.only_narrow_ms * 1_000 {
+            world.observer.tell(0, &Fact::OnlyNarrow { until });
+        }
         world.plan_upgrades();
         for (place, timed) in world.plan.faults.iter().enumerate() {
             world.queue.push(timed.at_ms * 1_000, Event::Fault(place));

@@ -5,7 +5,6 @@ use quorate_core::raft::{Input, Message};
 use quorate_core::types::{Entry, NodeId};
 
 use crate::coverage::Sometimes;
-use crate::facts::Fact;
 use crate::world::World;
 use crate::world::queue::{Event, Packet};
 
@@ -18,10 +17,6 @@ impl World {
         let rate = self.plan.network.bytes_per_second;
         if rate == 0 || !self.plan.network.streams || self.network.calm {
             return start;
-        }
-        let until = self.plan.network.only_narrow_ms * 1_000;
-        if self.now < until {
-            self.observer.tell(self.now, &Fact::OnlyNarrow { until });
         }
         let bytes: usize = entries.iter().map(Entry::weight).sum();
         let end =
