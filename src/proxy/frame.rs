@@ -142,8 +142,16 @@ fn part<const N: usize>(buffer: &BytesMut, at: usize) -> Option<[u8; N]> {
 }
 
 fn masked_with(payload: &[u8], mask: Option<[u8; 4]>) -> Vec<u8> {
-    let mask = mask.unwrap_or_default();
-    payload.iter().zip(mask.iter().cycle()).map(|(byte, mask)| byte ^ mask).collect()
+    let mut bytes = payload.to_vec();
+    let Some(mask) = mask else { return bytes };
+    // Byte by byte, a large frame would stall all links in a build without optimization.
+    let wide = u128::from(u32::from_le_bytes(mask)) * (u128::MAX / u128::from(u32::MAX));
+    let (chunks, rest) = bytes.as_chunks_mut::<16>();
+    for chunk in chunks {
+        *chunk = (u128::from_le_bytes(*chunk) ^ wide).to_le_bytes();
+    }
+    rest.iter_mut().zip(mask.iter().cycle()).for_each(|(byte, mask)| *byte ^= mask);
+    bytes
 }
 
 #[cfg(test)]

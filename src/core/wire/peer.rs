@@ -1,8 +1,10 @@
 //! The nodes' protocol: a handshake, then Raft's messages, one direction per connection.
 //!
-//! The node that dials sends; the node that accepts only answers the handshake. A websocket
-//! message carries one or more sealed MessagePack values, compact (structs as arrays), because
-//! both ends are of one version: the handshake compares [`PROTOCOL_VERSION`].
+//! The node that dials sends; the node that accepts answers the handshake, and afterwards sends
+//! only [`Message::FastHeartbeat`].
+//!
+//! A websocket message carries one or more sealed MessagePack values, compact (structs as arrays),
+//! because both ends are of one version: the handshake compares [`PROTOCOL_VERSION`].
 //!
 //! The *seal* is the value's length and checksum, four bytes each. TCP's checksum is not enough: it
 //! has only 16 bits, and proxies and network cards recompute it over data that they may have
