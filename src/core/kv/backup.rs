@@ -11,7 +11,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::{Builder, RecordError, StateMachine};
+use super::record::KEY;
+use super::snapshot::read_chunk;
+use super::{Builder, Outline, Record, RecordError, StateMachine};
 use crate::types::Position;
 
 /// The first bytes of a backup.
@@ -169,34 +171,79 @@ impl<R: FnMut(&mut [u8]) -> Result<(), String>> Reader<R> {
     ///
     /// # Errors
     /// If the backup is damaged, truncated or cannot be read.
-    pub fn state(mut self, mut progress: impl FnMut(u64)) -> Result<StateMachine, String> {
-        let mut builder = Builder::new();
-        loop {
-            let mut length = [0; 4];
-            (self.from)(&mut length)?;
-            let bytes = u32::from_le_bytes(length);
-            if bytes == 0 {
-                break;
-            }
-            if bytes > LONGEST {
-                return Err("a length in it is damaged".to_owned());
-            }
-            let mut chunk = vec![0; bytes as usize];
-            (self.from)(&mut chunk)?;
-            self.hash.update(&length);
-            self.hash.update(&chunk);
+    pub fn state(mut self, progress: impl FnMut(u64)) -> Result<StateMachine, String> {
+        let builder = self.fill(Builder::new(), progress)?;
+        self.finish(builder)
+    }
+
+    /// Makes all the checks of [`state`](Self::state), but keeps no key in memory.
+    ///
+    /// # Errors
+    /// If the backup is damaged, truncated or cannot be read.
+    pub fn outline(mut self, progress: impl FnMut(u64)) -> Result<Outline, String> {
+        let builder = self.fill(Builder::skipping_keys(), progress)?;
+        let keys = builder.keys();
+        Ok(Outline { state: self.finish(builder)?, keys })
+    }
+
+    /// Reads the records of the keys, one chunk at a time. Verifies the checksums, but not the
+    /// state's hash. The caller must stop at the first error.
+    pub fn keys(mut self) -> impl Iterator<Item = Result<Vec<Record>, String>> {
+        let chunks = std::iter::from_fn(move || self.next_chunk().transpose()).fuse();
+        chunks.map(|chunk| keys_in(&chunk?).map_err(|RecordError(what)| what))
+    }
+
+    fn fill(
+        &mut self,
+        mut builder: Builder,
+        mut progress: impl FnMut(u64),
+    ) -> Result<Builder, String> {
+        while let Some(chunk) = self.next_chunk()? {
             builder.add_chunk(&chunk).map_err(|RecordError(what)| what)?;
             progress(builder.count());
         }
-        let mut checksum = [0; 8];
-        (self.from)(&mut checksum)?;
-        if u64::from_le_bytes(checksum) != self.hash.digest() {
-            return Err("its checksum is wrong".to_owned());
+        Ok(builder)
+    }
+
+    /// Reads a chunk. After the last one, verifies the file's checksum and returns `None`.
+    fn next_chunk(&mut self) -> Result<Option<Bytes>, String> {
+        let mut length = [0; 4];
+        (self.from)(&mut length)?;
+        let bytes = u32::from_le_bytes(length);
+        if bytes == 0 {
+            let mut checksum = [0; 8];
+            (self.from)(&mut checksum)?;
+            if u64::from_le_bytes(checksum) != self.hash.digest() {
+                return Err("its checksum is wrong".to_owned());
+            }
+            return Ok(None);
         }
+        if bytes > LONGEST {
+            return Err("a length in it is damaged".to_owned());
+        }
+        let mut chunk = vec![0; bytes as usize];
+        (self.from)(&mut chunk)?;
+        self.hash.update(&length);
+        self.hash.update(&chunk);
+        Ok(Some(chunk.into()))
+    }
+
+    fn finish(&self, builder: Builder) -> Result<StateMachine, String> {
         let state = builder.finish().map_err(|RecordError(what)| what)?;
         if state.position() != self.head.position || state.hash() != self.head.hash {
             return Err("the state in it does not match its header".to_owned());
         }
         Ok(state)
     }
+}
+
+fn keys_in(chunk: &Bytes) -> Result<Vec<Record>, RecordError> {
+    let mut keys = Vec::new();
+    read_chunk(chunk, |name, value| {
+        if name.first() == Some(&KEY) {
+            keys.push(Record { name: chunk.slice_ref(name), value: chunk.slice_ref(value) });
+        }
+        Ok(())
+    })?;
+    Ok(keys)
 }

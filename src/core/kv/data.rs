@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::changes::Changes;
 use super::digest::Tally;
@@ -10,7 +10,7 @@ use super::item::{FIRST_REVISION, Item};
 use super::keyed::Keyed;
 use super::leases::{Leases, no_lease};
 use super::record::{self, KeyRecord};
-use super::small_bytes::SmallBytes;
+use super::small_bytes::{SmallBytes, Value};
 use super::write::WriteOp;
 use crate::types::Index;
 use crate::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpResult, Success};
@@ -90,9 +90,8 @@ impl Data {
         &'a self,
         from: Bound<&[u8]>,
     ) -> impl Iterator<Item = record::Record> + use<'a> {
-        let lines = |value: &SmallBytes| {
-            value.iter().take(FETCHED).step_by(LINE).fold(0, |sum, at| sum ^ at)
-        };
+        let lines =
+            |value: &Value| value.iter().take(FETCHED).step_by(LINE).fold(0, |sum, at| sum ^ at);
         let records = self.map.from(from, move |item| u64::from(lines(&item.value)));
         records
             .map(|(key, item)| record::Record { name: record::key_name(key), value: item.encode() })
@@ -104,11 +103,16 @@ impl Data {
     }
 
     /// Loads a key from its stored record.
-    pub(super) fn insert(&mut self, key: &[u8], record: KeyRecord<Bytes>) {
+    pub(super) fn insert(&mut self, key: &[u8], record: &KeyRecord<&[u8]>) {
         let item = Item::of_stored(key, record);
         self.tally.add(item.tally(key));
         self.leases.reattach(key, 0, item.lease);
         self.map.insert(key, item);
+    }
+
+    /// Adds a stored key to the tally without keeping it; see [`Outline`](super::Outline).
+    pub(super) fn tally_only(&mut self, key: &[u8], record: &KeyRecord<&[u8]>) {
+        self.tally.add(Item::of_stored(key, record).tally(key));
     }
 
     /// Reserves memory for `keys` keys before a state is loaded.
@@ -227,7 +231,7 @@ impl Data {
             // memory.
             let asked = return_previous.then(|| Bytes::copy_from_slice(key));
             previous = asked.map(|key| item.map(|item| item.entry(key)));
-            Ok::<_, std::convert::Infallible>(SmallBytes::copied(value))
+            Ok::<_, std::convert::Infallible>(Value::copied(value))
         });
         Success::Put { revision: self.revision, index: index.0, previous }
     }
@@ -247,13 +251,7 @@ impl Data {
             if length > limit {
                 return Err(too_large(length, limit));
             }
-            if head.is_empty() {
-                return Ok(SmallBytes::copied(tail));
-            }
-            let mut value = BytesMut::with_capacity(head.len() + tail.len());
-            value.extend_from_slice(head);
-            value.extend_from_slice(tail);
-            Ok(SmallBytes::of(value.freeze()))
+            Ok(Value::joined(head, tail))
         })?;
         Ok(Success::Append { revision: self.revision, index: index.0, length })
     }
@@ -280,7 +278,7 @@ impl Data {
         changes: &mut Changes,
     ) -> Success {
         let (swapped, entry) = match value {
-            Some(value) => match self.swap(key.clone(), expect, value, changes) {
+            Some(value) => match self.swap(key.clone(), expect, &value, changes) {
                 Ok(entry) => (true, Some(entry)),
                 Err(found) => (false, found.map(|item| item.entry(key))),
             },
@@ -301,10 +299,12 @@ impl Data {
         &mut self,
         key: Bytes,
         expect: &Expect,
-        value: Bytes,
+        value: &[u8],
         changes: &mut Changes,
     ) -> Result<KeyValue, Option<Item>> {
-        let held = SmallBytes::of(value.clone());
+        let held = Value::copied(value);
+        // The session caches the reply, which should not hold a second copy of the value.
+        let value = held.bytes();
         let written = self.write(&key, None, changes, |item| {
             if is_expected(expect, item) { Ok(held) } else { Err(item.cloned()) }
         })?;
@@ -324,7 +324,7 @@ impl Data {
             let found = item.map_or(Some(0), |item| parse_number(&item.value));
             let found = found.ok_or_else(not_a_number)?;
             number = found.checked_add(by).ok_or_else(|| overflow(found, by))?;
-            Ok(SmallBytes::copied(number.to_string().as_bytes()))
+            Ok(Value::copied(number.to_string().as_bytes()))
         })?;
         Ok(Success::Increment { revision: self.revision, index: index.0, number })
     }
@@ -337,7 +337,7 @@ impl Data {
         key: &[u8],
         lease: Option<u64>,
         changes: &mut Changes,
-        decide: impl FnOnce(Option<&Item>) -> Result<SmallBytes, E>,
+        decide: impl FnOnce(Option<&Item>) -> Result<Value, E>,
     ) -> Result<WriteOutcome, E> {
         let revision = self.revision + 1;
         let written = if let Some((slot, item)) = self.map.get_mut(key) {

@@ -465,15 +465,15 @@ impl History {
             return Err(RecordError(format!("chunk {number} of the history is out of order")));
         }
         let mut chunk = Chunk::default();
-        for change in super::record::decode::<Vec<ChangeRecord<Bytes>>>(record)? {
+        for change in super::record::decode::<Vec<ChangeRecord<&[u8]>>>(record)? {
             let ChangeRecord(revision, is_gone, ended, key, before) = change;
             let kind = if is_gone { EventKind::Delete } else { EventKind::Put };
-            let before = before.map(|before| Item::of_stored(&key, before));
+            let before = before.map(|before| Item::of_stored(key, &before));
             let change = KeyChange {
                 revision,
                 kind,
                 ended,
-                key: SmallBytes::copied(&key),
+                key: SmallBytes::copied(key),
                 before,
                 now: None,
             };
@@ -505,7 +505,8 @@ impl History {
 
     /// Records a write, or a removal if `value` is `None`.
     pub(crate) fn happened(&mut self, revision: u64, key: &[u8], value: Option<&[u8]>) {
-        let record = |value| Item::created(key, SmallBytes::copied(value), revision, 0);
+        let record =
+            |value| Item::created(key, super::small_bytes::Value::copied(value), revision, 0);
         match value {
             Some(value) => self.written(key, &record(value), Some(record(value))),
             None => self.removed(key, revision, &record(b""), 0),

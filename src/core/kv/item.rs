@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::digest::{self, Tally};
 use super::record::{self, KeyRecord, RawBytes};
-use super::small_bytes::SmallBytes;
+use super::small_bytes::Value;
 use crate::wire::client::KeyValue;
 
 /// The estimated memory of an item apart from its key and value: its revisions, its hash and its
@@ -17,7 +17,7 @@ pub(super) const FIRST_REVISION: u64 = 1;
 /// A key's value, revisions and lease.
 #[derive(Clone, Debug)]
 pub(super) struct Item {
-    pub(super) value: SmallBytes,
+    pub(super) value: Value,
     pub(super) create_revision: u64,
     pub(super) mod_revision: u64,
     pub(super) version: u64,
@@ -28,7 +28,7 @@ pub(super) struct Item {
 
 impl Item {
     /// The item of a newly created key.
-    pub(super) fn created(key: &[u8], value: SmallBytes, revision: u64, lease: u64) -> Self {
+    pub(super) fn created(key: &[u8], value: Value, revision: u64, lease: u64) -> Self {
         let create_revision = revision;
         let mod_revision = revision;
         let version = 1;
@@ -36,13 +36,7 @@ impl Item {
     }
 
     /// The item that replaces this one when `key` is written.
-    pub(super) fn rewritten(
-        &self,
-        key: &[u8],
-        value: SmallBytes,
-        revision: u64,
-        lease: u64,
-    ) -> Self {
+    pub(super) fn rewritten(&self, key: &[u8], value: Value, revision: u64, lease: u64) -> Self {
         let mod_revision = revision;
         let version = self.version + 1;
         Self { value, mod_revision, version, lease, hash: 0, ..*self }.hashed(key)
@@ -61,9 +55,9 @@ impl Item {
     }
 
     /// Builds the item of `key` from its stored form.
-    pub(super) fn of_stored(key: &[u8], record: KeyRecord<Bytes>) -> Self {
-        let KeyRecord { value, create_revision, mod_revision, version, lease } = record;
-        let value = SmallBytes::of(value);
+    pub(super) fn of_stored(key: &[u8], record: &KeyRecord<&[u8]>) -> Self {
+        let KeyRecord { value, create_revision, mod_revision, version, lease } = *record;
+        let value = Value::copied(value);
         Self { value, create_revision, mod_revision, version, lease, hash: 0 }.hashed(key)
     }
 

@@ -4,22 +4,22 @@
 //! fifth of the cost of a put. So values are stored in numbered [`Slots`], and two structures map a
 //! key to its slot:
 //!
-//! * The *order* is a persistent tree. It serves ordered scans, and all look-ups in clones. It
+//! * The *order* is a [`KeyOrder`]. It serves ordered scans, and all look-ups in clones. It
 //!   changes only when a key is created or removed.
 //! * The *index* is a hash table that serves the other look-ups. Clones do not get one. It is split
 //!   into [`SHARDS`] tables, because a growing table moves all its contents at once: with ten
 //!   million keys, that would pause the state machine for a second.
 //!
 //! The index uses a random hash seed, so clients cannot choose colliding keys. Results stay
-//! deterministic, because iteration always uses the tree.
+//! deterministic, because iteration always uses the order.
 
 use std::hash::{BuildHasher, RandomState};
 use std::hint::black_box;
 use std::ops::Bound;
 
 use hashbrown::HashTable;
-use imbl::OrdMap;
 
+use super::key_order::{KeyOrder, Keys};
 use super::slots::Slots;
 use super::small_bytes::SmallBytes;
 
@@ -41,7 +41,7 @@ pub(super) type Slot = u32;
 /// An ordered map from byte strings to values.
 #[derive(Debug)]
 pub(super) struct Keyed<V: Clone> {
-    order: OrdMap<SmallBytes, Slot>,
+    order: KeyOrder,
     /// The keys and values. Empty slots are reused.
     slots: Slots<(SmallBytes, V)>,
     /// The hash index. A clone starts without one, and builds it when first modified.
@@ -65,7 +65,7 @@ impl<V: Clone> Clone for Keyed<V> {
 
 impl<V: Clone> Default for Keyed<V> {
     fn default() -> Self {
-        Self { order: OrdMap::new(), slots: Slots::default(), index: None }
+        Self { order: KeyOrder::default(), slots: Slots::default(), index: None }
     }
 }
 
@@ -77,7 +77,7 @@ impl<V: Clone> Keyed<V> {
     pub(super) fn get(&self, key: &[u8]) -> Option<&V> {
         let slot = match &self.index {
             Some(index) => index.find(key, &self.slots)?,
-            None => *self.order.get(key)?,
+            None => self.order.get(key, &self.slots)?,
         };
         self.at(slot).map(|(_, value)| value)
     }
@@ -114,11 +114,11 @@ impl<V: Clone> Keyed<V> {
         let free = self.index().free.pop();
         let slot = free.or_else(|| Slot::try_from(next).ok());
         let slot = slot.expect("memory runs out before 2^32 keys");
-        self.order.insert(key.clone(), slot);
         if let Some(index) = &mut self.index {
             index.insert(&key, slot, &self.slots);
         }
         self.slots.set(place(slot), Some((key, value)));
+        self.order.insert(slot, &self.slots);
         slot
     }
 
@@ -126,14 +126,14 @@ impl<V: Clone> Keyed<V> {
         self.index();
         let index = self.index.as_mut()?;
         let slot = index.remove(key, &self.slots)?;
-        self.order.remove(key);
+        self.order.remove(key, &self.slots);
         let (_, value) = self.slots.set(place(slot), None)?;
         Some(value)
     }
 
     /// Iterates over all keys and values in order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&SmallBytes, &V)> {
-        self.order.iter().filter_map(|(_, slot)| self.at(*slot))
+        self.slots_between(&[], None).filter_map(|slot| self.at(slot))
     }
 
     /// Iterates in key order from `start`. Neighbouring keys are scattered in memory, so upcoming
@@ -143,8 +143,7 @@ impl<V: Clone> Keyed<V> {
         start: Bound<&[u8]>,
         read: R,
     ) -> impl Iterator<Item = (&'a SmallBytes, &'a V)> + use<'a, V, R> {
-        let range = self.order.range::<_, [u8]>((start, Bound::Unbounded));
-        let mut slots = range.map(|(_, slot)| *slot);
+        let mut slots = self.order.range(start, None, &self.slots);
         // Start with a small prefetch, because most callers want only a few values.
         let mut next = Vec::new();
         let mut at = 0;
@@ -170,7 +169,7 @@ impl<V: Clone> Keyed<V> {
         start: &[u8],
         end: Option<&[u8]>,
     ) -> impl Iterator<Item = &SmallBytes> {
-        self.slots_between(start, end).map(|(key, _)| key)
+        self.slots_between(start, end).filter_map(|slot| self.at(slot)).map(|(key, _)| key)
     }
 
     /// Iterates over the keys and values in `[start, end)`, in reverse order.
@@ -179,17 +178,16 @@ impl<V: Clone> Keyed<V> {
         start: &[u8],
         end: Option<&[u8]>,
     ) -> impl Iterator<Item = (&SmallBytes, &V)> {
-        self.slots_between(start, end).rev().filter_map(|(_, slot)| self.at(*slot))
+        self.slots_between(start, end).rev().filter_map(|slot| self.at(slot))
     }
 
-    fn slots_between(
+    /// Iterates over the slots of the keys in `[start, end)`. This is the cheapest way to count.
+    pub(super) fn slots_between(
         &self,
         start: &[u8],
         end: Option<&[u8]>,
-    ) -> impl DoubleEndedIterator<Item = (&SmallBytes, &Slot)> {
-        // The tree does not accept a range whose end is before its start.
-        let end = end.map_or(Bound::Unbounded, |end| Bound::Excluded(end.max(start)));
-        self.order.range::<_, [u8]>((Bound::Included(start), end))
+    ) -> impl DoubleEndedIterator<Item = Slot> {
+        self.order.range(Bound::Included(start), end, &self.slots)
     }
 
     /// The key that is in a slot, and its value.
@@ -200,6 +198,12 @@ impl<V: Clone> Keyed<V> {
     fn index(&mut self) -> &mut HashIndex {
         let Self { slots, index, .. } = self;
         index.get_or_insert_with(|| HashIndex::of(slots))
+    }
+}
+
+impl<V> Keys for Slots<(SmallBytes, V)> {
+    fn key(&self, slot: Slot) -> &[u8] {
+        &self.get(place(slot)).expect("the order lists only filled slots").0
     }
 }
 

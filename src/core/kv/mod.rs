@@ -18,7 +18,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `backup.rs`, `checkpoint.rs` | the backup file format; the interface to checkpoint storage |
+//! | `backup.rs`, `outline.rs`, `checkpoint.rs` | the backup file format; the interface to checkpoint storage |
 //! | `changed.rs` | copies the changed records for an incremental checkpoint |
 //! | `snapshot.rs` | converts a state to records and back |
 //! | `read.rs`, `overview.rs` | reads for clients; lists of sessions and leases for operators |
@@ -39,7 +39,7 @@
 //! | `command.rs`, `write.rs`, `transaction.rs` | the commands in the log, and their encoding |
 //! | `pacemaker.rs` | decides when the leader advances the cluster clock |
 //! | `budget.rs` | bounds the work of a read |
-//! | `keyed.rs`, `slots.rs`, `small_bytes.rs` | containers that are cheap to clone |
+//! | `keyed.rs`, `key_order.rs`, `slots.rs`, `small_bytes.rs` | containers that are cheap to clone |
 //!
 //! # What it promises
 //!
@@ -91,9 +91,11 @@ mod data;
 mod digest;
 mod history;
 mod item;
+mod key_order;
 mod keyed;
 mod leases;
 mod lines;
+mod outline;
 mod overview;
 mod pacemaker;
 mod past;
@@ -121,6 +123,7 @@ pub use counts::{Counts, KnownCount};
 pub use data::multi_key::Page;
 pub use history::{History, KeyChange};
 pub use lines::{is_line_key, require_leases};
+pub use outline::Outline;
 pub use overview::Holder;
 pub use pacemaker::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed};
 pub use read::{Listing, ReadOp, Summary};

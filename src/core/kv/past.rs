@@ -69,7 +69,7 @@ impl<'a> Past<'a> {
     /// How many keys `[start, end)` had.
     pub(super) fn count(&self, start: &[u8], end: Option<&[u8]>, budget: &Budget) -> u64 {
         if self.is_current() {
-            return budget.limit(self.data.map().keys_between(start, end)).count() as u64;
+            return budget.limit(self.data.map().slots_between(start, end)).count() as u64;
         }
         self.existing(start, end, budget).count() as u64
     }

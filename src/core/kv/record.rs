@@ -88,7 +88,7 @@ impl<'a> Name<'a> {
     }
 }
 
-pub(super) fn header_name() -> Bytes {
+pub(super) const fn header_name() -> Bytes {
     Bytes::from_static(&[HEADER])
 }
 

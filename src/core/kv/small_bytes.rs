@@ -3,6 +3,7 @@
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::ops::Deref;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -10,50 +11,55 @@ use bytes::Bytes;
 /// compared without following a pointer. Copying a page of them also avoids updating reference
 /// counts scattered across memory.
 #[derive(Clone, Debug)]
-pub(super) enum SmallBytes {
+pub(super) enum Inline<const SHORT: usize> {
     Short(u8, [u8; SHORT]),
-    Long(Bytes),
+    /// One allocation. [`Bytes`] is twice as wide, and allocates again when it is first shared.
+    Long(Arc<[u8]>),
 }
 
-/// The longest inline string. The enum takes 40 bytes anyway, and two hold the tag and the length.
-const SHORT: usize = 38;
+/// A key. It takes 40 bytes, of which two hold the tag and the length. A UUID fits inline.
+pub(super) type SmallBytes = Inline<38>;
 
-impl SmallBytes {
-    /// Takes `bytes` without copying if they are long. They must not be a slice of a larger buffer,
-    /// which would then stay in memory.
-    pub(super) fn of(bytes: Bytes) -> Self {
-        Self::short(&bytes).unwrap_or(SmallBytes::Long(bytes))
-    }
+/// A value. It takes the 24 bytes that a long string needs anyway. Any number fits inline.
+pub(super) type Value = Inline<22>;
 
+impl<const SHORT: usize> Inline<SHORT> {
     /// Copies `bytes`.
     pub(super) fn copied(bytes: &[u8]) -> Self {
-        Self::short(bytes).unwrap_or_else(|| SmallBytes::Long(Bytes::copy_from_slice(bytes)))
+        Self::short(bytes).unwrap_or_else(|| Self::Long(bytes.into()))
+    }
+
+    /// Copies `head` followed by `tail`.
+    pub(super) fn joined(head: &[u8], tail: &[u8]) -> Self {
+        let mut all: Arc<[u8]> = std::iter::repeat_n(0, head.len() + tail.len()).collect();
+        let (start, end) = Arc::make_mut(&mut all).split_at_mut(head.len());
+        start.copy_from_slice(head);
+        end.copy_from_slice(tail);
+        Self::short(&all).unwrap_or(Self::Long(all))
     }
 
     fn short(bytes: &[u8]) -> Option<Self> {
         let mut short = [0; SHORT];
         short.get_mut(..bytes.len())?.copy_from_slice(bytes);
-        Some(SmallBytes::Short(u8::try_from(bytes.len()).ok()?, short))
+        Some(Self::Short(u8::try_from(bytes.len()).ok()?, short))
     }
 
     /// Converts to [`Bytes`]. Long strings are shared, not copied.
     pub(super) fn bytes(&self) -> Bytes {
         match self {
-            SmallBytes::Short(..) => Bytes::copy_from_slice(self),
-            SmallBytes::Long(bytes) => bytes.clone(),
+            Self::Short(..) => Bytes::copy_from_slice(self),
+            Self::Long(bytes) => Bytes::from_owner(Arc::clone(bytes)),
         }
     }
 }
 
-impl Deref for SmallBytes {
+impl<const SHORT: usize> Deref for Inline<SHORT> {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
         match self {
-            SmallBytes::Short(length, short) => {
-                short.get(..usize::from(*length)).unwrap_or_default()
-            }
-            SmallBytes::Long(bytes) => bytes,
+            Self::Short(length, short) => short.get(..usize::from(*length)).unwrap_or_default(),
+            Self::Long(bytes) => bytes,
         }
     }
 }
@@ -90,13 +96,15 @@ mod tests {
 
     #[test]
     fn bytes_of_any_length_round_trip_and_inline_space_is_fully_used() {
-        assert_eq!(size_of::<SmallBytes>(), SHORT + 2);
+        assert_eq!(size_of::<SmallBytes>(), 40);
+        assert_eq!(size_of::<Value>(), 24);
         let whole = Bytes::from((0..100).collect::<Vec<u8>>());
         for length in 0..100 {
             let part = whole.slice(..length);
-            for held in [SmallBytes::of(part.clone()), SmallBytes::copied(&part)] {
+            let (head, tail) = part.split_at(length / 3);
+            for held in [SmallBytes::joined(head, tail), SmallBytes::copied(&part)] {
                 assert_eq!((&*held, held.bytes()), (&part[..], part.clone()));
-                assert_eq!(matches!(held, SmallBytes::Short(..)), length <= SHORT);
+                assert_eq!(matches!(held, SmallBytes::Short(..)), length <= 38);
             }
         }
     }

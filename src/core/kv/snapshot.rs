@@ -16,8 +16,7 @@ use super::changes::Changes;
 use super::data::Data;
 use super::history::History;
 use super::record::{
-    self, FORMAT, Header, HeaderExtension, KeyRecord, LeaseRecord, Name, Record, RecordError,
-    SessionRecord,
+    self, FORMAT, Header, HeaderExtension, LeaseRecord, Name, Record, RecordError, SessionRecord,
 };
 use super::sessions::Sessions;
 use super::state::StateMachine;
@@ -201,13 +200,18 @@ impl StateMachine {
     }
 
     fn header_record(&self) -> Record {
+        self.header_with(self.data.map().len() as u64)
+    }
+
+    /// The header of this state, given its number of keys.
+    pub(super) fn header_with(&self, keys: u64) -> Record {
         let header = Header {
             format: FORMAT,
             applied: self.applied,
             membership: self.membership.clone(),
             revision: self.data.revision(),
             clock_ms: self.sessions.clock_ms(),
-            keys: self.data.map().len() as u64,
+            keys,
             sessions: self.sessions.len(),
             replies: self.sessions.replies_len(),
             hash: self.hash(),
@@ -265,6 +269,9 @@ pub struct Builder {
     /// The name of the last added record. The buffer is reused.
     last: Vec<u8>,
     count: u64,
+    keys: u64,
+    /// Whether keys are only counted and hashed.
+    skips_keys: bool,
 }
 
 impl Builder {
@@ -272,6 +279,16 @@ impl Builder {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Creates a builder for the state of an [`Outline`](super::Outline).
+    pub(super) fn skipping_keys() -> Self {
+        Self { skips_keys: true, ..Self::default() }
+    }
+
+    /// How many keys were added.
+    pub(super) fn keys(&self) -> u64 {
+        self.keys
     }
 
     /// The name of the last record that was added; empty before the first.
@@ -315,7 +332,7 @@ impl Builder {
             _ if self.header.is_none() => {
                 return Err(RecordError("the header is missing".to_owned()));
             }
-            Name::Key(key) => self.data.insert(key, record::decode::<KeyRecord<Bytes>>(value)?),
+            Name::Key(key) => self.add_key(key, value)?,
             Name::Session(session) => {
                 self.sessions.insert(session, &record::decode::<SessionRecord>(value)?);
             }
@@ -333,6 +350,17 @@ impl Builder {
         Ok(())
     }
 
+    fn add_key(&mut self, key: &[u8], value: &[u8]) -> Result<(), RecordError> {
+        let record = record::decode(value)?;
+        if self.skips_keys {
+            self.data.tally_only(key, &record);
+        } else {
+            self.data.insert(key, &record);
+        }
+        self.keys += 1;
+        Ok(())
+    }
+
     fn begin(&mut self, header: Header) -> Result<(), RecordError> {
         if header.format != FORMAT {
             let format = header.format;
@@ -340,7 +368,9 @@ impl Builder {
                 "the state is of format {format}, this version reads {FORMAT}"
             )));
         }
-        self.data.reserve(header.keys);
+        if !self.skips_keys {
+            self.data.reserve(header.keys);
+        }
         self.data.set_revision(header.revision);
         self.sessions.set_clock(header.clock_ms);
         self.history = History::of_head(&header.later.history);
@@ -353,19 +383,7 @@ impl Builder {
     /// # Errors
     /// If the checksum is wrong or a record is invalid.
     pub fn add_chunk(&mut self, chunk: &[u8]) -> Result<(), RecordError> {
-        let wrong = || RecordError("a piece that is cut short".to_owned());
-        let checksum = chunk.get(..8).and_then(|bytes| bytes.try_into().ok());
-        let checksum = checksum.map(u64::from_le_bytes).ok_or_else(wrong)?;
-        let mut rest = chunk.get(8..).unwrap_or_default();
-        if xxh3_64(rest) != checksum {
-            return Err(RecordError("a piece with a wrong checksum".to_owned()));
-        }
-        while !rest.is_empty() {
-            let name = take_bytes(&mut rest).ok_or_else(wrong)?;
-            let value = take_bytes(&mut rest).ok_or_else(wrong)?;
-            self.add(name, value)?;
-        }
-        Ok(())
+        read_chunk(chunk, |name, value| self.add(name, value))
     }
 
     /// Verifies and returns the state.
@@ -391,7 +409,7 @@ impl Builder {
             changes,
         };
         let there = [
-            state.data.map().len() as u64,
+            self.keys,
             state.sessions.len(),
             state.sessions.replies_len(),
             state.data.leases.len(),
@@ -411,6 +429,26 @@ impl Builder {
         }
         Ok(state)
     }
+}
+
+/// Verifies a chunk's checksum, and calls `each` with the name and value of each record.
+pub(super) fn read_chunk(
+    chunk: &[u8],
+    mut each: impl FnMut(&[u8], &[u8]) -> Result<(), RecordError>,
+) -> Result<(), RecordError> {
+    let wrong = || RecordError("a piece that is cut short".to_owned());
+    let checksum = chunk.get(..8).and_then(|bytes| bytes.try_into().ok());
+    let checksum = checksum.map(u64::from_le_bytes).ok_or_else(wrong)?;
+    let mut rest = chunk.get(8..).unwrap_or_default();
+    if xxh3_64(rest) != checksum {
+        return Err(RecordError("a piece with a wrong checksum".to_owned()));
+    }
+    while !rest.is_empty() {
+        let name = take_bytes(&mut rest).ok_or_else(wrong)?;
+        let value = take_bytes(&mut rest).ok_or_else(wrong)?;
+        each(name, value)?;
+    }
+    Ok(())
 }
 
 fn take_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {

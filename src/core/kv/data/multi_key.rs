@@ -152,7 +152,7 @@ impl Data {
         let end = scan.keys.end();
         let end = end.as_deref();
         let count =
-            |most: usize| self.map.keys_between(start, end).take(most).fold(0, |sum, _| sum + 1);
+            |most: usize| self.map.slots_between(start, end).take(most).fold(0, |sum, _| sum + 1);
         if scan.count_only {
             return Scanned { count: count(counted), ..Scanned::default() };
         }

@@ -23,7 +23,7 @@ impl Data {
             return Ok(());
         }
         let left = ranges.iter().try_fold(most, |left, keys| {
-            left.checked_sub(self.map.keys_between(keys.start(), keys.end().as_deref()).count())
+            left.checked_sub(self.map.slots_between(keys.start(), keys.end().as_deref()).count())
         });
         left.map(drop).ok_or_else(|| {
             let message = format!(

@@ -6,6 +6,7 @@ use proptest::prelude::*;
 
 use super::hash::any_log;
 use super::*;
+use crate::kv::backup::{Reader, Writer};
 use crate::kv::{Builder, Change, Changes, Record, drawn};
 use crate::types::{Member, Membership, NodeId};
 
@@ -61,6 +62,25 @@ proptest! {
             prop_assert_eq!(copy.apply(command), replica.apply(command));
         }
         prop_assert_eq!(copy.state.hash(), replica.state.hash());
+    }
+
+    #[test]
+    fn a_restore_from_an_outline_has_the_records_of_one_from_the_whole_state(log in any_log()) {
+        let mut replica = Replica::default();
+        log.iter().for_each(|command| drop(replica.apply(command)));
+        let file = Writer::new(replica.state, "test", 1, "0.2.0").collect::<Vec<_>>().concat();
+        let reader = || {
+            let mut rest = &file[..];
+            let read = move |buffer: &mut [u8]| {
+                std::io::Read::read_exact(&mut rest, buffer).map_err(|error| error.to_string())
+            };
+            Reader::new(read).unwrap()
+        };
+        let whole = reader().state(drop).unwrap().restored(Membership::default(), 7);
+        let outline = reader().outline(drop).unwrap().restored(Membership::default(), 7);
+        prop_assert_eq!(outline.summary(), whole.summary());
+        let keys = reader().keys().flat_map(Result::unwrap);
+        prop_assert!(outline.records(keys).eq(whole.records(&Bytes::new())));
     }
 
     #[test]
