@@ -14,9 +14,9 @@
 //!
 //! A checkpoint starts a new generation and removes the old one if there are too many runs, or if
 //! the changes would reach three quarters of the state's size. Their size is estimated from the
-//! mean record size. The data on disk and in sled's memory is therefore at most about twice the
-//! size of the state, or three times if the changing records are unusually large. One more copy
-//! exists while a new generation is written.
+//! mean record size. The data on disk is therefore at most about twice the size of the state, or
+//! three times if the changing records are unusually large. One more copy exists while a new
+//! generation is written.
 //!
 //! Records are not stored as individual sled keys. If small values are overwritten repeatedly,
 //! sled's memory and file grow without limit; it handles a few large values well.
@@ -27,6 +27,7 @@
 //! A damaged checkpoint loses no data: the caller moves it aside, and the node asks its leader for
 //! a snapshot.
 
+mod eviction;
 mod pieces;
 
 use std::collections::BTreeMap;
@@ -34,10 +35,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quorate_core::kv::{Builder, Change, Changes, CheckpointStore, StateMachine};
+use quorate_core::kv::{Builder, Change, Changes, CheckpointStore, Record, StateMachine};
 use quorate_core::store::StoreError;
 use xxhash_rust::xxh3::xxh3_64;
 
+use self::eviction::Evictor;
 use self::pieces::{Part, Reader, Run, Unreadable, Writer};
 use super::sled_db::{Db, NotOpened, SEGMENT_BYTES, quietly};
 
@@ -50,7 +52,9 @@ const CURRENT: &[u8] = b"current";
 
 /// The checkpoints in one sled directory.
 pub struct SledCheckpoints {
+    evictor: Evictor,
     db: Db,
+    cache_bytes: u64,
     /// The current checkpoint.
     current: Current,
     /// Whether the checkpoint has the single-tree layout of an earlier version.
@@ -113,6 +117,27 @@ impl SledCheckpoints {
         Self { rests: true, ..self }
     }
 
+    /// Writes a checkpoint from all records of a state of about `state_bytes`, and closes it.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn fill(
+        mut self,
+        records: impl Iterator<Item = Record>,
+        state_bytes: u64,
+    ) -> Result<(), StoreError> {
+        self.limit_cache(state_bytes)?;
+        self.save_all(records)
+    }
+
+    /// Starts evicting from sled's cache once the state is larger than the cache should be.
+    fn limit_cache(&mut self, state_bytes: u64) -> Result<(), StoreError> {
+        if state_bytes <= self.cache_bytes {
+            return Ok(());
+        }
+        self.evictor.enable(&self.db.db).map_err(|error| self.failed(error))
+    }
+
     fn open_db(path: &Path, cache_bytes: u64) -> Result<Self, CheckpointError> {
         let opened = |error| not_opened(path, NotOpened::of(path, error));
         let db = Db::open(path, cache_bytes).map_err(|error| not_opened(path, error))?;
@@ -120,7 +145,18 @@ impl SledCheckpoints {
         let current = current.as_deref().map_or(Some(Current::default()), Current::decode);
         let current = current.ok_or_else(|| damaged(path, "it names no state".to_owned()))?;
         let in_one_tree = db.db.tree_names().iter().any(|name| current.is_one_tree(name));
-        Ok(Self { db, current, in_one_tree, whole: 0, changed: 0, bytes: 0, rests: false })
+        let evictor = Evictor::open(&db.db).map_err(opened)?;
+        Ok(Self {
+            evictor,
+            db,
+            cache_bytes,
+            current,
+            in_one_tree,
+            whole: 0,
+            changed: 0,
+            bytes: 0,
+            rests: false,
+        })
     }
 
     /// Loads the state; `None` if no checkpoint was ever written.
@@ -185,7 +221,9 @@ impl SledCheckpoints {
             }
         }
         let mut parts_of = |run: Run| parts.remove(&run.number).unwrap_or_default();
-        Ok(runs.map(|run| Reader::new(run, parts_of(run).into_values().collect())).collect())
+        let reader =
+            |run| Reader::new(run, parts_of(run).into_values().collect(), self.evictor.clone());
+        Ok(runs.map(reader).collect())
     }
 
     fn unreadable(&self, error: Unreadable) -> CheckpointError {
@@ -226,7 +264,7 @@ impl SledCheckpoints {
         let next = Current { runs: self.current.runs + 1, ..self.current };
         let changed = changes.records(&state);
         drop(state);
-        let mut run = Writer::new(&self.db, next.run(next.runs), self.rests);
+        let mut run = Writer::new(&self.db, &self.evictor, next.run(next.runs), self.rests);
         for change in changed {
             let written = match change {
                 Change::Now(record) => run.put(&record),
@@ -239,10 +277,10 @@ impl SledCheckpoints {
     }
 
     /// Writes the whole state.
-    fn save_all(&mut self, state: &StateMachine) -> Result<(), StoreError> {
+    fn save_all(&mut self, records: impl Iterator<Item = Record>) -> Result<(), StoreError> {
         let next = Current { generation: self.current.generation + 1, runs: 0 };
-        let mut run = Writer::new(&self.db, next.run(0), self.rests);
-        for record in state.records(&Bytes::new()) {
+        let mut run = Writer::new(&self.db, &self.evictor, next.run(0), self.rests);
+        for record in records {
             run.put(&record).map_err(|error| self.failed(error))?;
         }
         self.whole = run.finish().map_err(|error| self.failed(error))?;
@@ -267,11 +305,12 @@ impl SledCheckpoints {
 
 impl CheckpointStore for SledCheckpoints {
     fn save(&mut self, state: StateMachine, changes: Option<Changes>) -> Result<(), StoreError> {
+        self.limit_cache(state.summary().state_bytes)?;
         match changes {
             Some(changes) if self.fits_as_changes(&state, &changes) => {
                 self.save_changes(state, changes)?;
             }
-            Some(_) | None => self.save_all(&state)?,
+            Some(_) | None => self.save_all(state.records(&Bytes::new()))?,
         }
         self.bytes = self.db.bytes()?;
         Ok(())

@@ -23,6 +23,7 @@ use bytes::Bytes;
 use quorate_core::kv::Record;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::eviction::Evictor;
 use crate::store::sled_db::{Db, PIECE, ROUNDED, SEGMENT_BYTES};
 
 /// The number of pieces in a part.
@@ -83,6 +84,7 @@ impl Part {
 /// Writes a run.
 pub(super) struct Writer<'a> {
     db: &'a Db,
+    evictor: &'a Evictor,
     run: Run,
     /// The part that is being written.
     tree: Option<sled::Tree>,
@@ -100,9 +102,10 @@ pub(super) struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     /// Creates a writer. With `rests` it pauses half of the time, to free the disk and the CPU.
-    pub(super) fn new(db: &'a Db, run: Run, rests: bool) -> Self {
+    pub(super) fn new(db: &'a Db, evictor: &'a Evictor, run: Run, rests: bool) -> Self {
         Self {
             db,
+            evictor,
             run,
             tree: None,
             piece: 0,
@@ -140,6 +143,7 @@ impl<'a> Writer<'a> {
         if !rest.is_empty() {
             self.write(&rest)?;
         }
+        self.evictor.count(self.unsynced)?;
         Ok(self.bytes)
     }
 
@@ -175,8 +179,8 @@ impl<'a> Writer<'a> {
         self.bytes += 8 + piece.len() as u64;
         self.unsynced += piece.len();
         if self.unsynced >= SYNC_EVERY {
-            self.unsynced = 0;
             self.db.make_durable()?;
+            self.evictor.count(std::mem::take(&mut self.unsynced))?;
             if let Some(rested) = &mut self.rested {
                 std::thread::sleep(rested.elapsed().min(LONGEST_REST));
                 *rested = Instant::now();
@@ -234,6 +238,7 @@ impl From<&str> for Unreadable {
 
 /// Reads a run. Yields each record's name and its value, or `None` for a deleted record.
 pub(super) struct Reader {
+    evictor: Evictor,
     run: Run,
     /// The parts that have not been started yet.
     parts: std::vec::IntoIter<sled::Tree>,
@@ -249,17 +254,28 @@ pub(super) struct Reader {
 
 impl Reader {
     /// A reader for a run that is stored in these parts, in order.
-    pub(super) fn new(run: Run, parts: Vec<sled::Tree>) -> Self {
+    pub(super) fn new(run: Run, parts: Vec<sled::Tree>, evictor: Evictor) -> Self {
         let parts = parts.into_iter();
         let part = None;
         let buffer = vec![];
-        Self { run, parts, part, piece: 0, buffer, at: 0, records: 0, bytes: 0, done: false }
+        Self {
+            evictor,
+            run,
+            parts,
+            part,
+            piece: 0,
+            buffer,
+            at: 0,
+            records: 0,
+            bytes: 0,
+            done: false,
+        }
     }
 
     /// A reader for a run in the single-tree layout.
     pub(super) fn of_one_tree(run: Run, tree: &sled::Tree) -> Self {
         let part = Some(tree.scan_prefix(run.number.to_be_bytes()));
-        Self { part, ..Self::new(run, vec![]) }
+        Self { part, ..Self::new(run, vec![], Evictor::default()) }
     }
 
     /// The bytes that were read.
@@ -280,6 +296,7 @@ impl Reader {
             self.buffer.extend_from_slice(piece);
             self.piece += 1;
             self.bytes += stored.len() as u64;
+            self.evictor.count(stored.len()).map_err(Unreadable::Sled)?;
         }
         let start = self.at;
         self.at += count;

@@ -141,7 +141,7 @@ fn refusal(spoil: impl FnOnce(&sled::Db, &[String])) -> String {
     save(&mut open(dir.path()).unwrap().0, &mut state);
     same(open(dir.path()).unwrap().1.as_ref(), &state);
     in_sled(dir.path(), |db| {
-        let parts = db.tree_names().len() - 1;
+        let parts = db.tree_names().iter().filter(|name| name.starts_with(b"state-")).count();
         assert!((8..12).contains(&parts), "{parts}");
         let names: Vec<_> = (0..parts).map(|part| format!("state-1.0.{part}")).collect();
         spoil(db, &names);
