@@ -2,6 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
+#[path = "backup/streaming.rs"]
+mod streaming;
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::{PermissionsExt, symlink};

@@ -1,17 +1,22 @@
 //! `backup`: saves the state of a running cluster to a file that `restore` can read.
 
+mod spool;
+pub(super) mod verified;
+
 use std::borrow::Cow;
 use std::fmt::Display;
 use std::fs::File;
-use std::io::{BufRead, BufReader, BufWriter, IntoInnerError, Read, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, IntoInnerError, Read, Write};
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget};
-use quorate_core::kv::StateMachine;
 use quorate_core::kv::backup::{Head, MAGIC, Reader, Writer};
+use quorate_core::kv::{Outline, StateMachine};
 use serde_json::json;
 
+use self::spool::Spool;
 use super::access::{plain, refused};
 use super::args::{BackupCommand, Common};
 use super::connect::{endpoints, http_get};
@@ -28,7 +33,8 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
     match command {
         BackupCommand::Save { file } => save(common, file),
         BackupCommand::Verify { file } => {
-            let (head, _) = read(common, file)?;
+            let verified = copy_verified(common, unpacked(file, open(file)?)?, io::sink());
+            let (head, _) = verified.map_err(|error| error.of(file))?;
             print_summary(
                 common,
                 &head,
@@ -36,7 +42,10 @@ pub fn backup(common: &Common, command: &BackupCommand) -> Result<(), Failed> {
                 false,
             )
         }
-        BackupCommand::Show { file } => print_summary(common, &open(file)?.head, "", false),
+        BackupCommand::Show { file } => {
+            let reader = Reader::new(exact_reader(unpacked(file, open(file)?)?));
+            print_summary(common, &reader.map_err(|what| damaged(file, &what))?.head, "", false)
+        }
     }
 }
 
@@ -74,8 +83,8 @@ fn print_summary(
     if verdict.is_empty() { Ok(()) } else { line(to_stderr, verdict) }
 }
 
-fn bar(common: &Common, records: u64, what: &'static str) -> ProgressBar {
-    let bar = ProgressBar::new(records).with_message(what);
+fn bar(common: &Common, records: u64) -> ProgressBar {
+    let bar = ProgressBar::new(records);
     if common.json() {
         bar.set_draw_target(ProgressDrawTarget::hidden());
     }
@@ -86,7 +95,7 @@ fn bar(common: &Common, records: u64, what: &'static str) -> ProgressBar {
 fn exact_reader(mut from: impl Read) -> impl FnMut(&mut [u8]) -> Result<(), String> {
     move |buffer| {
         from.read_exact(buffer).map_err(|error| match error.kind() {
-            std::io::ErrorKind::UnexpectedEof => "it is cut short".to_owned(),
+            io::ErrorKind::UnexpectedEof => "it is cut short".to_owned(),
             _ => error.to_string(),
         })
     }
@@ -115,33 +124,72 @@ fn damaged(file: &Path, what: &str) -> Failed {
     Failed::new(exit::DAMAGED, "damaged", text)
 }
 
-/// A callback that fills a buffer completely, or fails.
-type ReadExact = Box<dyn FnMut(&mut [u8]) -> Result<(), String>>;
-
 /// Opens a backup; `-` is standard input.
-fn open(file: &Path) -> Result<Reader<ReadExact>, Failed> {
-    let mut source: Box<dyn BufRead> = if file == Path::new("-") {
-        Box::new(std::io::stdin().lock())
+fn open(file: &Path) -> Result<File, Failed> {
+    let opened = if file == Path::new("-") {
+        io::stdin().as_fd().try_clone_to_owned().map(File::from)
     } else {
-        let from = File::open(file);
-        let from = from.map_err(|error| Failed::file(&file.to_string_lossy(), &error))?;
-        Box::new(BufReader::new(from))
+        File::open(file)
     };
+    opened.map_err(|error| Failed::file(&file.to_string_lossy(), &error))
+}
+
+/// Refuses compressed input.
+fn unpacked<R: Read>(file: &Path, from: R) -> Result<BufReader<R>, Failed> {
+    let mut source = BufReader::new(from);
     if let Some((kind, command)) = source.fill_buf().ok().and_then(packer) {
         let what = format!("it is {kind}: unpack it, as in `{command} FILE | quorate restore -`");
         return Err(damaged(file, &what));
     }
-    let filling: ReadExact = Box::new(exact_reader(source));
-    Reader::new(filling).map_err(|what| damaged(file, &what))
+    Ok(source)
 }
 
-pub(super) fn read(common: &Common, file: &Path) -> Result<(Head, StateMachine), Failed> {
-    let reader = open(file)?;
-    let head = reader.head.clone();
-    let bar = bar(common, head.records, "reading");
-    let state = reader.state(|done| bar.set_position(done));
-    bar.finish_and_clear();
-    state.map(|state| (head, state)).map_err(|what| damaged(file, &what))
+/// Why a backup was not copied.
+enum NotCopied {
+    /// The input is damaged or incomplete.
+    Damaged(String),
+    /// An operation on a local file failed.
+    File(io::Error),
+}
+
+impl From<io::Error> for NotCopied {
+    fn from(error: io::Error) -> Self {
+        Self::File(error)
+    }
+}
+
+impl NotCopied {
+    /// The failure of a command that reads `file`.
+    fn of(self, file: &Path) -> Failed {
+        match self {
+            Self::Damaged(what) => damaged(file, &what),
+            Self::File(error) => Failed::file(&file.to_string_lossy(), &error),
+        }
+    }
+}
+
+/// Verifies a backup while it copies it, one chunk at a time.
+fn copy_verified(
+    common: &Common,
+    from: impl Read,
+    mut to: impl Write,
+) -> Result<(Head, Outline), NotCopied> {
+    let mut read = exact_reader(from);
+    let mut written = Ok(());
+    let copy = |buffer: &mut [u8]| {
+        read(buffer)?;
+        written = to.write_all(buffer);
+        written.as_ref().copied().map_err(ToString::to_string)
+    };
+    let verified = Reader::new(copy).and_then(|reader| {
+        let head = reader.head.clone();
+        let bar = bar(common, head.records);
+        let outline = reader.outline(|done| bar.set_position(done));
+        bar.finish_and_clear();
+        Ok((head, outline?))
+    });
+    written?;
+    verified.map_err(NotCopied::Damaged)
 }
 
 /// Downloads and verifies the state from the first node that answers. The file gets its final name
@@ -152,7 +200,7 @@ fn save(common: &Common, file: &Path) -> Result<(), Failed> {
     let time = Some(Duration::from_millis(common.timeout_ms));
     let addresses = endpoints(common)?;
     // Open the file first, so that an unwritable path fails before the download.
-    let out = begin(file)?;
+    let mut out = begin(file)?;
     for address in addresses {
         let request = http_get(&address, "/v1/backup").config();
         let request = request.timeout_connect(time).timeout_recv_response(time);
@@ -160,15 +208,19 @@ fn save(common: &Common, file: &Path) -> Result<(), Failed> {
         if let Some(refused) = answer.as_ref().err().and_then(refused) {
             return Err(refused);
         }
-        let received = answer.map_err(|error| plain(&error)).and_then(|mut answer| {
-            let from = answer.body_mut().with_config().limit(u64::MAX).reader();
-            receive(common, from)
-        });
-        match received {
-            Ok((head, state)) => {
-                return write(common, (file, out), state, &head);
+        let mut body = match answer {
+            Ok(answer) => answer.into_body(),
+            Err(error) => {
+                errors.push(format!("{address}: {}", plain(&error)));
+                continue;
             }
-            Err(what) => errors.push(format!("{address}: {what}")),
+        };
+        match receive(common, body.with_config().limit(u64::MAX).reader(), &mut out) {
+            Ok(head) => return finish(common, (file, out), &head),
+            Err(NotCopied::File(error)) => return Err(Failed::file(&name(file), &error)),
+            Err(NotCopied::Damaged(what)) => {
+                errors.push(format!("{address}: the backup did not arrive whole: {what}"));
+            }
         }
     }
     let text =
@@ -176,15 +228,16 @@ fn save(common: &Common, file: &Path) -> Result<(), Failed> {
     Err(Failed::new(exit::UNREACHABLE, "unreachable", text))
 }
 
-/// Reads a backup from the network and verifies it.
-fn receive(common: &Common, from: impl Read) -> Result<(Head, StateMachine), String> {
-    let whole = |what: String| format!("the backup did not arrive whole: {what}");
-    let reader = Reader::new(exact_reader(from)).map_err(whole)?;
-    let head = reader.head.clone();
-    let bar = bar(common, head.records, "receiving");
-    let state = reader.state(|done| bar.set_position(done));
-    bar.finish_and_clear();
-    Ok((head, state.map_err(whole)?))
+/// Verifies a download and writes it to `out`, in place of any earlier attempt.
+fn receive(common: &Common, from: impl Read, out: &mut OutFile) -> Result<Head, NotCopied> {
+    if let Some(file) = out.emptied()? {
+        return copy_verified(common, from, file).map(|(head, _)| head);
+    }
+    // Bytes in a pipe cannot be taken back, so it gets none until all are verified.
+    let mut spool = Spool::new(&std::env::temp_dir());
+    let (head, _) = copy_verified(common, from, &mut spool)?;
+    io::copy(&mut spool.read()?, out)?;
+    Ok(head)
 }
 
 fn name(file: &Path) -> Cow<'_, str> {
@@ -202,15 +255,21 @@ pub(super) fn write(
     state: StateMachine,
     head: &Head,
 ) -> Result<(), Failed> {
-    let to_stderr = out.is_stdout();
     let write = || {
         let mut out = BufWriter::new(out);
         for piece in Writer::new(state, &head.cluster, head.cluster_id, &head.version) {
             out.write_all(&piece)?;
         }
-        out.into_inner().map_err(IntoInnerError::into_error)?.finish()
+        out.into_inner().map_err(IntoInnerError::into_error)
     };
-    write().map_err(|error| Failed::file(&name(file), &error))?;
+    let out = write().map_err(|error| Failed::file(&name(file), &error))?;
+    finish(common, (file, out), head)
+}
+
+/// Makes a written backup durable and prints its summary.
+fn finish(common: &Common, (file, out): (&Path, OutFile), head: &Head) -> Result<(), Failed> {
+    let to_stderr = out.is_stdout();
+    out.finish().map_err(|error| Failed::file(&name(file), &error))?;
     // cron sends a mail for any output.
     if common.quiet && !common.json() {
         return Ok(());

@@ -7,7 +7,7 @@
 //! ```
 
 use std::fs::{File, Metadata};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Seek, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -64,6 +64,17 @@ impl OutFile {
     /// Whether this is standard output, in which case nothing else may be printed there.
     pub(super) fn is_stdout(&self) -> bool {
         matches!(self, Self::Direct { is_stdout: true, .. })
+    }
+
+    /// Empties the temporary file and returns it; `None` if the output is written directly.
+    ///
+    /// # Errors
+    /// If the file cannot be emptied.
+    pub(super) fn emptied(&mut self) -> io::Result<Option<&mut File>> {
+        let Self::Beside { file, .. } = self else { return Ok(None) };
+        file.as_file().set_len(0)?;
+        file.rewind()?;
+        Ok(Some(file.as_file_mut()))
     }
 
     /// Syncs the file and renames it to its target.

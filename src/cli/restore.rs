@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
+use quorate_core::kv::Outline;
 use quorate_core::kv::backup::Head;
-use quorate_core::kv::{CheckpointStore, StateMachine};
 use quorate_core::store::StoreError;
 use quorate_core::types::{HardState, NodeId};
 use quorate_core::wal::{Identity, Keep, Options};
 
 use super::args::{Common, RestoreArgs};
-use super::backup::read;
+use super::backup::verified::Verified;
 use super::connect::load;
 use super::node::founding::lock_if_unused;
 use super::node::settings::{cluster_id, membership};
@@ -19,6 +19,9 @@ use crate::store::checkpoint::SledCheckpoints;
 use crate::store::data_dir::{DataDir, DataDirError, Wanted};
 use crate::store::logs;
 use crate::store::restoring::{self, Restoring};
+
+/// The size of sled's cache. A restore never reads what it has written.
+const CACHE_BYTES: u64 = 8 << 20;
 
 /// Runs `quorate restore`.
 ///
@@ -31,12 +34,13 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     if !again {
         nodes.iter().try_for_each(|node| must_be_free(&config, node))?;
     }
-    let (head, state) = read(common, &args.file)?;
+    let first_dir = nodes.first().map_or(Path::new("."), |node| &node.data_dir);
+    let (backup, state) = Verified::read(common, &args.file, first_dir)?;
     let state = state.restored(membership(&config), args.revision_jump);
     let state = if args.without_tokens { state.without_tokens() } else { state };
     let keys = state.summary().keys;
-    let revision = state.revision();
-    let cluster = new_cluster_id(&config, &head, &state);
+    let revision = state.summary().revision;
+    let cluster = new_cluster_id(&config, &backup.head, &state);
     let all_nodes = nodes.clone();
     if again {
         // Skip directories that the interrupted restore finished: a node may be using them by now.
@@ -47,7 +51,7 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
         nodes.iter().try_for_each(|node| must_be_free(&config, node))?;
     }
     if !nodes.is_empty() {
-        fill_all(&config, &nodes, cluster, state)?;
+        fill_all(&config, &nodes, cluster, backup, &state)?;
     }
     for node in all_nodes {
         let dir = node.data_dir.display();
@@ -85,7 +89,7 @@ fn refused(error: &DataDirError) -> Failed {
 
 /// Derives an id that differs from the original cluster's, and from that of any restore with a
 /// different state or configuration.
-fn new_cluster_id(config: &Config, head: &Head, state: &StateMachine) -> u64 {
+fn new_cluster_id(config: &Config, head: &Head, state: &Outline) -> u64 {
     let summary = state.summary();
     let salt = format!("{} {:x} {:x} {}", head.position, head.hash, summary.hash, summary.revision);
     let salt = xxhash_rust::xxh3::xxh3_64(salt.as_bytes());
@@ -102,7 +106,8 @@ fn fill_all(
     config: &Config,
     nodes: &[&Node],
     cluster: u64,
-    state: StateMachine,
+    backup: Verified<'_>,
+    state: &Outline,
 ) -> Result<(), Failed> {
     for node in nodes {
         if let Some(_lock) = lock_if_unused(config, node) {
@@ -113,11 +118,11 @@ fn fill_all(
     let restoring = Restoring::begin(&dirs).map_err(|error| refused(&error))?;
     for node in nodes {
         let data = restoring.open(&node.data_dir, &wanted(config, node, cluster));
-        fill(config, node, data.map_err(|error| refused(&error))?, &state)?;
+        fill(config, node, data.map_err(|error| refused(&error))?, &backup, state)?;
     }
-    // Freeing a large state is slow. Do it first, so that the command exits right after it finishes
+    // Freeing a large spool is slow. Do it first, so that the command exits right after it finishes
     // the restore and an interruption leaves no doubt.
-    drop(state);
+    drop(backup);
     restoring.finish().map_err(|error| nothing_restored(&error))
 }
 
@@ -130,14 +135,15 @@ fn fill(
     config: &Config,
     node: &Node,
     mut data: DataDir,
-    state: &StateMachine,
+    backup: &Verified<'_>,
+    state: &Outline,
 ) -> Result<(), Failed> {
     let dir = &node.data_dir;
     let disk = |error: StoreError| nothing_restored(&error);
-    let (mut checkpoints, _) =
-        SledCheckpoints::open(&dir.join("state"), config.storage.sled_cache_bytes)
-            .map_err(|error| nothing_restored(&error))?;
-    checkpoints.save(state.point_in_time(), None).map_err(disk)?;
+    let (checkpoints, _) = SledCheckpoints::open(&dir.join("state"), CACHE_BYTES)
+        .map_err(|error| nothing_restored(&error))?;
+    let state_bytes = state.summary().state_bytes;
+    backup.with_keys(|keys| checkpoints.fill(state.records(keys), state_bytes).map_err(disk))?;
     let options = Options {
         segment_bytes: config.storage.segment_bytes,
         preallocate_bytes: config.storage.preallocate_bytes,
