@@ -249,7 +249,9 @@ mod tests {
         for start in [Bound::Unbounded, Bound::Included(start), Bound::Excluded(start)] {
             for end in [None, Some(end)] {
                 let bounds = (start, end.map_or(Bound::Unbounded, Bound::Excluded));
-                let within = model.iter().filter(|(key, _)| bounds.contains(*key));
+                let within = model
+                    .iter()
+                    .filter(|(key, _)| RangeBounds::<[u8]>::contains::<[u8]>(&bounds, key));
                 let slots: Vec<Slot> = within.map(|(_, slot)| *slot).collect();
                 assert!(order.range(start, end, keys).eq(slots.iter().copied()));
                 assert!(order.range(start, end, keys).rev().eq(slots.into_iter().rev()));

@@ -117,6 +117,21 @@ fn what_is_on_disk_stays_within_bounds_however_often_it_is_overwritten() {
 }
 
 #[test]
+fn generations_that_were_evicted_from_the_cache_are_extended_and_replaced() {
+    let dir = TempDir::new().unwrap();
+    let mut state = StateMachine::new();
+    for _ in 0..2 {
+        let (mut store, _) = open(dir.path()).unwrap();
+        for keys in [100, 10, 100, 10] {
+            (0..keys).for_each(|key| put(&mut state, key, 100_000));
+            save(&mut store, &mut state);
+        }
+        drop(store);
+        same(open(dir.path()).unwrap().1.as_ref(), &state);
+    }
+}
+
+#[test]
 fn checkpoints_that_are_in_use_are_not_taken_for_damaged() {
     let dir = TempDir::new().unwrap();
     let (_held, _) = open(dir.path()).unwrap();
