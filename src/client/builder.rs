@@ -151,7 +151,8 @@ impl Builder {
 
     /// Connects in fewer round trips, for a program that makes a few calls and ends. A distant
     /// follower serves the client instead of redirecting it, and [`connect`](Self::connect) does not
-    /// wait for the list of members. The guarantees are the same. Default: false.
+    /// wait for the list of members. [`Client::close`] may return before the session has ended.
+    /// Default: false.
     #[must_use]
     pub fn short_lived(mut self, short_lived: bool) -> Self {
         self.is_short_lived = short_lived;

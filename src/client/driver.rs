@@ -171,6 +171,9 @@ impl Driver {
                     let deadline = self.moment(deadline);
                     self.stale.submit(&mut self.session, now, op, deadline, reply);
                 }
+                Command::Call { op: Op::Bye, deadline, reply } if self.is_idle() => {
+                    self.say_bye(deadline, reply);
+                }
                 Command::Call { op, deadline, reply } => {
                     let token = self.session.submit(now, op, self.moment(deadline));
                     self.waiting.insert(token, reply);
@@ -200,6 +203,15 @@ impl Driver {
 
     fn is_idle(&self) -> bool {
         self.waiting.is_empty() && self.stale.is_empty()
+    }
+
+    fn say_bye(&mut self, deadline: Instant, reply: Reply) {
+        let token = self.session.submit(self.now(), Op::Bye, self.moment(deadline));
+        self.waiting.insert(token, reply);
+        self.carry_out(None);
+        if self.session.is_open() && self.link.hand_over_bye() {
+            self.complete(token, Outcome::Done(Success::Empty));
+        }
     }
 
     fn report_welcome(&mut self) {

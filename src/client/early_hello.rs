@@ -12,6 +12,8 @@ use tokio_tungstenite::tungstenite::http::{HeaderMap, HeaderValue};
 const HEADER: &str = "quorate-hello";
 /// A node is distant if connecting to it, before the upgrade, takes longer than this.
 const DISTANT: Duration = Duration::from_millis(3);
+/// How long the other connections hold back, beyond two round trips.
+const HEAD_START: Duration = Duration::from_millis(200);
 
 /// The first `hello` of a client. Of the connections that race, at most one carries it, because
 /// each would open a session.
@@ -57,13 +59,18 @@ impl EarlyHello {
         }
         if self.is_sent.get() == Some(&true) {
             // Let the connection with the session win the race, unless its node hangs.
-            tokio::time::sleep(dialing.max(DISTANT) * 2).await;
+            tokio::time::sleep(dialing * 2 + HEAD_START).await;
         }
         HeaderMap::new()
     }
 
     /// Whether the node's response says that it will answer the `hello`.
     pub(crate) fn is_accepted(response: &HeaderMap) -> bool {
+        response.get(HEADER).is_some_and(|value| value == "accepted")
+    }
+
+    /// Whether the node knows the header, and so is newer than 0.2.0.
+    pub(crate) fn is_known(response: &HeaderMap) -> bool {
         response.contains_key(HEADER)
     }
 }

@@ -110,6 +110,11 @@ impl Link {
         }
     }
 
+    /// See [`Socket::hand_over_bye`].
+    pub(crate) fn hand_over_bye(&mut self) -> bool {
+        self.socket.hand_over_bye()
+    }
+
     /// Closes the connection at once, and logs the reason.
     pub(crate) fn leave(&mut self, reason: &str) {
         if !matches!(self.socket, Socket::Closed) {

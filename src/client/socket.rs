@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -38,6 +38,9 @@ pub(crate) struct Remote {
     pub(crate) address: String,
     /// Whether it has accepted an [`EarlyHello`].
     pub(crate) is_greeted: bool,
+    /// Whether a short-lived client may leave right after `bye`. Nodes up to 0.2.0 drop a message
+    /// that arrives together with the end of the connection.
+    may_leave_early: bool,
 }
 
 /// An event on the socket.
@@ -83,6 +86,15 @@ impl Socket {
     /// Writes the queued messages and waits for the next event. Safe to cancel.
     pub(crate) async fn event(&mut self) -> Event {
         poll_fn(|context| self.poll(context)).await
+    }
+
+    /// Writes a queued `bye` at once. Returns whether the client need not wait for the reply.
+    pub(crate) fn hand_over_bye(&mut self) -> bool {
+        let Socket::Open(ws, outbox, remote) = self else { return false };
+        let mut context = Context::from_waker(Waker::noop());
+        remote.may_leave_early
+            && !outbox.is_empty()
+            && matches!(write(ws, outbox, &mut context), Poll::Ready(Ok(())))
     }
 
     /// Closes the connection without waiting for the close frame to be sent.
@@ -175,7 +187,8 @@ async fn connect(
     match client_async_with_config(request, Metered::new(stream), Some(config)).await {
         Ok((ws, response)) => {
             let is_greeted = EarlyHello::is_accepted(response.headers());
-            Ok((Remote { address: address.to_owned(), is_greeted }, ws))
+            let may_leave_early = hello.is_some() && EarlyHello::is_known(response.headers());
+            Ok((Remote { address: address.to_owned(), is_greeted, may_leave_early }, ws))
         }
         Err(Error::Http(answer)) if answer.status() == StatusCode::UPGRADE_REQUIRED => {
             Err("the node takes encrypted connections only: name its CA (Builder::ca, --ca, QUORATE_CA)".to_owned())

@@ -1,11 +1,12 @@
 //! Single commands wait for as few replies as possible.
 
+use std::path::Path;
 use std::time::Duration;
 
 use quorate_core::wire::client::{ErrorCode, Grant, Mode, Op};
 use quorate_harness::bare::Socket;
 use quorate_harness::proxy::{Delay, Place, Way};
-use quorate_harness::wait_for;
+use quorate_harness::{Cluster, wait_for};
 
 use super::{Relay, SOON, Three, append};
 
@@ -35,6 +36,21 @@ async fn commands_end_their_sessions_at_a_leader_and_at_a_follower() {
 }
 
 #[tokio::test]
+async fn a_bye_that_arrives_with_the_end_of_the_connection_is_executed() {
+    let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, "");
+    cluster.leader().await;
+    let (mut socket, _) = Socket::in_session(cluster.endpoint(1), None).await;
+    cluster.pause(1);
+    socket.send(&[(1, Op::Bye)]).await;
+    drop(socket);
+    cluster.resume(1);
+    wait_for("no session", SOON / 3, async || {
+        cluster.status(1).await.filter(|status| status.sessions == 0)
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_hello_in_the_upgrade_request_is_answered_like_any_other() {
     let three = Three::start().await;
     three.served(Some(0), Relay::Always).await;
@@ -50,7 +66,7 @@ async fn a_hello_in_the_upgrade_request_is_answered_like_any_other() {
 
     for unusable in ["", "relay", "session, newer", "session, token"] {
         let (mut socket, response) = Socket::with_headers(follower, &[(HELLO, unusable)]).await;
-        assert!(!response.contains_key(HELLO), "{unusable}");
+        assert_eq!(response[HELLO], "expected", "{unusable}");
         assert_eq!(socket.hello(Some(0)).await, Ok(0));
     }
 }

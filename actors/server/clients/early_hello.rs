@@ -10,6 +10,7 @@ static HEADER: HeaderName = HeaderName::from_static("quorate-hello");
 /// Returns the `hello` as a message, and confirms it in the response. Without the confirmation, the
 /// client sends an ordinary `hello`.
 pub(super) fn accept(request: &HeaderMap, response: &mut HeaderMap) -> Option<Bytes> {
+    response.insert(HEADER.clone(), HeaderValue::from_static("expected"));
     let hello = parse(request)?;
     response.insert(HEADER.clone(), HeaderValue::from_static("accepted"));
     let mut message = BytesMut::new();

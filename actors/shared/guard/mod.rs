@@ -185,6 +185,12 @@ impl Stream for Guarded {
             return Poll::Ready(None);
         }
         let polled = Pin::new(inner).poll_next(context);
+        // On this error, actix-ws would drop the messages that arrived with the end of the stream.
+        // A client's last one is often `bye`.
+        let is_client = held.arriving.is_some();
+        if is_client && matches!(polled, Poll::Ready(Some(Err(PayloadError::Incomplete(_))))) {
+            return Poll::Ready(None);
+        }
         if let Poll::Ready(Some(Ok(chunk))) = &polled {
             match headers.pass(chunk, limit.bytes() as u64, held) {
                 Ok(()) if headers.skip > 0 => limit.0.partial_chunks.update(|count| count + 1),

@@ -1,17 +1,12 @@
 //! Clients for commands that make a few requests and end. Between distant hosts, most of such a
 //! command's time goes into connecting and leaving.
 
-use std::time::Duration;
-
 use quorate_client::Client;
-use quorate_core::wire::client::{Consistency, Op};
+use quorate_core::wire::client::Consistency;
 
 use super::builder;
 use crate::cli::args::Common;
 use crate::cli::output::Failed;
-
-/// How long a command waits for the reply to `bye`. The session ends without that, too.
-const BYE_WAIT: Duration = Duration::from_millis(1);
 
 /// Connects with a session, so that writes can be retried.
 pub(in crate::cli) async fn with_session(common: &Common) -> Result<Client, Failed> {
@@ -35,8 +30,5 @@ pub(in crate::cli) async fn reader(
 
 /// Ends the session, so that the cluster need not wait for it to expire.
 pub(in crate::cli) async fn leave(client: Client) {
-    let bye = client.submit(Op::Bye, None);
-    // The client's task handles calls in order, so after this reply it has taken up `bye`.
-    let _ = client.connection().await;
-    let _ = tokio::time::timeout(BYE_WAIT, bye).await;
+    let _ = client.close().await;
 }
