@@ -25,7 +25,7 @@ use crate::peer::dial::Dialler;
 use crate::shared::levels::{draw, numbers_sessions};
 use crate::shared::refusals::leaving;
 
-pub(crate) mod gathering;
+mod gathering;
 pub(crate) mod lane;
 mod leader;
 mod link;

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::client_session::Shared;
 use crate::messages::reply::{Outcome, Reply};
-use crate::messages::{Proposal, Query, Question};
+use crate::messages::{Proposal, Propose, Query, Question};
 use crate::shared::settings::{ProcessUse, Settings};
 use crate::ui::Collector;
 
@@ -33,7 +33,6 @@ mod keys;
 mod middleware;
 mod params;
 mod probes;
-mod proposer;
 mod revisions;
 mod sessions;
 mod shortcut;
@@ -46,7 +45,6 @@ use guests::{Guest, Permit};
 pub use middleware::middleware;
 use params::{bad_request, nothing};
 pub(crate) use params::{idempotency, no_params};
-use proposer::Proposer;
 pub(crate) use shortcut::Shortcut;
 
 /// The context shared by all HTTP handlers.
@@ -64,7 +62,6 @@ pub struct Web {
     pub metrics: bool,
     /// Returns the resource usage of the process.
     pub process: fn() -> ProcessUse,
-    proposer: Proposer,
 }
 
 /// After this time without an answer, a request's outcome is reported as unknown.
@@ -119,7 +116,6 @@ impl Web {
     #[must_use]
     pub fn new(shared: Shared, settings: &Settings, collector: Collector) -> Self {
         Self {
-            proposer: Proposer::new(shared.raft.clone()),
             shared,
             collector,
             permits: Arc::new(Semaphore::new(settings.queues.http_requests)),
@@ -134,10 +130,9 @@ impl Web {
         self.outcome(send).await
     }
 
-    /// The guard that `send` returns is kept until the wait ends.
-    async fn outcome<G>(&self, send: impl FnOnce(Reply) -> G) -> Result<Outcome, Failure> {
+    async fn outcome(&self, send: impl FnOnce(Reply)) -> Result<Outcome, Failure> {
         let (sender, answer) = oneshot::channel();
-        let _guard = send(Reply::once(sender));
+        send(Reply::once(sender));
         match timeout(ANSWER_TIME, answer).await {
             Ok(Ok(outcome)) => Ok(outcome),
             Ok(Err(_)) | Err(_) => {
@@ -155,7 +150,10 @@ impl Web {
         let mut encoded = BytesMut::new();
         command.encode_by(permit.token(), &mut encoded);
         let command = encoded.freeze();
-        self.outcome(|reply| self.proposer.propose(Proposal { command, reply, place: None })).await
+        self.ask(permit, |reply| {
+            self.shared.raft.do_send(Propose(vec![Proposal { command, reply, place: None }]));
+        })
+        .await
     }
 
     /// The store's unique number.

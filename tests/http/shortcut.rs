@@ -1,5 +1,4 @@
-//! Ordinary requests for a key bypass the router, and their writes are batched. A client must not
-//! be able to see either.
+//! Ordinary requests for a key bypass the router. A client must not be able to see that.
 
 use std::collections::BTreeSet;
 
