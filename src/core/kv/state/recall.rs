@@ -14,9 +14,11 @@ impl StateMachine {
     #[must_use]
     pub fn recall(&self, command: &Bytes, is_ordered: bool) -> Option<OpResult> {
         let write = Command::write_id(command)?;
-        let authorized = match Command::decode(command).ok()? {
-            Command::By { token, command } => self.authorize(token, &command),
-            command => self.authorize_anonymous(&command),
+        let command = Command::decode(command).ok()?;
+        let authorized = if let Command::By { token, command } = &command {
+            self.authorize(*token, command)
+        } else {
+            self.authorize_anonymous(&command)
         };
         if let Err(failure) = authorized {
             return is_ordered.then_some(Err(failure));
