@@ -6,6 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::time::Duration;
 
+use quorate_client::Client;
 use quorate_harness::bare::{Socket, http};
 use quorate_harness::{Cluster, wait_for};
 
@@ -84,9 +85,13 @@ async fn a_leader_at_its_limit_of_connections_is_named_though_followers_answer()
     let leader = cluster.leader().await;
     let connect = async || Socket::connect(cluster.endpoint(leader)).await.ok();
     let _held = wait_for("the only connection", PATIENCE, connect).await;
-    let said = complaint(&cluster.endpoints().join(","), &["put", "a", "1"]);
+    let builder = Client::builder().endpoints(cluster.endpoints()).relay(false);
+    let refused = builder.deadline(Duration::from_millis(1_500)).connect().await;
+    let said = refused.unwrap_err().to_string();
     assert!(said.contains("limits.connections_per_address"), "{said}");
     assert_eq!(logged(&cluster, leader, "limits.connections_per_address").await, 1);
+    // Other clients write through a follower instead.
+    cluster.quorate(&["put", "a", "1"]).success();
 }
 
 #[tokio::test]
