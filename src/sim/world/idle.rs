@@ -37,7 +37,9 @@ impl World {
             return self.observer.violated("L5", "a new client has no session at the leader");
         }
         for Settled { client, conn, session } in settled {
-            if self.ends.get(&client).and_then(|end| end.conn) != Some(conn) {
+            // A watch on quiet keys may still be looking for a node that has its revision.
+            let has_left = self.ends.get(&client).and_then(|end| end.conn) != Some(conn);
+            if has_left && !self.compacted_on.contains(&conn) {
                 self.observer.violated("L5", format!("idle client {client} lost its connection"));
             }
             if session != 0 && !self.has_session(leader, session) {

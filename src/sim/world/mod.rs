@@ -21,7 +21,7 @@
 //! | `ending.rs`, `idle.rs`, `health.rs` | healing and the final checks |
 //! | `recreate.rs` | replaces the store while clients keep running |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use quorate_core::types::NodeId;
@@ -123,6 +123,8 @@ pub(crate) struct World {
     versions: Versions,
     clients: BTreeMap<u64, Client>,
     watchers: BTreeMap<u64, Watching>,
+    /// The connections on which a node has refused a watch as compacted.
+    compacted_on: BTreeSet<u64>,
     /// The connection state of every calling or watching client.
     ends: BTreeMap<u64, End>,
     conns: BTreeMap<u64, Conn>,
@@ -155,6 +157,7 @@ impl World {
             versions: Versions::default(),
             clients: BTreeMap::new(),
             watchers: BTreeMap::new(),
+            compacted_on: BTreeSet::new(),
             ends: BTreeMap::new(),
             conns: BTreeMap::new(),
             next_conn: 1,

@@ -4,7 +4,9 @@
 use bytes::BytesMut;
 use quorate_core::types::NodeId;
 use quorate_core::watch::{Notice, Notices};
-use quorate_core::wire::client::{WatchOp, encode_answer, encode_reply, encode_watch_answer};
+use quorate_core::wire::client::{
+    ErrorCode, WatchOp, encode_answer, encode_reply, encode_watch_answer,
+};
 
 use super::World;
 use super::queue::Event;
@@ -84,6 +86,9 @@ impl World {
                 match notice {
                     Notice::Stream(_) => {}
                     Notice::Answer(result) => {
+                        if result.as_ref().is_err_and(|it| it.code == ErrorCode::Compacted) {
+                            self.compacted_on.insert(conn);
+                        }
                         encode_watch_answer(&mut frame, id, &result, store);
                     }
                     Notice::End(failure) => encode_answer(&mut frame, id, &Err(failure)),
