@@ -9,6 +9,15 @@ use super::notes::{NoVote, Note, StepDownReason};
 use crate::types::{HardState, Index, Membership, Moment, NodeId, Position, Term};
 
 impl Node {
+    /// Sets the first election deadline. The only member has no leader to wait for, but keeps the
+    /// promise that it may have made for a read lease before the restart.
+    pub(super) fn begin_election_timer(&mut self, now: Moment) {
+        self.reset_election_deadline(now);
+        if self.membership.ids().eq([self.config.id]) {
+            self.election_deadline = self.no_vote_before;
+        }
+    }
+
     /// Asks for pre-votes after an election timeout. The term and the vote do not change.
     pub(super) fn ask_pre_votes(&mut self, now: Moment) {
         self.reset_election_deadline(now);

@@ -119,6 +119,7 @@
 //! | rejection hint | conflicting term and its first index | last entry at or below `prev` in index and term | skips terms on both sides |
 //! | pre-vote, check-quorum | optional | always on, both | no disruption by returning members |
 //! | broken connection of the leader | not considered | the election timeout shrinks to one or two heartbeats | a killed leader is replaced in a fraction of the timeout; pre-vote guards against false alarms |
+//! | a cluster of one | waits for an election timeout | campaigns as soon as it starts | there is no other node to hear from |
 //! | the leader's append | written before replicating | written and replicated in parallel | a write waits for one sync, not two; the leader counts itself after its sync (dissertation §10.2.1) |
 //! | apply | when committed | when committed *and* locally durable | a slow local disk delays answers; an applied entry cannot vanish from the local log |
 //! | membership | part of the configuration | the log's first entry, identical on all nodes; the newest in the log applies | a later change is just another entry |

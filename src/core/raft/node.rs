@@ -230,7 +230,7 @@ impl Node {
             log,
             config,
         };
-        node.reset_election_deadline(now);
+        node.begin_election_timer(now);
         node
     }
 

@@ -178,6 +178,15 @@ fn a_new_leader_overwrites_a_longer_uncommitted_tail() {
     assert_eq!(cluster.terms(3)[..1], [3]);
 }
 
+#[test]
+fn only_a_node_without_other_members_campaigns_at_once() {
+    for (size, role) in [(1, RoleKind::Candidate), (2, RoleKind::Follower)] {
+        let mut solo = Solo::new(size, &[], 1, None);
+        solo.feed([]);
+        assert_eq!(solo.node.status().role, role);
+    }
+}
+
 // This safety violation must never pass silently.
 #[test]
 #[should_panic(expected = "two leaders in term")]

@@ -218,7 +218,10 @@ fn elect(cluster: &mut Cluster, id: NodeId) -> Result<(), String> {
         let ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
         cluster.machine(*other)?.clock += ms;
     }
-    time_out(cluster, id)?;
+    // A node without other members has been a candidate since it started.
+    if cluster.node(id)?.status().membership.members.len() != 1 {
+        time_out(cluster, id)?;
+    }
     cluster.stabilize(&voters)?;
     cluster.stabilize(&ids)?;
     match cluster.node(id)?.status().role {
