@@ -20,7 +20,7 @@ use crate::secure::{TlsOptions, refuse_secret};
 use crate::stale::StaleReads;
 use crate::token_file::TokenFile;
 use crate::watching::Watches;
-use crate::{Client, Error};
+use crate::{Client, Error, runtime};
 
 /// Microseconds since 1970, or `None` if the clock is not set.
 fn wall_clock() -> Option<u64> {
@@ -255,14 +255,14 @@ impl Builder {
         }
     }
 
-    /// Starts the client's task on the current runtime, and waits until a node has accepted the
-    /// client and sent the list of members.
+    /// Starts the client's task, and waits until a node has accepted the client and sent
+    /// the list of members.
     ///
     /// # Errors
     /// If no node answers before the deadline, or a node rejects the client.
     ///
     /// # Panics
-    /// Outside a tokio runtime with time and I/O.
+    /// In a tokio runtime without time and I/O.
     pub async fn connect(self) -> Result<Client, Error> {
         let is_short_lived = self.is_short_lived;
         let client = self.start()?;
@@ -274,8 +274,7 @@ impl Builder {
         Ok(client)
     }
 
-    /// Starts the client's task on the current runtime and returns at once. Calls wait until the
-    /// client is connected.
+    /// Starts the client's task and returns at once. Calls wait until the client is connected.
     ///
     /// # Errors
     /// If there is no valid endpoint, or a certificate or token file cannot be used.
@@ -296,7 +295,7 @@ impl Builder {
         let hello = greets_early.then(|| EarlyHello::new(&self.config)).flatten();
         let link = Link::new("connection", credentials).with_early_hello(hello);
         let session = Session::new(self.config, Moment(0));
-        tokio::spawn(Driver::new(session, link, stale, receiver).run());
+        runtime::spawn(Driver::new(session, link, stale, receiver).run());
         Ok(Client::new(sender, self.deadline, watches))
     }
 
@@ -330,7 +329,7 @@ impl Builder {
 async fn refusal_by_all(endpoints: &[String]) -> Option<String> {
     let mut reason = None;
     for endpoint in endpoints {
-        match TcpStream::connect(endpoint).await {
+        match runtime::with_io(TcpStream::connect(endpoint)).await {
             Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
                 reason = Some(format!("{endpoint}: {error}"));
             }

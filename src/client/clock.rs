@@ -29,6 +29,6 @@ pub(crate) fn now() -> Duration {
 /// Waits until [`now`] has reached `end`.
 pub(crate) async fn sleep_until(end: Duration) {
     while let Some(left) = end.checked_sub(now()) {
-        tokio::time::sleep(left.min(LONGEST_SLEEP)).await;
+        crate::runtime::sleep(left.min(LONGEST_SLEEP)).await;
     }
 }

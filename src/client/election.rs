@@ -109,9 +109,6 @@ impl Election {
     }
 
     /// Returns a stream of the current leader and its successors.
-    ///
-    /// # Panics
-    /// Outside a tokio runtime.
     pub fn leaders(&self) -> Leaders {
         let state = (self.client.view(self.prefix.as_str()), self.prefix.clone(), None);
         let leaders = unfold(state, async |(mut view, prefix, before)| {

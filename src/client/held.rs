@@ -4,9 +4,9 @@ use std::future::Future;
 
 use bytes::Bytes;
 use quorate_core::wire::client::{EventKind, Watch, Watched};
-use tokio::time::{sleep, timeout};
 
 use crate::lease::{Lease, Lost, Validity};
+use crate::runtime::{sleep, timeout};
 use crate::task::Task;
 use crate::waiting::{PAUSE, RELEASE_WAIT, is_temporary};
 use crate::{Client, Committed, Error, Txn};

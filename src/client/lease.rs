@@ -10,10 +10,11 @@ use bytes::Bytes;
 use quorate_core::wire::client::{ErrorCode, Event, EventKind, LeaseOp, Op, Put};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::clock::{self, sleep_until};
 use crate::error::stopped;
+use crate::runtime::{self, sleep};
 use crate::store::copied;
 use crate::task::Task;
 use crate::waiting::is_temporary;
@@ -90,7 +91,7 @@ impl Lease {
             validity,
             renewing,
             released: false,
-            runtime: Handle::current(),
+            runtime: runtime::handle(),
         })
     }
 

@@ -58,6 +58,11 @@
 //! | [`Client::election`] | electing a leader that all clients can observe |
 //! | [`Client::queue`] | work items that return to the queue if their worker dies |
 //!
+//! # Executors
+//! A client runs its tasks on the tokio runtime in which it was started, which must have time and
+//! I/O enabled. Outside tokio it uses a background thread that all such clients share, so its
+//! futures also work with any other executor.
+//!
 //! # Security
 //! [`Builder::token_file`] names the access token, and [`Builder::ca`] turns TLS on. Both files may
 //! be replaced while the program runs. [`Builder::from_env`] takes them from the environment.
@@ -94,6 +99,7 @@ mod past;
 mod present;
 mod queue;
 mod rotation;
+mod runtime;
 mod secure;
 mod socket;
 mod stale;

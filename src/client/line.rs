@@ -9,10 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::kv::is_line_key;
 use quorate_core::wire::client::{Events, KeyRange, KeyValue, Range, Watch, Watched};
-use tokio::time::sleep;
 
 use crate::held::Held;
 use crate::lease::is_gone;
+use crate::runtime::sleep;
 use crate::waiting::{Limit, PAUSE, is_temporary};
 use crate::{Client, Error, EventKind, Txn};
 

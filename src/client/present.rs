@@ -12,10 +12,10 @@ use bytes::Bytes;
 use quorate_core::wire::client::{
     Event, EventKind, Events, KeyRange, KeyValue, Range, Watch, Watched,
 };
-use tokio::time::timeout;
 
 use crate::following::Entries;
 use crate::pages::not_before;
+use crate::runtime::timeout;
 use crate::{Client, Error, Watching};
 
 /// The default interval of the watch's progress reports, in milliseconds.

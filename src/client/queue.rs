@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::wire::client::{KeyRange, KeyValue, Range, Watch};
-use tokio::time::sleep;
 
 use crate::held::{Held, LockError};
 use crate::pages::Pages;
+use crate::runtime::sleep;
 use crate::store::watched;
 use crate::waiting::{Limit, PAUSE, is_temporary};
 use crate::{Client, Committed, Error, Event, EventKind, Lease, Txn};

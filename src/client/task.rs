@@ -10,7 +10,7 @@ pub(crate) struct Task(AbortHandle);
 
 impl Task {
     pub(crate) fn spawn(work: impl Future<Output = ()> + Send + 'static) -> Self {
-        Self(tokio::spawn(work).abort_handle())
+        Self(crate::runtime::spawn(work).abort_handle())
     }
 
     pub(crate) fn end(&self) {

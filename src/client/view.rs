@@ -7,9 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::wire::client::{Events, KeyRange, KeyValue};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::following::{Entries, apply, load};
+use crate::runtime::sleep;
 use crate::task::Task;
 use crate::{Client, Error};
 
@@ -66,9 +67,6 @@ impl Client {
     ///
     /// Use this to look up current values, from any number of tasks. To learn which keys changed,
     /// use [`Store::follow`](crate::Store::follow).
-    ///
-    /// # Panics
-    /// Outside a tokio runtime.
     #[must_use]
     pub fn view(&self, keys: impl Into<KeyRange>) -> View {
         let (sender, state) = watch::channel(ViewState::default());

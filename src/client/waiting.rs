@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
+use crate::runtime::timeout_at;
 use crate::{Error, ErrorCode};
 
 /// The pause after a failure.

@@ -15,13 +15,14 @@ use quorate_core::client::{Config, Watcher, WatcherAction};
 use quorate_core::types::Moment;
 use quorate_core::wire::client::{Begin, Events};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::Error;
 use crate::driver::sleep_until;
 use crate::error::stopped;
 use crate::link::{Credentials, Link, reason_to_leave};
 use crate::pages::memory_of;
+use crate::runtime::{self, timeout};
 use crate::socket::Event;
 
 /// The most replies buffered for one watch. When the buffer is full, the watch pauses until the
@@ -152,7 +153,7 @@ impl Watches {
     ) -> Result<Watching, Error> {
         let commands = self.commands.get_or_init(|| {
             let (sender, receiver) = mpsc::unbounded_channel();
-            tokio::spawn(
+            runtime::spawn(
                 Driver::new(self.config.clone(), self.credentials.clone(), receiver).run(),
             );
             sender
@@ -326,7 +327,7 @@ impl Driver {
         let Some(listener) = self.listeners.remove(&token) else { return };
         match listener.began {
             Some(to) => drop(to.send(Err(error))),
-            None => drop(tokio::spawn(async move { listener.events.send(Err(error)).await })),
+            None => drop(runtime::spawn(async move { listener.events.send(Err(error)).await })),
         }
     }
 }

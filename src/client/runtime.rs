@@ -1,0 +1,55 @@
+//! Tasks and timers that work under any executor. They use the caller's tokio runtime. Callers
+//! without one share a background thread, which starts on first use.
+
+use std::future::{pending, poll_fn};
+use std::pin::pin;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use tokio::runtime::{Builder, Handle};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, Sleep, Timeout};
+
+static BACKGROUND: LazyLock<Handle> = LazyLock::new(|| {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.expect("the system has descriptors for a runtime");
+    let handle = runtime.handle().clone();
+    let thread = std::thread::Builder::new().name("quorate-client".to_owned());
+    thread.spawn(move || runtime.block_on(pending::<()>())).expect("the system allows a thread");
+    handle
+});
+
+pub(crate) fn handle() -> Handle {
+    Handle::try_current().unwrap_or_else(|_| BACKGROUND.clone())
+}
+
+/// Runs `act` where tokio finds a runtime. A timer or socket keeps the runtime that it was made in.
+fn within<T>(act: impl FnOnce() -> T) -> T {
+    let _entered = Handle::try_current().is_err().then(|| BACKGROUND.enter());
+    act()
+}
+
+pub(crate) fn spawn<F>(work: F) -> JoinHandle<F::Output>
+where
+    F: Future<Output: Send + 'static> + Send + 'static,
+{
+    handle().spawn(work)
+}
+
+pub(crate) fn sleep(time: Duration) -> Sleep {
+    within(|| tokio::time::sleep(time))
+}
+
+pub(crate) fn timeout<F: Future>(time: Duration, work: F) -> Timeout<F> {
+    within(|| tokio::time::timeout(time, work))
+}
+
+pub(crate) fn timeout_at<F: Future>(end: Instant, work: F) -> Timeout<F> {
+    within(|| tokio::time::timeout_at(end, work))
+}
+
+/// Awaits a future that opens sockets.
+pub(crate) async fn with_io<F: Future>(work: F) -> F::Output {
+    let mut work = pin!(work);
+    poll_fn(|context| within(|| work.as_mut().poll(context))).await
+}
