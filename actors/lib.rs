@@ -3,7 +3,7 @@
 //! A node is a [`RaftActor`](raft::RaftActor), a [`LogStoreActor`](log_store::LogStoreActor),
 //! a [`StateMachineActor`](state_machine::StateMachineActor), a [`PeerActor`](peer::PeerActor)
 //! for each other member and a [`ClientSessionActor`](client_session::ClientSessionActor) for
-//! each connection of a client. [`node::run`] starts them and keeps them until the process is
+//! each connection of a client. [`node::run`] starts them and keeps them until the node is
 //! asked to stop.
 //!
 //! Commands go down to an `Addr` that the sender owns. Events come up through a `Recipient`

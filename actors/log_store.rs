@@ -150,7 +150,7 @@ impl LogStoreActor {
     }
 }
 
-/// Ends the process after a disk error. A retried sync could succeed although the data is lost.
+/// Halts the node after a disk error. A retried sync could succeed although the data is lost.
 fn fail(error: &StoreError) -> ! {
     fatal(
         exit::DISK,

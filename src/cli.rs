@@ -65,6 +65,7 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
             .write_style(say::style())
             .init();
     }
+    crate::panics::hide_expected_panics();
     let handles_signals = matches!(
         command,
         Command::Node(_)

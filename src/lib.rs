@@ -1,8 +1,9 @@
 //! Quorate: a fault-tolerant key-value store on Raft.
 //!
-//! This package holds the outer layer: the configuration ([`config`]), disk storage ([`store`]) and
-//! the command line ([`cli`]). Raft and the state machine are in `quorate-core`, and the actors
-//! that run them are in `quorate-actors`. Applications use `quorate-client`.
+//! This package holds the command line ([`cli`]), and everything else that belongs to a process:
+//! signals, the logger and exit codes. It starts a node with `quorate-node`, from a [`config`] and
+//! the files of a [`store`]. Raft and the state machine are in `quorate-core`, and the actors that
+//! run them are in `quorate-actors`. Applications use `quorate-client` or `quorate-node`.
 //!
 //! See `README.md` for an overview, `docs/architecture.md` for the design, and `docs/protocol.md`
 //! for the client protocol.
@@ -10,8 +11,10 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod cli;
-pub mod config;
-pub mod process;
+pub mod panics;
 pub mod signals;
-pub mod store;
 pub mod unfinished;
+
+pub use quorate_config as config;
+pub use quorate_node::process;
+pub use quorate_store as store;

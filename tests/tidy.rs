@@ -147,6 +147,48 @@ fn actors_below_raft_do_not_know_raft() {
     }
 }
 
+/// A task that is started another way would go on after its node has halted, and a panic in it
+/// would go unnoticed.
+#[test]
+fn actors_start_tasks_and_threads_only_under_the_guard() {
+    let unguarded = [
+        "actix::spawn",
+        "actix_rt::spawn",
+        "tokio::spawn",
+        "task::spawn",
+        "thread::spawn",
+        "thread::Builder",
+        "Arbiter::new",
+        "start_in_arbiter",
+        ").start()",
+        "::create(",
+    ];
+    for (name, text) in all() {
+        let guards = ["actors/shared/tasks.rs", "actors/shared/threads.rs", "actors/build.rs"];
+        if !name.starts_with("actors/") || name.contains("tests") || guards.contains(&&*name) {
+            continue;
+        }
+        for line in code(&text).take_while(|line| !line.starts_with("mod tests {")) {
+            let found = unguarded.iter().find(|word| line.contains(**word));
+            assert_eq!(found, None, "{name}: use actors/shared/tasks.rs");
+        }
+    }
+}
+
+#[test]
+fn the_libraries_take_nothing_that_belongs_to_the_process() {
+    let taken =
+        ["process::exit", "process::abort", "set_hook", "setrlimit", "set_logger", "set_var"];
+    let libraries =
+        ["actors/", "src/client/", "src/config/", "src/net/", "src/node/", "src/store/"];
+    for (name, text) in all() {
+        if libraries.iter().any(|folder| name.starts_with(folder)) && !name.contains("tests") {
+            let found = taken.iter().find(|word| code(&text).any(|line| line.contains(**word)));
+            assert_eq!(found, None, "{name}: only the binary may do that");
+        }
+    }
+}
+
 #[test]
 fn no_unfinished_work_is_marked_in_the_code() {
     let marks = ["TO".to_owned() + "DO", "FIX".to_owned() + "ME", "un".to_owned() + "implemented!"];

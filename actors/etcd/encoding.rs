@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::Call;
 use super::unsent::SMALL_BYTES;
+use crate::shared::tasks;
 
 /// How a transport writes its messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +46,6 @@ impl Encoding {
         }
         let share = call.api.unsent.share(size);
         let encode = move || share.attach(self.encode(&response));
-        tokio::task::spawn_blocking(encode).await.map_err(|_| Error::STOPPED)
+        tasks::spawn_blocking(encode).await.map_err(|_| Error::STOPPED)
     }
 }

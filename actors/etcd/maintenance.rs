@@ -13,6 +13,7 @@ use quorate_etcd::messages::{
 
 use super::members::is_learner;
 use super::{Api, Call};
+use crate::shared::tasks;
 
 pub(super) async fn status(call: &Call, _: StatusRequest) -> Result<StatusResponse, Error> {
     let status = call.api.status().await?;
@@ -63,7 +64,7 @@ pub(super) async fn hash_kv(call: &Call, request: HashKvRequest) -> Result<HashK
     let turn = Arc::clone(&call.api.hashing).acquire_owned().await;
     let state = call.api.state().await?;
     let header = Some(call.header(state.revision()));
-    let hashing = tokio::task::spawn_blocking(move || {
+    let hashing = tasks::spawn_blocking(move || {
         let _turn = turn;
         hash_at(&state, request.revision)
     });

@@ -11,6 +11,7 @@ use crate::client_session::Shared;
 use crate::messages::reply::Outcome;
 use crate::messages::{Answered, Expedite};
 use crate::shared::frames::next_frame;
+use crate::shared::tasks;
 
 /// No more requests are read from a connection while this many are unanswered.
 const MOST_UNANSWERED: usize = 65_536;
@@ -24,7 +25,7 @@ pub(crate) async fn serve(
     is_member: impl Fn() -> bool,
 ) -> String {
     let (sender, mut answered) = mpsc::unbounded_channel();
-    let from = leader::return_address(Mailbox(sender).start().recipient());
+    let from = leader::return_address(tasks::start(Mailbox(sender)).recipient());
     let mut encoder = Encoder::default();
     let mut decoder = Decoder::default();
     let mut relayed = leader::RelayedConnections::new();

@@ -18,6 +18,7 @@ use tokio_tungstenite::tungstenite::Message;
 use crate::messages::{Drain, Returned};
 use crate::peer::dial::{Dial, Dialler};
 use crate::peer::link::{LONGEST_HANDSHAKE, Socket, connect};
+use crate::shared::tasks;
 
 /// The connection number in the route of a node that leads.
 pub(super) const LOCAL: u64 = 0;
@@ -117,7 +118,7 @@ impl Links {
         let dial = self.dialler.forward(leader, member.peer.clone());
         let (requests, queue) = mpsc::unbounded_channel();
         let is_up = Arc::default();
-        let task = actix_rt::spawn(run(dial, queue, Arc::clone(&is_up), self.owner.clone()));
+        let task = tasks::spawn(run(dial, queue, Arc::clone(&is_up), self.owner.clone()));
         self.last_number += 1;
         self.open
             .insert(leader, Link { number: self.last_number, is_up, requests, led: now, task });

@@ -2,7 +2,7 @@
 //!
 //! | thread | owns | may block |
 //! |---|---|---|
-//! | main | signals, start and stop | yes |
+//! | the caller of [`run`] | start and stop | yes |
 //! | node (the web server's one worker) | RaftActor, PeerActors, ClientSessionActors, HTTP, and StateMachineActor unless it has a thread of its own | never |
 //! | log | LogStoreActor | yes: the sync |
 //! | state (optional) | StateMachineActor | briefly |
@@ -14,7 +14,7 @@
 
 use std::future::Future;
 use std::io;
-use std::net::TcpListener;
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -31,14 +31,17 @@ use crate::messages::{CountWaiting, Flush, HandOver, SendProgress, Stop};
 use crate::peer::handshake::Incarnations;
 use crate::raft::RaftActor;
 use crate::server::{Parts, listening};
+use crate::shared::fatal::{Fate, guard, park_if_halted};
 use crate::shared::first_start::FirstStart;
 use crate::shared::settings::Settings;
 use crate::shared::space::FreeSpace;
 
 pub(crate) mod announcing;
+mod listeners;
 mod probe;
 mod starting;
 
+pub use listeners::Listeners;
 pub use probe::{Alive, Probe};
 
 /// Everything that is recovered before any actor starts.
@@ -91,80 +94,63 @@ struct Running {
 }
 
 /// Runs a node until `stop` completes. It then answers or fails the requests in flight, syncs the
-/// log and closes the connections. Call it inside an actix system. Pass `first_start` for a node
-/// without data, which must ask the others before it takes part. `probe` must be new.
+/// log and closes the connections; [`Fate::join_threads`] ends the rest. Call it inside an actix
+/// system, on the thread of [`Fate::begin`]. Pass `first_start` for a node without data, which must
+/// ask the others before it takes part. `probe` must be new.
 ///
 /// # Errors
-/// If an address is in use or the server fails. Disk errors end the process instead.
+/// If the server fails. After a disk error or a panic in an actor, it never returns.
 ///
 /// # Panics
-/// Only if the server's single worker started the actors twice. A panic in an actor ends the
-/// process.
+/// If the thread has no [`Fate`].
 pub async fn run(
     start: Start,
     first_start: Option<FirstStart>,
+    Listeners { clients, peers }: Listeners,
     probe: &Probe,
     stop: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
     let settings = Arc::new(start.settings.clone());
-    let clients = listen("node.client", &settings.client_address)?;
-    let peers = listen("node.peer", &settings.peer_address)?;
     let starting = Arc::new(Mutex::new(Some((start, first_start))));
     let running = Arc::clone(&probe.0);
     let for_workers = Arc::clone(&running);
+    let fate = Fate::current();
     let factory = move || {
-        let running = for_workers.get_or_init(|| {
+        fate.adopt_worker();
+        let start_actors = || {
             let start = starting.lock().unwrap_or_else(PoisonError::into_inner).take();
             let (start, first_start) = start.expect("the one worker starts the actors once");
             starting::start_actors(start, first_start)
-        });
-        running.parts.clone()
+        };
+        for_workers.get_or_init(|| guard(start_actors)).parts.clone()
     };
     let server =
         listening::server(clients, peers, &settings, factory).map_err(NodeError::Server)?;
     let handle = server.handle();
-    let server = actix_rt::spawn(server);
+    Fate::current().close_on_halt(handle.clone());
     log::info!(
         "node: node {} serves clients at {} and peers at {}",
         settings.id,
         settings.client_address,
         settings.peer_address
     );
-    tokio::select! {
-        () = stop => end(&running, &handle).await,
-        ended = server => {
-            let ended = ended.map_err(|error| NodeError::Server(io::Error::other(error)))?;
-            ended.map_err(NodeError::Server)?;
-        }
-    }
-    Ok(())
-}
-
-fn listen(what: &'static str, address: &str) -> Result<TcpListener, NodeError> {
-    let failed = |error| NodeError::Bind { what, address: address.to_owned(), error };
-    let addresses = std::net::ToSocketAddrs::to_socket_addrs(address).map_err(failed)?;
-    let mut last = io::Error::other("the name has no address");
-    for address in addresses {
-        match bind(address) {
-            Ok(listener) => return Ok(listener),
-            Err(error) => last = error,
-        }
-    }
-    Err(failed(last))
-}
-
-/// Binds so that a node can be started again at once, while old connections still linger.
-fn bind(address: std::net::SocketAddr) -> io::Result<TcpListener> {
-    let socket = match address {
-        std::net::SocketAddr::V4(_) => tokio::net::TcpSocket::new_v4()?,
-        std::net::SocketAddr::V6(_) => tokio::net::TcpSocket::new_v6()?,
+    let stopping = async {
+        stop.await;
+        end(&running, &handle, settings.close_wait).await;
     };
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(1_024)?.into_std()
+    // The server is not guarded, because it must close the listeners of a node that has halted.
+    let ended = tokio::select! {
+        // Its first poll starts the actors.
+        biased;
+        ended = server => ended.map_err(NodeError::Server),
+        () = stopping => Ok(()),
+    };
+    park_if_halted();
+    log::info!("node: stopped");
+    ended
 }
 
-async fn end(running: &OnceLock<Running>, server: &ServerHandle) {
+async fn end(running: &OnceLock<Running>, server: &ServerHandle, close_wait: Duration) {
     log::info!("node: stopping");
     if let Some(running) = running.get() {
         let view = &running.parts.shared.view;
@@ -186,8 +172,11 @@ async fn end(running: &OnceLock<Running>, server: &ServerHandle) {
         let _ = running.parts.shared.state_machine.send(SendProgress).await;
         running.parts.clients.close_all();
     }
-    server.stop(true).await;
-    log::info!("node: stopped");
+    let mut stopped = pin!(server.stop(true));
+    if timeout(close_wait, &mut stopped).await.is_err() {
+        Fate::current().stop_worker();
+        stopped.await;
+    }
 }
 
 /// Raft must still run: these calls need to find the leader, and to see their writes applied.

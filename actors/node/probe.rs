@@ -2,7 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
+use quorate_core::wire::client::{Admin, Failure};
+
 use super::Running;
+use crate::forward::Call;
 use crate::messages::CountWaiting;
 
 /// A handle to the node that [`super::run`] starts.
@@ -32,5 +35,22 @@ impl Probe {
             leads: view.leads(),
             has_leader: view.leader().is_some(),
         })
+    }
+
+    /// Gives the cluster this node's addresses, if it has others on record.
+    ///
+    /// # Errors
+    /// If the cluster refuses the change, or cannot commit it.
+    pub async fn record_addresses(&self) -> Result<(), Failure> {
+        let Some(Running { parts, .. }) = self.0.get() else { return Ok(()) };
+        let id = parts.settings.id;
+        let peer = parts.settings.peer_advertise.clone();
+        let client = parts.settings.client_advertise.clone();
+        let members = parts.shared.view.members();
+        if members.iter().any(|it| it.id == id && it.peer == peer && it.client == client) {
+            return Ok(());
+        }
+        let admin = Admin::MoveMember { id, peer: Some(peer), client: Some(client) };
+        parts.shared.execute(Call::Admin(admin)).await.result.map(drop)
     }
 }

@@ -25,7 +25,6 @@ use crate::raft::{Below, PeerFactory, RaftActor};
 use crate::server::Parts;
 use crate::server::clients::Clients;
 use crate::server::peers::Acceptor;
-use crate::shared::fatal::{exit, fatal};
 use crate::shared::first_start::FirstStart;
 use crate::shared::guard::Arriving;
 use crate::shared::metrics::Metrics;
@@ -33,6 +32,8 @@ use crate::shared::pace::Pace;
 use crate::shared::settings::Settings;
 use crate::shared::space::Space;
 use crate::shared::strangers::Strangers;
+use crate::shared::tasks;
+use crate::shared::threads;
 use crate::shared::tls;
 use crate::shared::view::{Clock, View};
 use crate::snapshot::{self, SnapshotActor};
@@ -91,7 +92,10 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
     };
     let queues = &settings.queues;
     let paced = Arc::clone(&pace);
-    context.run(RaftActor::new(node, below, Arc::clone(&view), metrics.clone(), queues, paced));
+    tasks::run(
+        context,
+        RaftActor::new(node, below, Arc::clone(&view), metrics.clone(), queues, paced),
+    );
     start_clock(raft.clone(), clock, pace);
     let forward = Context::<ForwardActor>::new();
     let tunnel = Context::<TunnelActor>::new();
@@ -110,8 +114,8 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
         reply_bytes: settings.queues.reply_bytes,
         watches: settings.queues.watches,
     };
-    forward.run(ForwardActor::new(shared.clone(), dialler.clone()));
-    tunnel.run(TunnelActor::new(shared.clone(), dialler.clone()));
+    tasks::run(forward, ForwardActor::new(shared.clone(), dialler.clone()));
+    tasks::run(tunnel, TunnelActor::new(shared.clone(), dialler.clone()));
     let reporter = Reporter { shared: shared.clone(), process: settings.process };
     let collector = Collector::new(reporter.clone(), dialler);
     let acceptor = Acceptor {
@@ -124,7 +128,7 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
         complained: Arc::default(),
     };
     if settings.joined {
-        actix::spawn(super::announcing::announce(shared.clone(), Arc::clone(&settings)));
+        tasks::spawn(super::announcing::announce(shared.clone(), Arc::clone(&settings)));
     }
     let arriving = Arriving::new(settings.queues.arriving_bytes);
     let parts =
@@ -177,9 +181,7 @@ fn start_log(
     let metrics = metrics.clone();
     let batch = settings.queues.batch;
     let slow = settings.slow_sync;
-    LogStoreActor::start_in_arbiter(&Arbiter::new().handle(), move |_| {
-        LogStoreActor::new(store, above, view, metrics, batch, slow)
-    })
+    tasks::start_on_own_thread(move || LogStoreActor::new(store, above, view, metrics, batch, slow))
 }
 
 /// The recovered state and its checkpoint store.
@@ -205,16 +207,15 @@ fn start_states(
         received: raft.clone().recipient(),
     };
     let for_snapshots = Arc::clone(view);
-    let snapshots = SnapshotActor::start_in_arbiter(&Arbiter::new().handle(), move |_| {
-        SnapshotActor::new(above, dialler, for_snapshots)
-    });
+    let snapshots =
+        tasks::start_on_own_thread(move || SnapshotActor::new(above, dialler, for_snapshots));
     let above = checkpoint::Above {
         captured: raft.clone().recipient(),
         saved: snapshots.clone().recipient(),
     };
     let for_checkpoints = Arc::clone(view);
     let counted = metrics.clone();
-    let checkpoint = CheckpointActor::start_in_arbiter(&Arbiter::new().handle(), move |_| {
+    let checkpoint = tasks::start_on_own_thread(move || {
         CheckpointActor::new(store, above, for_checkpoints, counted)
     });
     let above = state_machine::Above {
@@ -228,9 +229,9 @@ fn start_states(
     let queues = settings.queues;
     let make = move || StateMachineActor::new(state, above, saving, view, metrics, &queues);
     let state_machine = if settings.own_state_thread {
-        StateMachineActor::start_in_arbiter(&Arbiter::new().handle(), move |_| make())
+        tasks::start_on_own_thread(make)
     } else {
-        make().start()
+        tasks::start(make())
     };
     snapshots.do_send(snapshot::Below { state_machine: state_machine.clone(), checkpoint });
     (state_machine, snapshots)
@@ -238,16 +239,11 @@ fn start_states(
 
 /// Starts the thread that sends ticks. An actor's own timer would starve while the actor is busy.
 fn start_clock(raft: Addr<RaftActor>, clock: Clock, pace: Arc<Pace>) {
-    let ticking = move || {
-        while raft.connected() {
-            pace.wait(&clock);
+    threads::spawn("clock", move || {
+        while raft.connected() && pace.wait(&clock) {
             if pace.claim_tick() {
                 raft.do_send(Tick);
             }
         }
-    };
-    let thread = std::thread::Builder::new().name("clock".into()).spawn(ticking);
-    thread.unwrap_or_else(|error| {
-        fatal(exit::INTERNAL, format_args!("cannot start the clock's thread: {error}"))
     });
 }

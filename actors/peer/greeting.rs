@@ -33,7 +33,7 @@ pub(super) async fn shake_hands(dial: &mut Dial, socket: &mut Socket) -> Result<
     }
 }
 
-/// Handles a refusal. The process exits if the peer knows this node with another disk, since its
+/// Handles a refusal. The node halts if the peer knows this node with another disk, since its
 /// log and votes are then lost, or knows that it was removed. The exception is a node that hears a
 /// leader: it is a member, and the refusing peer is out of date.
 fn turned_away(dial: &Dial, answer: Handshake) -> NoConnection {

@@ -16,6 +16,7 @@ use crate::messages::{
     Connected, Disconnected, DropBacklog, LinkDown, LinkUp, Received, Retire, Transmit,
 };
 use crate::peer::dial::Dial;
+use crate::shared::tasks;
 
 pub(crate) mod complaints;
 pub mod dial;
@@ -75,7 +76,7 @@ impl Actor for PeerActor {
     fn started(&mut self, ctx: &mut Self::Context) {
         if let Some(dial) = self.dial.take() {
             let address = ctx.address();
-            self.dialling = Some(actix_rt::spawn(link::keep_connected(
+            self.dialling = Some(tasks::spawn(link::keep_connected(
                 dial,
                 address.clone().recipient(),
                 address.recipient(),

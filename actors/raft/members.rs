@@ -11,6 +11,7 @@ use crate::messages::reply::{Answers, Outcome, Reply};
 use crate::messages::{Capture, Fetch, Install, Peers, Purpose, Retire, Serve, Trim};
 use crate::peer::dial::Dialler;
 use crate::peer::{self, PeerActor};
+use crate::shared::tasks;
 
 /// The most non-members that this node dials at a time.
 const MOST_GUESTS: usize = 16;
@@ -35,7 +36,7 @@ impl PeerFactory {
             received: self.raft.clone().recipient(),
         };
         let dial = self.dialler.raft(id, address);
-        PeerActor::new(id, above, dial, self.queue_bytes).start()
+        tasks::start(PeerActor::new(id, above, dial, self.queue_bytes))
     }
 }
 

@@ -19,6 +19,7 @@ use crate::messages::{Close, Frame};
 use crate::shared::guard::{FrameLimit, guarded};
 use crate::shared::repeated::Repeated;
 use crate::shared::settings::Settings;
+use crate::shared::tasks;
 
 mod early_hello;
 
@@ -134,7 +135,13 @@ pub(super) async fn upgrade(
     let (pongs, pong_queue) = mpsc::channel(socket::PONGS);
     let gate = Gate::default();
     let (slot, session) = parts.clients.add(from, |number| {
-        ClientSessionActor::new(number, from, parts.shared.clone(), gate.clone(), outgoing).start()
+        tasks::start(ClientSessionActor::new(
+            number,
+            from,
+            parts.shared.clone(),
+            gate.clone(),
+            outgoing,
+        ))
     });
     if let Some(hello) = early_hello::accept(request.headers(), response.headers_mut()) {
         session.do_send(Frame(hello));
@@ -145,8 +152,8 @@ pub(super) async fn upgrade(
     let reading = socket::read(stream, gate, limit, pongs, session.clone());
     let writing = socket::write(socket, out, pong_queue, outbox, patience, session);
     let held = Rc::clone(&slot);
-    actix_rt::spawn(async move { (reading.await, drop(held)) });
-    actix_rt::spawn(async move { (writing.await, drop(slot)) });
+    tasks::spawn(async move { (reading.await, drop(held)) });
+    tasks::spawn(async move { (writing.await, drop(slot)) });
     Ok(response)
 }
 

@@ -29,6 +29,7 @@ use crate::etcd::{Api, json};
 use crate::http::{Shortcut, Web, middleware};
 use crate::server::connections::Connections;
 use crate::shared::settings::Settings;
+use crate::shared::tasks::guarded;
 
 mod protocol;
 
@@ -87,9 +88,10 @@ fn listen(
             grpc,
             stops: stops.clone(),
         };
-        let opening = fn_service(move |tcp| entrance.clone().open(tcp).map_err(DispatchError::Io));
+        let opening =
+            fn_service(move |tcp| guarded(entrance.clone().open(tcp)).map_err(DispatchError::Io));
         opening.and_then(apply_fn_factory(http, |opened: Option<ForHttp>, http| match opened {
-            Some(opened) => Service::call(http, opened).left_future(),
+            Some(opened) => guarded(Service::call(http, opened)).left_future(),
             None => ready(Ok(())).right_future(),
         }))
     })

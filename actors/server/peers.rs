@@ -27,6 +27,7 @@ use crate::shared::guard::{FrameLimit, guarded};
 use crate::shared::levels;
 use crate::shared::repeated::Repeated;
 use crate::shared::settings::{Settings, peer_frame_bytes};
+use crate::shared::tasks;
 use crate::shared::view::View;
 use crate::snapshot::SnapshotActor;
 use crate::ui::Reporter;
@@ -91,7 +92,7 @@ async fn open(
     let is_empty = request.headers().contains_key(first_start::HEADER);
     let shown = request.conn_data::<PeerCertificate>().cloned();
     let from = From { address: from, level, shown, is_empty };
-    actix_rt::spawn(serve(acceptor.clone(), session, stream, limit, from, lane));
+    tasks::spawn(serve(acceptor.clone(), session, stream, limit, from, lane));
     Ok(response)
 }
 

@@ -14,6 +14,7 @@ use quorate_core::types::{Moment, NodeId};
 
 use crate::shared::fatal::{exit, fatal};
 use crate::shared::repeated::Repeated;
+use crate::shared::tasks;
 
 /// The header by which a dialling node says that it has no data. Older versions ignore it.
 pub(crate) const HEADER: &str = "x-quorate-first-start";
@@ -102,7 +103,7 @@ impl Gate {
         if matches!(verdict, Verdict::End(_)) && !matches!(state.verdict, Verdict::End(_)) {
             state.verdict = verdict;
             self.closed.store(true, Ordering::SeqCst);
-            actix_rt::spawn(end(format!("node {peer} refuses this node: {why}")));
+            tasks::spawn(end(format!("node {peer} refuses this node: {why}")));
         }
         self.reconsider(now, state);
     }

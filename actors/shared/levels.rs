@@ -15,6 +15,7 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, http};
 
 use crate::peer::handshake::Incarnations;
+use crate::shared::tasks;
 use crate::shared::view::View;
 
 pub use quorate_core::levels::LEVEL;
@@ -112,7 +113,7 @@ pub(crate) fn follow_members(view: &Arc<View>, disk: &Arc<Mutex<dyn Incarnations
     }
     let view = Arc::clone(view);
     let disk = Arc::clone(disk);
-    tokio::task::spawn_blocking(move || {
+    tasks::spawn_blocking(move || {
         let mut disk = disk.lock().unwrap_or_else(PoisonError::into_inner);
         // Read under the lock, so that the newest level wins if two saves overlap.
         if let Err(error) = disk.remember_level(view.levels.saved.load(Ordering::Relaxed)) {
@@ -129,7 +130,7 @@ fn require_used_level(levels: &Levels, disk: &Arc<Mutex<dyn Incarnations>>) {
         return;
     }
     let disk = Arc::clone(disk);
-    tokio::task::spawn_blocking(move || {
+    tasks::spawn_blocking(move || {
         let mut disk = disk.lock().unwrap_or_else(PoisonError::into_inner);
         if let Err(error) = disk.require_level(used) {
             log::warn!("node: cannot record that the data needs level {used}: {error}");

@@ -27,6 +27,8 @@ pub mod round_trips;
 pub mod settings;
 pub mod space;
 pub mod strangers;
+pub(crate) mod tasks;
+pub(crate) mod threads;
 pub mod tls;
 pub(crate) mod trace;
 pub mod view;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use quorate_core::types::Moment;
 
+use super::threads;
 use super::view::Clock;
 
 /// The tick interval of a busy node.
@@ -24,18 +25,19 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Blocks the clock thread until a tick is due.
-    pub(crate) fn wait(&self, clock: &Clock) {
+    /// Blocks the clock thread until a tick is due. Returns false if the node has stopped.
+    pub(crate) fn wait(&self, clock: &Clock) -> bool {
         self.clock.get_or_init(thread::current);
         thread::sleep(TICK);
-        loop {
+        while threads::goes_on() {
             let until = Moment(self.rests_until.load(Ordering::Acquire));
             let left = until.since(clock.now());
             if left.is_zero() {
-                return;
+                return true;
             }
             thread::park_timeout(left);
         }
+        false
     }
 
     /// Marks a tick as pending. Returns false if one already was, so no other should be sent.

@@ -61,6 +61,8 @@ pub struct Settings {
     pub min_free_bytes: u64,
     /// A sync that takes longer than this is logged.
     pub slow_sync: Duration,
+    /// How long a stopping node waits for its connections to close.
+    pub close_wait: Duration,
     /// The playground's folder, if this node is a part of one.
     pub playground: Option<PathBuf>,
     /// Returns the resource usage of the process, for the metrics.

@@ -9,8 +9,8 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use quorate_net::tls::certificate::day;
 use quorate_net::tls::{End, Keyring, Security};
 
-use crate::shared::fatal::{exit, fatal};
 use crate::shared::repeated::Repeated;
+use crate::shared::threads;
 
 /// How often the certificate files are checked for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -80,15 +80,11 @@ pub(crate) fn watch_files(tls: &Tls) {
         let day = day(end.at);
         log::warn!("tls: the certificate in {file} ends on {day}: see `quorate certs --help`");
     }
-    let looking = move || {
+    threads::spawn("certificates", move || {
         let mut said = [Repeated::default(), Repeated::default()];
-        while keyrings.iter().zip(&mut said).all(|(keyring, said)| reload(keyring, said)) {
-            std::thread::sleep(POLL_INTERVAL);
-        }
-    };
-    let thread = std::thread::Builder::new().name("certificates".into()).spawn(looking);
-    thread.unwrap_or_else(|error| {
-        fatal(exit::INTERNAL, format_args!("cannot start the certificates' thread: {error}"))
+        while keyrings.iter().zip(&mut said).all(|(keyring, said)| reload(keyring, said))
+            && threads::pause(POLL_INTERVAL)
+        {}
     });
 }
 

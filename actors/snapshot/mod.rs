@@ -21,6 +21,7 @@ use crate::messages::{
 use crate::peer::dial::Dialler;
 use crate::shared::background;
 use crate::shared::fatal::{exit, fatal};
+use crate::shared::tasks;
 use crate::shared::view::View;
 use crate::state_machine::StateMachineActor;
 
@@ -163,7 +164,7 @@ impl Handler<Taken> for SnapshotActor {
                 view: Arc::clone(&self.view),
             };
             let sending = sending::send(dial, Arc::clone(&state), recipients);
-            *task = Some(actix_rt::spawn(sending));
+            *task = Some(tasks::spawn(sending));
         }
     }
 }

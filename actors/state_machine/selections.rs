@@ -10,6 +10,7 @@ use quorate_core::types::Moment;
 use quorate_core::wire::client::{ErrorCode, Failure, OpResult};
 
 use crate::messages::reply::{Answers, Outcome, Reply};
+use crate::shared::tasks;
 use crate::state_machine::StateMachineActor;
 
 /// The most keys and changes that a read visits on the actor's thread.
@@ -80,7 +81,7 @@ impl StateMachineActor {
         let state = self.state.point_in_time();
         let range = selection.range.clone();
         let known = self.selections.counts.nearest(&range, state.revision()).cloned();
-        let reading = tokio::task::spawn_blocking(move || Outcome {
+        let reading = tasks::spawn_blocking(move || Outcome {
             index: state.applied(),
             result: state.select(&selection, known.as_ref()),
         });

@@ -17,6 +17,7 @@ use super::report::{EVENTS, Report, ReportRequest, Reporter};
 use crate::peer::dial::{Dial, Dialler};
 use crate::peer::link::{Socket, connect};
 use crate::shared::events::Event;
+use crate::shared::tasks;
 use crate::shared::view::millis;
 
 /// How often the nodes are polled.
@@ -94,7 +95,7 @@ impl Collector {
         }
         cache.viewers += 1;
         if !std::mem::replace(&mut cache.is_polling, true) {
-            drop(actix_rt::spawn(self.clone().collect()));
+            drop(tasks::spawn(self.clone().collect()));
         }
         Some(Viewer(self.clone()))
     }
@@ -159,7 +160,7 @@ impl Collector {
             for member in members.into_iter().filter(|member| member.id != own) {
                 tasks.entry(member.id).or_insert_with(|| {
                     let dial = self.0.dialler.picture(member.id, member.peer);
-                    actix_rt::spawn(self.clone().poll_peer(dial))
+                    tasks::spawn(self.clone().poll_peer(dial))
                 });
             }
             sleep(PAUSE).await;

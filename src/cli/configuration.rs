@@ -5,11 +5,11 @@ use std::io::{ErrorKind, Write};
 use std::path::Path;
 
 use quorate_net::secrets::redact;
+use quorate_node::tls::check_certificates;
 use serde_json::json;
 
 use super::args::{Common, ConfigCommand, InitArgs};
 use super::connect::{self, BUILT_IN_DATA, LOCAL_CONFIG};
-use super::node::tls::check_certificates;
 use super::output::{Failed, exit, print_line};
 use super::say::say;
 use crate::config::machines::{for_machines, is_local, normal_host};

@@ -9,18 +9,19 @@ use quorate_core::raft::Boot;
 use quorate_core::store::StoreError;
 use quorate_core::types::{Index, Position};
 use quorate_core::wal::{Identity, Options, Recovered};
+use quorate_node::boot::is_lost;
 use serde_json::json;
 
+use self::copy::Copied;
 use super::args::Common;
-use super::node::boot::is_lost;
 use super::output::{Failed, exit};
 use crate::store::aside;
 use crate::store::checkpoint::{CheckpointError, SledCheckpoints};
-use crate::store::copy::Copied;
 use crate::store::data_dir::DataDir;
 use crate::store::logs;
 
 mod cluster;
+mod copy;
 mod findings;
 mod metrics;
 mod moved;

@@ -107,6 +107,22 @@ impl Failed {
     }
 }
 
+impl From<quorate_node::Error> for Failed {
+    fn from(error: quorate_node::Error) -> Self {
+        use quorate_node::ErrorKind;
+        let exit = match error.kind() {
+            ErrorKind::Config | ErrorKind::AddressInUse => exit::CONFIG,
+            ErrorKind::DataInUse => exit::IN_USE,
+            ErrorKind::WrongData => exit::WRONG_DATA_DIRECTORY,
+            ErrorKind::Damaged => exit::DAMAGED,
+            ErrorKind::Disk => exit::DISK,
+            ErrorKind::Unreachable => exit::UNREACHABLE,
+            _ => exit::INTERNAL,
+        };
+        Self::new(exit, error.code(), error.to_string())
+    }
+}
+
 impl From<quorate_client::Error> for Failed {
     fn from(error: quorate_client::Error) -> Self {
         use quorate_client::Error;

@@ -7,12 +7,12 @@ use quorate_core::kv::backup::Head;
 use quorate_core::store::StoreError;
 use quorate_core::types::{HardState, NodeId};
 use quorate_core::wal::{Identity, Keep, Options};
+use quorate_node::founding::lock_if_unused;
+use quorate_node::settings::{cluster_id, membership};
 
 use super::args::{Common, RestoreArgs};
 use super::backup::verified::Verified;
 use super::connect::load;
-use super::node::founding::lock_if_unused;
-use super::node::settings::{cluster_id, membership};
 use super::output::{Failed, exit, print_line};
 use crate::config::{Config, Node};
 use crate::store::checkpoint::SledCheckpoints;

@@ -40,7 +40,7 @@ fn report(more: &str) -> String {
 
 #[test]
 fn the_shipped_file_is_made_from_the_table() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/config.toml");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../config.toml");
     if std::env::var_os("QUORATE_REWRITE").is_some() {
         std::fs::write(path, shipped("data")).unwrap();
     }
@@ -198,7 +198,7 @@ window = 0
     let expected = include_str!("tests/many_mistakes.txt");
     let report = parse(text).unwrap_err().to_string();
     if std::env::var_os("QUORATE_REWRITE").is_some() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/config/tests/many_mistakes.txt");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/many_mistakes.txt");
         std::fs::write(path, &report).unwrap();
     } else {
         assert_eq!(report, expected);

@@ -41,7 +41,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use self::eviction::Evictor;
 use self::pieces::{Part, Reader, Run, Unreadable, Writer};
-use super::sled_db::{Db, NotOpened, SEGMENT_BYTES, quietly};
+use super::sled_db::{Db, NotOpened, SEGMENT_BYTES, catching};
 
 /// Smaller states count as this size when the limit on changes is calculated.
 const LEAST_CHANGES: u64 = 1 << 20;
@@ -107,7 +107,7 @@ impl SledCheckpoints {
             Ok((store, state))
         };
         let refused = |panic: String| not_opened(path, NotOpened::of_panic(path, &panic));
-        quietly(opening).unwrap_or_else(|panic| Err(refused(panic)))
+        catching(opening).unwrap_or_else(|panic| Err(refused(panic)))
     }
 
     /// Throttles checkpoints for a node that is serving. The writer pauses for as long as it has

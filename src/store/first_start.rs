@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use quorate_actors::shared::first_start::Record;
 use quorate_core::types::NodeId;
 
 use super::data_dir::write;
@@ -58,5 +59,15 @@ impl FirstStartFile {
     /// Any I/O error.
     pub fn remove(&self) -> io::Result<()> {
         if self.exists() { std::fs::remove_file(self.0.join(NAME)) } else { Ok(()) }
+    }
+}
+
+impl Record for FirstStartFile {
+    fn refused(&mut self, by: &BTreeSet<NodeId>) -> io::Result<()> {
+        self.save(by)
+    }
+
+    fn begun(&mut self) -> io::Result<()> {
+        self.remove()
     }
 }

@@ -18,7 +18,7 @@ use std::fs::File;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_core::store::StoreError;
 
@@ -53,7 +53,7 @@ pub(super) enum NotOpened {
 }
 
 impl Db {
-    /// Opens or creates a database. May panic; see [`quietly`].
+    /// Opens or creates a database. May panic; see [`catching`].
     pub(super) fn open(path: &Path, cache_bytes: u64) -> Result<Self, NotOpened> {
         let ready = sled_files::repair(path);
         ready.map_err(|error| NotOpened::Store(io_error("read", path, &error)))?;
@@ -167,15 +167,21 @@ pub(super) fn io_error(action: &'static str, path: &Path, error: &io::Error) -> 
     }
 }
 
-/// Runs `act`. If it panics, returns the panic message without printing it to stderr.
-pub(super) fn quietly<T>(act: impl FnOnce() -> T) -> Result<T, String> {
-    // The panic hook is global, so concurrent calls could restore the wrong one.
-    static ONE: Mutex<()> = Mutex::new(());
-    let _one = ONE.lock().unwrap_or_else(PoisonError::into_inner);
-    let hook = std::panic::take_hook();
-    std::panic::set_hook(Box::new(|info| log::debug!("sled: {info}")));
+/// How many databases are being opened. sled may then panic on any of its threads.
+static OPENING: AtomicUsize = AtomicUsize::new(0);
+
+/// Whether a panic now is probably sled's reaction to damage, which is reported as an error. A
+/// panic hook need not print it.
+#[must_use]
+pub fn expects_panics() -> bool {
+    OPENING.load(Ordering::SeqCst) > 0
+}
+
+/// Runs `act`. If it panics, returns the panic message.
+pub(super) fn catching<T>(act: impl FnOnce() -> T) -> Result<T, String> {
+    OPENING.fetch_add(1, Ordering::SeqCst);
     let done = catch_unwind(AssertUnwindSafe(act));
-    std::panic::set_hook(hook);
+    OPENING.fetch_sub(1, Ordering::SeqCst);
     done.map_err(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()))

@@ -32,7 +32,7 @@ use quorate_core::types::{Entry, HardState, Index, Position};
 use quorate_core::wal::{Identity, Keep, Recovered, Terms};
 
 use self::format::{Extent, META, Meta, Staged};
-use super::sled_db::{Db, NotOpened, quietly};
+use super::sled_db::{Db, NotOpened, catching};
 use super::watermark::{Mark, Watermark};
 
 /// The size of sled's cache. It is small, because the log is rarely read after startup.
@@ -69,7 +69,7 @@ impl SledLog {
     ) -> Result<(Self, Recovered), StoreError> {
         let opening = || read::open(path, CACHE_BYTES, &identity, keep);
         let refused = |panic: String| read::refused(path, NotOpened::of_panic(path, &panic));
-        quietly(opening).unwrap_or_else(|panic| Err(refused(panic)))
+        catching(opening).unwrap_or_else(|panic| Err(refused(panic)))
     }
 
     /// Whether a directory contains a sled log.

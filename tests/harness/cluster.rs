@@ -74,7 +74,7 @@ impl Cluster {
         command.arg("--config").arg(&self.config).args(["node", "--with-parent", "--id"]);
         command.arg(id.to_string());
         if let (Some(shim), Some(disk)) = (&self.shim, self.disks.get(&id)) {
-            command.env("LD_PRELOAD", shim.path()).envs(disk.environment());
+            shim.load_into(&mut command, disk);
         }
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("a second handle"));
         let child = command.stderr(log).spawn().expect("the node can be started");

@@ -40,6 +40,12 @@ impl Shim {
         Err(format!("cc refuses the shim: {}", String::from_utf8_lossy(&output.stderr)))
     }
 
+    /// Makes `command` run with the shim, and with the faults of `disk`.
+    pub fn load_into(&self, command: &mut Command, disk: &Disk) {
+        command.env("LD_PRELOAD", self.path());
+        command.env("QUORATE_FAULTS", &disk.path).env("QUORATE_FAULTS_ROOT", &disk.root);
+    }
+
     /// The shared library.
     #[must_use]
     pub fn path(&self) -> PathBuf {
@@ -99,9 +105,19 @@ impl Disk {
         Self { page, path: path.to_owned(), root: root.to_owned() }
     }
 
-    /// The environment variables that let a process find the shared page.
-    pub(crate) fn environment(&self) -> [(&'static str, &Path); 2] {
-        [("QUORATE_FAULTS", &self.path), ("QUORATE_FAULTS_ROOT", &self.root)]
+    /// The faults of this process, if it runs with the shim.
+    #[must_use]
+    pub fn of_this_process() -> Option<Self> {
+        let path = PathBuf::from(std::env::var_os("QUORATE_FAULTS")?);
+        let root = PathBuf::from(std::env::var_os("QUORATE_FAULTS_ROOT")?);
+        let page = File::options().read(true).write(true).open(&path).expect("the page exists");
+        Some(Self { page, path, root })
+    }
+
+    /// The directory to which the faults apply.
+    #[must_use]
+    pub fn root(&self) -> &Path {
+        &self.root
     }
 
     /// Makes the next `count` syncs fail with EIO.

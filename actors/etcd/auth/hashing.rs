@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use quorate_etcd::Error;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
+
+use crate::shared::tasks;
 
 /// How many hashes run at once. Each takes a core and 19 MiB.
 const THREADS: usize = 2;
@@ -49,8 +50,8 @@ impl Hashing {
         let (turn, thread) =
             timeout(LONGEST_WAIT, permits).await.map_err(|_| Error::TOO_MANY_REQUESTS)?;
         // The task keeps the permits even if the client hangs up.
-        let task = actix_rt::spawn(async move {
-            let result = spawn_blocking(hash).await;
+        let task = tasks::spawn(async move {
+            let result = tasks::spawn_blocking(hash).await;
             drop(thread);
             if matches!(result, Ok(None)) {
                 sleep(PAUSE).await;

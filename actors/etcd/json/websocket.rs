@@ -20,6 +20,7 @@ use crate::etcd::methods::{Handler, Messages, Method, nearest_code};
 use crate::etcd::{Api, Call, Encoding};
 use crate::shared::guard::{FrameLimit, guarded};
 use crate::shared::metrics::Timer;
+use crate::shared::tasks;
 
 pub(super) fn is_requested(request: &HttpRequest) -> bool {
     let upgrade = request.headers().get(UPGRADE);
@@ -49,7 +50,7 @@ pub(super) async fn serve(
     let responses = responses(api, method.handler, call, timer, requests.boxed_local());
     let outbox = Outbox::default();
     let response = outbox.watch(response);
-    actix_rt::spawn(async move {
+    tasks::spawn(async move {
         tokio::select! {
             () = read(input, socket.clone(), sender) => {}
             () = write(responses, socket.clone(), outbox) => {}

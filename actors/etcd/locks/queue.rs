@@ -13,6 +13,7 @@ use super::requests;
 use crate::etcd::call::Call;
 use crate::etcd::streams::OpenStream;
 use crate::etcd::{kv, leases};
+use crate::shared::tasks;
 
 /// The lifetime of the lease that a request without one gets, as in etcd.
 const LEASE_SECONDS: i64 = 60;
@@ -31,7 +32,7 @@ pub(super) async fn wait(
     let waiter = Waiter { call: call.clone(), place, owns_lease: false, written: None };
     let (reply, answer) = oneshot::channel();
     // The task outlives a caller that goes away, in order to remove its key.
-    actix_rt::spawn(waiter.run(open, value, reply));
+    tasks::spawn(waiter.run(open, value, reply));
     answer.await.unwrap_or(Err(Error::STOPPED))
 }
 

@@ -10,6 +10,7 @@ use tokio::sync::watch::{Receiver, Sender};
 use tokio::time::{Instant, sleep};
 
 use crate::etcd::Api;
+use crate::shared::tasks;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 /// A node lacks a leader after this many election timeouts. An ordinary failover takes fewer.
@@ -32,7 +33,7 @@ pub(super) fn subscribe(api: &Rc<Api>) -> Receiver<Conditions> {
     let monitor = &api.streams.monitor;
     if !monitor.is_running.replace(true) {
         monitor.sender.send_replace(Conditions::default());
-        actix_rt::spawn(run(Rc::clone(api)));
+        tasks::spawn(run(Rc::clone(api)));
     }
     // Streams hear only of changes, so have a lasting condition announced again.
     monitor.sender.send_if_modified(|conditions| {

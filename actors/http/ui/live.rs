@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::crowded;
 use crate::http::{Web, respond};
+use crate::shared::tasks;
 use crate::ui::Feed;
 
 /// How often an update is sent. Even an empty one is, or the page would switch to another node.
@@ -42,7 +43,7 @@ pub(super) async fn live(
             return Ok(respond(&request, Err(failure)));
         }
     };
-    actix_rt::spawn(show(request, web, session, stream.max_frame_size(LONGEST)));
+    tasks::spawn(show(request, web, session, stream.max_frame_size(LONGEST)));
     Ok(response)
 }
 

@@ -48,6 +48,7 @@ pub(crate) fn settings(id: u64, secret: Option<&[u8]>) -> Settings {
         own_state_thread: false,
         min_free_bytes: 0,
         slow_sync: std::time::Duration::from_millis(100),
+        close_wait: std::time::Duration::from_secs(1),
         playground: None,
         process: Default::default,
     }

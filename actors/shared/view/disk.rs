@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_core::wire::client::{ErrorCode, Failure};
 
 use super::View;
-use crate::shared::fatal::{exit, fatal};
+use crate::shared::threads;
 
 /// How often free space is measured.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -22,22 +22,18 @@ impl View {
     pub(crate) fn watch_disk(self: &Arc<Self>) {
         self.measure_disk();
         self.space.count_damaged();
-        let weak = Arc::downgrade(self);
-        let looking = move || {
-            while let Some(view) = weak.upgrade() {
+        let view = Arc::clone(self);
+        threads::spawn("space", move || {
+            loop {
                 view.measure_disk();
                 // Damage is found only at startup, so the count can only fall.
                 if view.space.damaged_checkpoints() > 0 {
                     view.space.count_damaged();
                 }
-                drop(view);
-                std::thread::sleep(POLL_INTERVAL);
+                if !threads::pause(POLL_INTERVAL) {
+                    return;
+                }
             }
-        };
-        let thread = std::thread::Builder::new().name("space".into()).spawn(looking);
-        thread.unwrap_or_else(|error| {
-            let text = format_args!("cannot start the thread of the disk's gauge: {error}");
-            fatal(exit::INTERNAL, text)
         });
     }
 

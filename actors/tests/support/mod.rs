@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt, StreamExt};
-use quorate_actors::node::{self, Start};
+use quorate_actors::node::{self, Listeners, Start};
+use quorate_actors::shared::fatal::Fate;
 use quorate_actors::shared::settings::{Queues, Settings, Web};
 use quorate_core::kv::StateMachine;
 use quorate_core::raft::{self, Boot};
@@ -113,6 +114,7 @@ fn start(
         own_state_thread: member.id.0 == 2,
         min_free_bytes: 1 << 20,
         slow_sync: Duration::from_secs(1),
+        close_wait: Duration::from_secs(1),
         playground: None,
         process: Default::default,
     };
@@ -130,10 +132,17 @@ fn start(
     };
     let (stop, stopped) = oneshot::channel::<()>();
     let thread = std::thread::spawn(move || {
+        let fate = Fate::begin(|halted| {
+            eprintln!("{}", halted.why);
+            std::process::exit(halted.code)
+        });
+        let Settings { client_address, peer_address, .. } = &start.settings;
+        let listeners = Listeners::bind(client_address, peer_address).unwrap();
         let stopped = async { drop(stopped.await) };
         actix_rt::System::new()
-            .block_on(node::run(start, None, &node::Probe::default(), stopped))
+            .block_on(node::run(start, None, listeners, &node::Probe::default(), stopped))
             .unwrap();
+        fate.join_threads();
     });
     Node {
         client: member.client.clone(),

@@ -3,14 +3,17 @@
 //! The configuration, the data directory and the log are all checked before any actor starts, so a
 //! node is never half started.
 
-use std::net::ToSocketAddrs;
-
-use quorate_actors::node::{NodeError, Probe};
+use quorate_actors::node::{Listeners, Probe};
+use quorate_actors::shared::fatal::Fate;
 use quorate_core::types::NodeId;
+use quorate_node::open_files::Share;
+use quorate_node::settings::membership;
+use quorate_node::{boot, exposure, founding, join, tls};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::cli::access;
 use crate::cli::args::{Common, NodeArgs};
-use crate::cli::connect::{addresses, load_for};
+use crate::cli::connect::{self, addresses, load_for};
 use crate::cli::output::{Failed, exit};
 use crate::cli::this_machine;
 use crate::config::{Config, Node};
@@ -18,18 +21,12 @@ use crate::signals::Stop;
 use crate::store::data_dir::DataDir;
 use logging::NodeLog;
 use reload::Reloads;
-use settings::membership;
 
-pub mod boot;
-pub(super) mod founding;
 mod late;
 mod logging;
-mod open_files;
 mod reload;
-pub mod settings;
 pub mod staged;
 mod systemd;
-pub mod tls;
 
 /// Runs `quorate node`.
 ///
@@ -56,54 +53,57 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     if !args.with_parent {
         late::wait(node)?;
     }
-    check_listen_addresses(&config, node)?;
-    this_machine::warn_of_loopback(&config, node);
+    exposure::check(&config, node)?;
+    crate::config::this_machine::warn_of_loopback(&config, node);
     let tls = tls::keyrings(&config, node)?;
     access::prepare_node(&config, &common.trust)?;
     founding::discard_unused(&config, node, &args.join)?;
-    let join = if DataDir::is_new(&node.data_dir) {
-        first_start(common, &config, node, &args.join)?
-    } else {
-        vec![]
-    };
-    if !join.is_empty() {
-        access::prepare_join(&config, id)?;
-    }
-    let mut start = boot::prepare(&config, node, &join)?;
+    let joins = cluster_to_join(common, &config, node, &args.join)?;
+    raise_open_files_limit();
+    let mut start = boot::prepare(&config, node, joins, Share::All)?;
     reloads.serve(common.clone(), id, log, tls.clone()).map_err(no_signals)?;
     start.settings.tls = tls;
     let first_start = founding::prepare(&config, node, &start)?;
     if let Some(folder) = &args.playground {
         start = staged::attach_to_playground(start, folder)?;
     }
-    quorate_actors::shared::fatal::abort_on_panic();
+    let listeners = Listeners::bind(&node.client, &node.peer).map_err(quorate_node::Error::from)?;
+    crate::panics::abort_on_panic();
+    let _fate = Fate::begin(|halted| {
+        log::logger().flush();
+        std::process::exit(halted.code)
+    });
     let system = actix_rt::System::new();
     let probe = Probe::default();
     let stop = systemd::report_until(&probe, stop.started());
-    let ran = system.block_on(quorate_actors::node::run(start, first_start, &probe, stop));
-    ran.map_err(|error| not_running(&error))
+    let run = quorate_actors::node::run(start, first_start, listeners, &probe, stop);
+    Ok(system.block_on(run).map_err(quorate_node::Error::from)?)
 }
 
-/// Refuses to listen unencrypted on all interfaces unless `insecure_listen` is set. This includes
-/// host names that resolve to the wildcard address.
-fn check_listen_addresses(config: &Config, node: &Node) -> Result<(), Failed> {
-    if config.tls.mode == "require" {
-        return Ok(());
+/// The id of the cluster that the node joins, if it is new and does not found one.
+fn cluster_to_join(
+    common: &Common,
+    config: &Config,
+    node: &Node,
+    join: &[String],
+) -> Result<Option<u64>, Failed> {
+    if !DataDir::is_new(&node.data_dir) {
+        return Ok(None);
     }
-    for (key, address) in [("client", &node.client), ("peer", &node.peer)] {
-        // An address that cannot be resolved is reported later, when it is bound.
-        let mut resolved = address.to_socket_addrs().into_iter().flatten();
-        if !node.insecure_listen && resolved.any(|address| address.ip().is_unspecified()) {
-            let text = format!(
-                "node {}: {key} = \"{address}\" resolves to all addresses of this machine, and connections are not \
-                 encrypted: anyone who can reach it could read and write. Use a private address, or set \
-                 insecure_listen = true",
-                node.id
-            );
-            return Err(Failed::new(exit::CONFIG, "config", text));
-        }
+    let addresses = first_start(common, config, node, join)?;
+    if addresses.is_empty() {
+        return Ok(None);
     }
-    Ok(())
+    access::prepare_join(config, node.id)?;
+    let client = connect::client();
+    let asking = join::cluster_id(&config.cluster.name, node.id, &addresses, &client);
+    connect::run(async { Ok(Some(asking.await?)) })
+}
+
+/// Raises the soft limit to the hard limit. If that fails, the node fits itself into the old one.
+fn raise_open_files_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }
 
 /// Returns the client addresses of the cluster that a new node should join. An empty list means
@@ -150,21 +150,5 @@ fn end_with_parent() {
     {
         let death = rustix::process::set_parent_process_death_signal;
         let _ = death(Some(rustix::process::Signal::TERM));
-    }
-}
-
-fn not_running(error: &NodeError) -> Failed {
-    match error {
-        NodeError::Bind { what, address, error }
-            if error.kind() == std::io::ErrorKind::AddrInUse =>
-        {
-            let text = format!(
-                "{address} ({what}) is taken by another process. Is this node running already? \
-                 `ss -ltnp` shows which process is listening"
-            );
-            Failed::new(exit::CONFIG, "address_in_use", text)
-        }
-        NodeError::Bind { .. } => Failed::new(exit::CONFIG, "address", error.to_string()),
-        NodeError::Server(_) => Failed::new(exit::INTERNAL, "server", error.to_string()),
     }
 }

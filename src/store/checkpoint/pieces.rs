@@ -24,7 +24,7 @@ use quorate_core::kv::Record;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::eviction::Evictor;
-use crate::store::sled_db::{Db, PIECE, ROUNDED, SEGMENT_BYTES};
+use crate::sled_db::{Db, PIECE, ROUNDED, SEGMENT_BYTES};
 
 /// The number of pieces in a part.
 const PART: u32 = 8;

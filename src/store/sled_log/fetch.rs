@@ -8,7 +8,7 @@ use quorate_core::types::{Entry, Index};
 use super::SledLog;
 use super::format::{Extent, Item, next_item, parse_record};
 use super::read::damaged;
-use crate::store::sled_db::Db;
+use crate::sled_db::Db;
 
 impl SledLog {
     /// Reads entries in `(after, to]`: as many as fit the limits, but at least one.

@@ -5,7 +5,7 @@ use quorate_core::types::{Entry, HardState, Index, NodeId, Position, Term};
 use quorate_core::wal::{Identity, decode_entry, encode_entry};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use crate::store::sled_db::PIECE;
+use crate::sled_db::PIECE;
 
 /// The format version, stored with the identity.
 const FORMAT: u64 = 1;

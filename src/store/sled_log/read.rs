@@ -12,9 +12,9 @@ use super::format::{
     Extent, IDENTITY, Item, META, Meta, RECORD, Staged, decode_identity, encode_identity,
     next_item, parse_key, parse_record,
 };
-use crate::store::disk::make_dir;
-use crate::store::sled_db::{Db, NotOpened, io_error};
-use crate::store::watermark::{Mark, Watermark};
+use crate::disk::make_dir;
+use crate::sled_db::{Db, NotOpened, io_error};
+use crate::watermark::{Mark, Watermark};
 
 /// The name of sled's directory inside the log's directory.
 pub(super) const DATABASE: &str = "sled";

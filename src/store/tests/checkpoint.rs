@@ -14,7 +14,7 @@ use quorate_core::store::StoreError;
 use quorate_core::types::{Entry, Payload, Position, Term};
 use tempfile::TempDir;
 
-use crate::store::checkpoint::{CheckpointError, SledCheckpoints};
+use crate::checkpoint::{CheckpointError, SledCheckpoints};
 
 const CACHE: u64 = 4 << 20;
 
@@ -329,7 +329,7 @@ fn child(path: &Path) -> Child {
     child.args([
         "--exact",
         "--nocapture",
-        "store::tests::checkpoint::child_that_saves_until_it_is_killed",
+        "tests::checkpoint::child_that_saves_until_it_is_killed",
     ]);
     child.env(CHILD, path).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap()
 }

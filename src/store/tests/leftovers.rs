@@ -9,8 +9,8 @@ use tempfile::TempDir;
 
 use super::checkpoint::{open, put, same, save};
 use super::sled_log::{copied, open as open_log, written};
-use crate::store::checkpoint::CheckpointError;
-use crate::store::sled_files::repair;
+use crate::checkpoint::CheckpointError;
+use crate::sled_files::repair;
 
 /// A checkpoint's directory, including the files that sled can rebuild from its database.
 fn of_a_checkpoint() -> (TempDir, StateMachine) {

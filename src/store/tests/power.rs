@@ -10,11 +10,11 @@ use quorate_core::types::Position;
 use tempfile::TempDir;
 
 use super::checkpoint::{open, put, save};
-use crate::store::sled_files::repair;
+use crate::sled_files::repair;
 
 /// How far a sync has progressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::store) enum SyncStage {
+pub(crate) enum SyncStage {
     /// The data is written but not durable.
     Flushed,
     /// The data is durable.
@@ -29,7 +29,7 @@ thread_local! {
 }
 
 /// Called by each sync of sled's file, which may fail here.
-pub(in crate::store) fn may_fail(path: &Path, stage: SyncStage) -> io::Result<()> {
+pub(crate) fn may_fail(path: &Path, stage: SyncStage) -> io::Result<()> {
     // Remove the hook while it runs: it opens copies of the database, which also sync.
     let Some(mut watcher) = WATCHER.take() else { return Ok(()) };
     let answer = watcher(path, stage);

@@ -11,8 +11,8 @@ use quorate_core::types::{Entry, HardState, Index, NodeId, Payload, Position, Te
 use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal};
 use tempfile::TempDir;
 
-use crate::store::disk::Disk;
-use crate::store::sled_log::SledLog;
+use crate::disk::Disk;
+use crate::sled_log::SledLog;
 
 const IDENTITY: Identity = Identity { cluster: 9, node: NodeId(2), incarnation: 77 };
 

@@ -7,9 +7,11 @@
 //! # To add a key
 //!
 //! 1. Add a row to [`keys::KEYS`] and a field to its section below. A test checks that they match.
-//! 2. Pass the value to the actors or to Raft in `cli/node/settings.rs`. Nothing warns about an
+//! 2. Pass the value to the actors or to Raft in `src/node/settings.rs`. Nothing warns about an
 //!    unused field.
-//! 3. Run `QUORATE_REWRITE=1 cargo test -p quorate --lib config` to update config.toml.
+//! 3. Run `QUORATE_REWRITE=1 cargo test -p quorate-config` to update config.toml.
+
+#![warn(clippy::print_stdout, clippy::print_stderr)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -28,6 +30,7 @@ mod report;
 mod secrets;
 #[cfg(test)]
 mod tests;
+pub mod this_machine;
 
 use check::Check;
 pub use environment::environment;
@@ -207,8 +210,7 @@ impl Config {
         node: Option<NodeId>,
     ) -> Result<(Self, Vec<Warning>), ConfigErrors> {
         let name = path.display().to_string();
-        let bytes = std::fs::read(path).map_err(|error| unreadable(&name, &error))?;
-        let text = String::from_utf8(bytes).map_err(|error| not_utf8(&name, &error))?;
+        let text = read_text(path)?;
         let folder = path.parent().map(Path::to_owned).unwrap_or_default();
         Self::parse(&name, &text, &folder, env, flags, node)
     }
@@ -306,6 +308,16 @@ impl Config {
             format!("{} has no node {id} (it has {})", self.file, ids.join(", "))
         })
     }
+}
+
+/// Reads a configuration file.
+///
+/// # Errors
+/// If the file cannot be read, or is not UTF-8.
+pub fn read_text(path: &Path) -> Result<String, ConfigErrors> {
+    let name = path.display().to_string();
+    let bytes = std::fs::read(path).map_err(|error| unreadable(&name, &error))?;
+    String::from_utf8(bytes).map_err(|error| not_utf8(&name, &error))
 }
 
 /// The values that were set, and the defaults of the others.

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use quorate_actors::shared::settings::{Queues, Settings, Web};
+use quorate_config::{Config, Node};
 use quorate_core::kv::Page;
 use quorate_core::raft;
 use quorate_core::types::{Member, Membership, NodeId};
 use quorate_core::watch::Bounds;
 use quorate_core::wire::client::{Limits, MESSAGE_BYTES};
-
-use crate::config::{Config, Node};
-use crate::store::data_dir::DataDir;
+use quorate_store::data_dir::DataDir;
 
 /// The largest value that fits in a message together with its key and metadata. The configuration
 /// accepts a slightly higher limit.
@@ -80,6 +79,7 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
         transfer_on_stop: Duration::from_millis(config.raft.transfer_on_stop_ms),
         min_free_bytes: config.storage.min_free_bytes,
         slow_sync: Duration::from_millis(config.log.slow_sync_ms),
+        close_wait: Duration::from_secs(1),
         playground: None,
         process: crate::process::used,
     }

@@ -1,4 +1,4 @@
-//! A panic in an actor ends the process at once. The test runs itself as the process.
+//! A panic in an actor ends the binary's process at once. The test runs itself as the process.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::Command;
@@ -26,7 +26,7 @@ impl Handler<Touch> for Fragile {
 fn a_panic_in_an_actor_aborts_the_process() {
     const ROLE: &str = "QUORATE_TEST_FRAGILE";
     if std::env::var_os(ROLE).is_some() {
-        quorate_actors::shared::fatal::abort_on_panic();
+        quorate::panics::abort_on_panic();
         let system = actix_rt::System::new();
         system.block_on(async {
             Fragile.start().do_send(Touch);
@@ -34,7 +34,7 @@ fn a_panic_in_an_actor_aborts_the_process() {
         });
         return;
     }
-    let name = "a_panic_in_an_actor_aborts_the_process";
+    let name = "panic::a_panic_in_an_actor_aborts_the_process";
     let mut child = Command::new(std::env::current_exe().expect("a path"));
     let ended = child.args([name, "--exact"]).env(ROLE, "1").output().expect("it runs");
     assert_eq!(ended.status.signal(), Some(6), "it went on after a panic: {ended:?}");

@@ -1,23 +1,22 @@
 //! Manages the data directory during a first start. Until a node has taken part in a cluster, its
 //! directory counts as empty, so it can restart with a corrected member list or with `--join`.
 
-use std::collections::BTreeSet;
 use std::fs::DirEntry;
 use std::io;
 use std::time::Duration;
 
 use quorate_actors::node::Start;
-use quorate_actors::shared::first_start::{FirstStart, Record};
+use quorate_actors::shared::first_start::FirstStart;
+use quorate_config::{Config, Node};
 use quorate_core::founding::{FIRST_TERM, Founding, founders};
-use quorate_core::types::{Index, NodeId};
+use quorate_core::types::Index;
 use quorate_core::wal::{Identity, Options};
+use quorate_store::data_dir::DataDir;
+use quorate_store::first_start::FirstStartFile;
+use quorate_store::logs;
 
-use super::settings::{cluster_id, membership};
-use crate::cli::output::Failed;
-use crate::config::{Config, Node};
-use crate::store::data_dir::DataDir;
-use crate::store::first_start::FirstStartFile;
-use crate::store::logs;
+use crate::Error;
+use crate::settings::{cluster_id, membership};
 
 /// What a volume holds after a first start.
 const OWN_FILES: [&str; 9] = [
@@ -33,7 +32,10 @@ const OWN_FILES: [&str; 9] = [
 ];
 
 /// Clears what an unfinished first start has left, if this start is meant for another cluster.
-pub(super) fn discard_unused(config: &Config, node: &Node, join: &[String]) -> Result<(), Failed> {
+///
+/// # Errors
+/// If the files cannot be removed.
+pub fn discard_unused(config: &Config, node: &Node, join: &[String]) -> Result<(), Error> {
     if !FirstStartFile::of(&node.data_dir).exists() {
         return Ok(());
     }
@@ -49,7 +51,8 @@ pub(super) fn discard_unused(config: &Config, node: &Node, join: &[String]) -> R
 }
 
 /// Locks the node's directory if it holds nothing but the files of an unfinished first start.
-pub(crate) fn lock_if_unused(config: &Config, node: &Node) -> Option<DataDir> {
+#[must_use]
+pub fn lock_if_unused(config: &Config, node: &Node) -> Option<DataDir> {
     if !FirstStartFile::of(&node.data_dir).exists() {
         return None;
     }
@@ -80,11 +83,10 @@ fn is_unused(config: &Config, node: &Node, data: &DataDir) -> bool {
 
 /// Prepares the check that a new node makes with the other founding members. Returns `None` if the
 /// node has data, is joining, or is the only member.
-pub(super) fn prepare(
-    config: &Config,
-    node: &Node,
-    start: &Start,
-) -> Result<Option<FirstStart>, Failed> {
+///
+/// # Errors
+/// If the record of an earlier first start cannot be read or removed.
+pub fn prepare(config: &Config, node: &Node, start: &Start) -> Result<Option<FirstStart>, Error> {
     let file = FirstStartFile::of(&node.data_dir);
     let mut others = founders(&start.boot).unwrap_or_default();
     others.remove(&node.id);
@@ -98,16 +100,6 @@ pub(super) fn prepare(
     Ok(Some(FirstStart { founding, record: Box::new(file) }))
 }
 
-impl Record for FirstStartFile {
-    fn refused(&mut self, by: &BTreeSet<NodeId>) -> io::Result<()> {
-        self.save(by)
-    }
-
-    fn begun(&mut self) -> io::Result<()> {
-        self.remove()
-    }
-}
-
-fn failed(node: &Node, error: &io::Error) -> Failed {
-    Failed::file(&node.data_dir.display().to_string(), error)
+fn failed(node: &Node, error: &io::Error) -> Error {
+    Error::file(&node.data_dir, error)
 }

@@ -1,11 +1,12 @@
-//! Storage: the only module that accesses a node's files.
+//! Storage: the only crate that accesses a node's files.
 //!
 //! [`logs`] opens the log, which is kept either in segment files ([`quorate_core::wal`] on top of
 //! [`disk`]) or in sled ([`sled_log`]). [`checkpoint`] stores the state.
 
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
 pub mod aside;
 pub mod checkpoint;
-pub mod copy;
 pub mod data_dir;
 pub mod disk;
 pub mod first_start;
@@ -21,3 +22,5 @@ pub mod sync_time;
 mod tests;
 pub mod troubled;
 mod watermark;
+
+pub use sled_db::expects_panics;

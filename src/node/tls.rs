@@ -4,17 +4,17 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_actors::shared::tls::{Keyrings, Tls};
+use quorate_config::{Config, Node};
 use quorate_net::tls::certificate::{day, judge_member};
-use quorate_net::tls::{Files, Keyring, Pair, Role};
+use quorate_net::tls::{Files, Keyring, Pair, Role, Security};
 
-use crate::cli::output::{Failed, exit};
-use crate::config::{Config, Node};
+use crate::{Error, ErrorKind};
 
 /// Loads a node's certificates and its trusted CA. Returns `None` if TLS is off.
 ///
 /// # Errors
 /// If a file cannot be used, or the certificate belongs to another node.
-pub(super) fn keyrings(config: &Config, node: &Node) -> Result<Tls, Failed> {
+pub fn keyrings(config: &Config, node: &Node) -> Result<Tls, Error> {
     let tls = &config.tls;
     if tls.mode == "off" {
         return Ok(None);
@@ -47,16 +47,29 @@ pub(super) fn keyrings(config: &Config, node: &Node) -> Result<Tls, Failed> {
     Ok(Some(Keyrings { clients, peers, also_clear: tls.mode == "accept" }))
 }
 
+/// The TLS settings for clients that run inside a node's process.
+pub(crate) fn client_security(config: &Config, node: &Node) -> Result<Security, Error> {
+    let tls = &config.tls;
+    if tls.mode == "off" {
+        return Ok(Security::Clear);
+    }
+    let file = |written| config.file(written, node.id);
+    let own = Pair { certificate: file(&tls.peer_cert), key: file(&tls.peer_key) };
+    let files = Files { ca: file(&tls.ca), own: tls.client_certificates.then_some(own) };
+    let keyring = Keyring::open(files, Role::Client).map_err(unusable)?;
+    Ok(Security::Tls { keyring: Arc::new(keyring), or_clear: tls.mode == "accept" })
+}
+
 /// Checks the node certificates that are on this machine, and returns a status line for each node.
 ///
 /// # Errors
 /// If a certificate cannot be used, belongs to another node or has expired.
-pub fn check_certificates(config: &Config) -> Result<Vec<String>, Failed> {
+pub fn check_certificates(config: &Config) -> Result<Vec<String>, Error> {
     let nodes = config.nodes.iter().filter(|_| config.tls.mode != "off");
     nodes.map(|node| check_node_certificates(config, node)).collect()
 }
 
-fn check_node_certificates(config: &Config, node: &Node) -> Result<String, Failed> {
+fn check_node_certificates(config: &Config, node: &Node) -> Result<String, Error> {
     let id = node.id;
     if !config.file(&config.tls.peer_cert, id).exists() {
         return Ok(format!("n{id}: its certificates are not on this machine"));
@@ -93,6 +106,6 @@ fn unknown_issuer(keyring: &Keyring) -> Option<String> {
     ))
 }
 
-fn unusable(why: String) -> Failed {
-    Failed::new(exit::CONFIG, "certificates", why)
+fn unusable(why: impl AsRef<str>) -> Error {
+    Error::new(ErrorKind::Config, "certificates", why)
 }

@@ -11,7 +11,7 @@ use crate::unfinished::Unfinished;
 
 /// A copy that is removed when it is dropped.
 #[derive(Debug)]
-pub struct Copied {
+pub(super) struct Copied {
     dir: TempDir,
     _unfinished: Unfinished,
 }
@@ -23,7 +23,7 @@ impl Copied {
     ///
     /// # Errors
     /// `StorageFull` if the copy does not fit, or any other I/O error.
-    pub fn of(data_dir: &Path, name: &str) -> io::Result<Self> {
+    pub(super) fn of(data_dir: &Path, name: &str) -> io::Result<Self> {
         let data_dir = data_dir.canonicalize()?;
         let beside = data_dir.parent().ok_or_else(|| io::ErrorKind::NotFound.into());
         beside
@@ -53,7 +53,7 @@ impl Copied {
 
     /// The temporary directory that contains the copied subdirectory.
     #[must_use]
-    pub fn path(&self) -> &Path {
+    pub(super) fn path(&self) -> &Path {
         self.dir.path()
     }
 }

@@ -1,56 +1,59 @@
 //! Recovers a node before any actor starts: opens the data directory, loads the log and the
 //! checkpoint, and reconciles the two.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use quorate_actors::node::Start;
+use quorate_config::{Config, Node};
 use quorate_core::kv::StateMachine;
 use quorate_core::raft::Boot;
 use quorate_core::store::{LogStore, StoreError};
 use quorate_core::types::{Index, Membership, NodeId};
 use quorate_core::wal::{Identity, Keep, Options, Recovered};
+use quorate_store::aside::{self, Opened};
+use quorate_store::checkpoint::{CheckpointError, SledCheckpoints};
+use quorate_store::data_dir::{DataDir, Wanted, refuse_unfinished};
+use quorate_store::logs;
+use quorate_store::restoring;
+use quorate_store::space::FileSystem;
 
-use super::open_files;
-use super::settings::{cluster_id, membership, settings};
-use crate::cli::access::plain;
-use crate::cli::connect::http_get;
-use crate::cli::output::{Failed, exit};
-use crate::config::{Config, Node};
-use crate::store::aside::{self, Opened};
-use crate::store::checkpoint::{CheckpointError, SledCheckpoints};
-use crate::store::data_dir::{DataDir, DataDirError, Wanted, refuse_unfinished};
-use crate::store::logs;
-use crate::store::restoring;
-use crate::store::space::FileSystem;
+use crate::open_files::{self, Share};
+use crate::settings::{cluster_id, membership, settings};
+use crate::{Error, ErrorKind};
 
-/// How long and how often a joining node retries. The other nodes may still be starting.
-const JOIN_TIME: Duration = Duration::from_secs(60);
-const JOIN_PAUSE: Duration = Duration::from_millis(500);
-/// The timeout for each request while joining. A suspended node would never answer.
-const ANSWER_TIME: Duration = Duration::from_secs(3);
-
-/// Loads everything a node needs to start. `join` holds the client addresses of a cluster to join.
+/// Loads everything a node needs to start. `joins` is the id of the cluster that a new node joins.
 ///
 /// # Errors
-/// If the data directory is unusable or damaged, or the cluster cannot be joined.
-pub fn prepare(config: &Config, node: &Node, join: &[String]) -> Result<Start, Failed> {
+/// If the data directory is unusable or damaged.
+pub fn prepare(
+    config: &Config,
+    node: &Node,
+    joins: Option<u64>,
+    share: Share,
+) -> Result<Start, Error> {
     // glibc reuses freed memory only within an arena, and hands an exited thread's arena to the
     // next new thread (`arena_thread_freeres` in malloc/arena.c), which here is the node's thread.
     // If the main thread loaded the state, memory use would double as the state is overwritten.
-    let loaded = std::thread::scope(|scope| scope.spawn(|| load(config, node, join)).join());
-    loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    let loaded = std::thread::scope(|scope| scope.spawn(|| load(config, node, joins)).join());
+    let mut start = loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+    open_files::fit(&mut start.settings.queues, share);
+    Ok(start)
 }
 
-fn load(config: &Config, node: &Node, join: &[String]) -> Result<Start, Failed> {
+fn load(config: &Config, node: &Node, joins: Option<u64>) -> Result<Start, Error> {
     let first = membership(config);
-    let wanted = wanted(config, node, &first, join)?;
+    let wanted = Wanted {
+        cluster_name: config.cluster.name.clone(),
+        cluster_id: joins.unwrap_or_else(|| cluster_id(&config.cluster.name, &first)),
+        node: node.id,
+        joins: joins.is_some(),
+    };
     if !wanted.joins && DataDir::is_new(&node.data_dir) {
         refuse_beside_a_restore(config)?;
     }
-    let mut data = DataDir::open(&node.data_dir, &wanted).map_err(|error| not_opened(&error))?;
+    let mut data = DataDir::open(&node.data_dir, &wanted)?;
     let disk = Box::new(FileSystem::of(&node.data_dir));
-    let mut settings = settings(config, node, &data);
-    open_files::fit(&mut settings.queues);
+    let settings = settings(config, node, &data);
     let mut opened = open_checkpoints(config, node)?;
     let keep = Keep { after: opened.1.applied(), bytes: settings.raft.piece_bytes() };
     let (log_store, boot) = recover(config, node, &mut data, first, &mut opened, keep)?;
@@ -62,90 +65,17 @@ fn load(config: &Config, node: &Node, join: &[String]) -> Result<Start, Failed> 
 
 /// Refuses to start if another node's directory holds an unfinished restore. A restore that was
 /// interrupted early marks only some directories, and the rest would form an empty cluster.
-fn refuse_beside_a_restore(config: &Config) -> Result<(), Failed> {
+fn refuse_beside_a_restore(config: &Config) -> Result<(), Error> {
     // A directory that this process cannot read belongs to another user; ignore it.
     let unfinished = |node: &&Node| restoring::is_unfinished(&node.data_dir).unwrap_or(false);
     let other = config.nodes.iter().find(unfinished);
     let refused = other.map_or(Ok(()), |other| refuse_unfinished(&other.data_dir));
-    refused.map_err(|error| not_opened(&error))
-}
-
-/// The identity that the data directory must have. A joining node asks the cluster for its id.
-fn wanted(
-    config: &Config,
-    node: &Node,
-    first: &Membership,
-    join: &[String],
-) -> Result<Wanted, Failed> {
-    let name = &config.cluster.name;
-    let join = if join.is_empty() { &config.cluster.join } else { join };
-    let joins = !join.is_empty() && DataDir::is_new(&node.data_dir);
-    let cluster_id =
-        if joins { ask_cluster_id(name, node.id, join)? } else { cluster_id(name, first) };
-    Ok(Wanted { cluster_name: name.clone(), cluster_id, node: node.id, joins })
-}
-
-/// The id of the cluster that runs at these client addresses.
-fn ask_cluster_id(name: &str, node: NodeId, join: &[String]) -> Result<u64, Failed> {
-    let deadline = Instant::now() + JOIN_TIME;
-    let mut warned = false;
-    loop {
-        match ask_once(name, node, join)? {
-            Ok(id) => return Ok(id),
-            Err(failed) if Instant::now() >= deadline => return Err(failed),
-            Err(failed) => {
-                if !std::mem::replace(&mut warned, true) {
-                    log::warn!("node: {failed}; it goes on asking for {} s", JOIN_TIME.as_secs());
-                }
-                std::thread::sleep(JOIN_PAUSE);
-            }
-        }
-    }
-}
-
-/// Asks each address once. The inner error can be retried; the outer one, a wrong cluster name,
-/// cannot.
-fn ask_once(name: &str, node: NodeId, join: &[String]) -> Result<Result<u64, Failed>, Failed> {
-    let mut errors = Vec::new();
-    for address in join {
-        let request = http_get(address, "/v1/status").config();
-        let answer = request.timeout_global(Some(ANSWER_TIME)).build().call();
-        let answer = answer.and_then(|mut answer| answer.body_mut().read_to_string());
-        let status: serde_json::Value = match answer.map(|text| serde_json::from_str(&text)) {
-            Ok(Ok(status)) => status,
-            Ok(Err(error)) => {
-                errors.push(format!("{address}: no status: {error}"));
-                continue;
-            }
-            Err(error) => {
-                errors.push(format!("{address}: {}", plain(&error)));
-                continue;
-            }
-        };
-        let theirs = status.get("cluster").and_then(|value| value.as_str()).unwrap_or_default();
-        if theirs != name {
-            let text = format!(
-                "{address} belongs to cluster \"{theirs}\", and node {node} is configured for \"{name}\": \
-                 make cluster.name equal, or join another cluster"
-            );
-            return Err(Failed::new(exit::CONFIG, "wrong_cluster", text));
-        }
-        if let Some(id) = status.get("cluster_id").and_then(serde_json::Value::as_u64) {
-            log::info!("node: joins cluster \"{name}\" at {address}");
-            return Ok(Ok(id));
-        }
-        errors.push(format!("{address}: it does not report its cluster's id"));
-    }
-    let text = format!(
-        "node {node} cannot join: none of the nodes in cluster.join answers ({})",
-        errors.join("; ")
-    );
-    Ok(Err(Failed::new(exit::UNREACHABLE, "unreachable", text)))
+    Ok(refused?)
 }
 
 /// Opens the checkpoint and loads its state. A damaged checkpoint is moved aside, since the leader
 /// can send the state again.
-fn open_checkpoints(config: &Config, node: &Node) -> Result<Opened, Failed> {
+fn open_checkpoints(config: &Config, node: &Node) -> Result<Opened, Error> {
     let started = Instant::now();
     let path = node.data_dir.join("state");
     let cache = config.storage.sled_cache_bytes;
@@ -163,7 +93,7 @@ fn open_checkpoints(config: &Config, node: &Node) -> Result<Opened, Failed> {
     let (store, state) = opened.map_err(|error| match error {
         CheckpointError::Store(error) => damaged(node, &error),
         CheckpointError::Damaged { .. } => {
-            Failed::new(exit::DISK, "disk", format!("disk error: {error}"))
+            Error::new(ErrorKind::Disk, "disk", format!("disk error: {error}"))
         }
     })?;
     let state = state.unwrap_or_default();
@@ -183,7 +113,7 @@ fn recover(
     first: Membership,
     opened: &mut Opened,
     keep: Keep,
-) -> Result<(Box<dyn LogStore>, Boot), Failed> {
+) -> Result<(Box<dyn LogStore>, Boot), Error> {
     let started = Instant::now();
     let identity =
         Identity { cluster: data.cluster_id(), node: node.id, incarnation: data.incarnation() };
@@ -213,7 +143,7 @@ fn recover(
         reconcile(node, &mut *log, recovered, state)?
     };
     if !data.initialized() {
-        data.set_initialized().map_err(|error| not_opened(&error))?;
+        data.set_initialized()?;
     }
     log::info!(
         "log: {} entries after {}, term {}, recovered in {} ms",
@@ -226,12 +156,7 @@ fn recover(
 }
 
 /// Tries to close a gap between the checkpoint and the log with a checkpoint that was moved aside.
-fn take_back(
-    config: &Config,
-    node: &Node,
-    opened: &mut Opened,
-    begin: Index,
-) -> Result<(), Failed> {
+fn take_back(config: &Config, node: &Node, opened: &mut Opened, begin: Index) -> Result<(), Error> {
     let path = node.data_dir.join("state");
     let cache = config.storage.sled_cache_bytes;
     let taken = aside::take_back(&path, cache, opened, begin);
@@ -244,7 +169,7 @@ fn open_log(
     node: &Node,
     identity: Identity,
     keep: Keep,
-) -> Result<(Box<dyn LogStore>, Recovered), Failed> {
+) -> Result<(Box<dyn LogStore>, Recovered), Error> {
     let wanted = config.storage.log.as_str();
     let there = logs::kept_in(&node.data_dir).unwrap_or(wanted);
     if there != wanted {
@@ -253,7 +178,7 @@ fn open_log(
              moved from one to the other; replace the node to change it",
             node.id
         );
-        return Err(Failed::new(exit::CONFIG, "config", text));
+        return Err(Error::config(text));
     }
     let options = Options {
         segment_bytes: config.storage.segment_bytes,
@@ -279,7 +204,7 @@ fn reconcile(
     log: &mut dyn LogStore,
     recovered: Recovered,
     state: &StateMachine,
-) -> Result<Boot, Failed> {
+) -> Result<Boot, Error> {
     let boot = Boot {
         hard_state: recovered.hard_state,
         settled: recovered.settled,
@@ -310,25 +235,22 @@ fn reconcile(
     Ok(boot)
 }
 
-fn not_opened(error: &DataDirError) -> Failed {
-    Failed::new(error.exit_code(), "data_directory", error.to_string())
-}
-
 /// Whether an initialized node has lost its log. An empty log is normal only for a node that joined
 /// and has not received entries yet.
-pub(crate) fn is_lost(data: &DataDir, had_log: bool, nothing: bool) -> bool {
+#[must_use]
+pub fn is_lost(data: &DataDir, had_log: bool, nothing: bool) -> bool {
     data.initialized() && (!had_log || nothing && !data.joined())
 }
 
 /// The error for a node that has lost its log.
-fn lost(node: &Node) -> Failed {
+fn lost(node: &Node) -> Error {
     let text = format!(
         "damaged data: the log in {} is empty, but it held entries before. Node {} does not start, because it \
          would vote as if it had never voted. The other nodes have its data: replace this node",
         node.data_dir.display(),
         node.id
     );
-    Failed::new(exit::DAMAGED, "damaged", text)
+    Error::new(ErrorKind::Damaged, "damaged", text)
 }
 
 fn write_first(log: &mut dyn LogStore, boot: &Boot) -> Result<(), StoreError> {
@@ -337,19 +259,19 @@ fn write_first(log: &mut dyn LogStore, boot: &Boot) -> Result<(), StoreError> {
     log.sync()
 }
 
-fn damaged(node: &Node, error: &StoreError) -> Failed {
+fn damaged(node: &Node, error: &StoreError) -> Error {
     let dir = node.data_dir.display();
     match error {
-        StoreError::Io { .. } => Failed::new(
-            exit::DISK,
+        StoreError::Io { .. } => Error::new(
+            ErrorKind::Disk,
             "disk",
             format!(
                 "disk error: {error}. Node {} does not start; nothing was changed in {dir}",
                 node.id
             ),
         ),
-        StoreError::Damaged { .. } => Failed::new(
-            exit::DAMAGED,
+        StoreError::Damaged { .. } => Error::new(
+            ErrorKind::Damaged,
             "damaged",
             format!(
                 "damaged data: {error}. Node {} does not start, because it could vote on a shortened log. \
@@ -357,8 +279,8 @@ fn damaged(node: &Node, error: &StoreError) -> Failed {
                 node.id
             ),
         ),
-        StoreError::Foreign { .. } => Failed::new(
-            exit::WRONG_DATA_DIRECTORY,
+        StoreError::Foreign { .. } => Error::new(
+            ErrorKind::WrongData,
             "data_directory",
             format!("{error}. Check `data_dir` in the configuration or --id"),
         ),

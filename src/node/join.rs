@@ -1,0 +1,67 @@
+//! Asks a running cluster for its id, which a new node needs before it can join.
+
+use std::time::{Duration, Instant};
+
+use quorate_client::{Builder, Status};
+use quorate_core::types::NodeId;
+
+use crate::{Error, ErrorKind};
+
+/// How long and how often a joining node retries. The other nodes may still be starting.
+const JOIN_TIME: Duration = Duration::from_secs(60);
+const JOIN_PAUSE: Duration = Duration::from_millis(500);
+/// The timeout for each request. A suspended node would never answer.
+const ANSWER_TIME: Duration = Duration::from_secs(3);
+
+/// The id of the cluster `name` that runs at these client addresses. `client` has the TLS settings
+/// and the token, and no endpoints.
+///
+/// # Errors
+/// If the cluster has another name, or no node answers for a minute.
+pub async fn cluster_id(
+    name: &str,
+    node: NodeId,
+    addresses: &[String],
+    client: &Builder,
+) -> Result<u64, Error> {
+    let deadline = Instant::now() + JOIN_TIME;
+    let mut warned = false;
+    loop {
+        let mut errors = Vec::new();
+        for address in addresses {
+            match status(client, address).await {
+                Ok(status) => return id_of(&status, name, node, address),
+                Err(error) => errors.push(format!("{address}: {error}")),
+            }
+        }
+        let text = format!(
+            "node {node} cannot join: none of the nodes in cluster.join answers ({})",
+            errors.join("; ")
+        );
+        if Instant::now() >= deadline {
+            return Err(Error::new(ErrorKind::Unreachable, "unreachable", text));
+        }
+        if !std::mem::replace(&mut warned, true) {
+            log::warn!("node: {text}; it goes on asking for {} s", JOIN_TIME.as_secs());
+        }
+        tokio::time::sleep(JOIN_PAUSE).await;
+    }
+}
+
+async fn status(client: &Builder, address: &str) -> Result<Status, quorate_client::Error> {
+    let client = client.clone().endpoint(address).pinned(true).deadline(ANSWER_TIME);
+    client.connect_now().await?.status().await
+}
+
+fn id_of(status: &Status, name: &str, node: NodeId, address: &str) -> Result<u64, Error> {
+    let theirs = &status.cluster;
+    if theirs != name {
+        let text = format!(
+            "{address} belongs to cluster \"{theirs}\", and node {node} is configured for \"{name}\": \
+             make cluster.name equal, or join another cluster"
+        );
+        return Err(Error::new(ErrorKind::Config, "wrong_cluster", text));
+    }
+    log::info!("node: joins cluster \"{name}\" at {address}");
+    Ok(status.cluster_id)
+}

@@ -1,0 +1,31 @@
+#![doc = include_str!("README.md")]
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
+mod config;
+mod error;
+mod handle;
+mod life;
+mod loopback;
+
+// The steps of a start that the `quorate` binary shares. They may change in any version.
+#[doc(hidden)]
+pub mod boot;
+#[doc(hidden)]
+pub mod exposure;
+#[doc(hidden)]
+pub mod founding;
+#[doc(hidden)]
+pub mod join;
+#[doc(hidden)]
+pub mod open_files;
+#[doc(hidden)]
+pub mod process;
+#[doc(hidden)]
+pub mod settings;
+#[doc(hidden)]
+pub mod tls;
+
+pub use config::Config;
+pub use error::{Ended, Error, ErrorKind};
+pub use handle::Node;
+pub use quorate_client as client;

@@ -1,0 +1,208 @@
+//! The thread that starts a node, answers its owner while it runs, and cleans up after it.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use quorate_actors::node::{self, Listeners, Probe, Start};
+use quorate_actors::shared::fatal::Fate;
+use quorate_actors::shared::first_start::FirstStart;
+use quorate_client::{Builder, Client, Security};
+use quorate_config::this_machine;
+use quorate_store::data_dir::{self, DataDir};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
+
+use crate::config::{Layout, Resolved};
+use crate::loopback::{self, Addresses};
+use crate::open_files::Share;
+use crate::{Config, Ended, Error, ErrorKind, boot, exposure, founding, join, tls};
+
+/// How often to look whether the node is ready, or its locks are free.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// How long to wait for the locks of a node that has stopped. Another node may have taken them.
+const UNLOCK_WAIT: Duration = Duration::from_secs(2);
+/// How long a node without a configuration file waits for its clients to hang up. A test that
+/// drops the node often blocks the very thread that its clients run on.
+const SHORT_CLOSE_WAIT: Duration = Duration::from_millis(20);
+
+/// The thread's ends of the channels to the node's owner.
+pub(crate) struct Owner {
+    /// Gets one message, when the node listens or has failed to start.
+    pub(crate) started: mpsc::UnboundedSender<Result<Started, Error>>,
+    pub(crate) asks_ready: mpsc::UnboundedReceiver<AskReady>,
+    pub(crate) asks_to_stop: watch::Receiver<bool>,
+}
+
+/// What the owner learns about a node that has started.
+#[derive(Clone, Debug)]
+pub(crate) struct Started {
+    pub(crate) address: String,
+    pub(crate) client: Builder,
+}
+
+/// Asks for an answer when the node is ready, or the deadline has passed.
+pub(crate) struct AskReady {
+    pub(crate) deadline: Option<Instant>,
+    pub(crate) answer: oneshot::Sender<Result<(), Error>>,
+}
+
+/// A node that has everything it needs to run.
+struct Prepared {
+    start: Start,
+    first_start: Option<FirstStart>,
+    listeners: Listeners,
+    started: Started,
+}
+
+/// Runs a node until it is asked to stop. Nothing of the node is left when this returns.
+pub(crate) fn live(config: &Config, owner: &mut Owner, fate: &Fate) -> Result<(), Error> {
+    let mut resolved = config.resolve()?;
+    let system = actix_rt::System::new();
+    let lived = system.block_on(async {
+        let prepared = tokio::select! {
+            prepared = prepare(&mut resolved) => prepared?,
+            _ = owner.asks_to_stop.wait_for(|asks| *asks) => return Ok(()),
+        };
+        run(prepared, resolved.layout, owner).await
+    });
+    fate.join_threads();
+    drop(system);
+    if !lived.as_ref().is_err_and(|error| error.kind() == ErrorKind::DataInUse) {
+        await_unlocked(&resolved.node.data_dir);
+    }
+    lived
+}
+
+async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
+    let Resolved { config, node, listeners, layout } = resolved;
+    exposure::check(config, node)?;
+    this_machine::warn_of_loopback(config, node);
+    let keyrings = tls::keyrings(config, node)?;
+    let security = tls::client_security(config, node)?;
+    founding::discard_unused(config, node, &[])?;
+    let joins = cluster_to_join(config, node, &security).await?;
+    let mut start = boot::prepare(config, node, joins, Share::Half)?;
+    start.settings.tls = keyrings;
+    let first_start = founding::prepare(config, node, &start)?;
+    let listeners =
+        listeners.take().map_or_else(|| Listeners::bind(&node.client, &node.peer), Ok)?;
+    if *layout == Layout::Alone {
+        Addresses::save(&listeners, &node.data_dir)?;
+    }
+    if *layout != Layout::Configured {
+        start.settings.close_wait = SHORT_CLOSE_WAIT;
+    }
+    let address = match security {
+        Security::Clear => from_this_machine(loopback::address_of(&listeners.clients)?).to_string(),
+        // The certificate is valid for the advertised name.
+        Security::Tls { .. } => node.client_advertise.clone(),
+    };
+    let others = config.nodes.iter().filter(|other| other.id != node.id);
+    let others = others.map(|other| &other.client_advertise);
+    let client = Client::builder().security(security).endpoint(&address).endpoints(others);
+    Ok(Prepared { start, first_start, listeners, started: Started { address, client } })
+}
+
+/// The id of the cluster at `cluster.join`, if the node is new and should join it.
+async fn cluster_to_join(
+    config: &quorate_config::Config,
+    node: &quorate_config::Node,
+    security: &Security,
+) -> Result<Option<u64>, Error> {
+    let addresses = &config.cluster.join;
+    if addresses.is_empty() || !DataDir::is_new(&node.data_dir) {
+        return Ok(None);
+    }
+    let mut client = Client::builder().security(security.clone());
+    let token = config.file("join.token", node.id);
+    if token.exists() {
+        client = client.token_file(token);
+    }
+    join::cluster_id(&config.cluster.name, node.id, addresses, &client).await.map(Some)
+}
+
+/// Replaces the wildcard address with loopback.
+fn from_this_machine(mut address: SocketAddr) -> SocketAddr {
+    match address.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
+        IpAddr::V4(_) | IpAddr::V6(_) => {}
+    }
+    address
+}
+
+async fn run(prepared: Prepared, layout: Layout, owner: &mut Owner) -> Result<(), Error> {
+    let Prepared { start, first_start, listeners, started } = prepared;
+    let probe = Probe::default();
+    let Owner { started: report, asks_ready, asks_to_stop } = owner;
+    let serving = async {
+        if layout == Layout::Alone {
+            record_addresses(&probe).await;
+        }
+        drop(report.send(Ok(started)));
+        answer_all(&probe, asks_ready).await;
+    };
+    let until_stop = async {
+        tokio::select! {
+            () = serving => {}
+            _ = asks_to_stop.wait_for(|asks| *asks) => {}
+        }
+    };
+    Ok(node::run(start, first_start, listeners, &probe, until_stop).await?)
+}
+
+/// Clients learn addresses from the list of members, and an old port may be another node's now.
+async fn record_addresses(probe: &Probe) {
+    let deadline = Instant::now() + Duration::from_secs(10);
+    let recorded = match await_ready(probe, Some(deadline)).await {
+        Ok(()) => probe.record_addresses().await.map_err(|failure| failure.message),
+        Err(error) => Err(error.to_string()),
+    };
+    if let Err(why) = recorded {
+        log::warn!("node: the list of members may still have this node's earlier ports: {why}");
+    }
+}
+
+async fn answer_all(probe: &Probe, questions: &mut mpsc::UnboundedReceiver<AskReady>) {
+    let mut waiting = JoinSet::new();
+    while let Some(AskReady { deadline, mut answer }) = questions.recv().await {
+        while waiting.try_join_next().is_some() {}
+        let probe = probe.clone();
+        waiting.spawn_local(async move {
+            tokio::select! {
+                ready = await_ready(&probe, deadline) => drop(answer.send(ready)),
+                () = answer.closed() => {}
+            }
+        });
+    }
+}
+
+async fn await_ready(probe: &Probe, deadline: Option<Instant>) -> Result<(), Error> {
+    let mut pause = POLL_INTERVAL;
+    loop {
+        let why = match tokio::time::timeout(Duration::from_secs(1), probe.check()).await {
+            Ok(Some(alive)) => alive.not_ready,
+            Ok(None) | Err(_) => Some("its Raft loop does not answer".to_owned()),
+        };
+        let Some(why) = why else { return Ok(()) };
+        if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+            let text = format!("the node is not ready: {why}");
+            return Err(Error::new(ErrorKind::NotReady, "not_ready", text));
+        }
+        tokio::time::sleep(pause).await;
+        pause = (pause + POLL_INTERVAL).min(10 * POLL_INTERVAL);
+    }
+}
+
+fn await_unlocked(data_dir: &Path) {
+    let deadline = Instant::now() + UNLOCK_WAIT;
+    while data_dir::is_locked(data_dir) && Instant::now() < deadline {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// How a node ended that did not halt.
+pub(crate) fn outcome(lived: &Result<(), Error>) -> Ended {
+    lived.as_ref().map_or_else(|error| Ended::Broken(error.to_string()), |()| Ended::Stopped)
+}
