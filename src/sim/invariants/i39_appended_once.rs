@@ -1,10 +1,13 @@
 //! I39: a leader does not append a write whose first copy of its term still waits in its log.
+//!
+//! The exception is a write that the same node appended in an earlier term. A repeat of that copy
+//! may still be queued at the state machine, and is appended if the session has no reply for it.
 
 use std::collections::BTreeMap;
 
 use quorate_core::kv::Command;
 use quorate_core::raft::RoleKind;
-use quorate_core::types::{Entry, Index, Payload, Term};
+use quorate_core::types::{Entry, Index, NodeId, Payload, Term};
 
 use super::Invariant;
 use crate::facts::Fact;
@@ -14,6 +17,8 @@ use crate::known::Known;
 #[derive(Debug, Default)]
 pub(super) struct AppendedOnce {
     first_copies: BTreeMap<(Term, [u64; 3]), Index>,
+    /// The first term in which each node appended each write.
+    first_terms: BTreeMap<(NodeId, [u64; 3]), Term>,
 }
 
 /// The token, session and id of a session's write.
@@ -44,7 +49,8 @@ impl Invariant for AppendedOnce {
             let Some(write) = write_of(entry) else { continue };
             let index = entry.index;
             let first = *self.first_copies.entry((entry.term, write)).or_insert(index);
-            if first < index && first > image.applied {
+            let first_term = *self.first_terms.entry((*node, write)).or_insert(entry.term);
+            if first < index && first > image.applied && first_term == entry.term {
                 return Err(format!("node {node} appends at {index} what waits at {first}"));
             }
         }

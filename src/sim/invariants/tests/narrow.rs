@@ -30,3 +30,15 @@ fn a_write_that_waits_is_not_appended_again() {
     feed.stage(1, &entries(vec![write(3, 1, &put(7, 2, "a"))])).unwrap();
     feed.stage(1, &entries(vec![write(4, 1, &put(7, 1, "a"))])).unwrap_err();
 }
+
+#[test]
+fn a_repeat_from_the_leaders_earlier_term_may_get_a_second_entry() {
+    let mut feed = Feed::of("I39");
+    feed.drain(&status(1, RoleKind::Leader, 1, [1; 4])).unwrap();
+    feed.stage(1, &entries(vec![write(2, 1, &put(7, 1, "a"))])).unwrap();
+    feed.drain(&status(1, RoleKind::Leader, 2, [1; 4])).unwrap();
+    feed.stage(1, &entries(vec![write(3, 2, &put(7, 1, "a"))])).unwrap();
+    feed.stage(1, &entries(vec![write(4, 2, &put(7, 1, "a"))])).unwrap();
+    feed.stage(1, &entries(vec![write(5, 2, &put(7, 2, "a"))])).unwrap();
+    feed.stage(1, &entries(vec![write(6, 2, &put(7, 2, "a"))])).unwrap_err();
+}
