@@ -219,6 +219,19 @@ async fn a_node_joins_a_cluster_of_binaries_and_hears_that_it_was_removed() {
 }
 
 #[tokio::test]
+async fn a_node_that_returns_with_an_empty_directory_hears_that_it_is_refused() {
+    let cluster = Setup::new(quorate(), 3).prepare();
+    let configs = [1, 2, 3].map(|id| Config::load(&cluster.config).unwrap().node(id));
+    let mut nodes = start_all(&configs).await;
+    nodes.pop();
+    std::fs::remove_dir_all(cluster.data_dir(3)).unwrap();
+    let node = Node::start(configs[2].clone()).await.unwrap();
+    let error = node.ready_within(PATIENCE).await.unwrap_err();
+    assert!(error.to_string().contains("member replace 3"), "{error}");
+    assert!(matches!(node.ended().await, Ended::Refused(_)));
+}
+
+#[tokio::test]
 async fn the_client_uses_the_tls_of_its_node_and_the_token_of_the_program() {
     let more = "[tls]\nmode = 'require'\nclient_certificates = true\n";
     let cluster = Setup::new(quorate(), 1).more(more).prepare();

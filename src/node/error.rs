@@ -154,6 +154,16 @@ impl Ended {
         }
     }
 
+    /// The error for a node that ended before it had started.
+    pub(crate) fn start_error(&self) -> Error {
+        let kind = match self {
+            Self::Disk(_) => ErrorKind::Disk,
+            Self::Removed | Self::Refused(_) => ErrorKind::WrongData,
+            Self::Stopped | Self::Broken(_) => ErrorKind::Internal,
+        };
+        Error::new(kind, "ended", self.to_string())
+    }
+
     /// The error for a caller that needed the node to run.
     pub(crate) fn error(&self) -> Error {
         Error::new(ErrorKind::Ended, "ended", format!("the node has ended: {self}"))

@@ -63,7 +63,7 @@ impl Node {
         let started = tokio::select! {
             biased;
             Some(started) = reported.recv() => started?,
-            ended = thread.end.wait() => return Err(ended.error()),
+            ended = thread.end.wait() => return Err(ended.start_error()),
         };
         Ok(Self { started, asks_ready, thread })
     }

@@ -167,7 +167,7 @@ async fn a_panic_during_the_start_is_an_error() {
     }
     TRAP.set("log: new");
     let (kind, text) = refusal(Config::temporary().unwrap()).await;
-    assert!(kind == ErrorKind::Ended && text.contains("the trap"), "{text}");
+    assert!(kind == ErrorKind::Internal && text.contains("the trap"), "{text}");
 }
 
 #[tokio::test]

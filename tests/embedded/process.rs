@@ -72,9 +72,8 @@ fn a_thousand_starts_and_stops_leave_no_thread_descriptor_or_file() {
     start_and_stop(2);
     let before = held();
     let in_parallel = |count| {
-        std::thread::scope(|scope| {
-            (0..4).for_each(|_| drop(scope.spawn(move || start_and_stop(count))))
-        });
+        let lanes = [(); 4].map(|()| std::thread::spawn(move || start_and_stop(count)));
+        lanes.into_iter().for_each(|lane| lane.join().unwrap());
     };
     in_parallel(50);
     let memory = resident_mib();
