@@ -4,7 +4,7 @@
 //! trusted to clean up. So a panic, or any error on the durability path, halts the node:
 //!
 //! 1. The failing thread marks the node's [`Fate`]. Every task checks that mark before it runs
-//!    ([`tasks`](super::tasks)), and its thread then parks for ever. No actor is dropped, because
+//!    (`tasks.rs`), and its thread then parks for ever. No actor is dropped, because
 //!    dropping one runs its code.
 //! 2. The listeners close, so that waiting connections cannot use up the process's descriptors.
 //! 3. Once the thread that serves the connections has parked, the node's owner hears the reason.
