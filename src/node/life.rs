@@ -9,7 +9,8 @@ use quorate_actors::shared::fatal::Fate;
 use quorate_actors::shared::first_start::FirstStart;
 use quorate_client::{Builder, Client, Security};
 use quorate_config::this_machine;
-use quorate_store::data_dir::{self, DataDir};
+use quorate_store::data_dir::DataDir;
+use quorate_store::locks;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
@@ -197,7 +198,7 @@ async fn await_ready(probe: &Probe, deadline: Option<Instant>) -> Result<(), Err
 
 fn await_unlocked(data_dir: &Path) {
     let deadline = Instant::now() + UNLOCK_WAIT;
-    while data_dir::is_locked(data_dir) && Instant::now() < deadline {
+    while locks::is_locked(data_dir) && Instant::now() < deadline {
         std::thread::sleep(POLL_INTERVAL);
     }
 }

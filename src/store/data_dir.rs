@@ -358,18 +358,6 @@ pub fn refuse_unfinished(path: &Path) -> Result<(), DataDirError> {
     }
 }
 
-/// Whether any lock in a data directory is held. The locks of a node that has stopped can outlive
-/// it for a moment: in sled's threads, or in a child process that has not called `exec` yet.
-#[must_use]
-pub fn is_locked(path: &Path) -> bool {
-    let files = ["LOCK", "state/db", "log/db"].map(|name| File::open(path.join(name)));
-    files.into_iter().flatten().any(|file| match file.try_lock() {
-        // Closing the file would not unlock it if a child process has just inherited it.
-        Ok(()) => file.unlock().is_err(),
-        Err(error) => matches!(error, TryLockError::WouldBlock),
-    })
-}
-
 /// Creates a directory if needed, and locks it.
 pub(super) fn take(path: &Path) -> Result<File, DataDirError> {
     if DataDir::is_new(path) {
