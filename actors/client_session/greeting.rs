@@ -1,7 +1,5 @@
 //! Handles `hello`, which opens a session, resumes one, or asks for none.
 
-use std::sync::atomic::Ordering;
-
 use actix::prelude::*;
 use quorate_core::kv::Command;
 use quorate_core::types::Index;
@@ -72,7 +70,7 @@ impl ClientSessionActor {
             cluster: view.cluster().to_owned(),
             version: view.version().to_owned(),
             limits: self.shared.limits,
-            store: view.store.load(Ordering::Relaxed),
+            store: view.store().0,
             next_id,
         }
     }

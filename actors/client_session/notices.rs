@@ -5,7 +5,6 @@
 //! many.
 
 use std::collections::VecDeque;
-use std::sync::atomic::Ordering;
 
 use actix::prelude::*;
 use bytes::BytesMut;
@@ -78,7 +77,7 @@ impl ClientSessionActor {
                         if let Err(failure) = &result {
                             self.shared.metrics.failed(failure.code.as_str());
                         }
-                        let store = self.shared.view.store.load(Ordering::Relaxed);
+                        let store = self.shared.view.store();
                         encode_watch_answer(&mut message, id, &result, store);
                     }
                     Notice::End(failure) => encode_answer(&mut message, id, &Err(failure)),

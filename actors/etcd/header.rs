@@ -1,8 +1,6 @@
 //! The header of every response, and the ids in it.
 
-use std::sync::atomic::Ordering;
-
-use quorate_core::types::NodeId;
+use quorate_core::types::{NodeId, StoreId};
 use quorate_etcd::messages::{Response, ResponseHeader};
 
 use super::{Api, Call};
@@ -28,9 +26,9 @@ impl Call {
     pub(super) fn header(&self, revision: u64) -> ResponseHeader {
         let view = &self.shared().view;
         // The store's number changes with a restore, which makes clients drop their caches.
-        let cluster_id = match view.store.load(Ordering::Relaxed) {
-            0 => view.cluster_id(),
-            store => store,
+        let cluster_id = match view.store() {
+            StoreId::UNKNOWN => view.cluster_id().0,
+            store => store.0,
         };
         let raft = view.lock();
         ResponseHeader {

@@ -158,7 +158,7 @@ impl Web {
 
     /// The store's unique number.
     fn store(&self) -> u64 {
-        self.shared.view.cluster_id()
+        self.shared.view.cluster_id().0
     }
 
     fn check_sizes(&self, key: &Bytes, value: usize) -> Result<(), Failure> {

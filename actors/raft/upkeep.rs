@@ -8,7 +8,7 @@ use actix::prelude::*;
 use bytes::Bytes;
 use quorate_core::kv::{Command, Timed};
 use quorate_core::raft::Input;
-use quorate_core::types::{Moment, Ticket};
+use quorate_core::types::{Moment, StoreId, Ticket};
 
 use super::{RaftActor, Waiting};
 use crate::messages::reply::Reply;
@@ -77,10 +77,11 @@ impl RaftActor {
 
     /// On the leader, proposes the store's number and history size once all members support them.
     pub(super) fn initialize_store(&mut self, ctx: &mut Context<Self>) {
-        let store = self.view.store.load(Ordering::Relaxed);
+        let store = self.view.store();
         let history = self.view.history_bytes.load(Ordering::Relaxed);
         self.view.levels.follow(store, self.node.has_applied_earlier_terms());
-        let name = (store == 0).then(|| Command::NameStore { number: levels::draw() });
+        let name =
+            (!store.is_known()).then(|| Command::NameStore { number: StoreId(levels::draw()) });
         let keep = Command::KeepHistory { bytes: self.history_bytes };
         let lacks = name.into_iter().chain((history != self.history_bytes).then_some(keep));
         let readable = lacks.filter(|command| levels::all_read(command, &self.view));

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use quorate_core::kv::{Command, WriteOp, drawn};
 use quorate_core::levels::{Levels as Known, V0_1, of_command};
-use quorate_core::types::{Membership, NodeId};
+use quorate_core::types::{Membership, NodeId, StoreId};
 use quorate_core::wire::client::{Failure, MemberLevel, Op};
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, http};
@@ -64,9 +64,9 @@ impl Levels {
     }
 
     /// See [`Known::follow`].
-    pub(crate) fn follow(&self, store_number: u64, is_current: bool) {
+    pub(crate) fn follow(&self, store: StoreId, is_current: bool) {
         if !self.allows_everything() {
-            self.change(|known| known.follow(store_number, is_current));
+            self.change(|known| known.follow(store, is_current));
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_core::kv::Page;
 use quorate_core::raft;
-use quorate_core::types::NodeId;
+use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::watch::Bounds;
 use quorate_core::wire::client::Limits;
 
@@ -20,7 +20,7 @@ pub struct Settings {
     /// The cluster's name.
     pub cluster: String,
     /// The cluster's id, from its first membership.
-    pub cluster_id: u64,
+    pub cluster_id: ClusterId,
     /// The incarnation of this node's disk.
     pub incarnation: u64,
     /// Whether the node joined an existing cluster.

@@ -92,7 +92,7 @@ impl StateMachineActor {
     /// Publishes the tokens, the store's number and the history size in the view.
     fn show(&self) {
         self.view.access.show(self.state.access(), self.state.position());
-        self.view.store.store(self.state.store(), Ordering::Relaxed);
+        self.view.set_store(self.state.store());
         self.view.levels.note_used(self.state.used_level());
         let history = self.state.history().shared_bound().unwrap_or(u64::MAX);
         self.view.history_bytes.store(history, Ordering::Relaxed);

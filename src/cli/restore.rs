@@ -5,7 +5,7 @@ use std::path::Path;
 use quorate_core::kv::Outline;
 use quorate_core::kv::backup::Head;
 use quorate_core::store::StoreError;
-use quorate_core::types::{HardState, NodeId};
+use quorate_core::types::{ClusterId, HardState, NodeId};
 use quorate_core::wal::{Identity, Keep, Options};
 use quorate_node::founding::lock_if_unused;
 use quorate_node::settings::{cluster_id, membership};
@@ -89,14 +89,14 @@ fn refused(error: &DataDirError) -> Failed {
 
 /// Derives an id that differs from the original cluster's, and from that of any restore with a
 /// different state or configuration.
-fn new_cluster_id(config: &Config, head: &Head, state: &Outline) -> u64 {
+fn new_cluster_id(config: &Config, head: &Head, state: &Outline) -> ClusterId {
     let summary = state.summary();
     let salt = format!("{} {:x} {:x} {}", head.position, head.hash, summary.hash, summary.revision);
     let salt = xxhash_rust::xxh3::xxh3_64(salt.as_bytes());
-    cluster_id(&config.cluster.name, &membership(config)) ^ (salt >> 11)
+    ClusterId(cluster_id(&config.cluster.name, &membership(config)).0 ^ (salt >> 11))
 }
 
-fn wanted(config: &Config, node: &Node, cluster_id: u64) -> Wanted {
+fn wanted(config: &Config, node: &Node, cluster_id: ClusterId) -> Wanted {
     let cluster_name = config.cluster.name.clone();
     Wanted { cluster_name, cluster_id, node: node.id, joins: false }
 }
@@ -105,7 +105,7 @@ fn wanted(config: &Config, node: &Node, cluster_id: u64) -> Wanted {
 fn fill_all(
     config: &Config,
     nodes: &[&Node],
-    cluster: u64,
+    cluster: ClusterId,
     backup: Verified<'_>,
     state: &Outline,
 ) -> Result<(), Failed> {

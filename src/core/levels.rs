@@ -24,7 +24,7 @@ use bytes::Bytes;
 
 use crate::kv::{Command, WriteOp};
 use crate::raft::Status;
-use crate::types::{Index, Membership, NodeId};
+use crate::types::{Index, Membership, NodeId, StoreId};
 use crate::wire::client::{ErrorCode, Failure, MemberLevel, Op};
 
 mod needs;
@@ -80,11 +80,11 @@ impl Levels {
         self.reported.insert(node, level) != Some(level)
     }
 
-    /// Notes the applied state: the store's number, 0 for none, and whether this node leads and has
-    /// applied all earlier terms. Call it at each tick and before proposing.
-    pub fn follow(&mut self, store_number: u64, is_current: bool) {
+    /// Notes the applied state: the store's number, and whether this node leads and has applied
+    /// all earlier terms. Call it at each tick and before proposing.
+    pub fn follow(&mut self, store: StoreId, is_current: bool) {
         self.is_current = is_current;
-        if store_number != 0 && self.store < V0_2 {
+        if store.is_known() && self.store < V0_2 {
             self.store = V0_2;
             // A leader saw all members upgraded, so lower reports are out of date.
             self.reported.retain(|_, level| *level >= V0_2);

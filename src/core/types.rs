@@ -1,5 +1,6 @@
 //! Raft's basic types. Each kind of number has its own type, so that they cannot be mixed up.
 
+mod identities;
 mod unloaded;
 
 use std::fmt;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub use self::identities::{ClusterId, StoreId};
 pub use self::unloaded::Unloaded;
 pub use crate::membership::{Change, ChangeRefusal, Member, MemberRole, Membership};
 

@@ -8,7 +8,7 @@ use quorate_config::{Config, Node};
 use quorate_core::kv::StateMachine;
 use quorate_core::raft::Boot;
 use quorate_core::store::{LogStore, StoreError};
-use quorate_core::types::{Index, Membership, NodeId};
+use quorate_core::types::{ClusterId, Index, Membership, NodeId};
 use quorate_core::wal::{Identity, Keep, Options, Recovered};
 use quorate_store::aside::{self, Opened};
 use quorate_store::checkpoint::{CheckpointError, SledCheckpoints};
@@ -28,7 +28,7 @@ use crate::{Error, ErrorKind};
 pub fn prepare(
     config: &Config,
     node: &Node,
-    joins: Option<u64>,
+    joins: Option<ClusterId>,
     share: Share,
 ) -> Result<Start, Error> {
     // glibc reuses freed memory only within an arena, and hands an exited thread's arena to the
@@ -40,7 +40,7 @@ pub fn prepare(
     Ok(start)
 }
 
-fn load(config: &Config, node: &Node, joins: Option<u64>) -> Result<Start, Error> {
+fn load(config: &Config, node: &Node, joins: Option<ClusterId>) -> Result<Start, Error> {
     let first = membership(config);
     let wanted = Wanted {
         cluster_name: config.cluster.name.clone(),

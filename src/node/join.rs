@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use quorate_client::{Builder, Status};
-use quorate_core::types::NodeId;
+use quorate_core::types::{ClusterId, NodeId};
 
 use crate::{Error, ErrorKind};
 
@@ -23,7 +23,7 @@ pub async fn cluster_id(
     node: NodeId,
     addresses: &[String],
     client: &Builder,
-) -> Result<u64, Error> {
+) -> Result<ClusterId, Error> {
     let deadline = Instant::now() + JOIN_TIME;
     let mut warned = false;
     loop {
@@ -53,7 +53,7 @@ async fn status(client: &Builder, address: &str) -> Result<Status, quorate_clien
     client.connect_now().await?.status().await
 }
 
-fn id_of(status: &Status, name: &str, node: NodeId, address: &str) -> Result<u64, Error> {
+fn id_of(status: &Status, name: &str, node: NodeId, address: &str) -> Result<ClusterId, Error> {
     let theirs = &status.cluster;
     if theirs != name {
         let text = format!(
@@ -63,5 +63,5 @@ fn id_of(status: &Status, name: &str, node: NodeId, address: &str) -> Result<u64
         return Err(Error::new(ErrorKind::Config, "wrong_cluster", text));
     }
     log::info!("node: joins cluster \"{name}\" at {address}");
-    Ok(status.cluster_id)
+    Ok(ClusterId(status.cluster_id))
 }

@@ -18,6 +18,7 @@ use crate::config::{Layout, Resolved};
 use crate::loopback::{self, Addresses};
 use crate::open_files::Share;
 use crate::{Config, Ended, Error, ErrorKind, boot, exposure, founding, join, tls};
+use quorate_core::types::ClusterId;
 
 /// How often to look whether the node is ready, or its locks are free.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -110,7 +111,7 @@ async fn cluster_to_join(
     config: &quorate_config::Config,
     node: &quorate_config::Node,
     security: &Security,
-) -> Result<Option<u64>, Error> {
+) -> Result<Option<ClusterId>, Error> {
     let addresses = &config.cluster.join;
     if addresses.is_empty() || !DataDir::is_new(&node.data_dir) {
         return Ok(None);

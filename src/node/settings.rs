@@ -6,7 +6,7 @@ use quorate_actors::shared::settings::{Queues, Settings, Web};
 use quorate_config::{Config, Node};
 use quorate_core::kv::Page;
 use quorate_core::raft;
-use quorate_core::types::{Member, Membership, NodeId};
+use quorate_core::types::{ClusterId, Member, Membership, NodeId};
 use quorate_core::watch::Bounds;
 use quorate_core::wire::client::{Limits, MESSAGE_BYTES};
 use quorate_store::data_dir::DataDir;
@@ -33,12 +33,12 @@ pub fn membership(config: &Config) -> Membership {
 /// Hashes a cluster's name and initial members into an id below 2^53. Nodes that first started with
 /// different member lists get different ids, and so never act as one cluster.
 #[must_use]
-pub fn cluster_id(name: &str, membership: &Membership) -> u64 {
+pub fn cluster_id(name: &str, membership: &Membership) -> ClusterId {
     let mut text = format!("{name}\n");
     for Member { id, peer, client, .. } in &membership.members {
         text.push_str(&format!("{id} {peer} {client}\n"));
     }
-    xxhash_rust::xxh3::xxh3_64(text.as_bytes()) >> 11
+    ClusterId(xxhash_rust::xxh3::xxh3_64(text.as_bytes()) >> 11)
 }
 
 /// Builds the settings for a node's actors.

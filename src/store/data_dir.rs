@@ -16,7 +16,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use quorate_core::types::{Index, NodeId};
+use quorate_core::types::{ClusterId, Index, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::restoring;
@@ -34,7 +34,7 @@ pub struct Wanted {
     /// The cluster's name.
     pub cluster_name: String,
     /// The cluster's id; used only if the directory is new.
-    pub cluster_id: u64,
+    pub cluster_id: ClusterId,
     /// The node.
     pub node: NodeId,
     /// Whether the node joins an existing cluster; used only if the directory is new.
@@ -54,7 +54,7 @@ pub struct DataDir {
 struct Identity {
     format: u64,
     cluster: String,
-    cluster_id: u64,
+    cluster_id: ClusterId,
     node: u64,
     incarnation: u64,
     /// Whether the log's first entry has ever been durable.
@@ -192,7 +192,7 @@ impl DataDir {
 
     /// The cluster's id, as recorded when the directory was created.
     #[must_use]
-    pub fn cluster_id(&self) -> u64 {
+    pub fn cluster_id(&self) -> ClusterId {
         self.identity.cluster_id
     }
 
@@ -332,7 +332,7 @@ impl DataDir {
     pub fn is_of(path: &Path, wanted: &Wanted) -> bool {
         let Ok(Some(text)) = read(&path.join("identity.toml")) else { return false };
         parse(path, "identity.toml", &text).is_ok_and(|identity: Identity| {
-            (identity.node, identity.cluster_id) == (wanted.node.0, wanted.cluster_id & MOST)
+            (identity.node, identity.cluster_id.0) == (wanted.node.0, wanted.cluster_id.0 & MOST)
         })
     }
 
@@ -429,7 +429,7 @@ fn first_identity(path: &Path, wanted: &Wanted) -> Result<Identity, DataDirError
     let identity = Identity {
         format: FIRST_FORMAT,
         cluster: wanted.cluster_name.clone(),
-        cluster_id: wanted.cluster_id & MOST,
+        cluster_id: ClusterId(wanted.cluster_id.0 & MOST),
         node: wanted.node.0,
         incarnation: u64::from_le_bytes(random) & MOST,
         initialized: false,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_core::store::LogStore;
-use quorate_core::types::{Entry, Index, NodeId, Payload, Term};
+use quorate_core::types::{ClusterId, Entry, Index, NodeId, Payload, Term};
 use quorate_core::wal::{Identity, Options, Wal};
 use tempfile::TempDir;
 
@@ -17,7 +17,12 @@ use super::data_dir::{DataDir, Wanted};
 use super::disk::Disk;
 
 fn wanted(node: u64, cluster: &str) -> Wanted {
-    Wanted { cluster_name: cluster.to_owned(), cluster_id: 5, node: NodeId(node), joins: false }
+    Wanted {
+        cluster_name: cluster.to_owned(),
+        cluster_id: ClusterId(5),
+        node: NodeId(node),
+        joins: false,
+    }
 }
 
 fn code(dir: &TempDir, wanted: &Wanted) -> Option<(i32, String)> {
@@ -35,9 +40,9 @@ fn a_directory_remembers_its_identity_and_its_peers() {
     first.remember(NodeId(2), Index(9), 43).unwrap();
     let incarnation = first.incarnation();
     drop(first);
-    let other_id = Wanted { cluster_id: 6, ..wanted(1, "demo") };
+    let other_id = Wanted { cluster_id: ClusterId(6), ..wanted(1, "demo") };
     let again = DataDir::open(dir.path(), &other_id).unwrap();
-    assert_eq!((again.cluster_id(), again.incarnation()), (5, incarnation));
+    assert_eq!((again.cluster_id(), again.incarnation()), (ClusterId(5), incarnation));
     assert_eq!(again.known_incarnation(NodeId(2), Index(0)), Some(42));
     assert_eq!(again.known_incarnation(NodeId(2), Index(9)), Some(43));
     assert_eq!(again.known_incarnation(NodeId(3), Index(0)), None);
@@ -77,7 +82,7 @@ fn a_log_without_an_identity_or_an_unreadable_identity_is_damage_76() {
 #[test]
 fn the_log_over_real_files_comes_back() {
     let dir = TempDir::new().unwrap();
-    let identity = Identity { cluster: 1, node: NodeId(1), incarnation: 2 };
+    let identity = Identity { cluster: ClusterId(1), node: NodeId(1), incarnation: 2 };
     let options = Options { segment_bytes: 20_000, preallocate_bytes: 8_192, identity };
     let open = || Wal::open(Arc::new(Disk::new(dir.path())), options).unwrap();
     let mut all = Vec::new();

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::kv::backup::Writer;
 use quorate_core::kv::{self, StateMachine, WriteOp};
-use quorate_core::types::{Entry, Payload, Term};
+use quorate_core::types::{ClusterId, Entry, Payload, Term};
 use quorate_harness::{Setup, run, run_with_input, wait_for};
 
 use super::{names, quorate};
@@ -25,7 +25,7 @@ fn backup_of(keys: u64, value_bytes: usize) -> Vec<u8> {
         let payload = Payload::Command(command.encode());
         state.apply(&Entry { term: Term(1), index: state.applied().next(), payload });
     }
-    Writer::new(state, "test", 1, "0.2.0").collect::<Vec<_>>().concat()
+    Writer::new(state, "test", ClusterId(1), "0.2.0").collect::<Vec<_>>().concat()
 }
 
 /// Starts a server that answers one request with `backup`, and returns its address.

@@ -1,6 +1,5 @@
 //! Binds clients' connections to the tunnel, and releases them.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -47,7 +46,7 @@ impl TunnelActor {
     fn situation(&self, now: Moment, status: &Status) -> Situation {
         let view = &self.shared.view;
         let accepts = |leader| distance::accepts(view, &status.membership, leader);
-        let has_store = view.store.load(Ordering::Relaxed) != 0;
+        let has_store = view.store().is_known();
         let is_fit = has_store && status.is_kept_up(now) && now >= self.suspended_until;
         Situation {
             node: status.id,

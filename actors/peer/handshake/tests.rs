@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::*;
 use crate::shared::view::Standing;
 use quorate_core::raft;
-use quorate_core::types::Membership;
+use quorate_core::types::{ClusterId, Membership};
 
 #[derive(Default)]
 struct Memory(BTreeMap<(NodeId, Index), u64>);
@@ -27,7 +27,7 @@ pub(crate) fn settings(id: u64, secret: Option<&[u8]>) -> Settings {
     Settings {
         id: NodeId(id),
         cluster: "demo".into(),
-        cluster_id: 7,
+        cluster_id: ClusterId(7),
         incarnation: 100 + id,
         joined: false,
         version: "0".into(),
@@ -73,7 +73,7 @@ fn each_difference_is_refused_by_its_own_reason() {
     };
     assert_eq!(other(|hello| hello.version = 9), Some(RefusedWhy::Version));
     assert_eq!(other(|hello| hello.cluster = "prod".into()), Some(RefusedWhy::Cluster));
-    assert_eq!(other(|hello| hello.cluster_id = 8), Some(RefusedWhy::Cluster));
+    assert_eq!(other(|hello| hello.cluster_id = ClusterId(8)), Some(RefusedWhy::Cluster));
     assert_eq!(other(|hello| hello.to = NodeId(3)), Some(RefusedWhy::Node));
     assert_eq!(other(|hello| hello.from = NodeId(1)), Some(RefusedWhy::Node));
 }

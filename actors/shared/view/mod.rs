@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_core::raft::{RoleKind, Status};
-use quorate_core::types::{Index, Membership, NodeId};
+use quorate_core::types::{ClusterId, Index, Membership, NodeId, StoreId};
 use quorate_core::wire::client::{Leader, MemberInfo};
 
 use crate::shared::age::{Age, Way};
@@ -67,8 +67,8 @@ pub struct View {
     pub first_start: Gate,
     /// The feature levels that the other nodes support.
     pub levels: Levels,
-    /// The store's number, as applied here; 0 for none.
-    pub store: AtomicU64,
+    /// See [`View::store`].
+    store: AtomicU64,
     /// The cluster-wide history size; `u64::MAX` if each node uses its own setting.
     pub history_bytes: AtomicU64,
     /// The tokens and their rights, as applied here.
@@ -90,7 +90,7 @@ pub struct View {
     /// The client addresses of recently removed members.
     pub(crate) former: former::FormerAddresses,
     cluster: String,
-    cluster_id: u64,
+    cluster_id: ClusterId,
     version: String,
     raft: Mutex<Status>,
     members_changed: AtomicU64,
@@ -172,8 +172,18 @@ impl View {
     }
 
     /// The cluster's id.
-    pub fn cluster_id(&self) -> u64 {
+    pub fn cluster_id(&self) -> ClusterId {
         self.cluster_id
+    }
+
+    /// The store's number, as applied here.
+    pub fn store(&self) -> StoreId {
+        StoreId(self.store.load(Ordering::Relaxed))
+    }
+
+    /// Publishes the number of the applied state's store.
+    pub(crate) fn set_store(&self, store: StoreId) {
+        self.store.store(store.0, Ordering::Relaxed);
     }
 
     /// The binary's version.

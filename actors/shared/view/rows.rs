@@ -36,8 +36,8 @@ impl View {
         let ends = ends_soon(&self.tls).then(|| client::CERTIFICATE_ENDS.to_owned());
         client::Status {
             cluster: self.cluster.clone(),
-            cluster_id: self.cluster_id,
-            store: self.store.load(Ordering::Relaxed),
+            cluster_id: self.cluster_id.0,
+            store: self.store().0,
             version: self.version.clone(),
             commit_index: raft.commit_index.max(summary.applied.0),
             applied_index: summary.applied.0,

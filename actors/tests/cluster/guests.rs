@@ -6,7 +6,7 @@
 
 use quorate_actors::peer::handshake::{nonce, prove};
 use quorate_actors::shared::levels::{HEADER, LEVEL};
-use quorate_core::types::NodeId;
+use quorate_core::types::{ClusterId, NodeId};
 use quorate_core::wire::client::LeaseOp;
 use quorate_core::wire::peer::{
     Handshake, PROTOCOL_VERSION, PeerHello, Prover, RAFT_PATH, decode_handshake, encode_handshake,
@@ -38,7 +38,7 @@ async fn shake_hands(mut guest: Guest, to: u64, from: u64, address: &str) -> Res
     let hello = PeerHello {
         version: PROTOCOL_VERSION,
         cluster: "test".to_owned(),
-        cluster_id: 7,
+        cluster_id: ClusterId(7),
         from: NodeId(from),
         to: NodeId(to),
         incarnation: from,

@@ -16,7 +16,7 @@ use quorate_actors::shared::fatal::Fate;
 use quorate_actors::shared::settings::{Queues, Settings, Web};
 use quorate_core::kv::StateMachine;
 use quorate_core::raft::{self, Boot};
-use quorate_core::types::{Member, Membership, NodeId};
+use quorate_core::types::{ClusterId, Member, Membership, NodeId};
 use quorate_core::wire::client::{
     Hello, Limits, Op, RawReply, Replies, Success, decode_success, encode_request,
 };
@@ -93,7 +93,7 @@ fn start(
     let settings = Settings {
         id: member.id,
         cluster: "test".into(),
-        cluster_id: 7,
+        cluster_id: ClusterId(7),
         incarnation: member.id.0,
         joined: false,
         version: "0".into(),

@@ -5,7 +5,7 @@
 
 use quorate_actors::node::{Listeners, Probe};
 use quorate_actors::shared::fatal::Fate;
-use quorate_core::types::NodeId;
+use quorate_core::types::{ClusterId, NodeId};
 use quorate_node::open_files::Share;
 use quorate_node::settings::membership;
 use quorate_node::{boot, exposure, founding, join, tls};
@@ -86,7 +86,7 @@ fn cluster_to_join(
     config: &Config,
     node: &Node,
     join: &[String],
-) -> Result<Option<u64>, Failed> {
+) -> Result<Option<ClusterId>, Failed> {
     if !DataDir::is_new(&node.data_dir) {
         return Ok(None);
     }

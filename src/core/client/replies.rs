@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::book::Owner;
 use super::link::Link;
 use super::{Outcome, Session, Trouble};
+use crate::types::StoreId;
 use crate::wire::client::{
     ErrorCode, Failure, Hello, Op, RawReply, Replies, Success, Welcome, decode_success,
 };
@@ -68,7 +69,7 @@ impl Session {
     }
 
     fn welcomed(&mut self, welcome: Welcome) {
-        if self.meets_another_store(welcome.store) {
+        if self.meets_another_store(StoreId(welcome.store)) {
             return self.part(None, true);
         }
         self.inherit(welcome.next_id);

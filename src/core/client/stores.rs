@@ -6,13 +6,14 @@
 //! does neither, so there a revision that goes backwards reveals a different store.
 
 use super::Session;
+use crate::types::StoreId;
 use crate::wire::client::{ErrorCode, Failure, Op, Success, Transaction};
 
 /// What the client knows about the store.
 #[derive(Debug, Default)]
 pub(super) struct Store {
-    /// The store's number, or 0 until a node reports it.
-    number: u64,
+    /// The store's number, once a node has reported it.
+    number: StoreId,
     /// The highest revision seen in a reply.
     revision: u64,
     /// `(id, revision)`: replies to this id and later ones must have at least this revision.
@@ -26,14 +27,14 @@ const ID_GAP: u64 = 1 << 32;
 impl Session {
     /// Records the store number from a reply to `hello`. Returns whether the session belongs to a
     /// different store.
-    pub(super) fn meets_another_store(&mut self, number: u64) -> bool {
+    pub(super) fn meets_another_store(&mut self, number: StoreId) -> bool {
         let before = self.store.number;
-        if number != 0 {
+        if number.is_known() {
             self.store.number = number;
         }
         self.store.floor = (self.book.next_id(), self.store.revision);
         let resumed = self.session.is_some_and(|session| session != 0);
-        resumed && before != 0 && before != self.store.number
+        resumed && before.is_known() && before != self.store.number
     }
 
     /// Takes over another program's session. The node's `next_id` is above all executed ids, but
@@ -57,7 +58,7 @@ impl Session {
         let revision = revision_of(success)?;
         let (first, least) = self.store.floor;
         let session = self.session.filter(|session| *session != 0)?;
-        if self.store.number == 0 && id >= first && revision < least {
+        if !self.store.number.is_known() && id >= first && revision < least {
             self.store = Store::default();
             let text = format!(
                 "session {session} belongs to a store that no longer exists: open a new one"

@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 use super::record::KEY;
 use super::snapshot::read_chunk;
 use super::{Builder, Outline, Record, RecordError, StateMachine};
-use crate::types::Position;
+use crate::types::{ClusterId, Position};
 
 /// The first bytes of a backup.
 pub const MAGIC: &[u8; 8] = b"QRTE-BKP";
@@ -33,7 +33,7 @@ pub struct Head {
     /// The cluster's name.
     pub cluster: String,
     /// The cluster's id.
-    pub cluster_id: u64,
+    pub cluster_id: ClusterId,
     /// The version of Quorate that wrote the backup.
     pub version: String,
     /// The last log entry that the backup includes.
@@ -71,7 +71,7 @@ impl Writer {
     /// # Panics
     /// Never: writing into memory cannot fail.
     #[must_use]
-    pub fn new(state: StateMachine, cluster: &str, cluster_id: u64, version: &str) -> Self {
+    pub fn new(state: StateMachine, cluster: &str, cluster_id: ClusterId, version: &str) -> Self {
         let state = state.nameless();
         let summary = state.summary();
         let head = Head {

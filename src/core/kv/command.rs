@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::write::{WriteOp, is_zero};
 use crate::raft::WriteId;
+use crate::types::StoreId;
 use crate::wire::pack;
 use crate::wire::scan::{Reader, Token};
 use crate::wire::whole::whole;
@@ -60,7 +61,7 @@ pub enum Command {
     #[serde(rename = "n")]
     NameStore {
         /// A random number from [`drawn`].
-        number: u64,
+        number: StoreId,
     },
     /// Advances the cluster clock, and ends the sessions and leases whose deadline it reaches.
     #[serde(rename = "t")]

@@ -11,7 +11,7 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::record::HistoryHead;
-use crate::types::Membership;
+use crate::types::{Membership, StoreId};
 use crate::wire::client::{Failure, KeyValue, OpResult, Success};
 
 /// The tags that start each row. They are part of the hash: never reuse or renumber one.
@@ -100,8 +100,8 @@ pub(super) fn lease(numbers: [u64; 3]) -> u64 {
 }
 
 /// The hash of a store's number. It is 0 without a number, to match version 0.1.0.
-pub(super) fn store(number: u64) -> u64 {
-    if number == 0 { 0 } else { row([kind::STORE, number]) }
+pub(super) fn store(number: StoreId) -> u64 {
+    if number.is_known() { row([kind::STORE, number.0]) } else { 0 }
 }
 
 /// The hash of a history's metadata. It is not part of the state hash.

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::access::Access;
 use super::write::is_zero;
-use crate::types::{Membership, NodeId, Position};
+use crate::types::{Membership, NodeId, Position, StoreId};
 use crate::wire::client::{ErrorCode, Failure, KeyValue, Leader, Lease, OpResult, Success};
 use crate::wire::whole::whole;
 
@@ -146,8 +146,7 @@ pub(super) struct Header {
 /// Header fields added after version 0.1.0. Add new fields at the end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HeaderExtension {
-    /// The store's number; 0 without one.
-    pub(super) store: u64,
+    pub(super) store: StoreId,
     pub(super) leases: u64,
     pub(super) history: HistoryHead,
     #[serde(default)]

@@ -20,7 +20,7 @@ use super::record::{
 };
 use super::sessions::Sessions;
 use super::state::StateMachine;
-use crate::types::{Membership, Position};
+use crate::types::{Membership, Position, StoreId};
 
 /// A piece of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl StateMachine {
     #[must_use]
     pub fn nameless(self) -> Self {
         let changes = Changes::since(self.data.revision());
-        Self { store: 0, changes, ..self }
+        Self { store: StoreId::UNKNOWN, changes, ..self }
     }
 
     /// Turns this state into the initial state of a restored cluster with the given members. Drops
@@ -69,7 +69,7 @@ impl StateMachine {
         Self {
             used_level: 0,
             applied: self.applied,
-            store: 0,
+            store: StoreId::UNKNOWN,
             membership: Some(membership),
             data,
             sessions: Sessions::default(),

@@ -11,7 +11,7 @@ use super::keyed::PREFETCH_MIN_KEYS_FOR_WRITES;
 use super::sessions::Sessions;
 use super::write::WriteOp;
 use crate::levels::of_command;
-use crate::types::{Entry, Index, Membership, Payload, Position};
+use crate::types::{Entry, Index, Membership, Payload, Position, StoreId};
 use crate::wire::client::{ErrorCode, Failure, OpResult, Success};
 
 mod recall;
@@ -26,8 +26,7 @@ pub(super) const AHEAD: usize = 64;
 #[derive(Debug)]
 pub struct StateMachine {
     pub(super) applied: Position,
-    /// The store's number; 0 before it has one.
-    pub(super) store: u64,
+    pub(super) store: StoreId,
     /// The newest membership applied.
     pub(super) membership: Option<Membership>,
     pub(super) data: Data,
@@ -70,7 +69,7 @@ impl StateMachine {
     pub fn new() -> Self {
         Self {
             applied: Position::default(),
-            store: 0,
+            store: StoreId::UNKNOWN,
             membership: None,
             data: Data::default(),
             sessions: Sessions::default(),
@@ -186,7 +185,7 @@ impl StateMachine {
                 Ok(Success::Empty)
             }
             Command::NameStore { number } => {
-                self.store = if self.store == 0 { number } else { self.store };
+                self.store = if self.store.is_known() { self.store } else { number };
                 Ok(Success::Empty)
             }
             Command::Clock { advance_ms, renewed } => {
@@ -234,10 +233,10 @@ impl StateMachine {
         }
     }
 
-    /// The store's unique number, or 0 if it has none yet. A store that is recreated or restored at
+    /// The store's unique number, once it has one. A store that is recreated or restored at
     /// the same addresses gets a different number.
     #[must_use]
-    pub fn store(&self) -> u64 {
+    pub fn store(&self) -> StoreId {
         self.store
     }
 
@@ -250,8 +249,8 @@ impl StateMachine {
     /// Returns the commands still needed to initialize this store: one that gives it `number`, and
     /// one that sets its history size to `history_bytes`.
     #[must_use]
-    pub fn lacks(&self, number: u64, history_bytes: u64) -> Vec<Command> {
-        let named = (self.store == 0).then_some(Command::NameStore { number });
+    pub fn lacks(&self, number: StoreId, history_bytes: u64) -> Vec<Command> {
+        let named = (!self.store.is_known()).then_some(Command::NameStore { number });
         let is_kept = self.changes.history.shared_bound() == Some(history_bytes);
         let kept = (!is_kept).then_some(Command::KeepHistory { bytes: history_bytes });
         named.into_iter().chain(kept).collect()

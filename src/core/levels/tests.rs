@@ -1,5 +1,5 @@
 use super::*;
-use crate::types::Member;
+use crate::types::{Member, StoreId};
 use crate::wire::client::{Put, Transaction};
 
 fn members() -> Membership {
@@ -28,7 +28,7 @@ fn a_transaction_needs_the_highest_level_in_any_branch_at_any_depth() {
 #[test]
 fn a_member_that_is_down_during_an_upgrade_counts_as_old() {
     let mut levels = restarted();
-    levels.follow(0, true);
+    levels.follow(StoreId::UNKNOWN, true);
     assert!(!levels.reach(V0_2, &members()));
     assert!(!levels.numbers_sessions(&members()));
     assert_eq!(levels.too_new(&put(0), &members()), None);
@@ -45,7 +45,7 @@ fn a_member_that_is_down_after_an_upgrade_causes_no_final_refusal() {
     let command = Command::Resolve { session: 1, id: 1 }.encode();
     assert_eq!(levels.too_new(&put(7), &members()), None);
     assert!(levels.postponed(&command, &members()).unwrap().code.is_refusal());
-    levels.follow(99, true);
+    levels.follow(StoreId(99), true);
     assert_eq!(levels.too_new(&put(7), &members()), None);
     assert_eq!(levels.postponed(&command, &members()), None);
 }
@@ -66,7 +66,7 @@ fn a_report_from_before_the_upgrade_was_complete_is_dropped() {
     let mut levels = restarted();
     levels.learn(NodeId(2), V0_1);
     assert!(levels.too_new(&put(7), &members()).is_some());
-    levels.follow(99, false);
+    levels.follow(StoreId(99), false);
     assert_eq!(levels.too_new(&put(7), &members()), None);
     assert!(levels.reach(V0_2, &members()));
 }
@@ -78,7 +78,7 @@ fn update() -> WriteOp {
 #[test]
 fn a_member_of_version_0_2_0_holds_back_only_what_it_cannot_read() {
     let mut levels = restarted();
-    levels.follow(99, false);
+    levels.follow(StoreId(99), false);
     let refusal = |levels: &Levels| levels.write_too_new(&update(), &members()).unwrap().message;
     assert!(refusal(&levels).starts_with("node 2 does not answer"));
     levels.learn(NodeId(2), V0_2);

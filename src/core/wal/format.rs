@@ -5,7 +5,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::Identity;
 use crate::store::StoreError;
-use crate::types::{Entry, HardState, Index, NodeId, Payload, Position, Term};
+use crate::types::{ClusterId, Entry, HardState, Index, NodeId, Payload, Position, Term};
 
 /// The directory of the segments.
 pub(super) const DIR: &str = "log";
@@ -102,7 +102,7 @@ impl Kind {
 /// The checksum seed for a segment's records. It depends on the disk's random incarnation, so a
 /// client cannot craft a value that looks like a valid record.
 pub(super) fn seed(identity: &Identity, sequence: u64) -> u64 {
-    let numbers = [identity.cluster, identity.node.0, identity.incarnation, sequence];
+    let numbers = [identity.cluster.0, identity.node.0, identity.incarnation, sequence];
     xxh3_64(&numbers.map(u64::to_le_bytes).concat())
 }
 
@@ -132,7 +132,7 @@ impl Header {
         let HardState { term, vote } = self.hard_state;
         let numbers = [
             FORMAT,
-            self.identity.cluster,
+            self.identity.cluster.0,
             self.identity.node.0,
             self.identity.incarnation,
             self.sequence,
@@ -164,7 +164,8 @@ impl Header {
         if at(0)? != FORMAT {
             return Err(BadHeader::Format(at(0)?));
         }
-        let identity = Identity { cluster: at(1)?, node: NodeId(at(2)?), incarnation: at(3)? };
+        let identity =
+            Identity { cluster: ClusterId(at(1)?), node: NodeId(at(2)?), incarnation: at(3)? };
         let vote = at(8)?;
         let vote = (vote != 0).then_some(NodeId(vote));
         Ok(Self {

@@ -68,7 +68,7 @@ mod terms;
 mod tests;
 mod write;
 
-use crate::types::{Entry, HardState, NodeId, Position, Settled, Unloaded};
+use crate::types::{ClusterId, Entry, HardState, NodeId, Position, Settled, Unloaded};
 
 pub use format::{decode_entry, encode_entry};
 pub use replay::{Keep, Replay, Replayed};
@@ -79,7 +79,7 @@ pub use write::Wal;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster's id.
-    pub cluster: u64,
+    pub cluster: ClusterId,
     /// The node's id.
     pub node: NodeId,
     /// The incarnation of the node's disk.

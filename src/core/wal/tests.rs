@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::fs::memory::{Crash, Faults, MemoryFs, Traced};
 use crate::store::{LogStore, StoreError};
-use crate::types::{Index, Member, Membership, Payload, Term};
+use crate::types::{ClusterId, Index, Member, Membership, Payload, Term};
 
 mod cuts;
 mod damage;
@@ -20,7 +20,7 @@ mod trim;
 use model::Model;
 use trim::reclaim;
 
-const IDENTITY: Identity = Identity { cluster: 9, node: NodeId(2), incarnation: 77 };
+const IDENTITY: Identity = Identity { cluster: ClusterId(9), node: NodeId(2), incarnation: 77 };
 
 fn options(segment_bytes: u64) -> Options {
     Options { segment_bytes, preallocate_bytes: 512, identity: IDENTITY }
@@ -184,7 +184,7 @@ fn the_log_of_another_node_cluster_or_incarnation_is_refused() {
     let fs = MemoryFs::default();
     drop(open(&fs, 1 << 20).unwrap());
     for identity in [
-        Identity { cluster: 8, ..IDENTITY },
+        Identity { cluster: ClusterId(8), ..IDENTITY },
         Identity { node: NodeId(3), ..IDENTITY },
         Identity { incarnation: 1, ..IDENTITY },
     ] {

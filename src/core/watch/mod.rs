@@ -33,7 +33,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::kv::{History, KeyChange};
-use crate::types::Moment;
+use crate::types::{Moment, StoreId};
 use crate::wire::client::{Begin, ErrorCode, EventKind, Failure, OpResult, Success, WatchOp};
 use index::{Index, Keys};
 use notices::EventEncoder;
@@ -168,7 +168,7 @@ pub struct Watches {
     /// The connections that wait for a progress report on all their watches.
     demands: BTreeMap<u64, on_demand::Demand>,
     /// The number of the store, once it has one.
-    store: u64,
+    store: StoreId,
 }
 
 impl Watches {
@@ -186,7 +186,7 @@ impl Watches {
             sweep: 0,
             due: BTreeSet::new(),
             demands: BTreeMap::new(),
-            store: 0,
+            store: StoreId::UNKNOWN,
         }
     }
 

@@ -30,7 +30,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::append;
 use super::whole::whole;
 use crate::raft::Message;
-use crate::types::{Index, NodeId, Position};
+use crate::types::{ClusterId, Index, NodeId, Position};
 
 /// The path for Raft connections, on a node's peer address.
 pub const RAFT_PATH: &str = "/v1/raft";
@@ -71,7 +71,7 @@ pub struct PeerHello {
     /// The name of the dialler's cluster.
     pub cluster: String,
     /// The id of the dialler's cluster.
-    pub cluster_id: u64,
+    pub cluster_id: ClusterId,
     /// The dialler's id.
     pub from: NodeId,
     /// The node that the dialler wants to reach.
@@ -232,7 +232,7 @@ pub fn transcript(prover: Prover, hello: &PeerHello, challenge: &Challenge) -> V
     };
     let numbers = [
         u64::from(hello.version),
-        hello.cluster_id,
+        hello.cluster_id.0,
         hello.from.0,
         hello.to.0,
         hello.incarnation,
@@ -439,7 +439,7 @@ mod tests {
         let hello = PeerHello {
             version: 1,
             cluster: "demo".into(),
-            cluster_id: 5,
+            cluster_id: ClusterId(5),
             from: NodeId(1),
             to: NodeId(2),
             incarnation: 6,

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_core::kv::{Command, Page, ReadOp, WriteOp, drawn};
 use quorate_core::order::Place;
 use quorate_core::raft::{Input, Refusal};
-use quorate_core::types::{ChangeRefusal, Index, NodeId, Ticket};
+use quorate_core::types::{ChangeRefusal, Index, NodeId, StoreId, Ticket};
 use quorate_core::wire::client::{
     DISK_HANGS, Decoded, ErrorCode, Failure, Hello, Leader, LeaseOp, Limits, Op, OpResult, Request,
     Requests, Status, Success, Welcome, encode_reply, encode_result,
@@ -246,13 +246,16 @@ impl World {
         let leader = self.leader_of(node);
         let cluster = "simulated".to_owned();
         let version = String::new();
-        let store = self.store_of(node);
+        let store = self.store_of(node).0;
         Welcome { session, node, leader, cluster, version, limits, store, next_id: 0 }
     }
 
     /// The store's id according to this node.
-    pub(super) fn store_of(&self, node: NodeId) -> u64 {
-        self.machine(node).process.as_ref().map_or(0, |process| process.state.store())
+    pub(super) fn store_of(&self, node: NodeId) -> StoreId {
+        self.machine(node)
+            .process
+            .as_ref()
+            .map_or(StoreId::UNKNOWN, |process| process.state.store())
     }
 
     /// Reads and pings keep a session alive. Returns a keep-alive command if one is due.

@@ -10,7 +10,7 @@ use quorate_core::order::Place;
 use quorate_core::raft::{Apply, Boot, Config, Node, Persist, RoleKind, Status};
 use quorate_core::store::{LogStore, StoreError};
 use quorate_core::types::{
-    HardState, Index, Member, Membership, Moment, NodeId, Position, Term, Ticket,
+    ClusterId, HardState, Index, Member, Membership, Moment, NodeId, Position, Term, Ticket,
 };
 use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal, inspect};
 use quorate_core::watch::{Bounds, Publisher};
@@ -326,7 +326,8 @@ impl Machine {
     pub(super) fn boot(&mut self, plan: &Plan, now: u64) -> Result<(Process, Started), StoreError> {
         let knobs = &plan.knobs;
         self.set_disk_faults(knobs, Faults::default());
-        let identity = Identity { cluster: 7, node: self.id, incarnation: self.incarnation };
+        let identity =
+            Identity { cluster: ClusterId(7), node: self.id, incarnation: self.incarnation };
         let segment_bytes = knobs.segment_bytes;
         let preallocate_bytes = knobs.preallocate_bytes;
         let options = Options { segment_bytes, preallocate_bytes, identity };

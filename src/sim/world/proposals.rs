@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use quorate_core::kv::{Command, Timed, drawn};
 use quorate_core::raft::Input;
-use quorate_core::types::{NodeId, Ticket};
+use quorate_core::types::{NodeId, StoreId, Ticket};
 use quorate_core::wire::client::Failure;
 use quorate_core::wire::forward::Request;
 
@@ -22,7 +22,7 @@ impl World {
         let local = machine.clock.at(now);
         let leads = machine.leads();
         let epoch = machine.epoch;
-        let number = drawn(Chance::stream(self.plan.seed, "store", id.0, epoch).draw());
+        let number = StoreId(drawn(Chance::stream(self.plan.seed, "store", id.0, epoch).draw()));
         let Some(process) = &mut self.machine_mut(id).process else { return };
         let mut lacks = process.state.lacks(number, history_bytes);
         lacks.retain(|command| self.may_found_with(id, command));

@@ -148,7 +148,7 @@ impl World {
         self.is_kept_up(node)
             && self.machine(node).process.as_ref().is_some_and(|process| {
                 Moment(self.now) >= process.relays.suspended_until
-                    && process.state.store() != 0
+                    && process.state.store().is_known()
                     && process.status.leader.is_some_and(|leader| self.level(leader) >= V0_3)
             })
     }

@@ -1,7 +1,7 @@
 //! How the log is laid out in sled's keys and values.
 
 use bytes::{Buf, Bytes};
-use quorate_core::types::{Entry, HardState, Index, NodeId, Position, Term};
+use quorate_core::types::{ClusterId, Entry, HardState, Index, NodeId, Position, Term};
 use quorate_core::wal::{Identity, decode_entry, encode_entry};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
@@ -56,7 +56,7 @@ impl Meta {
 
 /// Encodes the value of [`IDENTITY`].
 pub(super) fn encode_identity(identity: &Identity) -> Vec<u8> {
-    checked(&[FORMAT, identity.cluster, identity.node.0, identity.incarnation])
+    checked(&[FORMAT, identity.cluster.0, identity.node.0, identity.incarnation])
 }
 
 /// Decodes the value of [`IDENTITY`]. `Err` carries an unsupported format version.
@@ -65,7 +65,7 @@ pub(super) fn decode_identity(bytes: &[u8]) -> Option<Result<Identity, u64>> {
     if format != FORMAT {
         return Some(Err(format));
     }
-    Some(Ok(Identity { cluster, node: NodeId(node), incarnation }))
+    Some(Ok(Identity { cluster: ClusterId(cluster), node: NodeId(node), incarnation }))
 }
 
 fn checked(words: &[u64]) -> Vec<u8> {

@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_core::store::{LogStore, StoreError};
-use quorate_core::types::{Entry, HardState, Index, NodeId, Payload, Position, Term};
+use quorate_core::types::{ClusterId, Entry, HardState, Index, NodeId, Payload, Position, Term};
 use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal};
 use tempfile::TempDir;
 
 use crate::disk::Disk;
 use crate::sled_log::SledLog;
 
-const IDENTITY: Identity = Identity { cluster: 9, node: NodeId(2), incarnation: 77 };
+const IDENTITY: Identity = Identity { cluster: ClusterId(9), node: NodeId(2), incarnation: 77 };
 
 /// Opens the log, with retries: a closed sled releases its lock in a background thread.
 pub(super) fn open(dir: &Path) -> Result<(SledLog, Recovered), StoreError> {

@@ -14,7 +14,7 @@ use quorate_core::fs::memory::MemoryFs;
 use quorate_core::kv::{Command, StateMachine, WriteOp};
 use quorate_core::raft::Message;
 use quorate_core::store::LogStore;
-use quorate_core::types::{Entry, Index, NodeId, Payload, Position, Term};
+use quorate_core::types::{ClusterId, Entry, Index, NodeId, Payload, Position, Term};
 use quorate_core::wal::{Identity, Options, Wal};
 use quorate_core::wire::peer::{decode_messages, encode_message};
 
@@ -133,7 +133,7 @@ fn apply(criterion: &mut Criterion) {
 
 /// Measures log staging and checksums in memory, without a disk.
 fn log(criterion: &mut Criterion) {
-    let identity = Identity { cluster: 1, node: NodeId(1), incarnation: 1 };
+    let identity = Identity { cluster: ClusterId(1), node: NodeId(1), incarnation: 1 };
     let options = Options { segment_bytes: 64 << 20, preallocate_bytes: 64 << 20, identity };
     let mut bench = criterion.benchmark_group("log, in memory");
     bench.throughput(Throughput::Elements(64));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 
 use crate::client::{Config, Watcher, WatcherAction};
-use crate::types::{Moment, NodeId};
+use crate::types::{Moment, NodeId, StoreId};
 use crate::wire::client::{
     Begin, Decoded, ErrorCode, Event, EventKind, Events, Failure, KeyValue, Limits, Op, OpResult,
     Requests, Success, Watch, WatchOp, Watched, Welcome, encode_event, encode_reply,
@@ -111,7 +111,7 @@ impl Rig {
                 other => panic!("{other:?}"),
             };
             let mut out = BytesMut::new();
-            encode_watch_answer(&mut out, request.id, &answer, self.store.0);
+            encode_watch_answer(&mut out, request.id, &answer, StoreId(self.store.0));
             self.watcher.frame(self.now, &out.freeze());
         }
     }

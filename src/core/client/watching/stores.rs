@@ -10,13 +10,14 @@
 use bytes::Bytes;
 
 use super::{Asked, Watcher, WatcherAction};
+use crate::types::StoreId;
 use crate::wire::client::{ErrorCode, Failure, Get, Op, Success, decode_success};
 
 /// What the client knows about the store.
 #[derive(Debug, Default)]
 pub(super) struct Store {
-    /// The store's number, or 0 until a node reports it.
-    number: u64,
+    /// The store's number, once a node has reported it.
+    number: StoreId,
     /// The highest revision seen so far.
     revision: u64,
     /// Whether the number and the revision came from different connections, and so perhaps from
@@ -28,16 +29,15 @@ pub(super) struct Store {
 const FIRST: u64 = 2;
 
 impl Watcher {
-    /// Handles a node's store number, which is 0 if it has none. Returns whether to stay on the
-    /// node.
-    pub(super) fn meet(&mut self, number: u64) -> bool {
-        let known = std::mem::replace(&mut self.store.number, number);
-        self.store.is_doubtful |= known == 0 && self.store.revision > 0;
-        if known == 0 || known == number {
+    /// Handles a node's store number, if it has one. Returns whether to stay on the node.
+    pub(super) fn meet(&mut self, number: StoreId) -> bool {
+        let before = std::mem::replace(&mut self.store.number, number);
+        self.store.is_doubtful |= !before.is_known() && self.store.revision > 0;
+        if !before.is_known() || before == number {
             return true;
         }
-        if number == 0 {
-            self.store.number = known;
+        if !number.is_known() {
+            self.store.number = before;
             self.depart();
             return false;
         }
@@ -47,7 +47,7 @@ impl Watcher {
     }
 
     /// Checks the store and revision at which a watch began. Returns whether to stay on the node.
-    pub(super) fn compare(&mut self, number: u64, revision: u64) -> bool {
+    pub(super) fn compare(&mut self, number: StoreId, revision: u64) -> bool {
         let kept = self.meet(number);
         let falls = revision < self.store.revision;
         let is_doubtful = std::mem::take(&mut self.store.is_doubtful);
@@ -59,8 +59,8 @@ impl Watcher {
     }
 
     /// Records a store number that arrived with a watch's events.
-    pub(super) fn learn_number(&mut self, number: u64) {
-        if number != 0 {
+    pub(super) fn learn_number(&mut self, number: StoreId) {
+        if number.is_known() {
             self.store.number = number;
         }
     }

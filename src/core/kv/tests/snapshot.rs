@@ -8,7 +8,7 @@ use super::hash::any_log;
 use super::*;
 use crate::kv::backup::{Reader, Writer};
 use crate::kv::{Builder, Change, Changes, Record, drawn};
-use crate::types::{Member, Membership, NodeId};
+use crate::types::{ClusterId, Member, Membership, NodeId, StoreId};
 
 /// A store of records as a checkpoint keeps them.
 type Stored = std::collections::BTreeMap<Bytes, Bytes>;
@@ -68,7 +68,7 @@ proptest! {
     fn a_restore_from_an_outline_has_the_records_of_one_from_the_whole_state(log in any_log()) {
         let mut replica = Replica::default();
         log.iter().for_each(|command| drop(replica.apply(command)));
-        let file = Writer::new(replica.state, "test", 1, "0.2.0").collect::<Vec<_>>().concat();
+        let file = Writer::new(replica.state, "test", ClusterId(1), "0.2.0").collect::<Vec<_>>().concat();
         let reader = || {
             let mut rest = &file[..];
             let read = move |buffer: &mut [u8]| {
@@ -204,8 +204,8 @@ fn a_store_keeps_its_first_number_and_what_begins_with_its_state_has_none() {
     let mut replica = Replica::default();
     replica.write(put("a", "1")).unwrap();
     for number in [drawn(1), drawn(2)] {
-        replica.apply(&Command::NameStore { number }).unwrap();
-        assert_eq!(replica.state.store(), drawn(1));
+        replica.apply(&Command::NameStore { number: StoreId(number) }).unwrap();
+        assert_eq!(replica.state.store(), StoreId(drawn(1)));
     }
     assert_eq!(replica.state.hash(), replica.state.recompute_hash());
     assert_ne!(replica.state.hash(), replica.state.clone().nameless().hash());
@@ -214,7 +214,7 @@ fn a_store_keeps_its_first_number_and_what_begins_with_its_state_has_none() {
         builder.add_chunk(&state.chunk(&Bytes::new(), usize::MAX).bytes).unwrap();
         builder.finish().unwrap()
     };
-    assert_eq!(rebuilt(&replica.state).store(), drawn(1));
-    assert_eq!(rebuilt(&replica.state.clone().nameless()).store(), 0);
-    assert_eq!(replica.state.restored(Membership::default(), 9).store(), 0);
+    assert_eq!(rebuilt(&replica.state).store(), StoreId(drawn(1)));
+    assert_eq!(rebuilt(&replica.state.clone().nameless()).store(), StoreId::UNKNOWN);
+    assert_eq!(replica.state.restored(Membership::default(), 9).store(), StoreId::UNKNOWN);
 }

@@ -9,6 +9,7 @@ use super::{
     Admin, Begin, Consistency, Events, Expect, Failure, KeyValue, Leader, Limits, Op, OpResult,
     Resolved, Success, Watch, WatchOp, Watched, Welcome,
 };
+use crate::types::StoreId;
 use crate::wire::pack;
 
 mod access;
@@ -46,7 +47,7 @@ pub fn encode_answer(out: &mut BytesMut, id: u64, result: &OpResult) {
 }
 
 /// Appends the reply to `watch` or `unwatch`. A successful `watch` also reports the store's number.
-pub fn encode_watch_answer(out: &mut BytesMut, id: u64, result: &OpResult, store: u64) {
+pub fn encode_watch_answer(out: &mut BytesMut, id: u64, result: &OpResult, store: StoreId) {
     let Ok(Success::Watch { watch, revision }) = result else {
         return encode_answer(out, id, result);
     };
@@ -213,7 +214,7 @@ fn put_watch(out: &mut BytesMut, begin: &Begin) {
 #[must_use]
 pub fn encode_event(events: &Events) -> Bytes {
     let mut out = BytesMut::with_capacity(256);
-    put_event_head(&mut out, events.revision, 0);
+    put_event_head(&mut out, events.revision, StoreId::UNKNOWN);
     pack::array(&mut out, events.events.len());
     for event in &events.events {
         pack::map(&mut out, 2 + count([event.previous.is_some()]));
@@ -227,7 +228,7 @@ pub fn encode_event(events: &Events) -> Bytes {
 /// Encodes a progress report: an empty event list, meaning that all events up to `revision` were
 /// sent.
 #[must_use]
-pub fn encode_progress(revision: u64, store: u64) -> Bytes {
+pub fn encode_progress(revision: u64, store: StoreId) -> Bytes {
     let mut out = BytesMut::with_capacity(64);
     put_event_head(&mut out, revision, store);
     pack::array(&mut out, 0);
@@ -235,12 +236,12 @@ pub fn encode_progress(revision: u64, store: u64) -> Bytes {
 }
 
 /// Writes the part of an event result that precedes the list of events.
-fn put_event_head(out: &mut BytesMut, revision: u64, store: u64) {
+fn put_event_head(out: &mut BytesMut, revision: u64, store: StoreId) {
     pack::map(out, 1);
     pack::text(out, "event");
-    pack::map(out, 2 + count([store != 0]));
+    pack::map(out, 2 + count([store.is_known()]));
     uint(out, "revision", revision);
-    uint_unless_0(out, "store", store);
+    uint_unless_0(out, "store", store.0);
     pack::text(out, "events");
 }
 
@@ -342,15 +343,15 @@ fn put_success(out: &mut BytesMut, success: &Success) {
             pack::text(out, "members");
             out.extend_from_slice(&named);
         }
-        Success::Watch { watch, revision } => put_begun(out, *watch, *revision, 0),
+        Success::Watch { watch, revision } => put_begun(out, *watch, *revision, StoreId::UNKNOWN),
     }
 }
 
-fn put_begun(out: &mut BytesMut, watch: u64, revision: u64, store: u64) {
-    pack::map(out, 2 + count([store != 0]));
+fn put_begun(out: &mut BytesMut, watch: u64, revision: u64, store: StoreId) {
+    pack::map(out, 2 + count([store.is_known()]));
     uint(out, "watch", watch);
     uint(out, "revision", revision);
-    uint_unless_0(out, "store", store);
+    uint_unless_0(out, "store", store.0);
 }
 
 /// Starts a map with `revision` and `index`. The caller must add `more` further fields.

@@ -10,7 +10,7 @@ use super::{
     Admin, ErrorCode, Event, EventKind, Events, Failure, KeyValue, Leader, LeaseOp, Limits,
     MAX_DEPTH, MemberInfo, Op, Status, Success, WatchOp, Welcome,
 };
-use crate::types::NodeId;
+use crate::types::{NodeId, StoreId};
 use crate::wire::scan::{Reader, Token, value_len};
 
 mod access;
@@ -181,10 +181,10 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
 }
 
 /// Reads the store's number from a reply to `hello` or `watch`, or from a progress report. Returns
-/// 0 if it is absent.
+/// [`StoreId::UNKNOWN`] if it is absent.
 #[must_use]
-pub fn told_store(ok: &[u8]) -> u64 {
-    Map(ok).pick(["store"]).and_then(|[store]| uint_or(store, 0)).unwrap_or(0)
+pub fn told_store(ok: &[u8]) -> StoreId {
+    StoreId(Map(ok).pick(["store"]).and_then(|[store]| uint_or(store, 0)).unwrap_or(0))
 }
 
 /// Decodes an `event` map. Unknown keys are ignored.

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::raft::{AppendOutcome, Bid, Message, Offer, PriorityStep, Shortcut};
-use crate::types::{Entry, Index, Member, Membership, Payload, Position, Term};
+use crate::types::{ClusterId, Entry, Index, Member, Membership, Payload, Position, Term};
 use crate::wire::peer::{
     Challenge, Handshake, PeerHello, Refused, RefusedWhy, SEAL_BYTES, decode_handshake,
     decode_messages, encode_handshake, encode_message, seal_of,
@@ -111,7 +111,7 @@ fn handshake() -> impl Strategy<Value = Handshake> {
                     Handshake::Hello(PeerHello {
                         version,
                         cluster,
-                        cluster_id,
+                        cluster_id: ClusterId(cluster_id),
                         from,
                         to,
                         incarnation,

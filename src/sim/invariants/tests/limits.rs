@@ -1,6 +1,7 @@
 //! Versions, tokens, request ids and the cluster's clock: I32 to I35.
 
 use quorate_core::client::Outcome;
+use quorate_core::types::StoreId;
 use quorate_core::wire::client::{AccessOp, Get, Op, Put, Success, Token, Transaction};
 
 use super::*;
@@ -28,7 +29,7 @@ fn i32_a_new_command_or_field_is_noticed_until_the_last_member_is_upgraded() {
     for old in [nested(0), clock(vec![]), open(0), Command::CloseSession { session: 1 }] {
         assert!(holds(&old, 0), "{old:?}");
     }
-    for new in [nested(7), clock(vec![7]), open(7), Command::NameStore { number: 7 }] {
+    for new in [nested(7), clock(vec![7]), open(7), Command::NameStore { number: StoreId(7) }] {
         assert!(!holds(&new, 0), "{new:?}");
         assert!(holds(&new, 1), "{new:?}");
     }
