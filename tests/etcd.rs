@@ -20,6 +20,8 @@ mod grpc;
 mod history;
 #[path = "etcd/in_memory.rs"]
 mod in_memory;
+#[path = "etcd/lagging_rights.rs"]
+mod lagging_rights;
 #[path = "etcd/levels.rs"]
 mod levels;
 #[path = "etcd/limits.rs"]

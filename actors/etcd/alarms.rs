@@ -22,8 +22,8 @@ pub(super) async fn alarm(call: &Call, request: AlarmRequest) -> Result<AlarmRes
     let own = call.status().await?;
     let members = match AlarmAction::try_from(request.action) {
         Ok(AlarmAction::Get) => list(call, &request, &own).await?,
-        Ok(AlarmAction::Activate) => activate(call, &request, &own)?,
-        Ok(AlarmAction::Deactivate) => deactivate(call, &request, &own)?,
+        Ok(AlarmAction::Activate) => activate(call, &request, &own).await?,
+        Ok(AlarmAction::Deactivate) => deactivate(call, &request, &own).await?,
         Err(_) => {
             let text = format!("quorate: {} is not an alarm action", request.action);
             return Err(Error::new(Code::InvalidArgument, text));
@@ -70,8 +70,13 @@ fn is_short_of_space(status: &Status) -> bool {
     status.alarms.iter().any(|alarm| alarm == LOW_SPACE)
 }
 
-fn activate(call: &Call, request: &AlarmRequest, own: &Status) -> Result<BTreeSet<u64>, Error> {
-    call.may_operate("activate_alarm")?;
+async fn activate(
+    call: &Call,
+    request: &AlarmRequest,
+    own: &Status,
+) -> Result<BTreeSet<u64>, Error> {
+    call.confirm_login().await?;
+    call.may_operate("activate_alarm").await?;
     if !is_own_alarm(request, own) {
         let text = "quorate: only NOSPACE can be raised, and only for the member that is asked";
         return Err(Error::new(Code::Unimplemented, text));
@@ -82,8 +87,13 @@ fn activate(call: &Call, request: &AlarmRequest, own: &Status) -> Result<BTreeSe
 }
 
 /// Returns the member whose alarm was cleared. The alarm of a full disk stays.
-fn deactivate(call: &Call, request: &AlarmRequest, own: &Status) -> Result<BTreeSet<u64>, Error> {
-    call.may_operate("deactivate_alarm")?;
+async fn deactivate(
+    call: &Call,
+    request: &AlarmRequest,
+    own: &Status,
+) -> Result<BTreeSet<u64>, Error> {
+    call.confirm_login().await?;
+    call.may_operate("deactivate_alarm").await?;
     let was_raised = is_own_alarm(request, own)
         && call.api.raised_alarms.borrow_mut().remove(&request.member_id);
     call.audit("deactivate_alarm", Ok(()));

@@ -92,9 +92,32 @@ impl Call {
         Ok(self.client.caller.borrow())
     }
 
+    /// Checks a right, and catches up before a refusal: another node may just have granted it.
+    pub(super) async fn permit(
+        &self,
+        check: impl Fn(&Caller) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        if check(&*self.rights()?).is_ok() {
+            return Ok(());
+        }
+        if self.rights()?.has_roles() {
+            self.api.confirm().await?;
+        }
+        check(&*self.rights()?)
+    }
+
     /// Checks the rights for an operation that is neither a read nor a write.
-    pub(super) fn may(&self, op: &Op) -> Result<(), Failure> {
-        self.rights()?.may(op)
+    pub(super) async fn may(&self, op: &Op) -> Result<(), Failure> {
+        self.permit(|caller| caller.may(op)).await
+    }
+
+    /// Learns of every acknowledged revocation. A call needs this before an effect whose rights
+    /// are not checked again in the log.
+    pub(super) async fn confirm_login(&self) -> Result<(), Failure> {
+        if self.rights()?.token() != 0 {
+            self.api.confirm().await?;
+        }
+        self.check_token()
     }
 
     /// Writes an action to the audit log.
@@ -109,16 +132,13 @@ impl Call {
 
     /// This node's status. It needs no leader.
     pub(super) async fn status(&self) -> Result<Status, Failure> {
-        self.may(&Op::Status)?;
+        self.may(&Op::Status).await?;
         self.api.status().await
     }
 
     /// Reads on this node, with the consistency that `op` asks for.
     pub(super) async fn read(&self, op: ReadOp) -> OpResult {
-        if self.rights()?.may_read(&op).is_err() {
-            self.refresh_roles().await?;
-            self.rights()?.may_read(&op)?;
-        }
+        self.permit(|caller| caller.may_read(&op)).await?;
         let result = self.api.read(op.clone()).await;
         // This node may have been behind at the first check.
         self.rights()?.may_read(&op)?;
@@ -136,35 +156,24 @@ impl Call {
             WriteOp::Compact { revision } => self.act(&Op::Compact { revision }),
             _ => None,
         };
-        if self.rights().is_ok_and(|caller| caller.has_roles() && caller.may_write(&op).is_err()) {
-            self.refresh_roles().await?;
-        }
-        self.execute(self.checked_write(op), act).await
-    }
-
-    /// Catches up before a refusal: another node may just have granted a user the right.
-    async fn refresh_roles(&self) -> Result<(), Failure> {
-        if self.rights()?.has_roles() {
-            self.api.confirm().await?;
-        }
-        Ok(())
+        let allowed = self.permit(|caller| caller.may_write(&op)).await;
+        self.execute(allowed.and_then(|()| self.checked_write(op)), act).await
     }
 
     /// Changes the members or the leader.
     pub(super) async fn admin(&self, admin: Admin) -> OpResult {
         let op = Op::Admin(admin.clone());
         // The leader trusts this node's check, which must therefore use the newest rights.
-        if self.may(&op).is_ok() && !self.shared().view.leads() {
+        if self.may(&op).await.is_ok() && !self.shared().view.leads() {
             self.api.confirm().await?;
         }
         let too_new = || levels::too_new(&op, &self.shared().view).map_or(Ok(()), Err);
-        let checked = self.may(&op).and_then(|()| too_new());
+        let checked = self.rights().and_then(|caller| caller.may(&op)).and_then(|()| too_new());
         self.execute(checked.map(|()| forward::Call::Admin(admin)), self.act(&op)).await
     }
 
     fn checked_write(&self, op: WriteOp) -> Result<forward::Call, Failure> {
         let caller = self.rights()?;
-        caller.may_write(&op)?;
         check_write(&op)?;
         self.api.check_alarm(&op)?;
         levels::write_too_new(&op, &self.shared().view).map_or(Ok(()), Err)?;

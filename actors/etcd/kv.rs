@@ -38,6 +38,7 @@ pub(super) async fn compact(
     // A refusal before the write must be in the audit log too.
     let revision = request.revision.max(0).cast_unsigned();
     call.may(&Op::Compact { revision })
+        .await
         .inspect_err(|failure| call.audit(&format!("compact {revision}"), Err(failure)))?;
     Ok(call.with_header(kv::compact(call, request).await?))
 }
@@ -55,8 +56,8 @@ impl Store for Call {
         draw()
     }
 
-    fn permit(&self, op: &WriteOp) -> Result<(), Error> {
-        Ok(self.rights()?.may_write(op)?)
+    async fn permit(&self, op: &WriteOp) -> Result<(), Error> {
+        Ok(Call::permit(self, |caller| caller.may_write(op)).await?)
     }
 
     fn admit_response(&self, bytes: usize) -> Result<(), Error> {
@@ -65,6 +66,7 @@ impl Store for Call {
 
     async fn state(&self) -> Result<StateMachine, Error> {
         self.api.confirm().await?;
+        self.check_token()?;
         Ok(self.api.state().await?)
     }
 

@@ -55,7 +55,11 @@ pub(super) async fn keep_alive(
 /// Renews a lease, unless it has keys outside the caller's rights.
 async fn renew(call: &Call, lease: u64) -> OpResult {
     let op = Op::Lease(LeaseOp::KeepAlive(lease));
-    call.may(&op)?;
+    // A limited caller catches up by reading the lease's keys.
+    if !call.rights()?.is_limited() {
+        call.confirm_login().await?;
+    }
+    call.may(&op).await?;
     let is_limited = call.rights()?.is_limited();
     if is_limited
         && let Success::Lease(mut found) = call.api.read(ReadOp::Lease(lease, true)).await?

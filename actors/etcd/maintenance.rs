@@ -56,7 +56,7 @@ pub(super) async fn hash(call: &Call, _: HashRequest) -> Result<HashResponse, Er
 }
 
 pub(super) async fn hash_kv(call: &Call, request: HashKvRequest) -> Result<HashKvResponse, Error> {
-    call.may_operate("hash")?;
+    call.may_operate("hash").await?;
     // Another node may have committed the revision first.
     if request.revision > call.api.revision().await?.cast_signed() {
         call.api.confirm().await?;
@@ -92,7 +92,7 @@ pub(super) async fn defragment(
     call: &Call,
     _: DefragmentRequest,
 ) -> Result<DefragmentResponse, Error> {
-    call.may_operate("defragment")?;
+    call.may_operate("defragment").await?;
     Ok(DefragmentResponse::default())
 }
 

@@ -33,7 +33,7 @@ pub(super) async fn add(
     call: &Call,
     request: MemberAddRequest,
 ) -> Result<MemberAddResponse, Error> {
-    call.may_operate("add_member")?;
+    call.may_operate("add_member").await?;
     let peer = unused_address(call, &request.peer_urls, None).await?;
     // Concurrent calls for one address choose the same id, and the leader accepts only the first.
     let id = free_id(call);
@@ -76,7 +76,7 @@ pub(super) async fn update(
     call: &Call,
     request: MemberUpdateRequest,
 ) -> Result<MemberUpdateResponse, Error> {
-    call.may_operate("move_member")?;
+    call.may_operate("move_member").await?;
     let id = Api::node_id(request.id).ok_or(Error::MEMBER_NOT_FOUND)?;
     let peer = Some(unused_address(call, &request.peer_urls, Some(id)).await?);
     let is_waiting = call.shared().view.members().iter().any(|it| it.id == id && !is_announced(it));
@@ -99,8 +99,9 @@ pub(super) async fn move_leader(
 
 impl Call {
     /// Checks that the caller is an operator, and writes a refusal to the audit log.
-    pub(super) fn may_operate(&self, what: &str) -> Result<(), Failure> {
-        self.may(&Op::Admin(Admin::Snapshot)).inspect_err(|failure| self.audit(what, Err(failure)))
+    pub(super) async fn may_operate(&self, what: &str) -> Result<(), Failure> {
+        let allowed = self.may(&Op::Admin(Admin::Snapshot)).await;
+        allowed.inspect_err(|failure| self.audit(what, Err(failure)))
     }
 }
 

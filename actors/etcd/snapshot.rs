@@ -22,7 +22,7 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Messages, Error> {
     // The backup has every acknowledged write, and the rights are current, even on a follower.
     call.api.confirm().await?;
     let needed = [Op::Range(Range::of(KeyRange::all())), Op::Admin(Admin::Snapshot)];
-    let allowed = needed.iter().try_for_each(|op| call.may(op));
+    let allowed = call.permit(|caller| needed.iter().try_for_each(|op| caller.may(op))).await;
     call.audit("backup", allowed.as_ref().copied());
     allowed?;
     let download = std::sync::Arc::clone(&call.api.backups).try_acquire_owned();

@@ -23,7 +23,7 @@ pub trait Store {
     ///
     /// # Errors
     /// If a right is missing.
-    fn permit(&self, op: &WriteOp) -> Result<(), Error>;
+    fn permit(&self, op: &WriteOp) -> impl Future<Output = Result<(), Error>>;
 
     /// Checks that the node has memory for a response of this size. By default it has.
     ///

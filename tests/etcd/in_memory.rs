@@ -94,7 +94,7 @@ impl Store for InMemory {
         self.state.borrow().hash()
     }
 
-    fn permit(&self, _: &WriteOp) -> Result<(), Error> {
+    async fn permit(&self, _: &WriteOp) -> Result<(), Error> {
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use crate::{Gateway, Grpc, b64, start};
 
 /// What a call needs. All keys in the table are below `app/`.
 #[derive(Clone, Copy, Debug)]
-enum Right {
+pub(crate) enum Right {
     Read,
     Change,
     ReadAll,
@@ -117,7 +117,7 @@ fn coordination_calls() -> Vec<Row> {
     ]
 }
 
-const FOR_ANYBODY: [&str; 2] = ["/cluster/member/list", "/maintenance/status"];
+pub(crate) const FOR_ANYBODY: [&str; 2] = ["/cluster/member/list", "/maintenance/status"];
 const FOR_READERS: &str =
     "/auth/status /cluster/member/list /maintenance/status /maintenance/alarm";
 const FOR_OPERATORS: &str = "
@@ -146,12 +146,21 @@ fn administrative_calls() -> Vec<Row> {
     rows
 }
 
-fn table() -> Vec<Row> {
+pub(crate) fn table() -> Vec<Row> {
     [key_calls(), transactions(), coordination_calls(), administrative_calls()].concat()
 }
 
-/// The response to a call, or the first message if it is a stream.
-fn first_message(address: &str, token: Option<&str>, path: &str, request: &Value) -> String {
+/// Creates the leases and the election that the table's calls use.
+pub(crate) fn prepare(open: &Gateway) {
+    for lease in [OWN_LEASE, FOREIGN_LEASE] {
+        open.ok("/lease/grant", &json!({"ID": lease, "TTL": 600}));
+    }
+    open.ok("/kv/put", &json!({"key": b64("secret"), "lease": FOREIGN_LEASE}));
+    open.ok("/election/campaign", &json!({"name": b64("app/0"), "lease": OWN_LEASE}));
+}
+
+/// Sends a call without waiting for its response.
+pub(crate) fn send(address: &str, token: Option<&str>, path: &str, request: &Value) -> TcpStream {
     let mut socket = TcpStream::connect(address).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
     let body = request.to_string();
@@ -159,6 +168,11 @@ fn first_message(address: &str, token: Option<&str>, path: &str, request: &Value
     let head = format!("Host: {address}\r\nConnection: close\r\nContent-Length: {}", body.len());
     let call = format!("POST /v3{path} HTTP/1.1\r\n{token}{head}\r\n\r\n{body}");
     socket.write_all(call.as_bytes()).unwrap();
+    socket
+}
+
+/// The response to a call, or the first message if it is a stream.
+pub(crate) fn first_message(socket: TcpStream) -> String {
     let mut lines = BufReader::new(socket).lines().map_while(Result::ok);
     lines.find(|line| line.starts_with('{')).unwrap_or_default()
 }
@@ -175,8 +189,10 @@ fn the_table_has_every_call_of_the_api() {
 
 #[tokio::test]
 async fn each_call_is_denied_to_exactly_the_tokens_that_lack_its_right() {
-    check_table(async |address, token, path, request| first_message(address, token, path, request))
-        .await;
+    check_table(async |address, token, path, request| {
+        first_message(send(address, token, path, request))
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -191,12 +207,7 @@ async fn grpc_denies_the_same_calls() {
 async fn check_table(call: impl AsyncFn(&str, Option<&str>, &str, &Value) -> String) {
     let mut cluster = start(1, "");
     let address = cluster.endpoint(1).to_owned();
-    let open = Gateway::at(&address);
-    for lease in [OWN_LEASE, FOREIGN_LEASE] {
-        open.ok("/lease/grant", &json!({"ID": lease, "TTL": 600}));
-    }
-    open.ok("/kv/put", &json!({"key": b64("secret"), "lease": FOREIGN_LEASE}));
-    open.ok("/election/campaign", &json!({"name": b64("app/0"), "lease": OWN_LEASE}));
+    prepare(&Gateway::at(&address));
     cluster.show(&cluster.quorate(&["auth", "init"]).trimmed().success());
     let root = cluster.client().await;
     let mut wrong = Vec::new();

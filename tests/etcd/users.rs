@@ -13,15 +13,15 @@ use crate::{Gateway, b64, quorate, start};
 
 const PASSWORD: &str = "correct horse";
 
-fn user(name: &str) -> Value {
+pub(crate) fn user(name: &str) -> Value {
     json!({"name": name, "password": PASSWORD})
 }
 
-fn key(key: &str) -> Value {
+pub(crate) fn key(key: &str) -> Value {
     json!({"key": b64(key)})
 }
 
-fn log_in(node: &Gateway, name: &str) -> String {
+pub(crate) fn log_in(node: &Gateway, name: &str) -> String {
     node.ok("/auth/authenticate", &user(name))["token"].as_str().unwrap().to_owned()
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn setup_calls() -> [(&'static str, Value); 7] {
 }
 
 /// Returns a client of `root`.
-fn enable(node: &Gateway) -> Gateway {
+pub(crate) fn enable(node: &Gateway) -> Gateway {
     for (path, request) in setup_calls() {
         node.ok(path, &request);
     }

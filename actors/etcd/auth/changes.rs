@@ -35,7 +35,7 @@ pub(in crate::etcd) async fn add_user(
     call: &Call,
     request: AuthUserAddRequest,
 ) -> Result<AuthUserAddResponse, Error> {
-    permit(call, "user add")?;
+    permit(call, "user add").await?;
     if request.name.is_empty() {
         return Err(Error::USER_EMPTY);
     }
@@ -57,7 +57,7 @@ pub(in crate::etcd) async fn change_password(
     call: &Call,
     request: AuthUserChangePasswordRequest,
 ) -> Result<AuthUserChangePasswordResponse, Error> {
-    permit(call, "user passwd")?;
+    permit(call, "user passwd").await?;
     let password = hashed(call, request.password, &request.hashed_password).await?;
     execute(call, UserOp::User(request.name, UserChange::SetPassword(password))).await
 }
@@ -80,7 +80,7 @@ pub(in crate::etcd) async fn add_role(
     call: &Call,
     request: AuthRoleAddRequest,
 ) -> Result<AuthRoleAddResponse, Error> {
-    permit(call, "role add")?;
+    permit(call, "role add").await?;
     if request.name.is_empty() {
         return Err(invalid("etcdserver: role name is empty"));
     }
@@ -98,7 +98,7 @@ pub(in crate::etcd) async fn grant_permission(
     call: &Call,
     request: AuthRoleGrantPermissionRequest,
 ) -> Result<AuthRoleGrantPermissionResponse, Error> {
-    permit(call, "role grant-permission")?;
+    permit(call, "role grant-permission").await?;
     let Some(messages::Permission { perm_type, key, range_end }) = request.perm else {
         return Err(invalid("etcdserver: permission not given"));
     };
@@ -132,8 +132,9 @@ pub(in crate::etcd) async fn revoke_permission(
 }
 
 /// Refuses other callers before their request is examined or hashed. All changes need one right.
-fn permit(call: &Call, what: &str) -> Result<(), Error> {
-    let allowed = call.rights()?.may_write(&WriteOp::Users(Box::new(UserOp::Enable)));
+async fn permit(call: &Call, what: &str) -> Result<(), Error> {
+    let any_change = WriteOp::Users(Box::new(UserOp::Enable));
+    let allowed = call.permit(|caller| caller.may_write(&any_change)).await;
     Ok(allowed.inspect_err(|failure| call.audit(what, Err(failure)))?)
 }
 

@@ -110,8 +110,18 @@ pub(super) fn supervised(call: Call, responses: Messages) -> Messages {
     })
 }
 
-/// Checks that the caller has, or still has, the right to a watch.
+/// Checks that the caller has the right to a new watch.
+async fn may_begin_watch(call: &Call, watch: &Watch) -> Result<(), Error> {
+    call.authenticate()?;
+    Ok(call.may(&begin(watch)).await?)
+}
+
+/// Checks that the caller still has the right to a watch, as of the events that this node has.
 pub(super) fn may_watch(call: &Call, watch: &Watch) -> Result<(), Error> {
     call.authenticate()?;
-    Ok(call.may(&Op::Watch(WatchOp::Begin(watch.clone().into())))?)
+    Ok(call.rights()?.may(&begin(watch))?)
+}
+
+fn begin(watch: &Watch) -> Op {
+    Op::Watch(WatchOp::Begin(watch.clone().into()))
 }

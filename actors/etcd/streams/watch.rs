@@ -10,7 +10,7 @@ use quorate_etcd::watch::{Message, WatchStream};
 use tokio::time::{Instant, sleep_until};
 
 use super::encode::encode;
-use super::{OpenStream, Subscription, may_watch};
+use super::{OpenStream, Subscription, may_begin_watch, may_watch};
 use crate::etcd::call::Call;
 use crate::etcd::encoding::Encoding;
 use crate::etcd::methods::Messages;
@@ -65,7 +65,7 @@ impl Watching {
                     self.stream.receive(notices);
                 }
                 Some(request) = self.requests.next(), if self.stream.is_ready() => {
-                    self.request(request?)?;
+                    self.request(request?).await?;
                 }
                 changed = self.open.changed() => changed?,
                 () = sleep_until(self.opened + STRANGER_TIME), if is_stranger => {
@@ -75,9 +75,13 @@ impl Watching {
         }
     }
 
-    fn request(&mut self, request: Bytes) -> Result<(), Error> {
+    async fn request(&mut self, request: Bytes) -> Result<(), Error> {
         let request = self.encoding.decode(request)?;
-        if let Some(op) = self.stream.request(request, |watch| may_watch(&self.open.call, watch)) {
+        let allowed = match self.stream.watch_of(&request) {
+            Some(watch) => may_begin_watch(&self.open.call, &watch).await,
+            None => Ok(()),
+        };
+        if let Some(op) = self.stream.request(request, |_| allowed) {
             self.subscription.ask(op);
         }
         Ok(())

@@ -87,7 +87,7 @@ pub async fn compact(
 ) -> Result<CompactionResponse, Error> {
     let revision = u64::try_from(request.revision).map_err(|_| Error::COMPACTED)?;
     let op = WriteOp::Compact { revision };
-    store.permit(&op)?;
+    store.permit(&op).await?;
     let state = store.state().await?;
     if revision > state.revision() {
         return Err(Error::FUTURE_REVISION);

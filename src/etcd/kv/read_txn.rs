@@ -23,7 +23,7 @@ pub(super) async fn try_execute(
     let leaves = steps::leaves(txn).into_iter();
     let ranges: Option<Vec<_>> = leaves.map(|op| op.request_range.as_ref()).collect();
     let Some(ranges) = ranges else { return Ok(None) };
-    store.permit(&steps::with_all_ranges(txn)?)?;
+    store.permit(&steps::with_all_ranges(txn)?).await?;
     let mut reader = Reader {
         store,
         serializable: !ranges.is_empty() && ranges.iter().all(|range| range.serializable),

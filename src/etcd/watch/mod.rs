@@ -87,6 +87,12 @@ impl WatchStream {
         self.watches.values().chain(created).map(|active| &active.watch)
     }
 
+    /// The watch that a request would create, for a caller whose check of rights has to wait.
+    #[must_use]
+    pub fn watch_of(&self, request: &WatchRequest) -> Option<Watch> {
+        translate::watch(request.create_request.as_ref()?, &self.limits).ok()
+    }
+
     /// Takes a request, and returns what to ask the node. `permit` checks the caller's rights.
     ///
     /// # Panics
