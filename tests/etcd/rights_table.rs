@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_client::{Grant, Role};
 use serde_json::{Value, json};
 
+use crate::grpc::from_json::FromJson;
 use crate::{Gateway, Grpc, b64, start};
 
 /// What a call needs. All keys in the table are below `app/`.

@@ -13,6 +13,7 @@
 //! * [`disk`] makes a process's syncs and writes fail or wait, and shifts its wall clock.
 //! * [`plan`] describes faults as data, and [`nemesis`] injects them.
 //! * [`bare`] has misbehaving clients, and measures a process's memory.
+//! * [`grpc`] is a client of etcd's API.
 //! * [`browser`] drives a real browser, for the web UI.
 //! * [`workload`] records client calls and their answers, and [`judge`] checks them.
 //! * [`observer`] watches all keys and checks that no change is missed.
@@ -32,6 +33,7 @@ mod cli;
 pub mod cluster;
 pub mod course;
 pub mod disk;
+pub mod grpc;
 pub mod history;
 pub mod judge;
 pub mod ledger;

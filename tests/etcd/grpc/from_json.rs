@@ -8,11 +8,15 @@ use serde_json::{Value, json};
 
 use super::client::Grpc;
 
+pub(crate) trait FromJson {
+    /// The first response to the call at a path below `/v3`, or its error.
+    async fn post(&self, path: &str, request: &Value) -> Value;
+}
+
 macro_rules! calls {
     ($($path:literal $request:ident $response:ident)*) => {
-        impl Grpc {
-            /// The first response to the call at a path below `/v3`, or its error.
-            pub(crate) async fn post(&self, path: &str, request: &Value) -> Value {
+        impl FromJson for Grpc {
+            async fn post(&self, path: &str, request: &Value) -> Value {
                 match path {
                     $($path => {
                         post::<messages::$request, messages::$response>(self, path, request).await

@@ -4,6 +4,6 @@ mod bounds;
 mod calls;
 pub(crate) mod client;
 mod frames;
-mod from_json;
+pub(crate) mod from_json;
 mod kubernetes;
 mod streams;

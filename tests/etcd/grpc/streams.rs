@@ -9,6 +9,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::client::{Grpc, code, framed, until};
+use crate::grpc::from_json::FromJson;
 use crate::start;
 
 const CHECK: &str = "/grpc.health.v1.Health/Check";

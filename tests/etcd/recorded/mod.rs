@@ -20,6 +20,7 @@ use quorate_harness::{Running, free_addresses};
 use serde_json::Value;
 
 use crate::Gateway;
+use crate::grpc::from_json::FromJson;
 use crate::in_memory::InMemory;
 use requests::Requests;
 

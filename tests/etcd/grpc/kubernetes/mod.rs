@@ -9,6 +9,7 @@ use quorate_etcd::messages::WatchResponse;
 use serde_json::json;
 
 use super::client::{Call, Grpc, until};
+use crate::grpc::from_json::FromJson;
 use crate::start;
 
 mod cache;
