@@ -36,6 +36,8 @@ mod members;
 mod one_trip;
 #[path = "etcd/probes.rs"]
 mod probes;
+#[path = "etcd/real_clients.rs"]
+mod real_clients;
 #[path = "etcd/recorded/mod.rs"]
 mod recorded;
 #[path = "etcd/rights.rs"]
@@ -48,6 +50,8 @@ mod streams;
 mod translation;
 #[path = "etcd/users.rs"]
 mod users;
+#[path = "etcd/watch_faults.rs"]
+mod watch_faults;
 #[path = "etcd/watches.rs"]
 mod watches;
 
