@@ -1,6 +1,6 @@
 //! The header of every response, and the ids in it.
 
-use quorate_core::types::{NodeId, StoreId};
+use quorate_core::types::NodeId;
 use quorate_etcd::messages::{Response, ResponseHeader};
 
 use super::{Api, Call};
@@ -26,13 +26,10 @@ impl Call {
     pub(super) fn header(&self, revision: u64) -> ResponseHeader {
         let view = &self.shared().view;
         // The store's number changes with a restore, which makes clients drop their caches.
-        let cluster_id = match view.store() {
-            StoreId::UNKNOWN => view.cluster_id().0,
-            store => store.0,
-        };
+        let cluster_id = view.store_or_stand_in().0 | HIGH_BIT;
         let raft = view.lock();
         ResponseHeader {
-            cluster_id: cluster_id | HIGH_BIT,
+            cluster_id,
             member_id: Api::member_id(raft.id),
             raft_term: raft.term.0,
             ..ResponseHeader::at(revision)

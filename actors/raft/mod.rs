@@ -30,6 +30,7 @@ use crate::state_machine::StateMachineActor;
 
 mod handlers;
 mod members;
+mod naming;
 mod narrow;
 mod outbound;
 mod shortcuts;

@@ -8,9 +8,9 @@ use actix::prelude::*;
 use bytes::Bytes;
 use quorate_core::kv::{Command, Timed};
 use quorate_core::raft::Input;
-use quorate_core::types::{Moment, StoreId, Ticket};
+use quorate_core::types::{Moment, Ticket};
 
-use super::{RaftActor, Waiting};
+use super::{RaftActor, Waiting, naming};
 use crate::messages::reply::Reply;
 use crate::messages::{Question, Renew};
 use crate::shared::refusals::{leaving, not_leader};
@@ -80,17 +80,17 @@ impl RaftActor {
         let store = self.view.store();
         let history = self.view.history_bytes.load(Ordering::Relaxed);
         self.view.levels.follow(store, self.node.has_applied_earlier_terms());
-        let name =
-            (!store.is_known()).then(|| Command::NameStore { number: StoreId(levels::draw()) });
+        let lacks_number = naming::is_due(&self.view);
         let keep = Command::KeepHistory { bytes: self.history_bytes };
-        let lacks = name.into_iter().chain((history != self.history_bytes).then_some(keep));
-        let readable = lacks.filter(|command| levels::all_read(command, &self.view));
-        let commands: Vec<Bytes> = readable.map(|command| command.encode()).collect();
-        if commands.is_empty()
+        let lacks_history = history != self.history_bytes && levels::all_read(&keep, &self.view);
+        if !(lacks_number || lacks_history)
             || !self.pacemaker.founds_store(self.view.clock.now(), self.view.leads(), true)
         {
             return;
         }
+        let name = lacks_number.then(|| naming::command(&self.view));
+        let commands = name.into_iter().chain(lacks_history.then_some(keep));
+        let commands = commands.map(|command| command.encode()).collect();
         let tickets = self.propose_itself(commands, ctx);
         if self.node.refused().iter().any(|(refused, _)| tickets.contains(refused)) {
             self.pacemaker.founding_refused();

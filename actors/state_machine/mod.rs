@@ -91,8 +91,8 @@ impl StateMachineActor {
 
     /// Publishes the tokens, the store's number and the history size in the view.
     fn show(&self) {
+        self.view.show_store(&self.state);
         self.view.access.show(self.state.access(), self.state.position());
-        self.view.set_store(self.state.store());
         self.view.levels.note_used(self.state.used_level());
         let history = self.state.history().shared_bound().unwrap_or(u64::MAX);
         self.view.history_bytes.store(history, Ordering::Relaxed);
@@ -132,6 +132,12 @@ impl StateMachineActor {
         }
     }
 
+    /// The highest index whose questions can be answered. The backup's revision is below those of
+    /// the lost store, so a restored state answers only stale reads until it has its own.
+    fn answerable(&self) -> Index {
+        if self.state.awaits_revision() { Index(0) } else { self.state.applied() }
+    }
+
     /// Answers questions, or queues them until their index is applied. Returns those left when the
     /// time slice ends. The clock is not read after single-key reads, which are always fast.
     fn answer_for_a_while(&mut self, questions: Vec<(Index, Question)>) -> Vec<(Index, Question)> {
@@ -141,7 +147,7 @@ impl StateMachineActor {
         for (index, question) in questions.by_ref() {
             let may_be_long = question.key().is_none();
             let index = index.max(self.index_for_min_revision(&question));
-            if index <= self.state.applied() {
+            if index <= self.answerable() {
                 self.answer(question, &mut answers);
             } else {
                 self.waiting.entry(index).or_default().push(question);
@@ -182,7 +188,7 @@ impl StateMachineActor {
     /// After the state has advanced, sends these answers, then the waiting reads and watch events.
     fn publish(&mut self, mut answers: Answers, ctx: &mut Context<Self>) {
         self.show();
-        let later = self.waiting.split_off(&self.state.applied().next());
+        let later = self.waiting.split_off(&self.answerable().next());
         for question in std::mem::replace(&mut self.waiting, later).into_values().flatten() {
             self.answer(question, &mut answers);
         }

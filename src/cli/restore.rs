@@ -1,9 +1,11 @@
 //! `restore`: creates the data directories of a new cluster from a backup.
 
 use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_core::kv::Outline;
 use quorate_core::kv::backup::Head;
+use quorate_core::kv::{Jump, Outline, first_revision, longest_jump};
+use quorate_core::levels::V0_4;
 use quorate_core::store::StoreError;
 use quorate_core::types::{ClusterId, HardState, NodeId};
 use quorate_core::wal::{Identity, Keep, Options};
@@ -13,7 +15,7 @@ use quorate_node::settings::{cluster_id, membership};
 use super::args::{Common, RestoreArgs};
 use super::backup::verified::Verified;
 use super::connect::load;
-use super::output::{Failed, exit, print_line};
+use super::output::{Failed, exit, print_line, warn};
 use crate::config::{Config, Node};
 use crate::store::checkpoint::SledCheckpoints;
 use crate::store::data_dir::{DataDir, DataDirError, Wanted};
@@ -36,7 +38,8 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     }
     let first_dir = nodes.first().map_or(Path::new("."), |node| &node.data_dir);
     let (backup, state) = Verified::read(common, &args.file, first_dir)?;
-    let state = state.restored(membership(&config), args.revision_jump);
+    let jump = jump(args.revision_jump, state.summary().revision)?;
+    let state = state.restored(membership(&config), jump);
     let state = if args.without_tokens { state.without_tokens() } else { state };
     let keys = state.summary().keys;
     let revision = state.summary().revision;
@@ -57,7 +60,35 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
         let dir = node.data_dir.display();
         print_line(format_args!("n{}: {keys} keys in {dir}, revision {revision}", node.id))?;
     }
+    if jump == Jump::ToClock {
+        print_line("their first leader raises the revision to the Unix time in microseconds")?;
+        warn_of_wrong_clock(common, revision);
+    }
     print_line("start the nodes: they are a new cluster, and the old one's sessions are gone")
+}
+
+/// The jump that `--revision-jump` asks for, from the backup's revision.
+fn jump(asked: Option<u64>, revision: u64) -> Result<Jump, Failed> {
+    let longest = longest_jump(revision);
+    match asked {
+        None => Ok(Jump::ToClock),
+        Some(jump) if jump <= longest => Ok(Jump::By(jump)),
+        Some(jump) => Err(Failed::usage(format!(
+            "--revision-jump is {jump}, and must be at most {longest} for this backup: some \
+             clients cannot hold a higher revision exactly"
+        ))),
+    }
+}
+
+/// Warns while the operator can still correct the clock: any node may be the first leader.
+fn warn_of_wrong_clock(common: &Common, revision: u64) {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now_us = u64::try_from(since.as_micros()).unwrap_or(u64::MAX);
+    if first_revision(revision, now_us) != now_us {
+        let text = "this machine's clock is wrong or behind the backup's revision. Correct it \
+                    before you start the nodes, or restore with --revision-jump";
+        warn(common.json(), text);
+    }
 }
 
 /// The nodes whose directories are on this machine.
@@ -160,5 +191,9 @@ fn fill(
         log.sync()
     };
     begin().map_err(disk)?;
+    if state.awaits_revision() {
+        // An older version would take the checkpoint for damaged.
+        data.require_level(V0_4).map_err(|error| nothing_restored(&error))?;
+    }
     data.set_initialized().map_err(|error| refused(&error))
 }

@@ -44,8 +44,11 @@ pub const V0_2: u64 = 1;
 /// in advance, and whole ranges in transactions.
 pub const V0_3: u64 = 2;
 
+/// The level of version 0.4.0: transactions that check in the log that an old revision can be read.
+pub const V0_4: u64 = 3;
+
 /// The level of this version.
-pub const LEVEL: u64 = V0_3;
+pub const LEVEL: u64 = V0_4;
 
 /// What one node knows of the members' levels.
 #[derive(Clone, Debug, Default)]

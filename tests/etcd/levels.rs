@@ -1,5 +1,6 @@
 //! Requests that need every member to run this version.
 
+use quorate_core::levels::LEVEL;
 use quorate_harness::wait_until;
 use serde_json::json;
 
@@ -16,7 +17,7 @@ fn a_silent_member_holds_requests_back_only_if_it_was_never_seen_upgraded() {
     for dir in &dirs {
         let read = |name| std::fs::read_to_string(dir.join(name)).unwrap_or_default();
         wait_until("known members", || {
-            read("level") == "2\n" && read("peers.toml").contains("3 =")
+            read("level") == format!("{LEVEL}\n") && read("peers.toml").contains("3 =")
         });
     }
     (1..=3).for_each(|id| cluster.kill(id));

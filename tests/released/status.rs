@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_core::levels::LEVEL;
 use quorate_harness::proxy::{Delay, Way};
 use quorate_harness::{Cluster, Setup, split, wait_until};
 use serde_json::{Value, json};
@@ -31,7 +32,7 @@ fn released_lines_keep_their_places_and_searches_find_no_new_line() {
     let header = "NODE ROLE CLIENT TERM LAST COMMIT APPLIED LAG CONTACT STATE VERSION";
     assert_eq!(split(lines[1]), split(header));
     assert!(lines[5].starts_with("data  "), "{text}");
-    assert_eq!(lines[6], "level 2");
+    assert_eq!(lines[6], format!("level {LEVEL}"));
     for word in ["n1", "n2", "n3", "leader", "follower", "voters", "cluster", "*", "!"] {
         assert!(!lines[6..].concat().contains(word), "{word}: {text}");
     }

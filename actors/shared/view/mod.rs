@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_core::raft::{RoleKind, Status};
-use quorate_core::types::{ClusterId, Index, Membership, NodeId, StoreId};
+use quorate_core::types::{ClusterId, Index, Membership, NodeId};
 use quorate_core::wire::client::{Leader, MemberInfo};
 
 use crate::shared::age::{Age, Way};
@@ -28,6 +28,7 @@ mod conflicts;
 mod disk;
 mod former;
 mod rows;
+mod store;
 
 pub(crate) use quorate_core::health::member_rows;
 use rows::leader_of;
@@ -67,8 +68,7 @@ pub struct View {
     pub first_start: Gate,
     /// The feature levels that the other nodes support.
     pub levels: Levels,
-    /// See [`View::store`].
-    store: AtomicU64,
+    store: store::StoreView,
     /// The cluster-wide history size; `u64::MAX` if each node uses its own setting.
     pub history_bytes: AtomicU64,
     /// The tokens and their rights, as applied here.
@@ -113,7 +113,7 @@ impl View {
             access: access::AppliedAccess::default(),
             first_start: Gate::default(),
             levels: Levels::default(),
-            store: AtomicU64::new(0),
+            store: store::StoreView::default(),
             history_bytes: AtomicU64::new(u64::MAX),
             events: EventLog::default(),
             pulses: Pulses::default(),
@@ -174,16 +174,6 @@ impl View {
     /// The cluster's id.
     pub fn cluster_id(&self) -> ClusterId {
         self.cluster_id
-    }
-
-    /// The store's number, as applied here.
-    pub fn store(&self) -> StoreId {
-        StoreId(self.store.load(Ordering::Relaxed))
-    }
-
-    /// Publishes the number of the applied state's store.
-    pub(crate) fn set_store(&self, store: StoreId) {
-        self.store.store(store.0, Ordering::Relaxed);
     }
 
     /// The binary's version.
@@ -263,6 +253,9 @@ impl View {
         }
         if raft.role != RoleKind::Leader && raft.leader_contact.is_none() {
             return Some("the leader has not been heard of yet".to_owned());
+        }
+        if self.backup_revision().is_some() {
+            return Some("the restored store has no revision of its own yet".to_owned());
         }
         (!raft.caught_up)
             .then(|| format!("applied {} of {} committed", raft.applied, raft.known_commit))

@@ -123,9 +123,10 @@ pub struct RestoreArgs {
     /// Restore only this node's directory [default: all; this machine's if they have one `data_dir`]
     #[arg(long, value_parser = node_id)]
     pub id: Option<u64>,
-    /// How much to raise the revision, so that clients cannot confuse new revisions with old ones
-    #[arg(long, default_value_t = 1_000_000)]
-    pub revision_jump: u64,
+    /// Raise the revision by exactly this much [default: to the Unix time in microseconds, which is
+    /// above the old cluster's revisions]
+    #[arg(long)]
+    pub revision_jump: Option<u64>,
     /// Drop the backup's tokens and turn authentication off. By default both are restored
     #[arg(long)]
     pub without_tokens: bool,

@@ -62,6 +62,9 @@ pub enum Command {
     NameStore {
         /// A random number from [`drawn`].
         number: StoreId,
+        /// The [revision](super::first_revision) at which a restored store begins; otherwise 0.
+        #[serde(default, skip_serializing_if = "is_zero")]
+        revision: u64,
     },
     /// Advances the cluster clock, and ends the sessions and leases whose deadline it reaches.
     #[serde(rename = "t")]

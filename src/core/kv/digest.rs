@@ -99,9 +99,10 @@ pub(super) fn lease(numbers: [u64; 3]) -> u64 {
     row([kind::LEASE, number, ttl_ms, deadline_ms])
 }
 
-/// The hash of a store's number. It is 0 without a number, to match version 0.1.0.
-pub(super) fn store(number: StoreId) -> u64 {
-    if number.is_known() { row([kind::STORE, number.0]) } else { 0 }
+/// The hash of a store's number. Without one it is 0, to match version 0.1.0, unless the
+/// state awaits its revision.
+pub(super) fn store(number: StoreId, awaits_revision: bool) -> u64 {
+    if number.is_known() || awaits_revision { row([kind::STORE, number.0]) } else { 0 }
 }
 
 /// The hash of a history's metadata. It is not part of the state hash.

@@ -353,6 +353,12 @@ impl History {
         self.add(KeyChange { revision, kind, ended, key, before, now: None });
     }
 
+    /// Moves the start of a history that is still empty to after `revision`.
+    pub(super) fn begin_after(&mut self, revision: u64) {
+        self.begun_after = revision;
+        self.passed(revision);
+    }
+
     /// Advances to `revision` without recording its changes.
     pub(super) fn passed(&mut self, revision: u64) {
         self.complete_after = revision;

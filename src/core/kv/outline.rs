@@ -1,6 +1,7 @@
 //! A verified state whose keys are not in memory, for backups of any size.
 
 use super::record::{self, Record};
+use super::restored::Jump;
 use super::state::StateMachine;
 use crate::types::{Membership, Position};
 
@@ -15,14 +16,20 @@ pub struct Outline {
 impl Outline {
     /// See [`StateMachine::restored`].
     #[must_use]
-    pub fn restored(self, membership: Membership, revision_jump: u64) -> Self {
-        Self { state: self.state.restored(membership, revision_jump), ..self }
+    pub fn restored(self, membership: Membership, jump: Jump) -> Self {
+        Self { state: self.state.restored(membership, jump), ..self }
     }
 
     /// See [`StateMachine::without_tokens`].
     #[must_use]
     pub fn without_tokens(self) -> Self {
         Self { state: self.state.without_tokens(), ..self }
+    }
+
+    /// See [`StateMachine::awaits_revision`].
+    #[must_use]
+    pub fn awaits_revision(&self) -> bool {
+        self.state.awaits_revision()
     }
 
     /// The last entry applied, and its term.

@@ -151,6 +151,9 @@ pub(super) struct HeaderExtension {
     pub(super) history: HistoryHead,
     #[serde(default)]
     pub(super) access: Access,
+    /// Set only between a restore and its first leader, so that version 0.3.0 reads other states.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) awaits_revision: bool,
 }
 
 impl HeaderExtension {

@@ -53,29 +53,7 @@ impl StateMachine {
     #[must_use]
     pub fn nameless(self) -> Self {
         let changes = Changes::since(self.data.revision());
-        Self { store: StoreId::UNKNOWN, changes, ..self }
-    }
-
-    /// Turns this state into the initial state of a restored cluster with the given members. Drops
-    /// the store's number and the sessions, which belong to the old cluster. Raises the revision by
-    /// `revision_jump`, so that clients cannot mistake new revisions for ones they saw in the old
-    /// cluster.
-    #[must_use]
-    pub fn restored(self, membership: Membership, revision_jump: u64) -> Self {
-        let mut data = self.data;
-        data.set_revision(data.revision() + revision_jump);
-        data.leases.restart_all();
-        let changes = Changes::since(data.revision());
-        Self {
-            used_level: 0,
-            applied: self.applied,
-            store: StoreId::UNKNOWN,
-            membership: Some(membership),
-            data,
-            sessions: Sessions::default(),
-            access: self.access,
-            changes,
-        }
+        Self { store: StoreId::UNKNOWN, awaits_revision: false, changes, ..self }
     }
 
     /// Removes all tokens and turns access control off.
@@ -220,6 +198,7 @@ impl StateMachine {
                 leases: self.data.leases.len(),
                 history: self.history().head(),
                 access: Access::clone(&self.access),
+                awaits_revision: self.awaits_revision,
             },
         };
         Record { name: record::header_name(), value: record::encode(&header) }
@@ -393,7 +372,7 @@ impl Builder {
     pub fn finish(self) -> Result<StateMachine, RecordError> {
         let header = self.header.ok_or_else(|| RecordError("there is no header".to_owned()))?;
         let Header { applied, membership, keys, sessions, replies, hash, later, .. } = header;
-        let HeaderExtension { store, leases, history, access } = later;
+        let HeaderExtension { store, leases, history, access, awaits_revision } = later;
         let access = Arc::new(access.with_digest());
         let data = self.data;
         let changes = Changes::with_history(data.revision(), self.history);
@@ -402,6 +381,7 @@ impl Builder {
             used_level: 0,
             applied,
             store,
+            awaits_revision,
             membership,
             data,
             sessions: sessions_here,

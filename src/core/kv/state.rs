@@ -27,6 +27,8 @@ pub(super) const AHEAD: usize = 64;
 pub struct StateMachine {
     pub(super) applied: Position,
     pub(super) store: StoreId,
+    /// See [`StateMachine::awaits_revision`].
+    pub(super) awaits_revision: bool,
     /// The newest membership applied.
     pub(super) membership: Option<Membership>,
     pub(super) data: Data,
@@ -70,6 +72,7 @@ impl StateMachine {
         Self {
             applied: Position::default(),
             store: StoreId::UNKNOWN,
+            awaits_revision: false,
             membership: None,
             data: Data::default(),
             sessions: Sessions::default(),
@@ -86,6 +89,7 @@ impl StateMachine {
         Self {
             applied: self.applied,
             store: self.store,
+            awaits_revision: self.awaits_revision,
             membership: self.membership.clone(),
             data: self.data.clone(),
             sessions: self.sessions.clone(),
@@ -157,6 +161,7 @@ impl StateMachine {
     }
 
     fn execute(&mut self, index: Index, command: Command) -> OpResult {
+        self.require_revision(&command)?;
         if let Command::By { token, command } = command {
             return self.execute_by(index, token, *command);
         }
@@ -184,8 +189,8 @@ impl StateMachine {
                 self.sessions.close(session, &mut self.changes);
                 Ok(Success::Empty)
             }
-            Command::NameStore { number } => {
-                self.store = if self.store.is_known() { self.store } else { number };
+            Command::NameStore { number, revision } => {
+                self.name_store(number, revision);
                 Ok(Success::Empty)
             }
             Command::Clock { advance_ms, renewed } => {
@@ -246,11 +251,11 @@ impl StateMachine {
         &self.access
     }
 
-    /// Returns the commands still needed to initialize this store: one that gives it `number`, and
+    /// Returns the commands still needed to initialize a new store: one that gives it `number`, and
     /// one that sets its history size to `history_bytes`.
     #[must_use]
     pub fn lacks(&self, number: StoreId, history_bytes: u64) -> Vec<Command> {
-        let named = (!self.store.is_known()).then_some(Command::NameStore { number });
+        let named = (!self.store.is_known()).then_some(Command::NameStore { number, revision: 0 });
         let is_kept = self.changes.history.shared_bound() == Some(history_bytes);
         let kept = (!is_kept).then_some(Command::KeepHistory { bytes: history_bytes });
         named.into_iter().chain(kept).collect()
@@ -283,7 +288,7 @@ impl StateMachine {
         let clock_ms = self.sessions.clock_ms();
         let Position { term, index } = self.applied;
         let members = digest::membership(self.membership.as_ref());
-        let items = tally.hash.wrapping_add(digest::store(self.store));
+        let items = tally.hash.wrapping_add(digest::store(self.store, self.awaits_revision));
         let items = items.wrapping_add(self.access.digest());
         digest::state([items, index.0, term.0, members, revision, clock_ms])
     }

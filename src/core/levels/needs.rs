@@ -3,7 +3,7 @@
 //! Every variant and every field of a command is written out, without `_ =>` and `..`, so that the
 //! compiler asks for the level of a new one.
 
-use super::{V0_1, V0_2, V0_3};
+use super::{V0_1, V0_2, V0_3, V0_4};
 use crate::kv::users::{RoleChange, UserChange, UserOp};
 use crate::kv::{Command, Scan, Step, Transaction, WriteOp};
 use crate::wire::client::{
@@ -50,9 +50,8 @@ pub fn of_command(command: &Command) -> u64 {
         }
         Command::KeepAlive { session: _ } | Command::CloseSession { session: _ } => V0_1,
         Command::Clock { advance_ms: _, renewed } => of_optional(!renewed.is_empty(), V0_2),
-        Command::NameStore { number: _ }
-        | Command::KeepHistory { bytes: _ }
-        | Command::Resolve { session: _, id: _ } => V0_2,
+        Command::NameStore { number: _, revision } => of_optional(*revision != 0, V0_4).max(V0_2),
+        Command::KeepHistory { bytes: _ } | Command::Resolve { session: _, id: _ } => V0_2,
         Command::By { token: _, command } => of_command(command).max(V0_2),
         Command::Write { session: _, id: _, acked: _, value_bytes: _, op } => of_write(op),
     }

@@ -207,7 +207,7 @@ fn tokens_survive_snapshots_and_count_in_the_hash() {
     }
     let copy = builder.finish().expect("its hash fits");
     assert_eq!(copy.access(), replica.state.access());
-    let restored = copy.restored(Membership::default(), 9);
+    let restored = copy.restored(Membership::default(), crate::kv::Jump::By(9));
     assert_eq!(restored.access().tokens().count(), 1, "it is as closed as it was");
     assert_eq!(restored.without_tokens().access().tokens().count(), 0);
 }

@@ -15,6 +15,7 @@ mod pacemaker;
 mod past;
 mod read;
 mod resolve;
+mod restored;
 mod sessions;
 mod snapshot;
 mod transactions;

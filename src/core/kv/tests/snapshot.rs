@@ -6,6 +6,7 @@ use proptest::prelude::*;
 
 use super::hash::any_log;
 use super::*;
+use crate::kv::Jump;
 use crate::kv::backup::{Reader, Writer};
 use crate::kv::{Builder, Change, Changes, Record, drawn};
 use crate::types::{ClusterId, Member, Membership, NodeId, StoreId};
@@ -76,8 +77,8 @@ proptest! {
             };
             Reader::new(read).unwrap()
         };
-        let whole = reader().state(drop).unwrap().restored(Membership::default(), 7);
-        let outline = reader().outline(drop).unwrap().restored(Membership::default(), 7);
+        let whole = reader().state(drop).unwrap().restored(Membership::default(), Jump::By(7));
+        let outline = reader().outline(drop).unwrap().restored(Membership::default(), Jump::By(7));
         prop_assert_eq!(outline.summary(), whole.summary());
         let keys = reader().keys().flat_map(Result::unwrap);
         prop_assert!(outline.records(keys).eq(whole.records(&Bytes::new())));
@@ -204,7 +205,7 @@ fn a_store_keeps_its_first_number_and_what_begins_with_its_state_has_none() {
     let mut replica = Replica::default();
     replica.write(put("a", "1")).unwrap();
     for number in [drawn(1), drawn(2)] {
-        replica.apply(&Command::NameStore { number: StoreId(number) }).unwrap();
+        replica.apply(&Command::NameStore { number: StoreId(number), revision: 0 }).unwrap();
         assert_eq!(replica.state.store(), StoreId(drawn(1)));
     }
     assert_eq!(replica.state.hash(), replica.state.recompute_hash());
@@ -216,5 +217,8 @@ fn a_store_keeps_its_first_number_and_what_begins_with_its_state_has_none() {
     };
     assert_eq!(rebuilt(&replica.state).store(), StoreId(drawn(1)));
     assert_eq!(rebuilt(&replica.state.clone().nameless()).store(), StoreId::UNKNOWN);
-    assert_eq!(replica.state.restored(Membership::default(), 9).store(), StoreId::UNKNOWN);
+    assert_eq!(
+        replica.state.restored(Membership::default(), Jump::By(9)).store(),
+        StoreId::UNKNOWN
+    );
 }

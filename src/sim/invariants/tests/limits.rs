@@ -29,7 +29,9 @@ fn i32_a_new_command_or_field_is_noticed_until_the_last_member_is_upgraded() {
     for old in [nested(0), clock(vec![]), open(0), Command::CloseSession { session: 1 }] {
         assert!(holds(&old, 0), "{old:?}");
     }
-    for new in [nested(7), clock(vec![7]), open(7), Command::NameStore { number: StoreId(7) }] {
+    for new in
+        [nested(7), clock(vec![7]), open(7), Command::NameStore { number: StoreId(7), revision: 0 }]
+    {
         assert!(!holds(&new, 0), "{new:?}");
         assert!(holds(&new, 1), "{new:?}");
     }
