@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use quorate_core::client::{Action, Outcome, Resume, Session};
-use quorate_core::types::{Moment, NodeId};
+use quorate_core::types::{Moment, NodeId, StoreId};
 use quorate_core::wire::client::{Limits, Op, Success};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -25,8 +25,8 @@ pub(crate) enum Command {
     Resolve { session: u64, id: u64, deadline: Instant, reply: Reply },
     /// Asks for the members, but replies as soon as a node has accepted the client.
     AwaitWelcome { deadline: Instant, reply: Reply },
-    /// Describes the current connection.
-    Describe { reply: oneshot::Sender<Connection> },
+    /// Describes the current connection, and the store that it reaches.
+    Describe { reply: oneshot::Sender<(Connection, StoreId)> },
 }
 
 /// The client's session, and the node that it connected to most recently.
@@ -194,7 +194,8 @@ impl Driver {
                     self.awaits_welcome = Some(token);
                 }
                 Command::Describe { reply } => {
-                    let _ = reply.send(self.describe());
+                    let store = self.session.welcome().map_or(0, |welcome| welcome.store);
+                    let _ = reply.send((self.describe(), StoreId(store)));
                 }
             }
             next = self.commands.try_recv().ok();

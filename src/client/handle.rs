@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_core::client::Outcome;
+use quorate_core::types::StoreId;
 use quorate_core::wire::client::{
     Append, Begin, CompareAndSwap, Consistency, Delete, DeleteRange, ErrorCode, Expect, Get,
     Increment, KeyRange, MemberInfo, Op, Put, Range, Status, Success, Transaction, Watch,
@@ -339,6 +340,11 @@ impl Client {
     /// # Errors
     /// When the client's task has been stopped with its runtime.
     pub async fn connection(&self) -> Result<Connection, Error> {
+        Ok(self.describe().await?.0)
+    }
+
+    /// The connection, and the store of the node that most recently accepted the client.
+    pub(crate) async fn describe(&self) -> Result<(Connection, StoreId), Error> {
         let (reply, answer) = oneshot::channel();
         let sent = self.commands.send(Command::Describe { reply }).await;
         sent.map_err(|_| stopped(false))?;

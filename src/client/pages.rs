@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use quorate_core::types::StoreId;
 use quorate_core::wire::client::{Consistency, ErrorCode, KeyValue, Range, Watch};
 
 use crate::store::watched;
@@ -14,6 +15,9 @@ const READ_AHEAD_BYTES: usize = 128 << 20;
 /// The most entries returned at once from the read-ahead buffer.
 const PAGE_ENTRIES: usize = 100;
 
+/// The first revision of a store that can have changes.
+const FIRST_REVISION: u64 = 2;
+
 /// The pages of a range; see [`Client::pages`].
 #[derive(Debug)]
 pub struct Pages {
@@ -24,6 +28,8 @@ pub struct Pages {
     /// The caller named the revision, so it is an error if that is not kept.
     is_fixed: bool,
     revision: u64,
+    /// The store that the revision belongs to.
+    store: StoreId,
     is_torn: bool,
     more: bool,
 }
@@ -63,6 +69,7 @@ impl Pages {
             client,
             is_fixed: range.revision != 0,
             revision: range.revision,
+            store: StoreId::UNKNOWN,
             next: Some(range),
             ahead: VecDeque::new(),
             is_torn: false,
@@ -144,13 +151,16 @@ impl Pages {
 
     async fn read(&mut self) -> Result<Option<Vec<KeyValue>>, Error> {
         let Some(mut range) = self.next.clone() else { return Ok(None) };
-        let Found { entries, more, revision, .. } = match self.client.page(range.clone()).await {
-            Err(error) if lacks_history(&error) && !self.is_fixed && range.revision != 0 => {
-                range.revision = 0;
-                self.client.page(range.clone()).await?
-            }
-            page => page?,
-        };
+        let Found { entries, more, revision, .. } =
+            match self.page_of_own_store(range.clone()).await {
+                Err(error) if lacks_history(&error) && !self.is_fixed && range.revision != 0 => {
+                    range.revision = 0;
+                    // The next page is newer, or from another store, which may have the same revision.
+                    self.is_torn |= matches!(error, Error::Compacted { .. });
+                    self.client.page(range.clone()).await?
+                }
+                page => page?,
+            };
         if self.revision == 0 {
             self.revision = revision;
             range = not_before(Range { revision, ..range }, revision);
@@ -161,6 +171,24 @@ impl Pages {
         let last = entries.last().filter(|_| more && (range.limit == 0 || limit > 0));
         self.next = last.map(|last| Range { limit, ..range.beyond(&last.key) });
         Ok(Some(entries))
+    }
+
+    /// Reads a page. Its revision counts as compacted if the store was replaced after the first
+    /// page, because the number then means something else.
+    async fn page_of_own_store(&mut self, range: Range) -> Result<Found, Error> {
+        let revision = range.revision;
+        let page = self.client.page(range).await?;
+        if !page.more && !self.store.is_known() {
+            return Ok(page);
+        }
+        let (_, store) = self.client.describe().await?;
+        if !self.store.is_known() {
+            self.store = store;
+        } else if revision != 0 && store.is_known() && store != self.store {
+            let message = format!("revision {revision} belongs to a store that was replaced");
+            return Err(Error::Compacted { revision: FIRST_REVISION, message });
+        }
+        Ok(page)
     }
 }
 

@@ -72,6 +72,11 @@ export class Client extends Store {
     return this.#leases;
   }
 
+  /** @deprecated For the client's own use: the store that its revisions belong to. */
+  get storeNumber() {
+    return this.#session.store;
+  }
+
   /** Ends the session with its calls, watches, leases and locks. It is safe to call this twice. */
   async close() {
     const releaseAll = () => Promise.all([...this.#leases].map((lease) => lease.release()));

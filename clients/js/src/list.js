@@ -13,6 +13,9 @@ import { Entry, after, rangeOf, sameBytes } from "./wire.js";
  */
 /** @typedef {{entries: Entry[], revision: number}} Listing Keys in order, at one revision. */
 
+/** The first revision of a store that can have changes. */
+const FIRST_REVISION = 2;
+
 /** Reads one range of keys. */
 export class RangeReader {
   /** The revision of the first page of `scan`. */
@@ -23,6 +26,8 @@ export class RangeReader {
   #keysOnly;
   #pageKeys;
   #keysLeft;
+  /** The store of the previous page, or 0. */
+  #store = 0;
   /** @type {Promise<{listing: Listing, watch: Watch}> | undefined} */
   #following;
 
@@ -34,7 +39,7 @@ export class RangeReader {
   constructor(client, keys, options) {
     const { deadline = client.deadline, signal, limit = Infinity, pageKeys = Infinity } = options;
     if (limit !== Infinity && !(Number.isSafeInteger(limit) && limit >= 0)) {
-      throw new RangeError("`limit` is a whole number, 0 or more");
+      throw new RangeError("`limit` is a whole number, 0 or more and below 2^53");
     }
     this.#keysOnly = options.keysOnly || undefined;
     this.#pageKeys = pageKeys;
@@ -186,6 +191,12 @@ export class RangeReader {
     const paging = { limit: most < 2 ** 32 ? most : undefined, keys_only: this.#keysOnly };
     const request = { ...range, ...paging, start: start ?? range.start, revision };
     const page = await this.#client.call("range", request, this.#options);
+    const store = this.#client.storeNumber;
+    if (revision && this.#store && this.#store !== store) {
+      const message = `revision ${revision} belongs to a store that was replaced`;
+      throw new Compacted(message, FIRST_REVISION);
+    }
+    this.#store = store;
     this.#keysLeft -= page.entries.length;
     return {
       entries: page.entries.map((/** @type {Arguments} */ row) => new Entry(row)),

@@ -81,6 +81,11 @@ export class Session {
     this.#running = this.#run();
   }
 
+  /** The number of the store that answers, or 0 if no node has reported it. */
+  get store() {
+    return this.#stale.store;
+  }
+
   /**
    * Sends a request and waits for its answer.
    * @param {string} name

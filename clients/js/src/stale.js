@@ -56,6 +56,11 @@ export class StaleReads {
     this.#closed = closed;
   }
 
+  /** The number of the session's store, or 0 if no node has reported it. */
+  get store() {
+    return this.#store;
+  }
+
   /** @param {Socket} socket the session's new connection */
   onWelcome(socket) {
     if (!socket.hasStore(this.#store)) this.#revision = 0;

@@ -59,6 +59,7 @@ async def scan(client: Client, keys: Arguments, limit: int | None) -> AsyncGener
         return
     page = await client.call("range", {**keys, "limit": min(limit or 0, MAX_PAGE_ENTRIES)})
     revision = page["revision"]
+    store = client._session.store
     while True:
         for row in page["entries"]:
             yield Entry.of(row)
@@ -67,12 +68,13 @@ async def scan(client: Client, keys: Arguments, limit: int | None) -> AsyncGener
         if not page["more"] or limit == 0:
             return
         rest = {**after_page(page, keys), "limit": min(limit or 0, MAX_PAGE_ENTRIES)}
-        if old_page := await _page_at(client, rest, revision):
+        if old_page := await _page_at(client, rest, revision, store):
             page = old_page
         else:
             log.info("revision %d is no longer kept: a scan continues at a newer one", revision)
             page = await client.call("range", rest)
             revision = page["revision"]
+            store = client._session.store
 
 
 async def read_all(client: Client, prefix: bytes) -> Listing:
@@ -81,8 +83,9 @@ async def read_all(client: Client, prefix: bytes) -> Listing:
     page = await client.call("range", keys)
     listing = Listing({}, page["revision"])
     listing.add(page)
+    store = client._session.store
     while page["more"]:
-        old_page = await _page_at(client, after_page(page, keys), listing.revision)
+        old_page = await _page_at(client, after_page(page, keys), listing.revision, store)
         if old_page is None:
             return await _read_all_merged(client, keys)
         page = old_page
@@ -98,13 +101,15 @@ def after_page(page: Result, keys: Arguments) -> Arguments:
     return rest if end is None else {**rest, "end": end}
 
 
-async def _page_at(client: Client, keys: Arguments, revision: int) -> Result | None:
+async def _page_at(client: Client, keys: Arguments, revision: int, store: int) -> Result | None:
+    """Read at a revision of `store`. Return None if that revision, or that store, is gone."""
     try:
-        return await client.call("range", {**keys, "revision": revision})
+        page = await client.call("range", {**keys, "revision": revision})
     except NotExecuted as error:
         if error.code in NO_OLD_REVISION:
             return None
         raise
+    return page if store in (0, client._session.store) else None
 
 
 async def _read_all_merged(client: Client, keys: Arguments) -> Listing:
