@@ -1,4 +1,4 @@
-//! Sessions and watches of one cluster must not be valid in a cluster that replaces it, whether new
+//! What a client holds of one cluster must not be valid in a cluster that replaces it, whether new
 //! or restored from a backup.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
@@ -12,8 +12,32 @@ use quorate_core::wire::client::{ErrorCode, Op, Put};
 use quorate_harness::Cluster;
 use quorate_harness::bare::Socket;
 
+#[path = "etcd/gateway.rs"]
+mod gateway;
+#[path = "replaced_clusters/revisions.rs"]
+mod revisions;
+#[path = "replaced_clusters/tags.rs"]
+mod tags;
+
 fn quorate() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate"))
+}
+
+/// Saves a backup, and returns its path.
+fn save(cluster: &Cluster, name: &str) -> String {
+    gateway::Gateway::at(cluster.endpoint(1)).wait_until_healthy();
+    let file = format!("{}/{name}.backup", cluster.dir.path().display());
+    cluster.quorate(&["backup", "save", &file]).success();
+    file
+}
+
+/// Loses all nodes and their disks, and restores the backup. Starts no node.
+fn restore(cluster: &mut Cluster, backup: &str, options: &[&str]) {
+    for id in cluster.ids() {
+        cluster.kill(id);
+        cluster.wipe(id);
+    }
+    cluster.quorate(&[&["restore", backup], options].concat()).success();
 }
 
 #[tokio::test]
@@ -30,14 +54,8 @@ async fn sessions_and_watches_are_not_valid_in_a_recreated_cluster() {
 async fn sessions_and_watches_are_not_valid_in_a_restored_cluster() {
     let mut cluster = Cluster::start(quorate(), 1, "");
     cluster.client().await.put("kept", "value").await.unwrap();
-    let file = cluster.dir.path().join("all.backup");
-    cluster.quorate(&["backup", "save", file.to_str().unwrap()]).success();
-    go_on_in_another_store(&mut cluster, |cluster| {
-        cluster.kill(1);
-        cluster.wipe(1);
-        cluster.quorate(&["restore", file.to_str().unwrap()]).success();
-    })
-    .await;
+    let backup = save(&cluster, "all");
+    go_on_in_another_store(&mut cluster, |cluster| restore(cluster, &backup, &[])).await;
 }
 
 fn put(key: &str, value: &str) -> Op {

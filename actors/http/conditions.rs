@@ -3,6 +3,7 @@
 
 use actix_web::http::StatusCode;
 use actix_web::http::header::{HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
+use quorate_core::types::StoreId;
 use quorate_core::wire::client::Failure;
 
 use super::params::bad_request;
@@ -32,7 +33,7 @@ struct Tag {
 
 /// A key's tag, which changes with every write. It includes the store's number, because different
 /// stores use the same revisions.
-pub(super) fn entry_tag(store: u64, mod_revision: u64) -> String {
+pub(super) fn entry_tag(store: StoreId, mod_revision: u64) -> String {
     format!("\"{store:x}-{mod_revision}\"")
 }
 
@@ -59,6 +60,11 @@ impl Conditions {
         Ok(Self { wanted: tags(headers, &IF_MATCH)?, unwanted: tags(headers, &IF_NONE_MATCH)? })
     }
 
+    /// Whether the conditions name tags, which mean something only in one store.
+    pub(super) fn name_tags(&self) -> bool {
+        [&self.wanted, &self.unwanted].into_iter().any(|tags| matches!(tags, Some(Tags::Named(_))))
+    }
+
     /// The status that replaces a successful read if its condition is false. `current` is the
     /// response's tag (RFC 9110 §13.2.2).
     pub(super) fn verdict(&self, current: Option<&str>) -> Option<StatusCode> {
@@ -79,7 +85,7 @@ impl Conditions {
 
     /// The revisions of the key at which a write is allowed. A weak tag never satisfies `If-Match`
     /// (RFC 9110 §8.8.3.2).
-    pub(super) fn revisions(&self, store: u64) -> Revisions {
+    pub(super) fn revisions(&self, store: StoreId) -> Revisions {
         let wanted = match &self.wanted {
             None => Revisions::any(),
             Some(Tags::Any) => Revisions::all_but([0]),
@@ -107,7 +113,7 @@ impl Tag {
     }
 
     /// The revision in a tag that [`entry_tag`] made for this store; `None` for any other tag.
-    fn revision(&self, store: u64) -> Option<u64> {
+    fn revision(&self, store: StoreId) -> Option<u64> {
         let revision = self.text.rsplit_once('-')?.1.parse().ok()?;
         (entry_tag(store, revision).trim_matches('"') == self.text).then_some(revision)
     }
@@ -147,7 +153,7 @@ fn list(mut rest: &str) -> Option<Tags> {
 mod tests {
     use super::*;
 
-    const STORE: u64 = 0xabc;
+    const STORE: StoreId = StoreId(0xabc);
 
     fn conditions(headers: &[(HeaderName, &'static str)]) -> Result<Conditions, Failure> {
         let mut map = HeaderMap::new();

@@ -11,7 +11,7 @@ use actix_web::http::header::CONTENT_TYPE;
 use actix_web::{HttpRequest, HttpResponse, Resource, Route, Scope, web};
 use bytes::{Bytes, BytesMut};
 use quorate_core::kv::Command;
-use quorate_core::types::Index;
+use quorate_core::types::{Index, StoreId};
 use quorate_core::wire::client::{ErrorCode, Failure, Op, SESSION_PATH, Status, Success};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
@@ -156,9 +156,9 @@ impl Web {
         .await
     }
 
-    /// The store's unique number.
-    fn store(&self) -> u64 {
-        self.shared.view.cluster_id().0
+    /// The store that entity tags name.
+    fn store(&self) -> StoreId {
+        self.shared.view.store_or_stand_in()
     }
 
     fn check_sizes(&self, key: &Bytes, value: usize) -> Result<(), Failure> {

@@ -1,6 +1,8 @@
 //! Parses percent-encoded keys and query parameters into bytes. Unknown parameters are refused,
 //! because ignoring a misspelt condition could lose data.
 
+use std::num::{IntErrorKind, ParseIntError};
+
 use actix_http::RequestHead;
 use actix_web::http::header::{HeaderMap, HeaderName};
 use actix_web::{HttpRequest, web};
@@ -48,8 +50,11 @@ impl Params {
 
     pub(super) fn number(&self, name: &str) -> Result<Option<u64>, Failure> {
         let Some(text) = self.text(name) else { return Ok(None) };
-        text.parse().map(Some).map_err(|_| {
-            bad_request(format!("`{name}` must be an unsigned integer, not \"{text}\""))
+        text.parse().map(Some).map_err(|error: ParseIntError| {
+            bad_request(match error.kind() {
+                IntErrorKind::PosOverflow => format!("`{name}` is {text}, which is too large"),
+                _ => format!("`{name}` must be an unsigned integer, not \"{text}\""),
+            })
         })
     }
 

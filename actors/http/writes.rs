@@ -7,8 +7,10 @@ use actix_web::http::header::{
 };
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::Bytes;
-use quorate_core::kv::{Command, WriteOp, require_leases};
-use quorate_core::wire::client::{Append, Delete, ErrorCode, Failure, LeaseOp, Op, Put, Success};
+use quorate_core::kv::{Command, ReadOp, WriteOp, require_leases};
+use quorate_core::wire::client::{
+    Append, Delete, ErrorCode, Failure, Get, LeaseOp, Op, Put, Success,
+};
 use serde::Serialize;
 use serde_json::json;
 
@@ -17,7 +19,8 @@ use super::conditions::{Conditions, entry_tag};
 use super::params::{Params, bad_request, idempotency, key_of};
 use super::revisions::{Guarded, Revisions, unwrap};
 use super::{Answer, Permit, Web, respond};
-use crate::shared::levels;
+use crate::forward::Call;
+use crate::shared::{levels, refusals};
 
 /// The query parameter that makes a write conditional.
 const IF_MOD_REVISION: &str = "if_mod_revision";
@@ -58,7 +61,12 @@ pub(super) async fn put_key(request: &RequestHead, web: &Web, body: Payload) -> 
         put.lease = Box::pin(web.grant(&permit, ttl_ms)).await?;
     }
     let op = Op::Put(put);
-    match web.write(&permit, request, &params, &key, op).await? {
+    let outcome = web.write(&permit, request, &params, &key, op).await?;
+    if permit.is_forwarded() {
+        // The write is done, so a failure must not be reported. The tag then matches nothing.
+        drop(web.learn_store(&permit).await);
+    }
+    match outcome {
         Guarded::Done(Success::Put { revision, index, .. }) => Ok(HttpResponse::Ok()
             .insert_header((ETAG, entry_tag(web.store(), revision)))
             .insert_header((CONTENT_TYPE, HeaderValue::from_static("application/json")))
@@ -161,7 +169,11 @@ impl Web {
         key: &Bytes,
         op: Op,
     ) -> Result<Guarded, Failure> {
-        let revisions = self.revisions(request, params)?;
+        let conditions = Conditions::of(request.headers())?;
+        if conditions.name_tags() {
+            self.learn_store(permit).await?;
+        }
+        let revisions = self.revisions(request, params, &conditions)?;
         if !permit.is_forwarded() {
             self.shared.view.write_refusal().map_or(Ok(()), Err)?;
         }
@@ -176,14 +188,24 @@ impl Web {
         self.propose(permit, &command).await?.result.map(unwrap)
     }
 
+    /// Catches up with the leader if this node does not know the store's number. After a restart,
+    /// a node can pass a write on before it has applied the entry with that number.
+    async fn learn_store(&self, permit: &Permit<'_>) -> Result<(), Failure> {
+        let view = &self.shared.view;
+        if view.store().is_known() {
+            return Ok(());
+        }
+        if !view.leads() && !permit.is_forwarded() {
+            return Err(refusals::not_leader(view));
+        }
+        // Boxed, so that the future of every other write stays small.
+        let read = Box::pin(self.shared.execute(Call::Read(ReadOp::Get(Get::default()))));
+        read.await.result.map(drop)
+    }
+
     /// Grants a lease for one key. If the write then fails, the unused lease simply expires.
     async fn grant(&self, permit: &Permit<'_>, ttl_ms: u64) -> Result<u64, Failure> {
-        let shortest = LeaseOp::SHORTEST_MS;
-        if !(shortest..=LeaseOp::LONGEST_MS).contains(&ttl_ms) {
-            return Err(bad_request(format!(
-                "`ttl_ms` is {ttl_ms}, but must be at least {shortest}"
-            )));
-        }
+        LeaseOp::check_ttl(ttl_ms).map_err(bad_request)?;
         let lease = levels::draw();
         let op = Op::Lease(LeaseOp::Grant { lease, ttl_ms });
         levels::too_new(&op, &self.shared.view).map_or(Ok(()), Err)?;
@@ -194,7 +216,12 @@ impl Web {
     }
 
     /// The revisions of the key at which the request allows the write.
-    fn revisions(&self, request: &RequestHead, params: &Params) -> Result<Revisions, Failure> {
+    fn revisions(
+        &self,
+        request: &RequestHead,
+        params: &Params,
+        conditions: &Conditions,
+    ) -> Result<Revisions, Failure> {
         let headers = request.headers();
         if headers.contains_key(CONTENT_RANGE) {
             return Err(bad_request(
@@ -206,7 +233,7 @@ impl Web {
                         `If-Unmodified-Since`";
             return Err(bad_request(text));
         }
-        let named = Conditions::of(headers)?.revisions(self.store());
+        let named = conditions.revisions(self.store());
         let numbered = params.number(IF_MOD_REVISION)?;
         let all = numbered.map_or(Revisions::any(), |revision| Revisions::only([revision]));
         let revisions = all.and(named);

@@ -4,11 +4,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_core::kv::users::ROOT;
 use quorate_core::kv::{Access, ReadOp, WriteOp};
+use quorate_core::types::StoreId;
 use quorate_core::wire::client::rights::{Rights, needs};
-use quorate_core::wire::client::{ErrorCode, Failure, Grant, Lease, Mode, Op, TokenHash};
-use sha2::{Digest, Sha256};
+use quorate_core::wire::client::{ErrorCode, Failure, Grant, Lease, Mode, Op};
 use subtle::ConstantTimeEq;
 
+use crate::shared::login_token::Presented;
 use crate::shared::view::View;
 
 /// The name in messages and logs for a caller without a token.
@@ -33,9 +34,9 @@ pub(crate) struct Caller {
 enum Proof {
     /// One of Quorate's own tokens, or the login token of `root`. Other users can lose rights
     /// within a session, and a native client would take a refused retry for "never executed".
-    Token(TokenHash),
+    Token(Presented),
     /// One of Quorate's own tokens, or the login token of any user.
-    Login(TokenHash),
+    Login(Presented),
     /// The name in a verified certificate.
     Certificate(String),
 }
@@ -48,11 +49,11 @@ struct Identity<'a> {
 }
 
 impl Proof {
-    fn user<'a>(&self, access: &'a Access) -> Option<Identity<'a>> {
+    fn user<'a>(&self, access: &'a Access, store: StoreId) -> Option<Identity<'a>> {
         // The time of a look-up depends only on the hash, which does not reveal a token.
         let name = match self {
-            Self::Token(hash) => access.user_with_token(hash).filter(|name| *name == ROOT)?,
-            Self::Login(hash) => access.user_with_token(hash)?,
+            Self::Token(token) => login(token, access, store).filter(|name| *name == ROOT)?,
+            Self::Login(token) => login(token, access, store)?,
             Self::Certificate(name) => name,
         };
         let (name, user) = access.users().users.get_key_value(name)?;
@@ -63,8 +64,8 @@ impl Proof {
         // Compare with every token in constant time, so that the timing reveals nothing.
         let (number, token) = access.tokens().fold(None, |found, (number, known)| {
             let is_it = match self {
-                Self::Token(hash) | Self::Login(hash) => {
-                    bool::from(known.hash[..].ct_eq(&hash[..]))
+                Self::Token(token) | Self::Login(token) => {
+                    bool::from(known.hash[..].ct_eq(&token.hash[..]))
                 }
                 Self::Certificate(name) => known.token.name == *name,
             };
@@ -77,12 +78,12 @@ impl Proof {
 impl Caller {
     /// Creates a caller whose token is not checked yet.
     pub(crate) fn with_token(token: Option<&str>) -> Self {
-        Self::with(token.map(|token| Proof::Token(Sha256::digest(token.as_bytes()).into())))
+        Self::with(token.map(|token| Proof::Token(Presented::of(token))))
     }
 
     /// Like [`Self::with_token`], but the token may also be the login token of any user.
     pub(crate) fn with_login(token: &str) -> Self {
-        Self::with(Some(Proof::Login(Sha256::digest(token.as_bytes()).into())))
+        Self::with(Some(Proof::Login(Presented::of(token))))
     }
 
     /// Creates a caller whose verified certificate stands for the user or token with this name.
@@ -119,8 +120,8 @@ impl Caller {
             return Err(unknown("this node has not loaded the tokens yet"));
         };
         let shown = self.shown.as_ref().filter(|_| access.mode() != Mode::Off);
-        if let Some(token) =
-            shown.and_then(|shown| shown.user(&access).or_else(|| shown.token(&access)))
+        if let Some(token) = shown
+            .and_then(|shown| shown.user(&access, view.store()).or_else(|| shown.token(&access)))
         {
             if token.ends_at != 0 && now() >= token.ends_at {
                 return Err(unknown(&format!("token \"{}\" has ended", token.name)));
@@ -136,8 +137,8 @@ impl Caller {
             self.rights = access.of_anybody().map(Rights::Grant);
         }
         if self.rights.is_none() {
-            return Err(unknown(match self.shown {
-                Some(Proof::Token(hash)) if access.user_with_token(&hash).is_some() => {
+            return Err(unknown(match &self.shown {
+                Some(Proof::Token(token)) if login(token, &access, view.store()).is_some() => {
                     "a user's login token works only in etcd's API, while users are enabled"
                 }
                 Some(_) => "the token is not known here, or was revoked",
@@ -200,6 +201,11 @@ impl Caller {
 /// Refuses a read that was permitted before its token's limits applied. Clients retry it.
 pub(crate) fn rights_changed() -> Failure {
     Failure::new(ErrorCode::Overloaded, "the token's rights changed during the read: try again")
+}
+
+/// The name of the user whose login token this is.
+fn login<'a>(token: &Presented, access: &'a Access, store: StoreId) -> Option<&'a String> {
+    access.user_with_token(token.login_in(store)?)
 }
 
 fn unknown(why: &str) -> Failure {

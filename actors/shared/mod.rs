@@ -17,6 +17,7 @@ mod health_gauges;
 pub(crate) mod idempotency;
 pub(crate) mod keepalive;
 pub mod levels;
+pub(crate) mod login_token;
 pub mod metrics;
 pub mod pace;
 pub mod pulse;

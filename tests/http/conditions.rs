@@ -39,6 +39,21 @@ impl Store {
 }
 
 #[tokio::test]
+async fn a_number_that_is_too_large_is_refused_as_too_large() {
+    let store = Store::start().await;
+    for (query, why) in [
+        ("ttl_ms=999", "must be from 1000 to 31536000000000"),
+        ("ttl_ms=999999999999999", "must be from 1000 to 31536000000000"),
+        ("ttl_ms=99999999999999999999", "too large"),
+        ("if_mod_revision=99999999999999999999", "too large"),
+        ("ttl_ms=-1", "unsigned integer"),
+    ] {
+        let answer = store.ask("PUT", &format!("kv/a?{query}"), &[], "x");
+        assert!(answer.status == 400 && answer.body.contains(why), "{query}: {answer:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_write_with_unknown_parameters_is_not_executed() {
     let store = Store::start().await;
     assert_eq!(store.does("PUT", "kv/lock", &[], "mine"), 200);

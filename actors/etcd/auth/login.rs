@@ -7,6 +7,7 @@ use quorate_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
 
 use super::{Call, newest, passwords};
 use crate::shared::caller::Caller;
+use crate::shared::login_token;
 
 pub(in crate::etcd) async fn authenticate(
     call: &Call,
@@ -26,7 +27,10 @@ pub(in crate::etcd) async fn authenticate(
     }
     let token = match is_named_token(call, &request) {
         true => Some(request.password),
-        false => log_in(call, access.users(), request).await?,
+        false => {
+            let secret = log_in(call, access.users(), request).await?;
+            secret.map(|secret| login_token::issue(secret, view))
+        }
     };
     let Some(token) = token else {
         strangers.failed(call.address(), view.clock.now());

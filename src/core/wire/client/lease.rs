@@ -30,6 +30,19 @@ impl LeaseOp {
     pub const SHORTEST_MS: u64 = 1_000;
     /// The longest time to live: a thousand years, so that deadlines cannot overflow.
     pub const LONGEST_MS: u64 = 1_000 * 365 * 86_400 * 1_000;
+
+    /// Checks a time to live against both limits.
+    ///
+    /// # Errors
+    /// A sentence that names the limits.
+    pub fn check_ttl(ttl_ms: u64) -> Result<(), String> {
+        let shortest = Self::SHORTEST_MS;
+        let longest = Self::LONGEST_MS;
+        if (shortest..=longest).contains(&ttl_ms) {
+            return Ok(());
+        }
+        Err(format!("`ttl_ms` is {ttl_ms}, and must be from {shortest} to {longest}"))
+    }
 }
 
 /// A lease.

@@ -7,14 +7,7 @@ impl Arguments<'_, '_> {
     pub(super) fn lease_grant(&mut self) -> Result<Op, Failure> {
         let [ttl_ms, lease] = self.pick(["ttl_ms", "lease"])?;
         let ttl_ms = uint(self.op, "ttl_ms", Some(self.present("ttl_ms", ttl_ms)?))?;
-        let shortest = LeaseOp::SHORTEST_MS;
-        let longest = LeaseOp::LONGEST_MS;
-        if !(shortest..=longest).contains(&ttl_ms) {
-            let text = format!(
-                "lease_grant: `ttl_ms` is {ttl_ms}, and must be from {shortest} to {longest}"
-            );
-            return Err(bad(text));
-        }
+        LeaseOp::check_ttl(ttl_ms).map_err(|why| bad(format!("lease_grant: {why}")))?;
         let lease = uint(self.op, "lease", lease)?;
         if lease >= 1 << 53 {
             return Err(bad(format!("lease_grant: `lease` is {lease}, and must be below 2^53")));
