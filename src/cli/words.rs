@@ -61,8 +61,13 @@ pub(super) fn milliseconds(word: &str) -> Result<u64, String> {
         _ => 0,
     };
     let number = digits.parse::<u64>().ok().and_then(|number| number.checked_mul(scale));
-    let time = number.filter(|time| *time > 0);
-    time.ok_or_else(|| "write a time such as 250ms, 10s, 5m, 2h or 1d".to_owned())
+    let is_time = scale != 0 && !digits.is_empty() && digits.bytes().all(|it| it.is_ascii_digit());
+    match number {
+        Some(time @ 1..) => Ok(time),
+        Some(0) if is_time => Err("the time must be longer than 0".to_owned()),
+        None if is_time => Err("the time is too long".to_owned()),
+        _ => Err("write a time such as 250ms, 10s, 5m, 2h or 1d".to_owned()),
+    }
 }
 
 /// Like [`milliseconds`], but also accepts zero.
@@ -93,6 +98,9 @@ mod tests {
             ["", "s", "0s", "-1s", "1.5s", "10 s", "10w", "99999999999999999999d", "213503982335d"]
         {
             assert!(milliseconds(word).is_err(), "{word}");
+        }
+        for (word, why) in [("213503982335d", "too long"), ("0s", "than 0"), ("1w", "such as")] {
+            assert!(milliseconds(word).unwrap_err().contains(why), "{word}");
         }
         assert_eq!(write_id("91:4"), Ok((91, 4)));
         assert!(write_id("91").is_err() && write_id("91:x").is_err());

@@ -156,7 +156,8 @@ addDisposeFallback(Lease.prototype, Lease.prototype.release);
 /** @param {number | undefined} ttl */
 export function checkTtl(ttl) {
   if (ttl === undefined || (Number.isSafeInteger(ttl) && ttl >= MIN_TTL_MS)) return;
-  throw new RangeError(`ttl is a whole number of milliseconds, at least ${MIN_TTL_MS}, not ${ttl}`);
+  const limit = ttl > Number.MAX_SAFE_INTEGER ? "below 2^53" : `at least ${MIN_TTL_MS}`;
+  throw new RangeError(`ttl is a whole number of milliseconds, ${limit}, not ${ttl}`);
 }
 
 /**

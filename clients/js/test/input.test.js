@@ -139,3 +139,9 @@ test("a client skips an address that another program uses", async (t) => {
   await db.put("a", "1");
   assert.equal((await db.follow({ prefix: "a" }).next()).value.entry.text, "1");
 });
+
+test("a number that is too large is not reported as too small", async (t) => {
+  const { db } = await setUp(t);
+  await assert.rejects(db.put("a", "", { ttl: 1e18 }), /below 2\^53/);
+  await assert.rejects(collect(db.scan({ prefix: "", limit: 1e18 })), /below 2\^53/);
+});
