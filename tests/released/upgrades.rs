@@ -8,9 +8,15 @@ use quorate_harness::load::Load;
 use quorate_harness::{Cluster, Setup, run, wait_for};
 use serde_json::{Value, json};
 
+use super::etcd_load::{EtcdLoad, lock_and_unlock};
+use super::gateway::Gateway;
+use super::path;
+
 /// The released commits. A commit's position is its level.
-const COMMITS: [&str; 2] = ["764dd5a", "e00ce1b"];
+const COMMITS: [&str; 3] = ["764dd5a", "e00ce1b", "327b7e1"];
 const TODAY: usize = COMMITS.len();
+/// The level of the first version with etcd's API.
+const WITH_ETCD: usize = 2;
 const PATIENCE: Duration = Duration::from_secs(30);
 
 fn binary(level: usize) -> Option<PathBuf> {
@@ -28,6 +34,7 @@ fn binary(level: usize) -> Option<PathBuf> {
 struct Upgrade {
     cluster: Cluster,
     load: Load,
+    etcd_load: EtcdLoad,
     levels: [usize; 3],
 }
 
@@ -37,7 +44,8 @@ impl Upgrade {
         let mut cluster = Setup::new(&binary(TODAY)?, 3).prepare();
         (1..=3).for_each(|id| cluster.start_node_with(id, &old));
         let load = Load::start(4, &cluster.endpoints()).await;
-        let upgrade = Self { cluster, load, levels: [level; 3] };
+        let etcd_load = EtcdLoad::start(&cluster);
+        let upgrade = Self { cluster, load, etcd_load, levels: [level; 3] };
         upgrade.check_level().await;
         Some(upgrade)
     }
@@ -78,26 +86,44 @@ impl Upgrade {
         })
         .await;
         self.some_writes().await;
+        self.check_etcds_api().await;
+    }
+
+    /// Every node that has etcd's API takes writes, if the leader has it too.
+    async fn check_etcds_api(&self) {
+        let has_api = |id: u64| self.levels[usize::try_from(id).unwrap() - 1] >= WITH_ETCD;
+        for id in (1..=3).filter(|id| has_api(*id)) {
+            let before = self.etcd_load.count(id);
+            wait_for("a write through etcd's API", PATIENCE, async || {
+                let has_written = self.etcd_load.count(id) > before;
+                (has_written || !has_api(self.cluster.leader().await)).then_some(())
+            })
+            .await;
+        }
+        if (1..=3).all(has_api) && self.levels.contains(&WITH_ETCD) {
+            let node = |id| Gateway::at(self.cluster.endpoint(id));
+            (1..=3).for_each(|id| lock_and_unlock(&node(id), &node(id % 3 + 1)));
+        }
     }
 
     /// Tries a write that needs level 2: an etcd put that keeps the key's lease.
-    async fn try_newest_write(&self, id: u64) -> Result<(), ureq::Error> {
+    async fn try_level_2(&self, id: u64) -> Result<(), ureq::Error> {
         self.cluster.client().await.put("key", "old").await.unwrap();
         let agent = ureq::Agent::config_builder().proxy(None).build().new_agent();
         let request = agent.post(format!("http://{}/v3/kv/put", self.cluster.endpoint(id)));
         request.send(r#"{"key": "a2V5", "value": "bmV3", "ignore_lease": true}"#).map(drop)
     }
 
-    async fn use_newest_level(&self) {
-        wait_for("a write of level 2", PATIENCE, async || self.try_newest_write(1).await.ok())
-            .await;
+    async fn use_level_2(&self) {
+        wait_for("a write of level 2", PATIENCE, async || self.try_level_2(1).await.ok()).await;
     }
 
     /// Checks that every write succeeded and is stored once, and that all nodes have equal states.
     async fn finish(self) {
         let writes = self.load.finish_without_failures(&self.cluster.client().await).await;
+        let through_etcd = self.etcd_load.finish(&self.cluster).await;
         self.cluster.settled().await;
-        eprintln!("{writes} writes, none failed");
+        eprintln!("{writes} writes, none failed; {through_etcd} through etcd's API");
     }
 }
 
@@ -109,7 +135,7 @@ async fn upgrade_in_each_order(level: usize) {
         for offset in order {
             upgrade.replace((leader - 1 + offset) % 3 + 1, TODAY).await;
         }
-        upgrade.use_newest_level().await;
+        upgrade.use_level_2().await;
         upgrade.finish().await;
     }
 }
@@ -122,6 +148,11 @@ async fn no_write_fails_in_any_order_of_upgrading_0_1_0() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_write_fails_in_any_order_of_upgrading_0_2_0() {
     upgrade_in_each_order(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_write_fails_in_any_order_of_upgrading_0_3_0() {
+    upgrade_in_each_order(2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,15 +170,16 @@ async fn three_versions_work_together_and_each_reads_the_status() {
     upgrade.stop(1).await;
     let text = upgrade.cluster.quorate(&["status"]).text();
     assert!(text.contains("\nlevel 0, held back by nodes 1, 2:"), "{text}");
-    upgrade.resume(1, TODAY).await;
+    upgrade.resume(1, 2).await;
     upgrade.replace(2, TODAY).await;
+    upgrade.replace(1, TODAY).await;
     upgrade.finish().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_go_back_before_the_level_is_used() {
     // The leader uses level 1 as soon as all members have it.
-    for (level, upgraded) in [(0, 1..=2), (1, 1..=3)] {
+    for (level, upgraded) in [(0, 1..=2), (1, 1..=3), (2, 1..=2)] {
         let Some(mut upgrade) = Upgrade::start(level).await else { return };
         for id in upgraded.clone() {
             upgrade.replace(id, TODAY).await;
@@ -158,7 +190,7 @@ async fn nodes_go_back_before_the_level_is_used() {
         for id in upgraded {
             upgrade.stop(id).await;
             if id == 2 && level == 1 {
-                let refused = upgrade.try_newest_write(3).await;
+                let refused = upgrade.try_level_2(3).await;
                 assert!(matches!(refused, Err(ureq::Error::StatusCode(501))), "{refused:?}");
             }
             upgrade.resume(id, level).await;
@@ -173,13 +205,13 @@ async fn old_versions_refuse_the_directory_after_the_level_is_used() {
     for id in 1..=3 {
         upgrade.replace(id, TODAY).await;
     }
-    upgrade.use_newest_level().await;
+    upgrade.use_level_2().await;
     for id in 1..=3 {
         let identity = upgrade.cluster.dir.path().join(format!("n{id}/identity.toml"));
         let is_marked = || std::fs::read_to_string(&identity).unwrap().contains("format = 2");
         wait_for("the new format", PATIENCE, async || is_marked().then_some(())).await;
         upgrade.stop(id).await;
-        for level in 0..TODAY {
+        for level in 0..2 {
             upgrade.cluster.start_node_with(id, &binary(level).unwrap());
             assert_eq!(upgrade.cluster.exit_code(id, PATIENCE).await, 65);
             assert!(upgrade.cluster.last_lines(id, 1).contains("run the newer version"));
@@ -187,6 +219,25 @@ async fn old_versions_refuse_the_directory_after_the_level_is_used() {
         upgrade.resume(id, TODAY).await;
     }
     upgrade.finish().await;
+}
+
+#[tokio::test]
+async fn old_versions_refuse_a_restored_directory_and_leave_it_intact() {
+    let Some(old) = (0..TODAY).map(binary).collect::<Option<Vec<_>>>() else { return };
+    let mut cluster = Cluster::start(&binary(TODAY).unwrap(), 1, "");
+    cluster.client().await.put("kept", "value").await.unwrap();
+    let backup = cluster.dir.path().join("all.backup");
+    cluster.quorate(&["backup", "save", path(&backup)]).success();
+    cluster.kill(1);
+    cluster.wipe(1);
+    cluster.quorate(&["restore", path(&backup)]).success();
+    for program in old {
+        cluster.start_node_with(1, &program);
+        assert_eq!(cluster.exit_code(1, PATIENCE).await, 65);
+        assert!(cluster.last_lines(1, 1).contains("run the newer version"));
+    }
+    cluster.start_node(1);
+    assert!(cluster.client().await.get("kept").await.unwrap().entry.is_some());
 }
 
 /// No format tells 0.1.0 from 0.2.0, so 0.1.0 opens the directory and stops at the entry.
