@@ -52,7 +52,7 @@ static METHODS: &[Method] = &[
         .waiting()
         .refusing_inside(),
     unary!("/lock/lock", "/v3lockpb.Lock/Lock", locks::lock).counted("lock").waiting(),
-    unary!("/lock/unlock", "/v3lockpb.Lock/Unlock", locks::unlock).counted("lock"),
+    unary!("/lock/unlock", "/v3lockpb.Lock/Unlock", locks::unlock).counted("lock").waiting(),
     unary!("/election/campaign", "/v3electionpb.Election/Campaign", elections::campaign)
         .counted("election")
         .waiting(),
@@ -148,7 +148,8 @@ pub(super) struct Method {
     operation: &'static str,
     /// Whether the call needs no token.
     pub(super) is_open: bool,
-    /// Whether the call may wait without end, so that the transport must notice a lost client.
+    /// Whether the transport must notice a lost client: the call may wait without end, or must not
+    /// take effect late.
     pub(super) waits: bool,
     /// Whether a caller without a valid token gets its refusal as a response of the stream.
     refuses_inside: bool,

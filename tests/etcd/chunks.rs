@@ -52,6 +52,11 @@ impl Chunks {
         line.trim_end().to_owned()
     }
 
+    /// Waits for the status of a call that has one response.
+    pub(crate) fn wait_for_success(&mut self) {
+        assert_eq!(self.line(), "HTTP/1.1 200 OK");
+    }
+
     /// The next message, or `None` at the orderly end.
     pub(crate) fn message(&mut self) -> Option<Value> {
         if !std::mem::replace(&mut self.has_head, true) {

@@ -3,11 +3,12 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use quorate_harness::wait_until;
+use quorate_harness::{Cluster, Setup, wait_until};
 use serde_json::{Value, json};
 
 use crate::chunks::Chunks;
 use crate::gateway::{Gateway, b64};
+use crate::quorate;
 use crate::streams::wait_for_watches;
 use crate::watches::{put, start};
 
@@ -134,4 +135,104 @@ async fn an_abandoned_call_does_not_release_a_lock_that_its_retry_got_at_once() 
     assert_eq!(gateway.ok("/kv/range", &json!({"key": held["key"]}))["count"], "1");
     let revision = || gateway.ok("/lock/lock", &request)["header"]["revision"].take();
     assert_eq!(revision(), revision(), "a holder that asks again writes nothing");
+}
+
+/// A cluster in which lease 1 holds `n`, with clients of the leader and of a follower.
+async fn held_by_another() -> (Cluster, Gateway, u64, Value) {
+    let cluster = Setup::new(quorate(), 3).start();
+    let leader = cluster.leader().await;
+    let gateway = Gateway::at(cluster.endpoint(leader));
+    let held = gateway.ok("/lock/lock", &contender(&gateway, 1));
+    (cluster, gateway, leader % 3 + 1, held)
+}
+
+fn own_key(gateway: &Gateway) -> Value {
+    gateway.ok("/kv/range", &json!({"key": b64("n/2")}))["kvs"][0].take()
+}
+
+/// Waits until no call waits at a node, and it has had the time for five more writes.
+fn wait_until_abandoned(node: &Gateway) {
+    wait_for_watches(node, 0);
+    for _ in 0..5 {
+        put(node, "after the abandoned call", "v");
+    }
+}
+
+#[tokio::test]
+async fn an_abandoned_call_that_arrives_last_leaves_the_key_of_its_retry_alone() {
+    for path in ["/lock/lock", "/election/campaign"] {
+        let (cluster, gateway, follower, held) = held_by_another().await;
+        let mut request = contender(&gateway, 2);
+        cluster.pause(follower);
+        drop(Chunks::post(cluster.endpoint(follower), path, &request));
+        request["value"] = b64("retry").into();
+        thread::scope(|scope| {
+            let retry = scope.spawn(|| gateway.post(path, &request));
+            wait_for_contenders(&gateway, "2");
+            let written = own_key(&gateway);
+            cluster.resume(follower);
+            wait_until_abandoned(&Gateway::at(cluster.endpoint(follower)));
+            let found = own_key(&gateway);
+            gateway.ok("/lock/unlock", &held);
+            assert_eq!(retry.join().unwrap().0, 200);
+            assert_eq!(found, written);
+        });
+    }
+}
+
+/// No node can tell this from an abandoned call whose end it learns late.
+#[tokio::test]
+async fn of_the_calls_that_share_a_key_only_the_last_to_give_up_removes_it() {
+    let (cluster, gateway, follower, _) = held_by_another().await;
+    let other = Gateway::at(cluster.endpoint(follower));
+    let request = contender(&gateway, 2);
+    let first = Chunks::post(cluster.endpoint(follower % 3 + 1), "/election/campaign", &request);
+    wait_for_contenders(&gateway, "2");
+    let place = own_key(&gateway)["create_revision"].take();
+    for value in ["2", "other", "2"] {
+        let mut request = request.clone();
+        request["value"] = b64(value).into();
+        let later = Chunks::post(cluster.endpoint(follower), "/election/campaign", &request);
+        wait_for_watches(&other, 2);
+        drop(later);
+        wait_until_abandoned(&other);
+        assert_eq!(own_key(&gateway)["create_revision"], place);
+    }
+    drop(first);
+    wait_for_contenders(&gateway, "1");
+}
+
+#[tokio::test]
+async fn an_elected_candidate_has_its_own_value_whatever_an_abandoned_call_wrote() {
+    let (cluster, gateway, follower, held) = held_by_another().await;
+    let mut request = contender(&gateway, 2);
+    let mut campaign = Chunks::post(cluster.endpoint(follower), "/election/campaign", &request);
+    wait_for_contenders(&gateway, "2");
+    request["value"] = b64("abandoned").into();
+    let abandoned = Chunks::post(cluster.endpoint(follower), "/election/campaign", &request);
+    wait_until("the other value", || own_key(&gateway)["value"] == b64("abandoned"));
+    drop(abandoned);
+    gateway.ok("/lock/unlock", &held);
+    campaign.wait_for_success();
+    assert_eq!(own_key(&gateway)["value"], b64("2"));
+}
+
+#[tokio::test]
+async fn abandoned_calls_that_arrive_late_neither_take_nor_release_a_lock() {
+    let (cluster, gateway, follower, held) = held_by_another().await;
+    let slow = Gateway::at(cluster.endpoint(follower));
+    let request = contender(&gateway, 2);
+    cluster.pause(follower);
+    drop(Chunks::post(cluster.endpoint(follower), "/lock/unlock", &held));
+    drop(Chunks::post(
+        cluster.endpoint(follower),
+        "/lock/lock",
+        &json!({"name": b64("m"), "lease": 2}),
+    ));
+    gateway.ok("/lock/unlock", &held);
+    gateway.ok("/lock/lock", &json!({"name": request["name"], "lease": 1}));
+    cluster.resume(follower);
+    wait_until_abandoned(&slow);
+    let all = gateway.ok("/kv/range", &json!({"key": b64("m/"), "range_end": b64("n0")}));
+    assert_eq!((&all["count"], &all["kvs"][0]["key"]), (&json!("1"), &held["key"]));
 }

@@ -5,9 +5,7 @@
 //! other keys.
 
 use quorate_etcd::Error;
-use quorate_etcd::messages::{
-    DeleteRangeRequest, LockRequest, LockResponse, UnlockRequest, UnlockResponse,
-};
+use quorate_etcd::messages::{LeaderKey, LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 
 use super::call::Call;
 use super::kv;
@@ -16,6 +14,7 @@ mod changes;
 pub(super) mod elections;
 mod queue;
 mod requests;
+mod sharing;
 
 /// Waits for a lock. Dropping the future gives up the place in the queue.
 pub(super) async fn lock(call: &Call, request: LockRequest) -> Result<LockResponse, Error> {
@@ -23,7 +22,12 @@ pub(super) async fn lock(call: &Call, request: LockRequest) -> Result<LockRespon
     Ok(LockResponse { header: first.header, key: first.leader.unwrap_or_default().key })
 }
 
+/// Removes the key that exists now. An unlock that was held up on its way must not remove the key of
+/// a later lock: it is dropped during the read if its client has left, and is too late afterwards.
 pub(super) async fn unlock(call: &Call, request: UnlockRequest) -> Result<UnlockResponse, Error> {
-    let delete = DeleteRangeRequest { key: request.key, ..DeleteRangeRequest::default() };
-    Ok(UnlockResponse { header: kv::delete_range(call, delete).await?.header })
+    let mut found = kv::range(call, requests::get(&request.key)).await?;
+    let Some(held) = found.kvs.pop() else { return Ok(UnlockResponse { header: found.header }) };
+    let place = LeaderKey { key: held.key, rev: held.create_revision, ..LeaderKey::default() };
+    let delete = requests::if_created(&place, requests::delete(&place));
+    Ok(UnlockResponse { header: kv::txn(call, delete).await?.header })
 }

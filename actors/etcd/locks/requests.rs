@@ -50,20 +50,8 @@ pub(super) fn if_created(place: &LeaderKey, then: RequestOp) -> TxnRequest {
     TxnRequest { compare: vec![compare], success: vec![then], failure: Vec::new() }
 }
 
-/// Runs `then` if the key was last written at `revision`.
-pub(super) fn if_written(place: &LeaderKey, revision: i64, then: RequestOp) -> TxnRequest {
-    let compare = Compare {
-        key: place.key.clone(),
-        target: CompareTarget::Mod as i32,
-        mod_revision: Some(revision),
-        ..Compare::default()
-    };
-    TxnRequest { compare: vec![compare], success: vec![then], failure: Vec::new() }
-}
-
-pub(super) fn get(place: &LeaderKey) -> RequestOp {
-    let get = RangeRequest { key: place.key.clone(), ..RangeRequest::default() };
-    RequestOp { request_range: Some(get), ..RequestOp::default() }
+pub(super) fn get(key: &Bytes) -> RangeRequest {
+    RangeRequest { key: key.clone(), ..RangeRequest::default() }
 }
 
 pub(super) fn put(place: &LeaderKey, value: Bytes) -> RequestOp {
