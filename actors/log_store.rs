@@ -151,7 +151,7 @@ impl LogStoreActor {
 }
 
 /// Halts the node after a disk error. A retried sync could succeed although the data is lost.
-fn fail(error: &StoreError) -> ! {
+pub(crate) fn fail(error: &StoreError) -> ! {
     fatal(
         exit::DISK,
         format_args!(

@@ -22,6 +22,8 @@ mod history;
 mod in_memory;
 #[path = "etcd/lagging_rights.rs"]
 mod lagging_rights;
+#[path = "etcd/leases.rs"]
+mod leases;
 #[path = "etcd/levels.rs"]
 mod levels;
 #[path = "etcd/limits.rs"]
@@ -32,6 +34,8 @@ mod locks;
 mod maintenance;
 #[path = "etcd/members.rs"]
 mod members;
+#[path = "etcd/one_moment.rs"]
+mod one_moment;
 #[path = "etcd/one_trip.rs"]
 mod one_trip;
 #[path = "etcd/probes.rs"]
@@ -40,6 +44,10 @@ mod probes;
 mod real_clients;
 #[path = "etcd/recorded/mod.rs"]
 mod recorded;
+#[path = "etcd/restarts.rs"]
+mod restarts;
+#[path = "etcd/reused_ids.rs"]
+mod reused_ids;
 #[path = "etcd/rights.rs"]
 mod rights;
 #[path = "etcd/rights_table.rs"]

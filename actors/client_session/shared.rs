@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use actix::Addr;
-use quorate_core::kv::{Command, Page};
+use quorate_core::kv::{Command, DEFAULT_CLOCK_INTERVAL, Page, session_lifetime_ms};
 use quorate_core::watch::Bounds;
 use quorate_core::wire::client::Limits;
 
@@ -53,7 +53,7 @@ impl Shared {
     pub(crate) fn new_session(&self) -> (Command, u64) {
         let number = if numbers_sessions(&self.view) { draw() } else { 0 };
         let command = Command::OpenSession {
-            ttl_ms: self.limits.session_ttl_ms,
+            ttl_ms: session_lifetime_ms(self.limits.session_ttl_ms, DEFAULT_CLOCK_INTERVAL),
             window: self.limits.window,
             max_sessions: self.max_sessions,
             number,

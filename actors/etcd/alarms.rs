@@ -31,7 +31,7 @@ pub(super) async fn alarm(call: &Call, request: AlarmRequest) -> Result<AlarmRes
     };
     let alarm = |member_id| AlarmMember { member_id, alarm: NO_SPACE };
     let alarms = members.into_iter().map(alarm).collect();
-    Ok(AlarmResponse { header: Some(call.header(own.revision)), alarms })
+    Ok(AlarmResponse { header: Some(call.header(call.revision().await?)), alarms })
 }
 
 impl Api {

@@ -67,6 +67,10 @@ impl Call {
         self.client.from
     }
 
+    pub(super) fn idempotency_key(&self) -> Option<(u64, u64)> {
+        self.client.idempotency
+    }
+
     /// Gives the slot back. A call that waits without end needs a limit of its own.
     pub(super) fn release(&self) {
         self.client.slot.set(None);

@@ -39,6 +39,7 @@ impl Check {
         let own = api.status().await.map_err(failed)?;
         self.alarms(api, &own)?;
         if self.serializable {
+            api.revision().await.map_err(failed)?;
             return view.first_start.why_waiting().map_or(Ok(()), Err);
         }
         if own.leader.is_none() {

@@ -52,6 +52,10 @@ impl Store for Call {
         self.api.newest_revision.get()
     }
 
+    fn has_level(&self, level: u64) -> bool {
+        self.shared().view.members_reach(level)
+    }
+
     fn random(&self) -> u64 {
         draw()
     }

@@ -16,6 +16,8 @@ use super::{Api, Call};
 use crate::shared::tasks;
 
 pub(super) async fn status(call: &Call, _: StatusRequest) -> Result<StatusResponse, Error> {
+    // A read waits until the state is as new as any that this node has served.
+    call.revision().await?;
     let status = call.api.status().await?;
     let header = call.header(status.revision);
     // Both sizes are equal, because tools defragment when they differ. They also divide by them.

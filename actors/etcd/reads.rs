@@ -32,7 +32,7 @@ impl Api {
     }
 
     pub(super) async fn status(&self) -> Result<Status, Failure> {
-        match self.query(|reply| Question::Status { reply }).await? {
+        match self.query(|reply| Question::Figures { reply }).await? {
             Success::Status(status) => Ok(*status),
             _ => Err(unexpected()),
         }

@@ -177,13 +177,16 @@ impl Web {
         Ok(())
     }
 
-    async fn status(&self, request: &HttpRequest) -> Result<Status, Failure> {
+    async fn status(
+        &self,
+        request: &HttpRequest,
+        question: fn(Reply) -> Question,
+    ) -> Result<Status, Failure> {
         let guest = self.guest(request.head()).await?;
         let permit = guest.permit(&Op::Status)?;
         let outcome = self
             .ask(&permit, |reply| {
-                let question = Question::Status { reply };
-                self.shared.state_machine.do_send(Query(vec![(Index(0), question)]));
+                self.shared.state_machine.do_send(Query(vec![(Index(0), question(reply))]));
             })
             .await?;
         match outcome.result? {
@@ -196,7 +199,8 @@ impl Web {
 async fn status(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
     let answer = async {
         nothing(&request, body).await?;
-        web.status(&request).await.map(|status| HttpResponse::Ok().json(status))
+        let status = web.status(&request, |reply| Question::Status { reply }).await?;
+        Ok(HttpResponse::Ok().json(status))
     };
     respond(&request, web.shared.metrics.measure("status", answer).await)
 }
@@ -207,7 +211,7 @@ async fn metrics(request: HttpRequest, web: web::Data<Web>, body: web::Payload) 
         if !web.metrics {
             return Err(Failure::new(ErrorCode::NotFound, "metrics.enabled is false"));
         }
-        let status = web.status(&request).await?;
+        let status = web.status(&request, |reply| Question::Figures { reply }).await?;
         let text = web.shared.metrics.text(&status, &web.shared.view, (web.process)());
         let (kind, text) = exposition::negotiated(&request, text);
         Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, kind)).body(text))

@@ -7,7 +7,7 @@ use actix_web::http::header::{
 };
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::Bytes;
-use quorate_core::kv::{Command, ReadOp, WriteOp, require_leases};
+use quorate_core::kv::{Command, ReadOp, WriteOp, drawn, require_leases};
 use quorate_core::wire::client::{
     Append, Delete, ErrorCode, Failure, Get, LeaseOp, Op, Put, Success,
 };
@@ -20,6 +20,7 @@ use super::params::{Params, bad_request, idempotency, key_of};
 use super::revisions::{Guarded, Revisions, unwrap};
 use super::{Answer, Permit, Web, respond};
 use crate::forward::Call;
+use crate::shared::idempotency::bytes_for;
 use crate::shared::{levels, refusals};
 
 /// The query parameter that makes a write conditional.
@@ -58,7 +59,7 @@ pub(super) async fn put_key(request: &RequestHead, web: &Web, body: Payload) -> 
     let mut put = Put { key: key.clone(), value, lease: lease.unwrap_or(0), ..Put::default() };
     let permit = guest.permit(&Op::Put(put.clone()))?;
     if let Some(ttl_ms) = ttl_ms {
-        put.lease = Box::pin(web.grant(&permit, ttl_ms)).await?;
+        put.lease = Box::pin(web.grant(&permit, request, ttl_ms)).await?;
     }
     let op = Op::Put(put);
     let outcome = web.write(&permit, request, &params, &key, op).await?;
@@ -146,6 +147,13 @@ fn refused(request: &RequestHead, outcome: &Guarded) -> Answer {
     })))
 }
 
+/// The lease of a put with `ttl_ms` and an `Idempotency-Key`.
+fn lease_for(key: (u64, u64), ttl_ms: u64) -> u64 {
+    let bits = bytes_for(key).first_chunk().copied().map_or(0, u64::from_le_bytes);
+    // `drawn` drops the low bits.
+    drawn(bits ^ ttl_ms.reverse_bits())
+}
+
 /// Refuses a `Content-Encoding`. The value would be stored encoded and later served as if it were
 /// plain (RFC 9110 §12.5.3, §15.5.16).
 fn encoded(request: &RequestHead) -> Option<HttpResponse> {
@@ -204,15 +212,25 @@ impl Web {
     }
 
     /// Grants a lease for one key. If the write then fails, the unused lease simply expires.
-    async fn grant(&self, permit: &Permit<'_>, ttl_ms: u64) -> Result<u64, Failure> {
+    async fn grant(
+        &self,
+        permit: &Permit<'_>,
+        request: &RequestHead,
+        ttl_ms: u64,
+    ) -> Result<u64, Failure> {
         LeaseOp::check_ttl(ttl_ms).map_err(bad_request)?;
-        let lease = levels::draw();
+        let key = idempotency(request.headers())?;
+        let lease = if key == (0, 0) { levels::draw() } else { lease_for(key, ttl_ms) };
         let op = Op::Lease(LeaseOp::Grant { lease, ttl_ms });
         levels::too_new(&op, &self.shared.view).map_or(Ok(()), Err)?;
         let value_bytes = self.shared.limits.value_bytes;
         let op = WriteOp::GrantLease { lease, ttl_ms };
         let command = Command::Write { session: 0, id: 0, acked: 0, value_bytes, op };
-        self.propose(permit, &command).await?.result.map(|_| lease)
+        match self.propose(permit, &command).await?.result {
+            // An earlier attempt has granted it.
+            Err(failure) if failure.code == ErrorCode::BadRequest && key != (0, 0) => Ok(lease),
+            result => result.map(|_| lease),
+        }
     }
 
     /// The revisions of the key at which the request allows the write.

@@ -53,7 +53,7 @@ use bytes::Bytes;
 use quorate_core::kv::Timed;
 use quorate_core::order::Place;
 use quorate_core::raft;
-use quorate_core::types::{Entry, Index, NodeId};
+use quorate_core::types::{Entry, Index, NodeId, Position};
 use tokio::sync::mpsc;
 
 use crate::messages::reply::{Outcome, Reply};
@@ -172,8 +172,8 @@ pub struct Query(pub Vec<(Index, Question)>);
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Applied {
-    /// The applied index.
-    pub index: Index,
+    /// The last applied entry.
+    pub position: Position,
     /// A summary of the sessions and leases that can expire.
     pub timed: Timed,
     /// Whether the entries advanced the cluster's clock.

@@ -70,6 +70,12 @@ pub enum Question {
         /// Receives the answer.
         reply: Reply,
     },
+    /// The status for the node's own metrics, health checks and page. Unlike a client's, it does not
+    /// wait for the [floor](quorate_core::floor).
+    Figures {
+        /// Receives the answer.
+        reply: Reply,
+    },
     /// The sessions, leases and watches.
     Holdings {
         /// Receives the answer.
@@ -93,6 +99,7 @@ impl Question {
             Question::List { .. }
             | Question::State { .. }
             | Question::Status { .. }
+            | Question::Figures { .. }
             | Question::Holdings { .. }
             | Question::NextId { .. } => None,
         }
@@ -103,6 +110,7 @@ impl Question {
         match self {
             Question::Read { reply, .. }
             | Question::Status { reply }
+            | Question::Figures { reply }
             | Question::NextId { reply, .. } => reply.fail(failure),
             Question::List { reply, .. } => drop(reply.send(Err(failure))),
             Question::State { reply } => drop(reply.send(Err(failure))),

@@ -9,6 +9,7 @@
 //! | checkpoint | CheckpointActor | yes: for seconds |
 //! | snapshot | SnapshotActor, the tasks that send snapshots | briefly |
 //! | space | nothing; measures free disk space every 200 ms | yes |
+//! | floor | nothing; syncs the record of the last applied entry twice a second | yes |
 //! | certificates (with TLS) | nothing; reloads changed certificates every second | yes |
 //! | clock | nothing; sends a tick every 10 ms, or when the next deadline is due | yes: sleeps |
 
@@ -21,6 +22,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use actix_web::dev::ServerHandle;
+use quorate_core::floor::FloorStore;
 use quorate_core::kv::{CheckpointStore, StateMachine};
 use quorate_core::raft;
 use quorate_core::store::LogStore;
@@ -56,6 +58,8 @@ pub struct Start {
     pub state: StateMachine,
     /// The store for checkpoints.
     pub checkpoints: Box<dyn CheckpointStore>,
+    /// The store for the last applied entry.
+    pub floor: Arc<dyn FloorStore>,
     /// The recorded identities of the other members' disks.
     pub incarnations: Box<dyn Incarnations>,
     /// Measures the free disk space.

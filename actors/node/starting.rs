@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use actix::prelude::*;
+use quorate_core::floor::Floor;
 use quorate_core::kv::{CheckpointStore, StateMachine, newest_access};
 use quorate_core::raft;
 use quorate_core::store::LogStore;
@@ -37,7 +38,7 @@ use crate::shared::threads;
 use crate::shared::tls;
 use crate::shared::view::{Clock, View};
 use crate::snapshot::{self, SnapshotActor};
-use crate::state_machine::{self, StateMachineActor};
+use crate::state_machine::{self, Gate, StateMachineActor};
 use crate::ui::{Collector, Reporter};
 
 /// Starts all actors. Those that may block get their own threads; the rest use the calling thread.
@@ -47,7 +48,9 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
     let now = clock.now();
     let awaited = newest_access(&start.boot.entries, start.state.applied())
         .or(start.boot.unloaded.newest_access());
-    let node = raft::Node::new(settings.raft.clone(), start.boot, now);
+    let floor = Floor::at_start(start.floor.found(), &start.boot);
+    let mut node = raft::Node::new(settings.raft.clone(), start.boot, now);
+    floor.replay().into_iter().for_each(|input| node.step(now, input));
     let status = node.status();
     let members = status.membership.members.clone();
     let space = Space::new(start.disk, settings.min_free_bytes);
@@ -80,7 +83,11 @@ pub(super) fn start_actors(start: Start, first_start: Option<FirstStart>) -> Run
     let peers: BTreeMap<NodeId, (String, Addr<PeerActor>)> =
         others.map(|m| (m.id, (m.peer.clone(), peer_factory.to(m.id, m.peer)))).collect();
     let log_store = start_log(start.log_store, &settings, &raft, &peers, &view, &metrics);
-    let states = States { store: start.checkpoints, state: start.state };
+    let states = States {
+        store: start.checkpoints,
+        state: start.state,
+        floor: Gate::new(floor, start.floor),
+    };
     let (state_machine, snapshots) =
         start_states(states, &settings, &raft, dialler.clone(), &view, &metrics);
     let below = Below {
@@ -188,11 +195,12 @@ fn start_log(
 struct States {
     store: Box<dyn CheckpointStore>,
     state: StateMachine,
+    floor: Gate,
 }
 
 /// Starts and connects the state machine, checkpoint and snapshot actors.
 fn start_states(
-    States { store, state }: States,
+    States { store, state, floor }: States,
     settings: &Settings,
     raft: &Addr<RaftActor>,
     dialler: Dialler,
@@ -227,7 +235,7 @@ fn start_states(
     let metrics = metrics.clone();
     let saving = checkpoint.clone();
     let queues = settings.queues;
-    let make = move || StateMachineActor::new(state, above, saving, view, metrics, &queues);
+    let make = move || StateMachineActor::new(state, floor, above, saving, view, metrics, &queues);
     let state_machine = if settings.own_state_thread {
         tasks::start_on_own_thread(make)
     } else {

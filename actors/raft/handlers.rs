@@ -3,6 +3,7 @@
 
 use actix::prelude::*;
 use quorate_core::raft::Input;
+use quorate_core::types::Position;
 
 use super::{RaftActor, Waiting};
 use crate::messages::reply::Reply;
@@ -18,6 +19,8 @@ impl Handler<Drain> for RaftActor {
     fn handle(&mut self, _: Drain, ctx: &mut Self::Context) {
         if self.should_tick_now() {
             self.tick(ctx);
+        } else if self.renewals.are_waiting() {
+            self.propose_clock(ctx);
         }
         self.absorbed = 0;
         self.act();
@@ -90,10 +93,11 @@ impl Handler<Applied> for RaftActor {
     type Result = ();
     fn handle(&mut self, applied: Applied, ctx: &mut Self::Context) {
         self.timed = applied.timed;
+        let Position { term, index } = applied.position;
         if applied.clock {
-            self.pacemaker.applied_clock(self.view.clock.now());
+            self.pacemaker.applied_clock(self.view.clock.now(), term);
         }
-        self.absorb(Input::Applied { index: applied.index }, ctx);
+        self.absorb(Input::Applied { index }, ctx);
     }
 }
 
@@ -217,7 +221,7 @@ impl Handler<Installed> for RaftActor {
     fn handle(&mut self, installed: Installed, ctx: &mut Self::Context) {
         self.timed = installed.timed;
         // The snapshot's clock already includes time that this node has not counted.
-        self.pacemaker.applied_clock(self.view.clock.now());
+        self.pacemaker.applied_clock(self.view.clock.now(), installed.position.term);
         // An installed snapshot also counts as a checkpoint.
         self.answer_checkpoints();
         let Installed { position, rest, .. } = installed;

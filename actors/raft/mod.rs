@@ -64,6 +64,8 @@ enum Waiting {
     Turn(Reply, Place),
     /// The reads that arrived in one message.
     Reads(Vec<Question>),
+    /// An advance of the cluster's clock, and the renewals that it carries.
+    Advance(Vec<Question>),
 }
 
 /// The actor that runs Raft.
@@ -202,11 +204,11 @@ impl RaftActor {
                     Some(Waiting::Write(reply) | Waiting::Turn(reply, _)) => {
                         waiting.push((index, reply));
                     }
-                    // Leases that were renewed with that entry.
-                    Some(Waiting::Reads(asked)) => {
+                    Some(Waiting::Advance(asked)) => {
+                        self.pacemaker.settled();
                         questions.extend(asked.into_iter().map(|question| (index, question)));
                     }
-                    None => {}
+                    Some(Waiting::Reads(_)) | None => {}
                 }
             }
             self.below.state_machine.do_send(Apply { entries: apply.entries, waiting });
@@ -242,11 +244,15 @@ impl RaftActor {
         for (ticket, refusal) in refused {
             self.timed_write.take_if(|(timed, _)| *timed == ticket);
             let failure = failure(refusal, &self.view);
-            match self.tickets.remove(&ticket) {
+            let waiting = self.tickets.remove(&ticket);
+            if matches!(waiting, Some(Waiting::Advance(_))) {
+                self.pacemaker.settled();
+            }
+            match waiting {
                 Some(Waiting::Write(reply) | Waiting::Turn(reply, _)) => {
                     answers.add(reply, Outcome { index: Index(0), result: Err(failure) });
                 }
-                Some(Waiting::Reads(questions)) => {
+                Some(Waiting::Reads(questions) | Waiting::Advance(questions)) => {
                     questions.into_iter().for_each(|question| question.refuse(failure.clone()));
                 }
                 None => {}

@@ -21,7 +21,7 @@ impl RaftActor {
                 Waiting::Turn(reply, place) => {
                     Some(Proposal { command, reply, place: Some(place) })
                 }
-                Waiting::Reads(_) => None,
+                Waiting::Reads(_) | Waiting::Advance(_) => None,
             }
         });
         let repeats = repeats.collect();

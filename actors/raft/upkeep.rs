@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use bytes::Bytes;
-use quorate_core::kv::{Command, Timed};
+use quorate_core::kv::Command;
 use quorate_core::raft::Input;
 use quorate_core::types::{Moment, Ticket};
 
@@ -25,6 +25,12 @@ const LONGEST_REST: Duration = Duration::from_millis(125);
 /// The leases to renew with the next clock advance, each with its waiting request.
 #[derive(Default)]
 pub(super) struct Renewals(Vec<(u64, Question)>);
+
+impl Renewals {
+    pub(super) fn are_waiting(&self) -> bool {
+        !self.0.is_empty()
+    }
+}
 
 impl RaftActor {
     /// Does the periodic work.
@@ -109,18 +115,33 @@ impl RaftActor {
 
     /// On the leader, advances the cluster's clock while sessions or leases depend on it.
     pub(super) fn propose_clock(&mut self, ctx: &mut Context<Self>) {
-        let timed = Timed { has_renewals: !self.renewals.0.is_empty(), ..self.timed };
-        let leads = self.node.has_applied_earlier_terms();
-        let Some(advance_ms) = self.pacemaker.due(self.view.clock.now(), leads, timed) else {
-            return self.refuse_renewals();
-        };
+        let now = self.view.clock.now();
+        self.pacemaker.follow(now, self.node.serving_term(), self.timed);
         let count = self.renewals.0.len().min(MOST_RENEWED);
+        match self.pacemaker.due(now, count) {
+            Some(advance_ms) => self.propose_advance(advance_ms, count, ctx),
+            None => self.refuse_renewals(),
+        }
+    }
+
+    /// Brings the cluster's clock up to date, because clients' commands set their sessions' deadlines
+    /// by it.
+    pub(super) fn advance_before_commands(&mut self, ctx: &mut Context<Self>) {
+        let now = self.view.clock.now();
+        self.pacemaker.follow(now, self.node.serving_term(), self.timed);
+        if let Some(advance_ms) = self.pacemaker.before_commands(now) {
+            self.propose_advance(advance_ms, 0, ctx);
+        }
+    }
+
+    /// Proposes an advance with the first `count` renewals.
+    fn propose_advance(&mut self, advance_ms: u64, count: usize, ctx: &mut Context<Self>) {
         let (mut renewed, questions): (Vec<u64>, Vec<Question>) =
             self.renewals.0.drain(..count).unzip();
         renewed.sort_unstable();
         renewed.dedup();
         let command = Command::Clock { advance_ms, renewed }.encode();
-        let ticket = self.ticket(Waiting::Reads(questions));
+        let ticket = self.ticket(Waiting::Advance(questions));
         self.absorb(Input::Propose(vec![(ticket, command)]), ctx);
         if self.node.refused().iter().any(|(refused, _)| *refused == ticket) {
             self.pacemaker.advance_refused();
@@ -139,7 +160,7 @@ impl RaftActor {
 
 impl Handler<Renew> for RaftActor {
     type Result = ();
-    fn handle(&mut self, Renew(renewals): Renew, _: &mut Self::Context) {
+    fn handle(&mut self, Renew(renewals): Renew, ctx: &mut Self::Context) {
         if self.stopping {
             return renewals.into_iter().for_each(|(_, question)| question.refuse(leaving()));
         }
@@ -152,5 +173,7 @@ impl Handler<Renew> for RaftActor {
         }
         self.renewals.0.extend(renewals);
         self.resume_ticks();
+        // The drain proposes them, together with those that are still in the mailbox.
+        self.absorb(Input::Tick, ctx);
     }
 }

@@ -142,6 +142,7 @@ impl Handler<Propose> for RaftActor {
             return proposals.into_iter().for_each(|proposal| proposal.reply.fail(leaving()));
         }
         self.initialize_store(ctx);
+        self.advance_before_commands(ctx);
         let ticketed = self.admitted(proposals).into_iter().map(|proposal| {
             let Proposal { command, reply, place } = proposal;
             let write = Command::write_id(&command);

@@ -1,6 +1,7 @@
 //! Reads `Idempotency-Key`, for HTTP and gRPC.
 
 use quorate_core::wire::client::{ErrorCode, Failure};
+use sha2::{Digest, Sha256};
 
 /// The session and request id, given all values of the header. Both are 0 without the header.
 pub(crate) fn parse<'a>(
@@ -19,4 +20,10 @@ pub(crate) fn parse<'a>(
             "`Idempotency-Key` is SESSION/ID, two positive integers; POST /v1/session gives the session",
         )),
     }
+}
+
+/// Stands in for random bytes that a node adds to a request, such as the number of a lease. Every
+/// attempt under a key gets the same bytes, so that its session recognizes the request.
+pub(crate) fn bytes_for((session, id): (u64, u64)) -> [u8; 32] {
+    Sha256::digest([session, id].map(u64::to_le_bytes).as_flattened()).into()
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actix::prelude::*;
-use quorate_core::kv::{StateMachine, Timed};
+use quorate_core::kv::StateMachine;
 use quorate_core::types::{Entry, Index, Payload};
 use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success};
 
@@ -25,10 +25,13 @@ use crate::state_machine::selections::Selections;
 use crate::state_machine::watchers::Watchers;
 
 mod compacted;
+mod floor;
 mod reads;
 mod repeats;
 mod selections;
 mod watchers;
+
+pub use floor::Gate;
 
 /// How long the actor works on range reads before it yields to other messages.
 const AT_ONCE: Duration = Duration::from_millis(5);
@@ -37,6 +40,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// The actor that owns the key-value state.
 pub struct StateMachineActor {
     pub(crate) state: StateMachine,
+    gate: Gate,
     above: Above,
     checkpoint: Addr<CheckpointActor>,
     pub(crate) view: Arc<View>,
@@ -61,6 +65,7 @@ impl StateMachineActor {
     /// Creates the actor for a recovered state.
     pub fn new(
         mut state: StateMachine,
+        mut gate: Gate,
         above: Above,
         checkpoint: Addr<CheckpointActor>,
         view: Arc<View>,
@@ -68,8 +73,10 @@ impl StateMachineActor {
         queues: &Queues,
     ) -> Self {
         let watchers = Watchers::of(&mut state, queues.watches, queues.history_bytes);
+        gate.advance(state.position());
         let actor = Self {
             state,
+            gate,
             above,
             checkpoint,
             view,
@@ -80,13 +87,6 @@ impl StateMachineActor {
         };
         actor.show();
         actor
-    }
-
-    /// Summarizes the sessions and leases that can expire.
-    fn timed(&self) -> Timed {
-        let summary = self.state.summary();
-        let count = usize::try_from(summary.sessions + summary.leases).unwrap_or(usize::MAX);
-        Timed { count, next_end: self.state.next_end(), has_renewals: false }
     }
 
     /// Publishes the tokens, the store's number and the history size in the view.
@@ -122,7 +122,7 @@ impl StateMachineActor {
             Question::Holdings { reply } => {
                 drop(reply.send(Holdings::of(&self.state, |most| self.watchers.listed(most))));
             }
-            Question::Status { reply } => {
+            Question::Status { reply } | Question::Figures { reply } => {
                 let summary = self.state.summary();
                 self.metrics.record_state(&summary, self.watchers.lag());
                 let status = self.view.status(&summary);
@@ -187,6 +187,7 @@ impl StateMachineActor {
 
     /// After the state has advanced, sends these answers, then the waiting reads and watch events.
     fn publish(&mut self, mut answers: Answers, ctx: &mut Context<Self>) {
+        self.gate.advance(self.state.position());
         self.show();
         let later = self.waiting.split_off(&self.answerable().next());
         for question in std::mem::replace(&mut self.waiting, later).into_values().flatten() {
@@ -194,6 +195,7 @@ impl StateMachineActor {
         }
         answers.send();
         self.watchers.publish(&mut self.state);
+        self.release_held(ctx);
         self.start_large_read(ctx);
     }
 }
@@ -212,6 +214,10 @@ fn without_command(payload: &Payload) -> OpResult {
 impl Actor for StateMachineActor {
     type Context = Context<Self>;
 
+    fn started(&mut self, ctx: &mut Self::Context) {
+        self.refuse_overdue(ctx);
+    }
+
     fn stopped(&mut self, _: &mut Self::Context) {
         if !self.view.stopping.load(Ordering::SeqCst) {
             fatal(exit::INTERNAL, "StateMachineActor ended, so this node stops");
@@ -225,9 +231,9 @@ impl Handler<Apply> for StateMachineActor {
         let mut answers = Answers::default();
         let clock = self.state.summary().clock_ms;
         self.apply(&entries, waiting, &mut answers);
-        let timed = self.timed();
+        let timed = self.state.timed();
         let clock = self.state.summary().clock_ms != clock;
-        self.above.applied.do_send(Applied { index: self.state.applied(), timed, clock });
+        self.above.applied.do_send(Applied { position: self.state.position(), timed, clock });
         self.publish(answers, ctx);
     }
 }
@@ -256,7 +262,7 @@ impl Handler<Replace> for StateMachineActor {
         self.watchers.replaced(&mut state);
         // Freeing the old state on this thread would block the node.
         self.checkpoint.do_send(Discard(std::mem::replace(&mut self.state, state)));
-        let installed = Installed { position, timed: self.timed(), rest };
+        let installed = Installed { position, timed: self.state.timed(), rest };
         self.above.installed.iter().for_each(|to| to.do_send(installed.clone()));
         self.publish(Answers::default(), ctx);
     }
@@ -265,6 +271,7 @@ impl Handler<Replace> for StateMachineActor {
 impl Handler<Query> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, Query(questions): Query, ctx: &mut Self::Context) {
+        let questions = self.pass_questions(questions);
         self.state.fetch(questions.iter().filter_map(|(_, question)| question.key()));
         let rest = self.answer_for_a_while(questions);
         self.start_large_read(ctx);

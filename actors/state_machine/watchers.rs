@@ -140,6 +140,7 @@ impl StateMachineActor {
 impl Handler<Watching> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, message: Watching, ctx: &mut Self::Context) {
+        let Some(message) = self.pass_watching(message) else { return };
         self.watchers.attend(message, &mut self.state, self.view.clock.now());
         let count = self.watchers.publisher.count();
         self.metrics.watches.set(i64::try_from(count).unwrap_or(i64::MAX));

@@ -75,7 +75,7 @@ impl Reporter {
     /// Builds a report. Returns `None` if the node is stopping.
     pub(super) async fn report(&self, ReportRequest { since }: ReportRequest) -> Option<Report> {
         let (sender, answer) = oneshot::channel();
-        let question = Question::Status { reply: Reply::once(sender) };
+        let question = Question::Figures { reply: Reply::once(sender) };
         self.shared.state_machine.do_send(Query(vec![(Index(0), question)]));
         let Ok(Success::Status(status)) = answer.await.ok()?.result else { return None };
         let view = &self.shared.view;

@@ -6,6 +6,7 @@
 //! * [`raft`]: consensus, driven by `step` and `drain`.
 //! * [`founding`]: when a node without data may found a cluster.
 //! * [`kv`]: the state machine, with its keys, revisions and sessions.
+//! * [`floor`]: keeps a restarted node from answering from an older state.
 //! * [`health`]: which members are healthy, and how many may fail.
 //! * [`watch`]: the watches of one node, and the events sent to them.
 //! * [`wire`]: the MessagePack protocols for clients and between nodes.
@@ -39,6 +40,7 @@
 //! | ticket | the id of a request that is pending inside a node |
 //! | checkpoint | a node's own durable copy of the state, which lets it trim its log |
 //! | snapshot | a copy of the state that is sent to another node |
+//! | floor | the entry that a restarted node must apply before it answers from its own state |
 //! | lease | a time to live that a client renews; its keys are deleted when it expires |
 //! | read lease | the time in which a leader may answer reads without a round of heartbeats |
 //! | learner | a member that receives the log, but does not vote until it is promoted |
@@ -53,6 +55,7 @@
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing))]
 
 pub mod client;
+pub mod floor;
 pub mod forward;
 pub mod founding;
 pub mod fs;

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use quorate_core::kv::is_reused_id;
 use quorate_core::wire::client::{ErrorCode, Failure};
 
 /// How much larger than its request limit a message may be before etcd's transport refuses it.
@@ -128,6 +129,7 @@ impl Error {
 /// for their request handle it first.
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
+        let is_reused = is_reused_id(&failure);
         let explained = |code| Self::new(code, failure.message);
         match failure.code {
             ErrorCode::NotLeader | ErrorCode::NoLeader => Self::NO_LEADER,
@@ -137,6 +139,7 @@ impl From<Failure> for Error {
             ErrorCode::PermissionDenied => Self::PERMISSION_DENIED,
             ErrorCode::Compacted => Self::COMPACTED,
             ErrorCode::NotFound => Self::LEASE_NOT_FOUND,
+            ErrorCode::BadRequest if is_reused => explained(Code::FailedPrecondition),
             ErrorCode::BadRequest | ErrorCode::TooLarge => explained(Code::InvalidArgument),
             ErrorCode::SessionExpired | ErrorCode::StaleRequest => {
                 explained(Code::FailedPrecondition)

@@ -9,7 +9,7 @@ use crate::messages::{
     LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, ResponseHeader,
 };
-use crate::store::{Store, mismatch};
+use crate::store::{Store, mismatch, write};
 
 /// etcd raises a shorter time to live to this one.
 const MIN_TTL_SECONDS: i64 = 2;
@@ -34,13 +34,15 @@ pub async fn grant(
         Err(_) => return Err(Error::new(Code::InvalidArgument, "a lease ID must not be negative")),
     };
     let ttl_ms = request.ttl.max(MIN_TTL_SECONDS).cast_unsigned() * 1000;
-    match store.write(WriteOp::GrantLease { lease, ttl_ms }).await? {
-        Ok(Success::Lease(granted)) => Ok(LeaseGrantResponse {
-            header: Some(ResponseHeader::at(store.revision())),
-            id: granted.lease.cast_signed(),
-            ttl: granted_seconds(&granted),
-            error: String::new(),
-        }),
+    match write(store, WriteOp::GrantLease { lease, ttl_ms }).await? {
+        Ok(Success::Lease(granted)) if request.id == 0 || granted.lease == lease => {
+            Ok(LeaseGrantResponse {
+                header: Some(ResponseHeader::at(store.revision())),
+                id: granted.lease.cast_signed(),
+                ttl: granted_seconds(&granted),
+                error: String::new(),
+            })
+        }
         Ok(_) => Err(mismatch()),
         Err(failure) if failure.code == ErrorCode::BadRequest => Err(Error::LEASE_EXISTS),
         Err(failure) => Err(failure.into()),
@@ -56,7 +58,7 @@ pub async fn revoke(
     request: LeaseRevokeRequest,
 ) -> Result<LeaseRevokeResponse, Error> {
     let op = WriteOp::RevokeLease { lease: request.id.cast_unsigned() };
-    let Success::Delete { revision, .. } = store.write(op).await?? else { return Err(mismatch()) };
+    let Success::Delete { revision, .. } = write(store, op).await?? else { return Err(mismatch()) };
     Ok(LeaseRevokeResponse { header: Some(ResponseHeader::at(revision)) })
 }
 

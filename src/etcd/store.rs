@@ -1,6 +1,6 @@
 //! What the translation needs from a node.
 
-use quorate_core::kv::{ReadOp, StateMachine, WriteOp};
+use quorate_core::kv::{ReadOp, StateMachine, WriteOp, is_reused_id};
 use quorate_core::wire::client::{Limits, OpResult};
 
 use crate::errors::{Code, Error};
@@ -18,6 +18,11 @@ pub trait Store {
 
     /// Random bits, for the id of a new lease.
     fn random(&self) -> u64;
+
+    /// Whether all members are known to have this [level](quorate_core::levels). By default they do.
+    fn has_level(&self, _level: u64) -> bool {
+        true
+    }
 
     /// Checks the client's rights for a write, in all its branches, without executing it.
     ///
@@ -43,9 +48,19 @@ pub trait Store {
     fn write(&self, op: WriteOp) -> impl Future<Output = Result<OpResult, Error>>;
 }
 
-/// The error for a result that does not fit its request. A session returns the first result for an
-/// id, whatever is sent with that id later.
+/// Executes a write. The refusal of a used id is an error of the call, so that no translation takes
+/// it for the write's own failure.
+pub(crate) async fn write(store: &impl Store, op: WriteOp) -> Result<OpResult, Error> {
+    match store.write(op).await? {
+        Err(failure) if is_reused_id(&failure) => Err(mismatch()),
+        result => Ok(result),
+    }
+}
+
+/// The error for an id that was used for another request. A result that does not fit its request
+/// means the same: a session does not know the requests whose replies came from an older version.
 pub(crate) fn mismatch() -> Error {
-    let message = "the result is that of another request: use each Idempotency-Key for one request";
+    let message = "this Idempotency-Key was used for another request, and nothing was done: use each \
+                   Idempotency-Key for one request";
     Error::new(Code::FailedPrecondition, message)
 }

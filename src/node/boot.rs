@@ -1,6 +1,7 @@
 //! Recovers a node before any actor starts: opens the data directory, loads the log and the
 //! checkpoint, and reconciles the two.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use quorate_actors::node::Start;
@@ -13,6 +14,7 @@ use quorate_core::wal::{Identity, Keep, Options, Recovered};
 use quorate_store::aside::{self, Opened};
 use quorate_store::checkpoint::{CheckpointError, SledCheckpoints};
 use quorate_store::data_dir::{DataDir, Wanted, refuse_unfinished};
+use quorate_store::floor::FloorFile;
 use quorate_store::logs;
 use quorate_store::restoring;
 use quorate_store::space::FileSystem;
@@ -59,8 +61,10 @@ fn load(config: &Config, node: &Node, joins: Option<ClusterId>) -> Result<Start,
     let (log_store, boot) = recover(config, node, &mut data, first, &mut opened, keep)?;
     let (checkpoints, state) = opened;
     let checkpoints = Box::new(checkpoints.beside_other_work());
+    let floor = FloorFile::open(&node.data_dir, data.incarnation());
+    let floor = Arc::new(floor.map_err(|error| damaged(node, &error))?);
     let incarnations = Box::new(StoredIncarnations(data));
-    Ok(Start { settings, boot, log_store, state, checkpoints, incarnations, disk })
+    Ok(Start { settings, boot, log_store, state, checkpoints, floor, incarnations, disk })
 }
 
 /// Refuses to start if another node's directory holds an unfinished restore. A restore that was

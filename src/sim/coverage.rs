@@ -117,6 +117,12 @@ sometimes! {
     StartedBehindItsLog,
     /// a node started without the checkpoint that its log builds on
     StartedWithoutState,
+    /// a node started from a checkpoint that is older than what it had served
+    StartedBelowItsFloor,
+    /// a node started without a record of what it had served
+    StartedWithoutAFloor,
+    /// a different write came under an id that was used
+    IdUsedTwice,
     /// segments of a log were removed
     SegmentsTrimmed,
     /// a follower got entries that only the leader's disk held

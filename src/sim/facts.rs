@@ -9,7 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_core::client::Outcome;
 use quorate_core::raft::{Message, Persist, Refusal, Status};
-use quorate_core::types::{Entry, HardState, Index, Membership, Moment, NodeId, Position, Ticket};
+use quorate_core::types::{
+    Entry, HardState, Index, Membership, Moment, NodeId, Position, Term, Ticket,
+};
 use quorate_core::watch::Notice;
 use quorate_core::wire::client::{Events, Failure, Op, OpResult, Watch};
 
@@ -50,6 +52,27 @@ pub enum Fact<'a> {
         node: NodeId,
         /// The disk was wiped or damaged beyond recovery, so the node will not come back.
         for_good: bool,
+    },
+    /// A node's machine loses power, so its disk may lose what was not synced.
+    PowerFailed {
+        /// The node.
+        node: NodeId,
+    },
+    /// A node answers stale reads, and starts watches, from its state.
+    Served {
+        /// The node.
+        node: NodeId,
+        /// The state's applied index.
+        index: Index,
+    },
+    /// A leader that has applied all earlier terms has done its periodic work.
+    Ticked {
+        /// The node.
+        node: NodeId,
+        /// The term in which it leads.
+        term: Term,
+        /// How often it advances the cluster's clock.
+        interval_ms: u64,
     },
     /// A stopped node gets a new, empty disk. From now on it is a different node with the same id.
     Replaced {

@@ -335,6 +335,9 @@ impl Known {
             | Fact::Done { .. }
             | Fact::Recalled { .. }
             | Fact::OnlyNarrow { .. }
+            | Fact::PowerFailed { .. }
+            | Fact::Served { .. }
+            | Fact::Ticked { .. }
             | Fact::Sent { .. }
             | Fact::Released { .. }
             | Fact::Refused { .. }

@@ -141,7 +141,8 @@ impl Observer {
         self.tally.facts += 1;
         self.mix(now);
         self.mix(mark(fact));
-        if let Some(story) = &mut self.story {
+        // Ticks would crowd everything else out of the story.
+        if let Some(story) = self.story.as_mut().filter(|_| !matches!(fact, Fact::Ticked { .. })) {
             story.fact(now, fact);
         }
         if let Fact::Staged { node, persist } = fact {
@@ -191,6 +192,9 @@ impl Observer {
             Fact::Started { .. }
             | Fact::StoreRecreated
             | Fact::OnlyNarrow { .. }
+            | Fact::PowerFailed { .. }
+            | Fact::Served { .. }
+            | Fact::Ticked { .. }
             | Fact::Version { .. }
             | Fact::TooNew { .. }
             | Fact::Clock { .. }
@@ -423,6 +427,9 @@ fn mark(fact: &Fact<'_>) -> u64 {
         Fact::Ordered { node, ticket, .. } => join(18, node.0, ticket.0),
         Fact::Recalled { node, ticket } => join(60, node.0, ticket.0),
         Fact::OnlyNarrow { until } => join(61, 0, *until),
+        Fact::PowerFailed { node } => join(70, node.0, 0),
+        Fact::Served { node, index } => join(71, node.0, index.0),
+        Fact::Ticked { node, term, .. } => join(72, node.0, term.0),
         Fact::Done { node, ticket } => join(19, node.0, ticket.0),
         Fact::Members { node, membership } => join(14, node.0, membership.members.len() as u64),
         Fact::Captured { node, position } => join(15, node.0, position.index.0),

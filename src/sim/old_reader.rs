@@ -10,6 +10,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 
 mod v0_2;
+mod v0_3;
 
 /// Decodes a command as the version with this level does. The current version reads everything.
 ///
@@ -20,6 +21,7 @@ pub fn read(level: u64, command: &[u8]) -> Result<(), String> {
     let decoded = match level {
         0 => rmp_serde::from_slice::<Command>(body).map(drop),
         1 => rmp_serde::from_slice::<v0_2::Command>(body).map(drop),
+        2 => rmp_serde::from_slice::<v0_3::Command>(body).map(drop),
         _ => Ok(()),
     };
     decoded.map_err(|error| error.to_string())

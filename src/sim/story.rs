@@ -81,6 +81,9 @@ fn subject(fact: &Fact<'_>) -> String {
         | Fact::Released { node, .. }
         | Fact::Refused { node, .. }
         | Fact::Noticed { node, .. }
+        | Fact::PowerFailed { node }
+        | Fact::Served { node, .. }
+        | Fact::Ticked { node, .. }
         | Fact::Replaced { node } => format!("n{node}          "),
         Fact::Staged { node, .. }
         | Fact::Durable { node, .. }
@@ -118,6 +121,9 @@ fn fact_words(fact: &Fact<'_>) -> String {
             "== the store is recreated, and its clients keep running".to_owned()
         }
         Fact::Clock { rate, jumped_us, .. } => format!("clock: rate {rate}, jumped {jumped_us} us"),
+        Fact::PowerFailed { .. } => "loses power".to_owned(),
+        Fact::Served { index, .. } => format!("serves its state at index {index}"),
+        Fact::Ticked { .. } => "does its periodic work".to_owned(),
         Fact::Replaced { .. } => "gets a new, empty disk".to_owned(),
         Fact::Asked { ticket, command, lease, .. } => {
             let what = match (command, lease) {

@@ -6,6 +6,7 @@
 //! data/n1/identity.toml   cluster, node, incarnation, format
 //! data/n1/peers.toml      the incarnations of the other members
 //! data/n1/level           the level that all members are known to have
+//! data/n1/applied         the last entry that the node has applied
 //! data/n1/first-start     only until the node has taken part in a cluster
 //! data/n1/log/            the log: segments, or sled and its watermark
 //! ```

@@ -10,6 +10,7 @@ pub mod checkpoint;
 pub mod data_dir;
 pub mod disk;
 pub mod first_start;
+pub mod floor;
 pub mod locks;
 pub mod logs;
 mod owner;

@@ -146,7 +146,9 @@ async fn hashed(call: &Call, password: String, clients_hash: &str) -> Result<Pas
         let text = format!("quorate: a password has at most {} bytes", passwords::MAX_BYTES);
         return Err(Error::new(Code::InvalidArgument, text));
     }
-    let stored = call.api.passwords.run(call.address(), move || passwords::stored_form(&password));
+    let key = call.idempotency_key();
+    let stored =
+        call.api.passwords.run(call.address(), move || passwords::stored_form(&password, key));
     stored.await?.ok_or_else(|| Error::new(Code::Internal, "quorate: cannot draw a random salt"))
 }
 

@@ -5,6 +5,8 @@ use quorate_core::kv::users::Password;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
+use crate::shared::idempotency::bytes_for;
+
 /// The longest password, in bytes.
 pub(super) const MAX_BYTES: usize = 1_024;
 
@@ -17,10 +19,14 @@ pub(super) const NO_MATCH: Password = Password {
     token_hash: [0; 32],
 };
 
-/// The stored form of a new password. `None` if the system has no random bytes.
-pub(super) fn stored_form(password: &str) -> Option<Password> {
+/// The stored form of a new password, for a request with this `Idempotency-Key`. `None` if the system
+/// has no random bytes.
+pub(super) fn stored_form(password: &str, key: Option<(u64, u64)>) -> Option<Password> {
     let mut stored = NO_MATCH;
-    getrandom::fill(&mut stored.salt).ok()?;
+    match key {
+        Some(key) => stored.salt = *bytes_for(key).last_chunk()?,
+        None => getrandom::fill(&mut stored.salt).ok()?,
+    }
     stored.token_hash = Sha256::digest(derive_token(password, &stored)?).into();
     Some(stored)
 }

@@ -7,8 +7,8 @@ use crate::etcd::encoding::Encoding;
 use crate::etcd::leases;
 use crate::etcd::methods::Messages;
 
-/// The most renewals of one stream in progress. A renewal waits for the next advance of the
-/// cluster's clock, and Go's client renews all leases of a program on one stream.
+/// The most renewals of one stream in progress. A renewal waits for a commit, and
+/// Go's client renews all leases of a program on one stream.
 const RENEWALS: usize = 1_024;
 
 /// Answers each request in order, and ends when the requests end.

@@ -127,6 +127,7 @@ fn start(
         log_store: Box::new(log_store),
         state: StateMachine::new(),
         checkpoints: Box::new(Forgetful),
+        floor: Arc::new(Forgetful),
         incarnations: Box::new(known),
         disk: Box::new(Left(Arc::clone(&free))),
     };

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use quorate_actors::peer::handshake::Incarnations;
 use quorate_actors::shared::space::FreeSpace;
+use quorate_core::floor::FloorStore;
 use quorate_core::kv::{Changes, CheckpointStore, StateMachine};
 use quorate_core::store::{Fetched, LogStore, StoreError};
 use quorate_core::types::{Entry, HardState, Index, NodeId, Position};
@@ -115,6 +116,20 @@ impl Incarnations for KnownDisks {
     }
     fn remember(&mut self, node: NodeId, _: Index, incarnation: u64) -> std::io::Result<()> {
         self.0.insert(node, incarnation);
+        Ok(())
+    }
+}
+
+impl FloorStore for Forgetful {
+    fn found(&self) -> Option<Position> {
+        None
+    }
+
+    fn record(&self, _: Position) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    fn sync(&self) -> Result<(), StoreError> {
         Ok(())
     }
 }

@@ -14,7 +14,8 @@
 //! | unknown (`timeout`, `unknown_outcome`) | otherwise |
 //!
 //! A write's result is held back until this node has applied the write. The client's next stale
-//! read or new watch on this node then comes after its write.
+//! read or new watch on this node then comes after its write. If the node lags until the deadline,
+//! the write ends as unknown.
 //!
 //! Give the [`Forwarder`] any number of inputs, then call [`Forwarder::drain`]. Links may lose,
 //! delay and reorder requests and answers, but must not duplicate them.
@@ -84,6 +85,18 @@ pub struct Finished<W> {
     pub index: Index,
     /// The result.
     pub result: OpResult,
+}
+
+impl<W> Finished<W> {
+    /// The answer if this node has not applied the write. It must not acknowledge what its own
+    /// state does not show.
+    fn not_applied(self) -> Self {
+        if self.result.is_err() {
+            return self;
+        }
+        let text = "this node did not apply the write in time: it may have taken effect";
+        Self { index: Index(0), result: Err(Failure::new(ErrorCode::Timeout, text)), ..self }
+    }
 }
 
 /// What the node must do. Requests and reads have a tag, which their answers repeat.
@@ -251,9 +264,8 @@ impl<W> Forwarder<W> {
         for (tag, failure) in late {
             self.fail(now, tag, failure);
         }
-        // The result is certain, even though this node lags.
-        let released = self.held.extract_if(.., |(deadline, _)| now >= *deadline);
-        self.out.finished.extend(released.map(|(_, finished)| finished));
+        let overdue = self.held.extract_if(.., |(deadline, _)| now >= *deadline);
+        self.out.finished.extend(overdue.map(|(_, finished)| finished.not_applied()));
         self.openings.retain(|_, opening| {
             let is_lost = now.since(opening.sent) >= TIMEOUT;
             self.closing.extend(is_lost.then_some(opening.number));

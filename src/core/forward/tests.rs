@@ -105,3 +105,15 @@ fn large_batches_are_split_and_a_repeated_or_damaged_message_is_refused() {
     damaged[500] ^= 1;
     assert!(Decoder::default().requests(&damaged).is_err());
 }
+
+#[test]
+fn a_write_that_this_node_has_not_applied_is_never_acknowledged() {
+    let mut forwarder = forwarder();
+    let call = Call::SessionWrite { token: 0, session: 7, id: 1, acked: 0, op: append(1) };
+    forwarder.submit(Moment(0), call, 1);
+    let (tag, _) = drain(&mut forwarder, 0, 2).requests.remove(0);
+    let executed = Answer { index: Index(9), ..answer(tag, Ok(Success::Empty)) };
+    forwarder.answered(Moment(0), executed, Some(Term(2)));
+    assert_eq!(codes(drain(&mut forwarder, 4, 2)), []);
+    assert_eq!(codes(drain(&mut forwarder, 5, 2)), [(1, Some(ErrorCode::Timeout))]);
+}

@@ -13,9 +13,9 @@ use super::history::{Chunk, History};
 use super::item::Item;
 use super::keyed::Slot;
 use super::record::{self, Record};
+use super::replies::Reply;
 use super::small_bytes::SmallBytes;
 use super::state::StateMachine;
-use crate::wire::client::OpResult;
 
 /// The change to one record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub struct Changed {
     /// are shared with the state.
     keys: Vec<(SmallBytes, Item)>,
     /// Changed replies as (session, id, reply), not yet encoded, so that long values stay shared.
-    replies: Vec<(u64, u64, Option<OpResult>)>,
+    replies: Vec<(u64, u64, Option<Reply>)>,
     /// Changed history chunks. They are shared with the state, and encoded one at a time.
     parts: Vec<(u64, Option<Arc<Chunk>>)>,
     others: Vec<Change>,
@@ -122,7 +122,7 @@ impl IntoIterator for Changed {
         let replies = self.replies.into_iter().map(|(of, id, reply)| {
             let name = record::reply_name(of, id);
             match reply {
-                Some(reply) => Change::Now(Record { name, value: record::encode_reply(&reply) }),
+                Some(reply) => Change::Now(Record { name, value: reply.encode() }),
                 None => Change::Gone(name),
             }
         });

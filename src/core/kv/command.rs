@@ -121,6 +121,11 @@ pub fn drawn(chance: u64) -> u64 {
     (1 << 52) | (chance >> 12)
 }
 
+/// Whether [`drawn`] can return this number.
+pub(super) fn is_drawn(number: u64) -> bool {
+    number >> 52 == 1
+}
+
 impl Command {
     /// Encodes the command for the log.
     ///

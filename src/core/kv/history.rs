@@ -283,6 +283,16 @@ impl History {
         self.complete_after + 1
     }
 
+    /// The oldest revision that can be read while the store is at `now`. A history that is not
+    /// shared differs between the replicas, so it must not decide the outcome of a write.
+    pub(super) fn oldest_everywhere(&self, now: u64) -> u64 {
+        match self.shared_bound() {
+            None => 0,
+            Some(0) => now,
+            Some(_) => self.oldest().min(now),
+        }
+    }
+
     /// The oldest revision whose changes are all still in memory, counting evicted chunks.
     #[must_use]
     pub fn oldest_here(&self) -> u64 {

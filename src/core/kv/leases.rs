@@ -237,11 +237,10 @@ impl Leases {
         Some(self.keys_of(number).cloned().collect())
     }
 
-    /// The cluster-clock time until the next lease might expire.
+    /// The cluster-clock time until the next lease might expire; 0 if one waits for its deadline.
     pub(super) fn next_end_ms(&self, clock_ms: u64) -> Option<u64> {
-        let renewed = self.renewed.first().map(|_| 0);
-        let queued = self.queue.get_min().map(|(at, _)| at.saturating_sub(clock_ms));
-        queued.or(renewed)
+        let granted = self.renewed.first().map(|_| 0);
+        granted.or_else(|| self.queue.get_min().map(|(at, _)| at.saturating_sub(clock_ms)))
     }
 
     /// Checks that the lease exists and has room for a key. A key that `is_attached` already needs

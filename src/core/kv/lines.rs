@@ -50,7 +50,11 @@ pub fn require_leases(op: &WriteOp) -> Result<(), Failure> {
             let mut steps = transaction.success.iter().chain(&transaction.failure);
             steps.try_for_each(|step| match step {
                 Step::Write(op) => require_leases(op),
-                Step::Get(_) | Step::Scan(_) | Step::WholeScan(_) | Step::Abort(_) => Ok(()),
+                Step::Get(_)
+                | Step::Scan(_)
+                | Step::WholeScan(_)
+                | Step::Abort(_)
+                | Step::Require(_) => Ok(()),
             })
         }
         // A swap of a key that exists keeps its lease.

@@ -23,7 +23,7 @@
 //! | `snapshot.rs` | converts a state to records and back |
 //! | `read.rs`, `overview.rs` | reads for clients; lists of sessions and leases for operators |
 //! | `state.rs`, `authorize.rs` | applies entries; checks each command's token |
-//! | `sessions.rs` | the cluster clock, session expiry, at-most-once execution |
+//! | `sessions.rs`, `session.rs` | the cluster clock and session expiry; at-most-once execution |
 //! | `selection.rs`, `counts.rs` | complete ranges, filtered and sorted; their exact counts |
 //! | `past.rs` | reads at an old revision |
 //! | `data.rs`, `data/` | executes writes, ranges and transactions on the keys |
@@ -31,7 +31,7 @@
 //! | `changes.rs` | tracks which records changed since the last checkpoint |
 //! | `history.rs`, `history/` | recent changes to keys, for watches and old revisions |
 //! | `item.rs`, `replies.rs` | one key's value and revisions; one session's cached replies |
-//! | `digest.rs` | the state hash |
+//! | `digest.rs`, `request_hash.rs` | the state hash; the hash that recognizes a repeated write |
 //! | `record.rs` | the stored form of each part of the state |
 //! | `access.rs`, `users/` | the table of tokens; etcd's users and roles |
 //! | `check.rs` | refuses writes that must not enter the log |
@@ -50,7 +50,7 @@
 //!   once. A retry gets the original reply, with its revision and index, or `stale_request` if that
 //!   reply is no longer cached. A write in an ended session gets `session_expired`. Failures that
 //!   depend on the data (`bad_request` for an increment, `too_large` for an append) are cached and
-//!   repeated like any other reply.
+//!   repeated like any other reply. A different write under a used id gets `bad_request`.
 //! * **One cluster clock.** Sessions and leases expire through `Clock` entries in the log, never by
 //!   a node's own clock; see [`Pacemaker`].
 //! * **Cheap clones.** A clone is a point-in-time copy that costs one reference count per thousand
@@ -102,8 +102,10 @@ mod past;
 mod read;
 mod record;
 mod replies;
+mod request_hash;
 mod restored;
 mod selection;
+mod session;
 mod sessions;
 mod slots;
 mod small_bytes;
@@ -126,15 +128,16 @@ pub use history::{History, KeyChange};
 pub use lines::{is_line_key, require_leases};
 pub use outline::Outline;
 pub use overview::Holder;
-pub use pacemaker::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed};
+pub use pacemaker::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed, session_lifetime_ms};
 pub use read::{Listing, ReadOp, Summary};
 pub use record::{Record, RecordError};
 pub(crate) use record::{decode_reply, encode_reply};
+pub use request_hash::is_reused_id;
 pub use restored::{Jump, first_revision, longest_jump};
 pub use selection::{Order, Selection};
 pub use snapshot::{Builder, Chunk};
 pub use state::StateMachine;
-pub use transaction::{RangeCompare, Scan, Step, Transaction};
+pub use transaction::{COMPACTED_REVISION, FUTURE_REVISION, RangeCompare, Scan, Step, Transaction};
 pub use write::WriteOp;
 
 /// The former name of [`StoredToken`].

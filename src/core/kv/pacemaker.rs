@@ -6,55 +6,87 @@
 //! proposes `Clock { advance_ms }`. At that entry, every replica advances the cluster clock and
 //! expires the same sessions.
 //!
-//! The cluster clock may run slow, but it must leave clients enough time to keep their sessions
-//! alive. Three rules ensure this, and each can only make a session live longer:
+//! An advance is the time from one proposal to the next, so the time that a commit takes counts
+//! too. The clock runs slow in three cases, each of which only makes a session or lease live longer:
 //!
-//! * An advance is at most two intervals, however long ago the last one was. So an outage, a paused
-//!   process or a failover counts as little time.
-//! * Only one proposal is in flight at a time. So advances cannot pile up while nothing commits,
-//!   and then expire sessions all at once. A proposal counts as lost after eight intervals.
+//! * The uncommitted advances add up to two intervals at most. So an outage, a paused process or a
+//!   failover counts as little time, and does not expire all sessions at once.
+//! * A new leader counts from when it applied the last advance, which is after that was proposed.
 //! * The clock stops while there are no sessions or leases, so that this idle time does not count
 //!   against the first new one.
+//!
+//! | the clock advances | so that |
+//! |---|---|
+//! | once an interval | a failover loses little time |
+//! | when a lease was granted, or something expires | nothing ends late |
+//! | when a renewal arrives; a crowd of them is gathered for up to 20 ms | a renewal takes one commit |
+//! | before a client's command, if half an interval has passed | no session ends early |
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::types::Moment;
+use crate::types::{Moment, Term};
 
-/// How often the cluster clock advances by default. The interval bounds how late a session may
-/// expire. Each advance costs one small log entry.
+/// How often the cluster clock advances by default. Each advance costs one small log entry.
 pub const DEFAULT_CLOCK_INTERVAL: Duration = Duration::from_millis(1_000);
 
-/// The longest advance, in intervals.
+/// The most time that uncommitted advances may count, in intervals.
 const MAX_ADVANCE_INTERVALS: u32 = 2;
 
-/// How long a proposal may go without being applied, in intervals.
+/// How long the commands that initialize a store may go without being applied, in intervals.
 const PATIENCE_INTERVALS: u32 = 8;
 
-/// If a renewal or an expiry is pending, the clock may advance after `1 / SOONEST` of an interval.
+/// If an expiry is pending, the clock may advance after `1 / SOONEST` of an interval.
 const SOONEST: u32 = 10;
 
-/// A summary of the sessions and leases that depend on the cluster clock.
-#[derive(Clone, Copy, Debug, Default)]
+/// The longest time for which renewals are gathered.
+const LONGEST_GATHERING: Duration = Duration::from_millis(20);
+
+/// The unit of the cluster clock.
+const MILLISECOND: Duration = Duration::from_millis(1);
+
+/// How long a session must last on the cluster clock to last `ttl_ms` in real time. A command sets
+/// its session's deadline from the previous advance, which may be half an interval old.
+#[must_use]
+pub fn session_lifetime_ms(ttl_ms: u64, interval: Duration) -> u64 {
+    ttl_ms.saturating_add(millis(interval / 2))
+}
+
+/// What the sessions and leases need of the cluster clock.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Timed {
-    /// How many sessions and leases there are.
-    pub count: usize,
-    /// The cluster-clock time until the next lease might expire.
+    /// The cluster-clock time until the next of them might expire; `None` if there are none.
     pub next_end: Option<Duration>,
-    /// Whether lease renewals are waiting for the next advance.
-    pub has_renewals: bool,
 }
 
 /// Decides when this node proposes a `Clock` command. It is local to the node and does no I/O.
+///
+/// Call [`follow`](Self::follow) at every tick and before any other method that returns an advance.
+/// Propose each advance at once, and call [`settled`](Self::settled) when its request is answered.
 #[derive(Clone, Debug)]
 pub struct Pacemaker {
     interval: Duration,
-    /// The moment that the next advance is measured from: when this node last applied a `Clock`, or
-    /// when it first needed the clock as leader.
+    timed: Timed,
+    /// The term in which this node leads and has applied all earlier entries.
+    leading: Option<Term>,
+    /// The moment that the next advance is measured from.
     since: Option<Moment>,
-    /// When this leader proposed the `Clock` that is still in flight.
-    proposed: Option<Moment>,
+    /// The term in which this node proposed the last advance that it knows of.
+    advanced_in: Option<Term>,
+    /// These two fields as they were before the newest advance.
+    before_advance: (Option<Moment>, Option<Term>),
+    /// The advances that are not settled, oldest first.
+    in_flight: VecDeque<Advance>,
+    /// When the last advance with renewals was proposed, and how many it had.
+    renewed: (Moment, u32),
     /// When this leader proposed the commands that initialize the store.
     named: Option<Moment>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Advance {
+    by: Duration,
+    has_renewals: bool,
 }
 
 impl Default for Pacemaker {
@@ -67,50 +99,109 @@ impl Pacemaker {
     /// Creates a pacemaker that advances the clock every `interval` (at least one millisecond).
     #[must_use]
     pub fn new(interval: Duration) -> Self {
-        let interval = interval.max(Duration::from_millis(1));
-        Self { interval, since: None, proposed: None, named: None }
-    }
-
-    /// Records that this node applied a `Clock` entry, from any leader.
-    pub fn applied_clock(&mut self, now: Moment) {
-        self.since = Some(now);
-        self.proposed = None;
-    }
-
-    /// Returns the milliseconds to advance the clock by, if an advance is due. Every node calls
-    /// this at every tick. Set `leading` only on a leader that has applied all entries of earlier
-    /// terms, because those may already advance the clock.
-    pub fn due(&mut self, now: Moment, leading: bool, timed: Timed) -> Option<u64> {
-        if !leading {
-            self.proposed = None;
+        Self {
+            interval: interval.max(MILLISECOND),
+            timed: Timed::default(),
+            leading: None,
+            since: None,
+            advanced_in: None,
+            before_advance: (None, None),
+            in_flight: VecDeque::new(),
+            renewed: (Moment(0), 0),
+            named: None,
         }
-        let is_idle = timed.count == 0 && !timed.has_renewals;
-        if is_idle {
+    }
+
+    /// Records that this node applied a `Clock` entry, or installed a snapshot. `term` is that of
+    /// the last applied entry.
+    pub fn applied_clock(&mut self, now: Moment, term: Term) {
+        if self.advanced_in != Some(term) {
+            self.advanced_in = None;
+            self.since = Some(now);
+        }
+    }
+
+    /// Notes the state of this node. `leading` is its term if it leads and has applied all entries
+    /// of earlier terms, because those may already advance the clock.
+    pub fn follow(&mut self, now: Moment, leading: Option<Term>, timed: Timed) {
+        self.leading = leading;
+        self.timed = timed;
+        if timed.next_end.is_none() {
             self.since = None;
+            self.advanced_in = None;
+        } else if leading.is_some() {
+            self.since.get_or_insert(now);
         }
-        if !leading || is_idle {
-            return None;
-        }
-        let since = *self.since.get_or_insert(now);
-        let elapsed = now.since(since);
-        if elapsed < self.wait(timed) || self.awaits(self.proposed, now) {
-            return None;
-        }
-        self.proposed = Some(now);
-        let advance = elapsed.min(self.interval * MAX_ADVANCE_INTERVALS);
-        Some(u64::try_from(advance.as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// Records that the proposed advance was refused, for example under overload. It will be
-    /// proposed again soon.
+    /// Returns the milliseconds to advance the clock by, if an advance is due. It must carry the
+    /// `renewals` that wait.
+    pub fn due(&mut self, now: Moment, renewals: usize) -> Option<u64> {
+        let soonest = self.interval / SOONEST;
+        let wait = self.timed.next_end.unwrap_or(self.interval).clamp(soonest, self.interval);
+        let is_periodic = self.in_flight.is_empty() && self.elapsed(now) >= wait;
+        let is_renewing = renewals > 0 && self.gathers_for(now).is_zero();
+        (is_periodic || is_renewing).then(|| self.advance(now, renewals))?
+    }
+
+    /// How much longer new renewals are gathered. A renewal that comes alone does not wait: the
+    /// pause grows with the number of those that came together the last time.
+    fn gathers_for(&self, now: Moment) -> Duration {
+        let (proposed, count) = self.renewed;
+        let is_pending = self.in_flight.iter().any(|advance| advance.has_renewals);
+        let crowd = MILLISECOND * count.saturating_sub(1);
+        let pause = if is_pending { LONGEST_GATHERING } else { crowd.min(LONGEST_GATHERING) };
+        pause.saturating_sub(now.since(proposed))
+    }
+
+    /// Returns an advance that must precede the commands that clients send now. It keeps
+    /// [`session_lifetime_ms`] true: later advances count at most half an interval from before.
+    pub fn before_commands(&mut self, now: Moment) -> Option<u64> {
+        let excess = self.elapsed(now).checked_sub(self.interval / 2)?;
+        let advance_ms = self.advance(now, 0);
+        if advance_ms.is_none() {
+            self.since = self.since.map(|since| since + excess);
+        }
+        advance_ms
+    }
+
+    /// Records that an advance was committed or refused, or that its outcome is unknown.
+    pub fn settled(&mut self) {
+        self.in_flight.pop_front();
+    }
+
+    /// Records that the advance that was just proposed is refused, for example under overload. The
+    /// next one counts its time. Call this before any other proposal, or not at all.
     pub fn advance_refused(&mut self) {
-        self.proposed = None;
+        (self.since, self.advanced_in) = self.before_advance;
     }
 
-    /// The time between two advances. It is shorter if a renewal or an expiry is pending.
-    fn wait(&self, timed: Timed) -> Duration {
-        let soon = if timed.has_renewals { Some(Duration::ZERO) } else { timed.next_end };
-        soon.map_or(self.interval, |soon| soon.clamp(self.interval / SOONEST, self.interval))
+    fn elapsed(&self, now: Moment) -> Duration {
+        self.since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    fn advance(&mut self, now: Moment, renewals: usize) -> Option<u64> {
+        let term = self.leading?;
+        let pending: Duration = self.in_flight.iter().map(|advance| advance.by).sum();
+        let room = (self.interval * MAX_ADVANCE_INTERVALS).saturating_sub(pending);
+        let elapsed = self.elapsed(now);
+        // Other nodes notice an advance only if the clock moves. So an empty one must follow one
+        // that they notice within a millisecond, unless there is no lease to renew.
+        let may_be_empty = self.advanced_in == Some(term) || self.timed.next_end.is_none();
+        if room < MILLISECOND || (elapsed < MILLISECOND && !may_be_empty) {
+            return None;
+        }
+        let advance_ms = millis(elapsed.min(room));
+        let by = Duration::from_millis(advance_ms);
+        self.before_advance = (self.since, self.advanced_in);
+        // Fractions of a millisecond count towards the next advance.
+        self.since = self.since.map(|since| if elapsed > room { now } else { since + by });
+        self.advanced_in = Some(term);
+        self.in_flight.push_back(Advance { by, has_renewals: renewals > 0 });
+        if renewals > 0 {
+            self.renewed = (now, u32::try_from(renewals).unwrap_or(u32::MAX));
+        }
+        Some(advance_ms)
     }
 
     /// Whether this node should now propose the commands that initialize the store: its number and
@@ -139,4 +230,8 @@ impl Pacemaker {
         let patience = self.interval * PATIENCE_INTERVALS;
         proposed.is_some_and(|proposed| now.since(proposed) < patience)
     }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

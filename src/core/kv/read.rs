@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::counts::KnownCount;
 use super::data::multi_key::{COUNTED, Page, Scanned};
 use super::keyed::PREFETCH_MIN_KEYS;
+use super::pacemaker::Timed;
 use super::past::Past;
 use super::selection::Selection;
 use super::state::StateMachine;
@@ -298,10 +299,12 @@ impl StateMachine {
         Ok(Listing { revision, index: self.applied.index, entries, more })
     }
 
-    /// The cluster-clock time until the next lease might expire, or `None` if there are no leases.
+    /// What the sessions and leases need of the cluster clock.
     #[must_use]
-    pub fn next_end(&self) -> Option<Duration> {
-        self.data.leases.next_end_ms(self.sessions.clock_ms()).map(Duration::from_millis)
+    pub fn timed(&self) -> Timed {
+        let lease = self.data.leases.next_end_ms(self.sessions.clock_ms());
+        let next_end = lease.into_iter().chain(self.sessions.next_end_ms()).min();
+        Timed { next_end: next_end.map(Duration::from_millis) }
     }
 
     /// Returns statistics about the state, in constant time.

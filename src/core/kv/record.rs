@@ -5,7 +5,7 @@
 //!   01                            the header: applied entry, membership, counts, hash
 //!   02 key                        value, create_revision, mod_revision, version, lease
 //!   03 session (8 bytes)          time to live, window, deadline, mark
-//!   04 session, id (8 bytes each) a reply
+//!   04 session, id (8 bytes each) a reply, and the hash of its request
 //!   05 lease (8 bytes)            time to live, deadline
 //!   06 number (8 bytes)           a part of the history: its changes
 //! ```
@@ -22,6 +22,8 @@ use super::access::Access;
 use super::write::is_zero;
 use crate::types::{Membership, NodeId, Position, StoreId};
 use crate::wire::client::{ErrorCode, Failure, KeyValue, Leader, Lease, OpResult, Success};
+use crate::wire::pack;
+use crate::wire::scan::{Reader, Token};
 use crate::wire::whole::whole;
 
 /// The format that this version writes, and the only one that it reads.
@@ -286,10 +288,49 @@ pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Recor
     whole(bytes, 16, "a record").map_err(RecordError)
 }
 
-/// Encodes a cached reply for storage.
+/// The field that a cached reply has in addition to those of its [`ReplyRecord`].
+#[derive(Deserialize)]
+struct RequestRecord {
+    request: u64,
+}
+
+/// Where a reply's fields begin: after a map of one entry, and that entry's name of one letter.
+const FIELDS_AT: usize = 3;
+
+/// Encodes a reply with the hash of its request, unless that is 0.
+///
+/// The fields are then a map instead of an array. Older versions refuse an array with an extra
+/// element, but skip a name that they do not know (serde's default, see its `deny_unknown_fields`).
+pub(super) fn encode_cached_reply(request: u64, reply: &OpResult) -> Bytes {
+    if request == 0 {
+        return encode_reply(reply);
+    }
+    let named = rmp_serde::to_vec_named(&reply_record(reply));
+    let mut out = BytesMut::from(Bytes::from(named.expect("writes into memory cannot fail")));
+    // The first byte of a small map holds the number of its entries.
+    let Some(entries) = out.get_mut(FIELDS_AT) else { return out.freeze() };
+    *entries += 1;
+    pack::text(&mut out, "request");
+    pack::uint(&mut out, request);
+    out.freeze()
+}
+
+/// Decodes the output of [`encode_cached_reply`].
+pub(super) fn decode_cached_reply(bytes: &[u8]) -> Result<(u64, OpResult), RecordError> {
+    let fields = bytes.get(FIELDS_AT..).unwrap_or_default();
+    let is_named = matches!(Reader::new(fields).token(), Ok(Token::Map(_)));
+    let request = if is_named { decode::<RequestRecord>(fields)?.request } else { 0 };
+    Ok((request, decode_reply(bytes)?))
+}
+
+/// Encodes a reply alone.
 pub(crate) fn encode_reply(reply: &OpResult) -> Bytes {
+    encode(&reply_record(reply))
+}
+
+fn reply_record(reply: &OpResult) -> ReplyRecord {
     let item = |entry: &KeyValue| EntryRecord::from(entry);
-    encode(&match reply {
+    match reply {
         Ok(Success::Empty) => ReplyRecord::Empty,
         Ok(Success::Put { revision, index, previous }) => ReplyRecord::Put {
             revision: *revision,
@@ -366,7 +407,7 @@ pub(crate) fn encode_reply(reply: &OpResult) -> Bytes {
             leader: leader.as_ref().map(|leader| (leader.id.0, leader.address.clone())),
             revision: *revision,
         },
-    })
+    }
 }
 
 /// Decodes the output of [`encode_reply`].

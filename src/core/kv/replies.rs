@@ -7,18 +7,29 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::digest::Tally;
+use super::record;
+use super::request_hash::RequestHash;
 use crate::wire::client::OpResult;
 
 /// A cached reply and its bookkeeping.
 #[derive(Clone, Debug)]
 pub(super) struct Reply {
     pub(super) id: u64,
+    pub(super) request: RequestHash,
     pub(super) result: OpResult,
     pub(super) tally: Tally,
     /// The period in which the reply was cached (see [`Changes`](super::Changes)), or 0 if it was
     /// loaded from a checkpoint.
     pub(super) period: u64,
+}
+
+impl Reply {
+    pub(super) fn encode(&self) -> Bytes {
+        record::encode_cached_reply(self.request.0, &self.result)
+    }
 }
 
 /// Replies in order of their ids.
@@ -89,7 +100,8 @@ mod tests {
     use crate::wire::client::Success;
 
     fn reply(id: u64, period: u64) -> Reply {
-        Reply { id, result: Ok(Success::Empty), tally: Tally::default(), period }
+        let request = RequestHash::UNKNOWN;
+        Reply { id, request, result: Ok(Success::Empty), tally: Tally::default(), period }
     }
 
     proptest! {

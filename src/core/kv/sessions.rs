@@ -1,18 +1,4 @@
-//! The sessions: the cluster clock, deadlines, and each session's replies (dissertation §6.3).
-//!
-//! Each session caches the replies to its most recent writes, by request id. It also has a *mark*:
-//! the replies to all ids at or below the mark are forgotten.
-//!
-//! ```text
-//!      forgotten          cached replies: 6 8 9          never seen: 7, and all above 9
-//!  ──────────────┤5├────────────────────────────────────────────────────────────────► id
-//!  stale_request      the reply of the first execution    executed, then cached
-//! ```
-//!
-//! The mark rises when the client acknowledges replies (`acked`), and when more than `window`
-//! replies are cached. An id below the mark is refused even if it never arrived before, so it is
-//! never executed. This cannot happen to a client that keeps its ids within `window` of its oldest
-//! unanswered request.
+//! All sessions, and the cluster clock that expires them (dissertation §6.3).
 
 use std::ops::Bound;
 
@@ -20,17 +6,12 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 
 use super::changes::Changes;
-use super::data::multi_key::success_bytes;
-use super::digest::{self, Tally};
+use super::digest::Tally;
 use super::record::{self, Record, RecordError, SessionRecord};
-use super::replies::{Replies, Reply};
-use crate::wire::client::{ErrorCode, Failure, KeyValue, OpResult, Resolved, Success};
-
-/// The estimated memory of a session, including its share of the maps.
-const SESSION_OVERHEAD_BYTES: u64 = 256;
-
-/// The estimated memory of a cached reply, apart from its keys and values.
-const REPLY_OVERHEAD_BYTES: u64 = 192;
+use super::replies::Reply;
+use super::request_hash::RequestHash;
+use super::session::{BARRED, Request, Session, reply_tally};
+use crate::wire::client::{ErrorCode, Failure, OpResult, Resolved, Success};
 
 /// All sessions, and the cluster clock that expires them.
 #[derive(Clone, Debug, Default)]
@@ -42,27 +23,6 @@ pub(super) struct Sessions {
     /// How many replies are kept in all.
     replies: u64,
     tally: Tally,
-}
-
-/// One client's session.
-#[derive(Clone, Debug)]
-struct Session {
-    id: u64,
-    ttl_ms: u64,
-    window: u64,
-    deadline_ms: u64,
-    /// The token that opened the session, or 0 for none.
-    token: u64,
-    /// Every id up to this one is forgotten.
-    forgotten: u64,
-    /// The period of the session's last change (see [`Changes`]), or 0 if it was loaded from a
-    /// checkpoint.
-    period: u64,
-    replies: Replies,
-    /// The tally of the session without its replies.
-    own: Tally,
-    /// The tally of the cached replies.
-    cached: Tally,
 }
 
 impl Sessions {
@@ -121,7 +81,7 @@ impl Sessions {
             let replies = session.replies.after(if *of == after.0 { id } else { 0 });
             replies.map(|reply| Record {
                 name: record::reply_name(*of, reply.id),
-                value: record::encode_reply(&reply.result),
+                value: reply.encode(),
             })
         })
     }
@@ -132,17 +92,23 @@ impl Sessions {
     }
 
     /// The reply to a request, if it is cached.
-    pub(super) fn reply(&self, session: u64, id: u64) -> Option<&OpResult> {
-        let reply = self.map.get(&session)?.replies.get(id)?;
-        Some(&reply.result)
+    pub(super) fn reply(&self, session: u64, id: u64) -> Option<&Reply> {
+        self.map.get(&session)?.replies.get(id)
     }
 
-    /// The reply to an executed write, unless its repeat has to extend the session's deadline.
-    pub(super) fn recall(&self, session: u64, id: u64) -> Option<&OpResult> {
+    /// The answer to the repeat of an executed write, unless the repeat has to extend the session's
+    /// deadline.
+    pub(super) fn recall(&self, session: u64, id: u64, request: RequestHash) -> Option<OpResult> {
         let known = self.map.get(&session)?;
         let left_ms = known.deadline_ms.saturating_sub(self.clock_ms);
         let is_fresh = left_ms >= known.ttl_ms - known.ttl_ms / 4;
-        self.reply(session, id).filter(|reply| is_fresh && **reply != Ok(BARRED))
+        let reply = known.replies.get(id).filter(|reply| is_fresh && reply.result != Ok(BARRED))?;
+        Some(known.repeat(reply, request))
+    }
+
+    /// The cluster-clock time until the next session expires.
+    pub(super) fn next_end_ms(&self) -> Option<u64> {
+        self.deadlines.get_min().map(|(deadline_ms, _)| deadline_ms.saturating_sub(self.clock_ms))
     }
 
     /// Whether a write with this id would be new to a session that exists.
@@ -190,12 +156,13 @@ impl Sessions {
         &mut self,
         session: u64,
         id: u64,
-        result: OpResult,
+        stored: &[u8],
     ) -> Result<(), RecordError> {
+        let (request, result) = record::decode_cached_reply(stored)?;
         let missing = || RecordError(format!("a reply of session {session}, which is not there"));
         let of = self.map.get_mut(&session).ok_or_else(missing)?;
         self.tally.remove(of.tally());
-        of.cache(id, result, 0);
+        of.cache(id, RequestHash(request), result, 0);
         self.tally.add(of.tally());
         self.replies += 1;
         Ok(())
@@ -280,13 +247,12 @@ impl Sessions {
     pub(super) fn once(
         &mut self,
         session: u64,
-        id: u64,
-        acked: u64,
+        request: Request,
         changes: &mut Changes,
         execute: impl FnOnce(&mut Changes) -> OpResult,
     ) -> OpResult {
-        let answered = self
-            .with(session, changes, |session, changes| session.once(id, acked, changes, execute));
+        let answered =
+            self.with(session, changes, |session, changes| session.once(request, changes, execute));
         answered.unwrap_or_else(|| Err(session_expired(session)))
     }
 
@@ -301,7 +267,7 @@ impl Sessions {
                 Some(reply) if reply.result == Ok(BARRED) => Resolved::NotExecuted,
                 Some(reply) => Resolved::Executed(reply.result.clone()),
                 None => {
-                    session.cache(id, Ok(BARRED), changes.reply());
+                    session.cache(id, RequestHash::UNKNOWN, Ok(BARRED), changes.reply());
                     session.keep_to_window(changes);
                     Resolved::NotExecuted
                 }
@@ -335,169 +301,12 @@ impl Sessions {
     }
 }
 
-impl Session {
-    fn new(id: u64, ttl_ms: u64, window: u64, deadline_ms: u64) -> Self {
-        let replies = Replies::default();
-        let own = Tally::default();
-        let cached = Tally::default();
-        let token = 0;
-        let forgotten = 0;
-        let period = 0;
-        let mut session = Self {
-            id,
-            ttl_ms,
-            window,
-            deadline_ms,
-            token,
-            forgotten,
-            period,
-            replies,
-            own,
-            cached,
-        };
-        session.own = session.own_tally();
-        session
-    }
-
-    fn encode(&self) -> Bytes {
-        record::encode(&SessionRecord {
-            ttl_ms: self.ttl_ms,
-            window: self.window,
-            deadline_ms: self.deadline_ms,
-            forgotten: self.forgotten,
-            token: self.token,
-        })
-    }
-
-    fn own_tally(&self) -> Tally {
-        let numbers = [self.id, self.ttl_ms, self.window, self.deadline_ms, self.forgotten];
-        let hash = digest::session(numbers).wrapping_add(digest::owner(self.id, self.token));
-        Tally { hash, bytes: SESSION_OVERHEAD_BYTES }
-    }
-
-    /// The tally of the session and its replies.
-    fn tally(&self) -> Tally {
-        let mut tally = self.own;
-        tally.add(self.cached);
-        tally
-    }
-
-    /// Executes request `id` at most once. `acked` is processed last, so that it cannot affect the
-    /// reply to this request.
-    fn once(
-        &mut self,
-        id: u64,
-        acked: u64,
-        changes: &mut Changes,
-        execute: impl FnOnce(&mut Changes) -> OpResult,
-    ) -> OpResult {
-        if id == 0 {
-            return Err(id_zero());
-        }
-        if id <= self.forgotten {
-            return Err(stale(id, self.forgotten));
-        }
-        let result = match self.replies.get(id) {
-            Some(reply) if reply.result == Ok(BARRED) => return Err(barred(id)),
-            Some(reply) => reply.result.clone(),
-            None => {
-                let result = execute(changes);
-                self.cache(id, result.clone(), changes.reply());
-                result
-            }
-        };
-        self.forget(acked.min(id - 1), changes);
-        self.keep_to_window(changes);
-        result
-    }
-
-    fn cache(&mut self, id: u64, result: OpResult, period: u64) {
-        let tally = reply_tally(self.id, id, &result);
-        self.cached.add(tally);
-        self.replies.insert(Reply { id, result, tally, period });
-    }
-
-    /// Forgets every reply up to and including `mark`.
-    fn forget(&mut self, mark: u64, changes: &mut Changes) {
-        if mark <= self.forgotten {
-            return;
-        }
-        self.forgotten = mark;
-        while self.replies.first().is_some_and(|reply| reply.id <= mark) {
-            self.forget_smallest(changes);
-        }
-    }
-
-    fn keep_to_window(&mut self, changes: &mut Changes) {
-        while self.replies.len() > self.window {
-            self.forget_smallest(changes);
-        }
-    }
-
-    fn forget_smallest(&mut self, changes: &mut Changes) {
-        let Some(reply) = self.replies.pop_first() else { return };
-        changes.reply_gone(self.id, reply.id, reply.period);
-        self.cached.remove(reply.tally);
-        self.forgotten = self.forgotten.max(reply.id);
-    }
-}
-
-fn reply_tally(session: u64, id: u64, result: &OpResult) -> Tally {
-    let bytes = REPLY_OVERHEAD_BYTES + reply_bytes(result);
-    Tally { hash: digest::reply(session, id, result), bytes }
-}
-
-/// The size of the keys and values in a reply. A value shared with the data is counted twice,
-/// because the reply may outlive the key. A failure's message is not counted, because its wording
-/// may differ between versions.
-fn reply_bytes(result: &OpResult) -> u64 {
-    match result {
-        Ok(Success::Put { previous, .. } | Success::Delete { previous, .. }) => {
-            previous.iter().flatten().map(entry_bytes).sum()
-        }
-        Ok(Success::CompareAndSwap { entry, .. }) => entry.iter().map(entry_bytes).sum(),
-        Ok(several @ (Success::DeleteRange { .. } | Success::Transaction { .. })) => {
-            success_bytes(several)
-        }
-        Ok(_) | Err(_) => 0,
-    }
-}
-
-fn entry_bytes(entry: &KeyValue) -> u64 {
-    entry.key.len() as u64 + entry.value.len() as u64
-}
-
-/// The placeholder reply for a write that was resolved before it arrived. No real write has this
-/// reply.
-const BARRED: Success = Success::Empty;
-
-fn barred(id: u64) -> Failure {
-    let message = format!(
-        "request {id} is not executed: `resolve` asked about it before it arrived, and the answer \
-         was that it never will be"
-    );
-    Failure::new(ErrorCode::BadRequest, message)
-}
-
 fn session_expired(session: u64) -> Failure {
     let message = format!(
         "session {session} does not exist or has expired: open a new one, and take what was in \
          flight as unknown"
     );
     Failure::new(ErrorCode::SessionExpired, message)
-}
-
-fn id_zero() -> Failure {
-    let message = "the request's `id` is 0: the ids of a session's writes start at 1";
-    Failure::new(ErrorCode::BadRequest, message)
-}
-
-fn stale(id: u64, forgotten: u64) -> Failure {
-    let message = format!(
-        "request {id} is not executed again: this session's replies up to {forgotten} are \
-         acknowledged or beyond its window, and forgotten"
-    );
-    Failure::new(ErrorCode::StaleRequest, message)
 }
 
 fn taken() -> Failure {

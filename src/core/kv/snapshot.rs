@@ -172,7 +172,7 @@ impl StateMachine {
             Name::Session(session) => self.sessions.record(session)?,
             Name::Lease(lease) => self.data.leases.record(lease)?,
             Name::History(part) => self.history().chunk(part)?.encode(),
-            Name::Reply(session, id) => record::encode_reply(self.sessions.reply(session, id)?),
+            Name::Reply(session, id) => self.sessions.reply(session, id)?.encode(),
         };
         Some(Record { name: name.clone(), value })
     }
@@ -320,7 +320,7 @@ impl Builder {
                 self.data.leases.insert(lease, &record::decode::<LeaseRecord>(value)?);
             }
             Name::Reply(session, id) => {
-                self.sessions.insert_reply(session, id, record::decode_reply(value)?)?;
+                self.sessions.insert_reply(session, id, value)?;
             }
         }
         self.last.clear();

@@ -8,6 +8,8 @@ use super::command::{Command, CommandError};
 use super::data::Data;
 use super::digest::{self, Tally};
 use super::keyed::PREFETCH_MIN_KEYS_FOR_WRITES;
+use super::request_hash::RequestHash;
+use super::session::Request;
 use super::sessions::Sessions;
 use super::write::WriteOp;
 use crate::levels::of_command;
@@ -207,6 +209,8 @@ impl StateMachine {
             }
             Command::Write { session, id, acked, value_bytes, op } => {
                 let by = op.changes_access().then(|| self.grant_of(token));
+                let request =
+                    (session != 0).then(|| Request { id, acked, hash: RequestHash::of(&op) });
                 let Self { data, sessions, access, changes, .. } = self;
                 let execute = |changes: &mut Changes| match (op, &by) {
                     (WriteOp::Access(op), Some(by)) => {
@@ -220,10 +224,8 @@ impl StateMachine {
                     (op, _) => data.execute(op, value_bytes, index, changes),
                 };
                 // Without a session, retries cannot be detected.
-                if session == 0 {
-                    return execute(changes);
-                }
-                sessions.once(session, id, acked, changes, execute)
+                let Some(request) = request else { return execute(changes) };
+                sessions.once(session, request, changes, execute)
             }
         }
     }

@@ -6,6 +6,12 @@ use serde::{Deserialize, Serialize};
 use super::write::WriteOp;
 use crate::wire::client::{self, Compare, KeyRange, Op, Range, Relation, Target};
 
+/// The number that a transaction aborts with if it reads a revision that is compacted.
+pub const COMPACTED_REVISION: u64 = 1;
+
+/// The number that a transaction aborts with if it reads a revision that does not exist yet.
+pub const FUTURE_REVISION: u64 = 2;
+
 /// Several operations that are executed atomically.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transaction {
@@ -50,10 +56,15 @@ pub enum Step {
     /// transaction fails if the entries do not fit in the reply.
     #[serde(rename = "a")]
     WholeScan(Scan),
-    /// Stands for a read at a revision that is unavailable. If its branch runs and nothing else
-    /// fails, the transaction fails with `compacted` and this revision.
+    /// If its branch runs and nothing else fails, the transaction fails with `compacted` and this
+    /// number as the revision. It has no result.
     #[serde(rename = "x")]
     Abort(u64),
+    /// Stands for a read at this revision, which the node makes outside the log. If the revision
+    /// cannot be read when the transaction begins, it acts as a [`Step::Abort`] with
+    /// [`COMPACTED_REVISION`] or [`FUTURE_REVISION`]. It has no result.
+    #[serde(rename = "r")]
+    Require(u64),
 }
 
 /// The arguments of a range read.
@@ -86,7 +97,11 @@ impl Transaction {
     pub fn writes(&self) -> impl Iterator<Item = &WriteOp> {
         self.success.iter().chain(&self.failure).filter_map(|step| match step {
             Step::Write(op) => Some(op),
-            Step::Get(_) | Step::Scan(_) | Step::WholeScan(_) | Step::Abort(_) => None,
+            Step::Get(_)
+            | Step::Scan(_)
+            | Step::WholeScan(_)
+            | Step::Abort(_)
+            | Step::Require(_) => None,
         })
     }
 
@@ -121,7 +136,7 @@ impl Step {
         match self {
             Self::Write(op) => op.key(),
             Self::Get(key) => Some(key),
-            Self::Scan(_) | Self::WholeScan(_) | Self::Abort(_) => None,
+            Self::Scan(_) | Self::WholeScan(_) | Self::Abort(_) | Self::Require(_) => None,
         }
     }
 
@@ -129,7 +144,7 @@ impl Step {
         match self {
             Self::Write(op) => op.payload_bytes(),
             Self::Get(key) => key.len(),
-            Self::Abort(_) => 0,
+            Self::Abort(_) | Self::Require(_) => 0,
             Self::Scan(scan) | Self::WholeScan(scan) => scan.keys.start().len(),
         }
     }

@@ -21,7 +21,7 @@ use super::direct_reads::Replies;
 use super::effects::Refusal;
 use super::message::Message;
 use super::node::{Node, Role};
-use crate::types::{Index, Moment, NodeId, Position, Ticket};
+use crate::types::{Index, Moment, NodeId, Position, Term, Ticket};
 
 /// The origin of a read that the leader must confirm.
 #[derive(Clone, Copy, Debug)]
@@ -214,6 +214,12 @@ impl Node {
     #[must_use]
     pub fn has_applied_earlier_terms(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.term_start <= self.applied_index())
+    }
+
+    /// This node's term, if it [has applied the earlier terms](Self::has_applied_earlier_terms).
+    #[must_use]
+    pub fn serving_term(&self) -> Option<Term> {
+        self.has_applied_earlier_terms().then(|| self.term())
     }
 
     /// The former name of [`Self::has_applied_earlier_terms`].

@@ -63,7 +63,6 @@ struct Sent<W> {
     waiter: W,
     /// The size of its command; 0 if it has no entry of its own.
     bytes: usize,
-    is_write: bool,
 }
 
 impl<W> Default for Tunnels<W> {
@@ -101,11 +100,9 @@ impl<W> Tunnels<W> {
             return None;
         }
         self.number += 1;
-        for (_, sent, answer) in std::mem::take(&mut self.held) {
-            // A write's result is certain. `hello` would go on to read this node's outdated state.
-            if sent.is_write { self.finish(sent, answer) } else { self.lose(sent) }
-        }
-        for sent in std::mem::take(&mut self.sent).into_values() {
+        // This node must not acknowledge what its own state does not show.
+        let held = std::mem::take(&mut self.held).into_iter().map(|(_, sent, _)| sent);
+        for sent in held.chain(std::mem::take(&mut self.sent).into_values()) {
             self.lose(sent);
         }
         std::mem::replace(&mut self.route, route)
@@ -123,10 +120,9 @@ impl<W> Tunnels<W> {
             self.progress = now;
         }
         let bytes = request.command_bytes();
-        let is_write = matches!(request, Request::Relay { place: Some(_), .. });
         self.bytes += bytes;
         self.last_tag += 1;
-        self.sent.insert(self.last_tag, Sent { waiter, bytes, is_write });
+        self.sent.insert(self.last_tag, Sent { waiter, bytes });
         Some(self.last_tag)
     }
 

@@ -42,7 +42,7 @@ fn a_result_waits_until_its_entry_is_applied() {
 }
 
 #[test]
-fn an_ended_tunnel_answers_what_is_known_and_never_reopens() {
+fn an_ended_tunnel_acknowledges_nothing_unapplied_and_never_reopens() {
     let mut tunnels = opened();
     commit(&mut tunnels, WRITE);
     commit(&mut tunnels, None);
@@ -51,7 +51,7 @@ fn an_ended_tunnel_answers_what_is_known_and_never_reopens() {
     tunnels.follow(Some(ROUTE));
     assert_eq!(send(&mut tunnels, WRITE, 1), None);
     let unknown = Some(ErrorCode::UnknownOutcome);
-    assert_eq!(codes(&mut tunnels), [None, unknown, unknown, Some(ErrorCode::NoLeader)]);
+    assert_eq!(codes(&mut tunnels), [unknown, unknown, unknown, Some(ErrorCode::NoLeader)]);
 }
 
 #[test]

@@ -30,7 +30,7 @@ use crate::messages::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse,
 };
-use crate::store::{Store, mismatch};
+use crate::store::{Store, mismatch, write};
 
 /// Reads a key or a range.
 ///
@@ -100,7 +100,9 @@ pub async fn compact(
     }
     // Writes copy memory for as long as a point in time exists.
     drop(state);
-    let Success::Compact { revision, .. } = store.write(op).await?? else { return Err(mismatch()) };
+    let Success::Compact { revision, .. } = write(store, op).await?? else {
+        return Err(mismatch());
+    };
     Ok(CompactionResponse { header: Some(ResponseHeader::at(revision)) })
 }
 

@@ -14,7 +14,7 @@ use crate::messages::{
 use crate::store::Store;
 
 /// Returns `None` if the transaction must go through the log: if it has writes, if it reads nothing
-/// and so learns no revision, if its revision leaves the history while it runs, or if this node
+/// and so learns no revision, if a revision may have left the history while it ran, or if this node
 /// may be behind a revision that it names.
 pub(super) async fn try_execute(
     store: &impl Store,
@@ -46,7 +46,7 @@ struct Reader<'a, S> {
     serializable: bool,
     /// The header of the first read, with the transaction's revision.
     header: Option<ResponseHeader>,
-    /// Whether that revision has left the history.
+    /// Whether a later read found its revision compacted, which may have happened after the first.
     lost_revision: bool,
     budget: ReadBudget,
 }
@@ -94,14 +94,13 @@ impl<S: Store> Reader<'_, S> {
         if request.revision > header.revision {
             return Err(Error::FUTURE_REVISION);
         }
-        let is_current = request.revision <= 0;
-        if is_current {
+        if request.revision <= 0 {
             request.revision = header.revision;
         }
         // This node has applied the revision, so it need not ask the leader again.
         request.serializable = true;
         let result = ranges::read(self.store, &request).await;
-        self.lost_revision = is_current && result == Err(Error::COMPACTED);
+        self.lost_revision = result == Err(Error::COMPACTED);
         let mut response = result?;
         *response.header_mut() = header;
         Ok(response)

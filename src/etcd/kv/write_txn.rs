@@ -1,10 +1,11 @@
 //! Runs a transaction through the log.
 //!
-//! The past does not change, so ranges at a given revision are read first and left out of the log.
-//! If that revision is not available, a step that aborts takes the range's place: as in etcd, the
-//! transaction fails only if it takes that branch.
+//! The past does not change, so ranges at a given revision are read outside the log. Whether that
+//! revision can be read does change, so the log decides it: a [`Step::Require`] takes the range's
+//! place. As in etcd, the transaction fails only if it takes that branch.
 
-use quorate_core::kv::Step;
+use quorate_core::kv::{COMPACTED_REVISION, FUTURE_REVISION, Step};
+use quorate_core::levels::V0_4;
 use quorate_core::wire::client::{ErrorCode, Failure, Success};
 
 use super::ranges::{self, ReadBudget};
@@ -16,16 +17,14 @@ use crate::messages::{
 };
 use crate::store::{Store, mismatch};
 
-/// The number of a [`Step::Abort`] for a compacted revision.
-const COMPACTED: u64 = 1;
-
-/// The number of a [`Step::Abort`] for a revision that does not exist yet.
-const FUTURE: u64 = 2;
-
 pub(super) async fn execute(store: &impl Store, txn: &TxnRequest) -> Result<TxnResponse, Error> {
-    let old = OldRanges::read(store, txn).await?;
-    let op = steps::convert(txn, &|range| old.step(range))?;
+    let mut old = OldRanges::of(txn);
+    old.read(store).await?;
+    let can_require = old.ranges.is_empty() || store.has_level(V0_4);
+    let op = steps::convert(txn, &|range| old.step(range, can_require))?;
     let result = writes::execute(store, op).await?.map_err(abort_error)?;
+    // A revision that did not exist may have been written before the transaction.
+    old.read(store).await.map_err(|error| unread(&error))?;
     let Success::Transaction { revision, .. } = result else { return Err(mismatch()) };
     let current = revision - u64::from(has_written(&result));
     let response = Responder { old, current, last: revision }.txn(txn, result)?;
@@ -34,7 +33,7 @@ pub(super) async fn execute(store: &impl Store, txn: &TxnRequest) -> Result<TxnR
 
 fn abort_error(failure: Failure) -> Error {
     match (failure.code, failure.revision) {
-        (ErrorCode::Compacted, Some(FUTURE)) => Error::FUTURE_REVISION,
+        (ErrorCode::Compacted, Some(FUTURE_REVISION)) => Error::FUTURE_REVISION,
         _ => failure.into(),
     }
 }
@@ -48,49 +47,70 @@ fn has_written(result: &Success) -> bool {
     }
 }
 
-/// The ranges at a given revision, each with its response or the number to abort with.
-struct OldRanges<'a>(Vec<(&'a RangeRequest, Result<RangeResponse, u64>)>);
+/// The ranges at a given revision, each with its response or the reason that it has none.
+struct OldRanges<'a> {
+    ranges: Vec<(&'a RangeRequest, Result<RangeResponse, u64>)>,
+    budget: ReadBudget,
+}
 
 impl<'a> OldRanges<'a> {
-    async fn read(store: &impl Store, txn: &'a TxnRequest) -> Result<Self, Error> {
-        let mut found = Vec::new();
-        let mut budget = ReadBudget::default();
+    fn of(txn: &'a TxnRequest) -> Self {
         let all = steps::leaves(txn).into_iter().filter_map(|op| op.request_range.as_ref());
-        for range in all.filter(|range| range.revision > 0) {
+        let old = all.filter(|range| range.revision > 0);
+        let ranges = old.map(|range| (range, Err(FUTURE_REVISION))).collect();
+        Self { ranges, budget: ReadBudget::default() }
+    }
+
+    /// Reads the ranges whose revision is not known to exist.
+    async fn read(&mut self, store: &impl Store) -> Result<(), Error> {
+        let unread = self.ranges.iter_mut().filter(|(_, read)| *read == Err(FUTURE_REVISION));
+        for (range, outcome) in unread {
             // A node that lags would take an existing revision for a future one.
             let linearizable = RangeRequest { serializable: false, ..range.clone() };
-            let outcome = match ranges::read(store, &linearizable).await {
+            match ranges::read(store, &linearizable).await {
                 Ok(response) => {
-                    budget.charge(store, &response)?;
-                    Ok(response)
+                    self.budget.charge(store, &response)?;
+                    *outcome = Ok(response);
                 }
-                Err(error) if error == Error::COMPACTED => Err(COMPACTED),
-                Err(error) if error == Error::FUTURE_REVISION => Err(FUTURE),
+                Err(error) if error == Error::COMPACTED => *outcome = Err(COMPACTED_REVISION),
+                Err(error) if error == Error::FUTURE_REVISION => {}
                 Err(error) => return Err(error),
-            };
-            found.push((range, outcome));
+            }
         }
-        Ok(Self(found))
+        Ok(())
     }
 
     /// Compares addresses, because two equal ranges may have had different outcomes.
     fn position(&self, range: &RangeRequest) -> Option<usize> {
-        self.0.iter().position(|(old, _)| std::ptr::eq(*old, range))
+        self.ranges.iter().position(|(old, _)| std::ptr::eq(*old, range))
     }
 
-    fn step(&self, range: &RangeRequest) -> Option<Step> {
+    /// Until all members can decide in the log, the read before it decides.
+    fn step(&self, range: &RangeRequest, can_require: bool) -> Option<Step> {
         let Some(position) = self.position(range) else { return Some(ranges::step(range)) };
-        let (_, outcome) = &self.0[position];
-        outcome.as_ref().err().copied().map(Step::Abort)
+        match self.ranges[position].1 {
+            Ok(_) | Err(FUTURE_REVISION) if can_require => {
+                Some(Step::Require(range.revision.cast_unsigned()))
+            }
+            Ok(_) => None,
+            Err(reason) => Some(Step::Abort(reason)),
+        }
     }
 
     fn take(&mut self, range: &RangeRequest) -> Result<RangeResponse, Error> {
         let position = self.position(range).expect("every range with a revision was read");
-        let (_, outcome) = self.0.swap_remove(position);
-        // Only a retry gets here without a response: its session returned the first result.
-        let message = "the transaction was executed, but a revision that it read is compacted now";
-        outcome.map_err(|_| Error::new(Code::FailedPrecondition, message))
+        let (_, outcome) = self.ranges.swap_remove(position);
+        outcome.map_err(|_| unread(&Error::COMPACTED))
     }
+}
+
+/// The error for a transaction that was executed, but whose response cannot be completed.
+fn unread(cause: &Error) -> Error {
+    let message = format!(
+        "the transaction was executed, but a revision that it read cannot be read now: {}",
+        cause.message
+    );
+    Error::new(Code::FailedPrecondition, message)
 }
 
 /// Builds the responses of a transaction's operations, in order.

@@ -8,18 +8,22 @@ use crate::keys::key_range;
 use crate::messages::{
     DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, PutResponse, ResponseHeader,
 };
-use crate::store::{Store, mismatch};
+use crate::store::{Store, mismatch, write};
 
 /// Checks the rules that hold for every client interface, and executes the write.
 pub(super) async fn execute(store: &impl Store, op: WriteOp) -> Result<OpResult, Error> {
     check_write(&op)?;
     let needs_key = contains(&op, |op| matches!(op, WriteOp::Update { .. }));
     let larger = with_larger_deletes(&op);
-    let mut result = store.write(op).await?;
+    let mut result = write(store, op).await?;
     if let Some(larger) = larger
         && result.as_ref().is_err_and(|failure| failure.code == ErrorCode::TooLarge)
     {
-        result = store.write(larger).await?;
+        match write(store, larger).await {
+            // An `Idempotency-Key` allows one write only.
+            Err(error) if error == mismatch() => {}
+            second => result = second?,
+        }
     }
     match result {
         Err(failure) if needs_key && failure.code == ErrorCode::BadRequest => {

@@ -492,6 +492,27 @@ mutants! {
     RepeatsAreAppended,
     /// A leader that steps down does not answer the repeated writes that wait.
     RepeatsAreForgotten,
+    // Answers after a restart.
+    /// A restarted node answers from its checkpoint.
+    RestartsServeTheCheckpoint,
+    /// A node without a record of its last applied entry takes that for a first start.
+    MissingFloorsAreZero,
+    /// A node without that record takes the last command in its log for committed.
+    GuessedFloorsAreCommitted,
+    // Ids that are used twice.
+    /// A different write under a used id gets the reply of the first.
+    ReusedIdsAreAcknowledged,
+    /// A checkpoint keeps the replies, but not which requests they belong to.
+    CheckpointsForgetRequests,
+    // The pace of the cluster's clock.
+    /// The clock does not count the time that its advances take to commit.
+    ClockSkipsItsCommits,
+    /// A new leader counts from its own last advance, whatever other leaders have counted since.
+    ClockIgnoresOtherLeaders,
+    /// A leader does not advance the clock before a command, however old it is.
+    CommandsMeetAnOldClock,
+    /// A session ends only at the next periodic advance.
+    SessionsEndWithTheInterval,
     // Followers that count a majority.
     /// A leader reads at its commit index although a follower may have committed more.
     ReadsIgnoreEarlyCommits,

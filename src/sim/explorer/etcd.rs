@@ -67,7 +67,8 @@ fn step(step: Step, chance: &mut Chance) -> Step {
     match step {
         Step::Write(op) => Step::Write(write(op, chance)),
         Step::Scan(scan) => Step::WholeScan(Scan { limit: scan.limit.min(1), ..scan }),
-        Step::Get(_) if chance.percent(50) => Step::Abort(1),
+        Step::Get(_) if chance.percent(30) => Step::Abort(1),
+        Step::Get(_) if chance.percent(30) => Step::Require(u64::MAX),
         step => step,
     }
 }

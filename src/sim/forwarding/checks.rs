@@ -69,7 +69,7 @@ impl Checks {
             return wrong("is slow although a leader is known");
         }
         match result.as_ref().map_err(|failure| failure.code) {
-            Ok(_) if now.since(start) < TIMEOUT && executions(&server.state, *call) == 0 => {
+            Ok(_) if executions(&server.state, *call) == 0 => {
                 return wrong("is answered before that node has applied it");
             }
             Ok(Success::Increment { number: 1, .. }) => {

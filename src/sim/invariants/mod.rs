@@ -46,6 +46,10 @@ mod i37_followers_count;
 mod i38_priorities;
 mod i39_appended_once;
 mod i40_slow_is_not_lost;
+mod i41_nothing_ends_late;
+mod i42_no_going_back;
+mod i43_no_session_ends_early;
+mod renewals;
 mod rounds;
 #[cfg(test)]
 mod tests;
@@ -197,5 +201,8 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i38_priorities::Priorities::default()),
         Box::new(i39_appended_once::AppendedOnce::default()),
         Box::new(i40_slow_is_not_lost::SlowIsNotLost::default()),
+        Box::new(i41_nothing_ends_late::NothingEndsLate::default()),
+        Box::new(i42_no_going_back::NoGoingBack::default()),
+        Box::new(i43_no_session_ends_early::NoSessionEndsEarly::default()),
     ]
 }

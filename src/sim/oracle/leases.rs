@@ -55,6 +55,12 @@ impl Oracle {
         }
     }
 
+    /// A lease's time to live, if it exists.
+    #[must_use]
+    pub fn lease_ttl_ms(&self, lease: u64) -> Option<u64> {
+        self.leases.get(&lease).map(|lease| lease.ttl_ms)
+    }
+
     /// The leases that the entry at `index` expired.
     pub fn expired_at(&self, index: u64) -> impl Iterator<Item = u64> + '_ {
         let newest = self.expired.iter().rev().skip_while(move |(at, _)| *at > index);

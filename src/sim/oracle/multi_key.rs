@@ -143,7 +143,8 @@ impl Oracle {
                 Step::Get(key) => {
                     Success::Get { revision: 0, index, entry: self.data.get(key).cloned() }
                 }
-                Step::Abort(_) => Success::Empty,
+                // Explorers require only revisions that never exist.
+                Step::Abort(_) | Step::Require(_) => Success::Empty,
                 Step::Scan(asked) | Step::WholeScan(asked) => scan(&self.data, asked, index),
             });
             *has_written |= self.writes > writes;

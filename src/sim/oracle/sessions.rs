@@ -17,8 +17,8 @@ pub(super) struct Session {
     pub(super) token: u64,
     /// Every reply up to here is forgotten.
     forgotten: u64,
-    /// The stored replies. `None` marks a write that `resolve` reported as not executed.
-    replies: BTreeMap<u64, Option<OpResult>>,
+    /// The stored writes and their replies. `None` marks a write that `resolve` reported as not executed.
+    replies: BTreeMap<u64, Option<(WriteOp, OpResult)>>,
 }
 
 impl Session {
@@ -82,16 +82,18 @@ impl Oracle {
         if known.is_some_and(|known| id <= known.forgotten) {
             return refused(ErrorCode::StaleRequest);
         }
-        let result = match known.and_then(|known| known.replies.get(&id).cloned()) {
-            Some(Some(reply)) => reply,
+        let (first, reply) = match known.and_then(|known| known.replies.get(&id).cloned()) {
+            Some(Some(first)) => first,
             Some(None) => return refused(ErrorCode::BadRequest),
             None => {
                 execution.fresh = true;
-                self.operate_and_note(op, value_bytes, index)
+                (op.clone(), self.operate_and_note(op.clone(), value_bytes, index))
             }
         };
+        let result =
+            if is_same(&first, &op) { reply.clone() } else { refused(ErrorCode::BadRequest) };
         if let Some(session) = self.sessions.get_mut(&session) {
-            session.replies.insert(id, Some(result.clone()));
+            session.replies.insert(id, Some((first, reply)));
             session.forgotten = session.forgotten.max(acked.min(id - 1));
             session.forget();
         }
@@ -107,6 +109,32 @@ impl Oracle {
         }
         let found = session.replies.entry(id).or_default().clone();
         session.forget();
-        found.map_or(Resolved::NotExecuted, Resolved::Executed)
+        found.map_or(Resolved::NotExecuted, |(_, reply)| Resolved::Executed(reply))
+    }
+
+    /// Picks a write whose reply is stored, as its token, session and id.
+    #[must_use]
+    pub fn used_id(&self, chance: u64) -> Option<(u64, u64, u64)> {
+        let place = usize::try_from(chance.checked_rem(self.sessions.len() as u64)?).ok()?;
+        let (number, session) = self.sessions.iter().nth(place)?;
+        let (id, _) = session.replies.iter().rfind(|(_, reply)| reply.is_some())?;
+        Some((session.token, *number, *id))
+    }
+
+    /// A session's time to live, if it exists.
+    #[must_use]
+    pub fn session_ttl_ms(&self, session: u64) -> Option<u64> {
+        self.sessions.get(&session).map(|session| session.ttl_ms)
+    }
+}
+
+/// Whether two writes are the same request. A node draws a new number for each attempt at a grant.
+fn is_same(first: &WriteOp, repeat: &WriteOp) -> bool {
+    match (first, repeat) {
+        (
+            WriteOp::GrantLease { lease, ttl_ms },
+            WriteOp::GrantLease { lease: again, ttl_ms: same },
+        ) => ttl_ms == same && (lease == again || lease.min(again) >= &(1 << 52)),
+        _ => first == repeat,
     }
 }

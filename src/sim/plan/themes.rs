@@ -1,6 +1,6 @@
 //! Themes: settings that belong together, for situations that independent draws almost never reach.
 
-use quorate_core::levels::{V0_1, V0_2};
+use quorate_core::levels::{V0_1, V0_2, V0_3};
 
 use super::{Fault, Plan, Shape, Target, Timed};
 use crate::chance::Chance;
@@ -61,7 +61,7 @@ impl Plan {
         self.upgrade_ms = (0..self.nodes).map(|place| 1 + time(place == late)).collect();
         self.workload.explorer_percent = 40;
         self.workload.heirs_per_mille = chance.pick(&[0, 50]);
-        self.old_level = chance.pick(&[V0_1, V0_2]);
+        self.old_level = chance.pick(&[V0_1, V0_2, V0_3]);
         // Version 0.1.0 has no tokens, and cannot tell one store from another.
         self.workload.wardens = 0;
         self.made_anew = false;

@@ -61,6 +61,7 @@ impl World {
             self.follow_members(id);
             self.found_store(id);
             self.propose_clock(id);
+            self.tick_as_leader(id);
             self.try_shortcuts(id);
             self.report_surroundings(id);
         }
@@ -78,6 +79,9 @@ impl World {
 
     pub(super) fn drain(&mut self, id: NodeId, epoch: u64) {
         if self.runs(id, epoch, || Event::Drain { node: id, epoch }) {
+            if self.machine(id).process.as_ref().is_some_and(|it| !it.renewals.is_empty()) {
+                self.propose_clock(id);
+            }
             self.act(id, false);
         }
     }
@@ -344,6 +348,7 @@ impl World {
     }
 
     fn applied(&mut self, id: NodeId, clock: u64, answers: Vec<(Ticket, Index, OpResult)>) {
+        self.raise_floor(id);
         for (ticket, index, result) in answers {
             self.answer_write(id, ticket, index, result);
         }
@@ -352,7 +357,7 @@ impl World {
         let local = machine.clock.at(now);
         let Some(process) = &mut machine.process else { return };
         if process.state.summary().clock_ms != clock {
-            process.pacemaker.applied_clock(local);
+            process.pacemaker.applied_clock(local, process.state.position().term);
         }
         let index = process.state.applied();
         self.answer_relayed(id);

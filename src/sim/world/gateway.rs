@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use quorate_core::kv::{Command, Page, ReadOp, WriteOp, drawn};
+use quorate_core::kv::{Command, Page, ReadOp, WriteOp, drawn, session_lifetime_ms};
 use quorate_core::order::Place;
 use quorate_core::raft::{Input, Refusal};
 use quorate_core::types::{ChangeRefusal, Index, NodeId, StoreId, Ticket};
@@ -212,12 +212,13 @@ impl World {
         }
         let is_numbered = self.numbers_sessions(node);
         let knobs = &self.plan.knobs;
+        let interval = Duration::from_millis(knobs.clock_interval_ms);
         let (command, session) = match session {
             None | Some(0) => {
                 let number = drawn(Chance::stream(self.plan.seed, "session", conn, 0).draw());
                 let number = if is_numbered { number } else { 0 };
                 let command = Command::OpenSession {
-                    ttl_ms: knobs.session_ttl_ms,
+                    ttl_ms: session_lifetime_ms(knobs.session_ttl_ms, interval),
                     window: knobs.window,
                     max_sessions: knobs.max_sessions,
                     number,
@@ -295,6 +296,7 @@ impl World {
             return;
         }
         self.found_store(node);
+        self.advance_before_commands(node);
         let now = self.now;
         if self.postponed(node, &bytes).is_some() {
             return self.postpone(node, &waiting);
@@ -374,6 +376,7 @@ impl World {
             return self.observer.sometimes(Sometimes::ChangeDone);
         }
         if let Some(Waiting::Renewed(questions)) = waiting {
+            process.pacemaker.settled();
             return questions.iter().for_each(|question| self.answer_read(node, question));
         }
         let Some(Waiting::Write { conn, id, .. }) = waiting else { return };
@@ -444,6 +447,7 @@ impl World {
                 self.answer(conn, id, &Err(failure));
             }
             Some(Waiting::Renewed(questions)) => {
+                process.pacemaker.settled();
                 for Question { conn, id, .. } in questions {
                     self.answer(conn, id, &Err(failure.clone()));
                 }

@@ -30,6 +30,9 @@ impl World {
         if machine.is_up() || machine.gone || machine.absent || self.stays_retired(id) {
             return;
         }
+        if let Some(power) = self.machine(id).power_goes {
+            self.crash_floor(id, power);
+        }
         let Self { plan, machines, observer, .. } = self;
         let machine = machines.get_mut(&id).expect("only nodes that are there are named");
         if let Some(power) = machine.power_goes.take() {
@@ -75,6 +78,7 @@ impl World {
             }
         }
         self.start_levels(id);
+        self.replay_to_floor(id);
         if self.ends_at(id, Point::Started) {
             return;
         }
@@ -144,6 +148,7 @@ impl World {
             return;
         }
         self.leave_half_written(id);
+        self.crash_floor(id, power);
         let machine = self.machines.get_mut(&id).expect("only nodes that are there are named");
         machine.process = None;
         machine.lose_power(power, &self.plan.knobs);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_core::floor::Floor;
 use quorate_core::fs::memory::{Crash, Faults, MemoryFs};
 use quorate_core::kv::{Changes, Pacemaker, ReadOp, StateMachine};
 use quorate_core::order::Place;
@@ -16,6 +17,7 @@ use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal, inspect};
 use quorate_core::watch::{Bounds, Publisher};
 
 use super::checkpoint::Checkpoint;
+use super::floor::FloorFile;
 use super::order::Awaited;
 use super::relays::Relays;
 use super::snapshots::{Incoming, Sending};
@@ -57,6 +59,7 @@ pub(super) struct Machine {
     pub(super) clock: Clock,
     /// The node's newest durable checkpoint.
     pub(super) checkpoint: Option<Checkpoint>,
+    pub(super) floor_file: FloorFile,
     /// Whether the beginning of its log has ever been removed.
     pub(super) trimmed: bool,
     /// Counts the starts. Events scheduled in an earlier epoch are ignored.
@@ -98,6 +101,7 @@ pub(super) struct Process {
     pub(super) node: Node,
     pub(super) wal: Wal,
     pub(super) state: StateMachine,
+    pub(super) floor: Floor,
     pub(super) publisher: Publisher,
     /// Whether watches are catching up from the history, one part at a time.
     pub(super) catches_up: bool,
@@ -214,6 +218,7 @@ impl Machine {
             met: if founds { others.collect() } else { BTreeMap::new() },
             clock: Clock { rate, offset: 1_000_000 * id.0 },
             checkpoint: None,
+            floor_file: FloorFile::default(),
             trimmed: false,
             epoch: 0,
             process: None,
@@ -242,6 +247,7 @@ impl Machine {
         self.rotten = false;
         self.retired = false;
         self.checkpoint = None;
+        self.floor_file = FloorFile::default();
         self.trimmed = false;
         self.full = false;
         self.armed = None;
@@ -371,6 +377,7 @@ impl Machine {
         wal.sync()?;
         let started = Started { recovered: all, state: state.position(), raised, reset };
         self.trimmed = boot.base.index.0 > boot.settled.entries;
+        let floor = Floor::at_start(self.floor_file.found(), &boot);
         let node = Node::new(self.config(plan), boot, self.clock.at(now));
         let lag_events = plan.upkeep.lag_events;
         let part_events = plan.upkeep.part_events;
@@ -382,6 +389,7 @@ impl Machine {
             since: self.clock.at(now),
             wal,
             state,
+            floor,
             publisher,
             catches_up: false,
             pacemaker: Pacemaker::new(Duration::from_millis(knobs.clock_interval_ms)),

@@ -50,6 +50,7 @@ mod driver;
 mod ending;
 mod ends;
 mod faults;
+mod floor;
 mod gateway;
 mod handshake;
 mod health;

@@ -1,16 +1,17 @@
 //! Entries that a leader proposes on its own: the store's initialization, and advances of the
 //! cluster's clock, which carry lease renewals. This simulates that part of `RaftActor`.
 
-use bytes::Bytes;
-use quorate_core::kv::{Command, Timed, drawn};
+use bytes::{Bytes, BytesMut};
+use quorate_core::kv::{Command, WriteOp, drawn};
 use quorate_core::raft::Input;
 use quorate_core::types::{NodeId, StoreId, Ticket};
 use quorate_core::wire::client::Failure;
 use quorate_core::wire::forward::Request;
 
 use super::World;
-use super::machine::{Process, Question, Waiting};
+use super::machine::{Question, Waiting};
 use crate::chance::Chance;
+use crate::coverage::Sometimes;
 use crate::facts::Fact;
 
 impl World {
@@ -61,17 +62,63 @@ impl World {
         let machine = self.machine_mut(id);
         let local = machine.clock.at(now);
         let Some(process) = &mut machine.process else { return };
-        let leads = process.node.has_applied_earlier_terms();
-        let timed = process.timed();
-        let Some(advance_ms) = process.pacemaker.due(local, leads, timed) else {
-            return self.refuse_renewals(id);
-        };
+        process.pacemaker.follow(local, process.node.serving_term(), process.state.timed());
+        let count = process.renewals.len();
+        match process.pacemaker.due(local, count) {
+            Some(advance_ms) => self.propose_advance(id, advance_ms, count),
+            None => self.refuse_renewals(id),
+        }
+    }
+
+    /// Brings the cluster's clock up to date before a client's command.
+    pub(super) fn advance_before_commands(&mut self, id: NodeId) {
+        let now = self.now;
+        let machine = self.machine_mut(id);
+        let local = machine.clock.at(now);
+        let Some(process) = &mut machine.process else { return };
+        process.pacemaker.follow(local, process.node.serving_term(), process.state.timed());
+        if let Some(advance_ms) = process.pacemaker.before_commands(local) {
+            self.propose_advance(id, advance_ms, 0);
+        }
+    }
+
+    /// Proposes an advance with the first `count` renewals.
+    fn propose_advance(&mut self, id: NodeId, advance_ms: u64, count: usize) {
+        let Some(process) = &mut self.machine_mut(id).process else { return };
         let (mut renewed, questions): (Vec<u64>, Vec<Question>) =
-            process.renewals.drain(..).unzip();
+            process.renewals.drain(..count).unzip();
         renewed.sort_unstable();
         renewed.dedup();
         let command = Command::Clock { advance_ms, renewed }.encode();
-        self.propose_itself(id, vec![(command, Waiting::Renewed(questions))]);
+        let tickets = self.propose_itself(id, vec![(command, Waiting::Renewed(questions))]);
+        if let Some(process) = &mut self.machine_mut(id).process
+            && process.node.refused().iter().any(|(refused, _)| tickets.contains(refused))
+        {
+            process.pacemaker.advance_refused();
+        }
+    }
+
+    /// Reports the tick of a leader that can advance the clock. Now and then it also gets a write
+    /// from a program that uses an id twice, which the simulated clients never do.
+    pub(super) fn tick_as_leader(&mut self, id: NodeId) {
+        let process = self.machine(id).process.as_ref();
+        let Some(term) = process.and_then(|process| process.node.serving_term()) else { return };
+        let interval_ms = self.plan.knobs.clock_interval_ms;
+        self.observer.tell(self.now, &Fact::Ticked { node: id, term, interval_ms });
+        let mut chance = Chance::stream(self.plan.seed, "reused id", id.0, self.now);
+        if self.calm || self.is_old(id) || chance.below(100) > 0 {
+            return;
+        }
+        let Some((token, session, used)) = self.observer.known().oracle.used_id(chance.draw())
+        else {
+            return;
+        };
+        let op = WriteOp::Delete { key: "never written".into(), return_previous: false };
+        let write = Command::Write { session, id: used, acked: 0, value_bytes: 1, op };
+        let mut command = BytesMut::new();
+        write.encode_by(token, &mut command);
+        self.observer.sometimes(Sometimes::IdUsedTwice);
+        self.propose_encoded(id, command.freeze(), Waiting::Nobody);
     }
 
     /// Queues a lease renewal for the next clock advance. The request is answered then.
@@ -88,6 +135,8 @@ impl World {
         if let Some(process) = &mut self.machine_mut(id).process {
             process.renewals.push((lease, question));
         }
+        // The drain proposes it.
+        self.feed(id, Input::Tick);
     }
 
     /// Refuses the queued renewals if the node is no longer the leader.
@@ -104,16 +153,5 @@ impl World {
     fn refuse_question(&mut self, id: NodeId, question: &Question) {
         let failure: Failure = self.failure(id, self.not_leader(id));
         self.answer(question.conn, question.id, &Err(failure));
-    }
-}
-
-impl Process {
-    /// The sessions and leases that depend on the cluster's clock.
-    fn timed(&self) -> Timed {
-        let summary = self.state.summary();
-        let count = usize::try_from(summary.sessions + summary.leases).unwrap_or(usize::MAX);
-        let next_end = self.state.next_end();
-        let has_renewals = !self.renewals.is_empty();
-        Timed { count, next_end, has_renewals }
     }
 }

@@ -163,7 +163,7 @@ impl World {
         let first = joins && process.state.applied().0 == 0;
         process.publisher.replaced(&mut state);
         process.state = state;
-        process.pacemaker.applied_clock(local);
+        process.pacemaker.applied_clock(local, position.term);
         process.installs = false;
         self.observer.tell(now, &Fact::Installed { node: id, position, hash });
         if first {
@@ -172,6 +172,7 @@ impl World {
         if self.ends_at(id, Point::Replaced) {
             return;
         }
+        self.raise_floor(id);
         self.answer_reads(id);
         self.publish(id);
         let rest = self.rest();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_core::kv::{Command, WriteOp};
-use quorate_core::levels::{LEVEL, Levels, V0_1, V0_2, of_command};
+use quorate_core::levels::{LEVEL, Levels, V0_1, V0_2, V0_3, of_command};
 use quorate_core::types::{Index, Membership, NodeId};
 use quorate_core::wire::client::{ErrorCode, Failure, Op};
 
@@ -133,7 +133,7 @@ impl World {
         request: (u64, u64),
         op: &WriteOp,
     ) -> Option<Failure> {
-        if self.level(node) < LEVEL {
+        if self.level(node) < V0_3 {
             return Some(Failure::new(ErrorCode::Unsupported, "not in this version"));
         }
         let (levels, members) = self.levels(node)?;

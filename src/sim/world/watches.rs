@@ -2,6 +2,7 @@
 //! simulated delivery in place of the actors and the socket.
 
 use bytes::BytesMut;
+use quorate_core::floor::below_floor;
 use quorate_core::types::NodeId;
 use quorate_core::watch::{Notice, Notices};
 use quorate_core::wire::client::{
@@ -16,6 +17,9 @@ use crate::facts::Fact;
 impl World {
     /// A connection asks for a watch, or ends one.
     pub(super) fn watch_asked(&mut self, conn: u64, node: NodeId, id: u64, op: &WatchOp) {
+        if !self.serves(node) {
+            return self.answer(conn, id, &Err(below_floor(node)));
+        }
         let now = self.now;
         let machine = self.machine_mut(node);
         let local = machine.clock.at(now);

@@ -22,7 +22,7 @@ use crate::kv::digest::Tally;
 use crate::kv::item::Item;
 use crate::kv::keyed::PREFETCH_MIN_KEYS;
 use crate::kv::small_bytes::SmallBytes;
-use crate::kv::transaction::{Scan, Step, Transaction};
+use crate::kv::transaction::{COMPACTED_REVISION, FUTURE_REVISION, Scan, Step, Transaction};
 use crate::kv::write::WriteOp;
 use crate::types::Index;
 use crate::wire::client::{ErrorCode, Failure, KeyRange, KeyValue, OpResult, Success};
@@ -82,8 +82,20 @@ struct Run {
     /// The undo log: the key and its old item for each write, in order.
     before: Vec<(Bytes, Option<Item>)>,
     verdicts: Verdicts,
-    /// The revision of the first [`Step::Abort`] that was reached.
+    /// The oldest revision that could be read before the transaction.
+    oldest: u64,
+    /// The number of the first [`Step::Abort`] that was reached.
     aborted: Option<u64>,
+}
+
+impl Run {
+    /// Why a revision could not be read when the transaction began.
+    fn lacks(&self, revision: u64) -> Option<u64> {
+        if revision > self.revision {
+            return Some(FUTURE_REVISION);
+        }
+        (revision < self.oldest).then_some(COMPACTED_REVISION)
+    }
 }
 
 impl Scanned {
@@ -276,6 +288,7 @@ impl Data {
             most_removed: if transaction.upfront.is_some() { REMOVED_FOR_ETCD } else { REMOVED },
             before: Vec::new(),
             verdicts: Verdicts::default(),
+            oldest: changes.history.oldest_everywhere(revision),
             aborted: None,
         };
         // Set the history aside, so that watches never see intermediate states.
@@ -310,7 +323,7 @@ impl Data {
         let mut results = Vec::with_capacity(steps.len());
         for (place, step) in steps.into_iter().enumerate() {
             let result = self.step(step, run, changes);
-            results.push(result.map_err(|failure| {
+            results.extend(result.map_err(|failure| {
                 let message = format!("{name}[{place}]: {}", failure.message);
                 Failure { message, ..failure }
             })?);
@@ -320,11 +333,19 @@ impl Data {
         Ok(Success::Transaction { revision, index, succeeded, results })
     }
 
-    fn step(&mut self, step: Step, run: &mut Run, changes: &mut Changes) -> OpResult {
+    /// Executes a step, and returns its result if it has one.
+    fn step(
+        &mut self,
+        step: Step,
+        run: &mut Run,
+        changes: &mut Changes,
+    ) -> Result<Option<Success>, Failure> {
         let revision = self.revision;
         let index = run.index.0;
         let result = match step {
-            Step::Write(WriteOp::Transaction(inner)) => return self.branch(*inner, run, changes),
+            Step::Write(WriteOp::Transaction(inner)) => {
+                return self.branch(*inner, run, changes).map(Some);
+            }
             Step::Write(op) => self.write_within(op, run, changes)?,
             Step::Get(key) => {
                 let found = self.map.get(&key);
@@ -341,15 +362,19 @@ impl Data {
                 let Scanned { entries, count, more } = self.whole_scan(&scan, run.room)?;
                 Success::Range { revision, index, entries, count, more }
             }
-            Step::Abort(revision) => {
-                run.aborted.get_or_insert(revision);
-                Success::Empty
+            Step::Abort(number) => {
+                run.aborted.get_or_insert(number);
+                return Ok(None);
+            }
+            Step::Require(revision) => {
+                run.aborted = run.aborted.or(run.lacks(revision));
+                return Ok(None);
             }
         };
         let bytes = success_bytes(&result);
         let left = run.room.checked_sub(bytes).ok_or_else(|| answer_too_large(bytes, run.room));
         run.room = left?;
-        Ok(result)
+        Ok(Some(result))
     }
 
     /// Executes a write of a transaction. Each begins at the revision before the transaction, so

@@ -42,7 +42,7 @@ fn collect_ranges<'a>(transaction: &'a Transaction, ranges: &mut Vec<&'a KeyRang
         match step {
             Step::WholeScan(scan) => ranges.push(&scan.keys),
             Step::Write(WriteOp::Transaction(inner)) => collect_ranges(inner, ranges),
-            Step::Write(_) | Step::Get(_) | Step::Scan(_) | Step::Abort(_) => {}
+            Step::Write(_) | Step::Get(_) | Step::Scan(_) | Step::Abort(_) | Step::Require(_) => {}
         }
     }
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::StateMachine;
 use crate::kv::Command;
+use crate::kv::request_hash::RequestHash;
 use crate::wire::client::{ErrorCode, Failure, OpResult};
 
 impl StateMachine {
@@ -27,6 +28,8 @@ impl StateMachine {
             let message = "the write was refused before your rights changed: open a new session";
             return Some(Err(Failure::new(ErrorCode::SessionExpired, message)));
         }
-        self.sessions.recall(write.session, write.id).cloned()
+        let command = if let Command::By { command, .. } = command { *command } else { command };
+        let Command::Write { op, .. } = command else { return None };
+        self.sessions.recall(write.session, write.id, RequestHash::of(&op))
     }
 }

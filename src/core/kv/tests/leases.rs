@@ -31,7 +31,7 @@ impl Replica {
     }
 
     /// A copy of this replica, transferred by snapshot.
-    fn moved(&self) -> Self {
+    pub(super) fn moved(&self) -> Self {
         let mut builder = Builder::new();
         builder.add_chunk(&self.state.chunk(&Bytes::new(), usize::MAX).bytes).unwrap();
         Self { state: builder.finish().unwrap() }
@@ -164,7 +164,7 @@ fn a_snapshot_does_not_change_when_leases_expire() {
             replica.renew(300, renewed);
         }
         assert_eq!(copy.state.summary(), replica.state.summary());
-        assert_eq!(copy.state.next_end(), replica.state.next_end());
+        assert_eq!(copy.state.timed(), replica.state.timed());
     }
 }
 

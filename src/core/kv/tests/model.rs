@@ -32,6 +32,8 @@ struct ModelSession {
     acked: u64,
     /// Replies by request id. `None` marks an id that `resolve` has blocked.
     executed: BTreeMap<u64, Option<Result<Success, ErrorCode>>>,
+    /// The write that was executed under each id.
+    asked: BTreeMap<u64, WriteOp>,
 }
 
 impl ModelSession {
@@ -86,6 +88,17 @@ impl Model {
         Ok(Success::Empty)
     }
 
+    /// Turns about half of the writes under a used id into true repeats, which chance rarely gives.
+    fn repeated(&self, mut command: Command) -> Command {
+        if let Command::Write { session, id, op, .. } = &mut command
+            && self.index.is_multiple_of(2)
+            && let Some(first) = self.sessions.get(session).and_then(|it| it.asked.get(id))
+        {
+            op.clone_from(first);
+        }
+        command
+    }
+
     fn touch(&mut self, session: u64) -> Result<(), ErrorCode> {
         let session = self.sessions.get_mut(&session).ok_or(ErrorCode::SessionExpired)?;
         session.deadline_ms = self.clock_ms + session.ttl_ms;
@@ -108,13 +121,14 @@ impl Model {
         }
         let result = match self.sessions[&id].executed.get(&request).cloned() {
             Some(known) => known.ok_or(ErrorCode::BadRequest)?,
-            None => self.execute(op),
+            None => self.execute(op.clone()),
         };
         let session = self.sessions.get_mut(&id).unwrap();
+        let is_same = *session.asked.entry(request).or_insert(op.clone()) == op;
         session.executed.insert(request, Some(result.clone()));
         // The mark never falls, even if ids arrive out of order.
         session.acked = session.mark().max(acked.min(request - 1));
-        result
+        if is_same { result } else { Err(ErrorCode::BadRequest) }
     }
 
     /// Resolves a write. Failures have a code but no message.
@@ -280,7 +294,9 @@ impl Model {
                     Success::Get { revision, index, entry: self.data.get(key).cloned() }
                 }
                 Step::Scan(scan) => self.scan(scan),
-                Step::WholeScan(_) | Step::Abort(_) => unreachable!("`etcd.rs` has those"),
+                Step::WholeScan(_) | Step::Abort(_) | Step::Require(_) => {
+                    unreachable!("`etcd.rs` has those")
+                }
             };
             results.push(result);
         }
@@ -376,7 +392,8 @@ proptest! {
     fn the_state_machine_answers_as_the_model_does(log in any_log()) {
         let mut replica = Replica::default();
         let mut model = Model::new();
-        for command in &log {
+        for command in log {
+            let command = &model.repeated(command);
             let given = replica.apply(command);
             let expected = model.apply(command);
             prop_assert_eq!(given.map_err(|failure| failure.code).map(wordless), expected, "{:?}", command);

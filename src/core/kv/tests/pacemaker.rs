@@ -1,41 +1,120 @@
 use std::time::Duration;
 
-use crate::kv::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed};
-use crate::types::Moment;
+use crate::kv::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed, session_lifetime_ms};
+use crate::types::{Moment, Term};
+
+const EARLIER: Term = Term(2);
+const OWN: Term = Term(3);
 
 fn at(ms: u64) -> Moment {
     Moment(7_000_000) + Duration::from_millis(ms)
 }
 
-/// The advance that is due, if any.
+fn ends_in(ms: u64) -> Timed {
+    Timed { next_end: Some(Duration::from_millis(ms)) }
+}
+
+/// The advance that is due while `count` sessions are far from their end.
 fn due(pacemaker: &mut Pacemaker, ms: u64, leading: bool, count: usize) -> Option<u64> {
-    pacemaker.due(at(ms), leading, Timed { count, ..Timed::default() })
+    let timed = if count > 0 { ends_in(60_000) } else { Timed::default() };
+    pacemaker.follow(at(ms), leading.then_some(OWN), timed);
+    pacemaker.due(at(ms), 0)
+}
+
+/// A leader that has counted since 0.
+fn counting() -> Pacemaker {
+    let mut pacemaker = Pacemaker::default();
+    assert_eq!(due(&mut pacemaker, 0, true, 1), None);
+    pacemaker
+}
+
+fn commit(pacemaker: &mut Pacemaker, ms: u64) {
+    pacemaker.settled();
+    pacemaker.applied_clock(at(ms), OWN);
 }
 
 #[test]
-fn an_advance_is_due_once_an_interval_and_is_the_time_that_passed() {
-    let mut pacemaker = Pacemaker::default();
+fn an_advance_is_due_once_an_interval_and_counts_the_time_of_the_last_commit() {
+    let mut pacemaker = counting();
     assert_eq!(DEFAULT_CLOCK_INTERVAL, Duration::from_secs(1));
-    assert_eq!(due(&mut pacemaker, 0, true, 1), None);
     assert_eq!(due(&mut pacemaker, 999, true, 1), None);
     assert_eq!(due(&mut pacemaker, 1_040, true, 1), Some(1_040));
-    pacemaker.applied_clock(at(1_050));
-    assert_eq!(due(&mut pacemaker, 2_049, true, 1), None);
-    assert_eq!(due(&mut pacemaker, 2_050, true, 1), Some(1_000));
+    commit(&mut pacemaker, 1_120);
+    assert_eq!(due(&mut pacemaker, 2_039, true, 1), None);
+    assert_eq!(due(&mut pacemaker, 2_040, true, 1), Some(1_000));
+}
+
+#[test]
+fn frequent_advances_lose_no_fraction_of_a_millisecond() {
+    let mut pacemaker = counting();
+    let mut counted = pacemaker.due(at(1), 1).unwrap();
+    for step in 1..=10_000 {
+        pacemaker.settled();
+        counted += pacemaker.due(at(1) + Duration::from_micros(700) * step, 1).unwrap();
+    }
+    assert_eq!(counted, 7_001);
+}
+
+#[test]
+fn a_renewal_that_comes_alone_never_waits() {
+    let mut pacemaker = counting();
+    assert_eq!(due(&mut pacemaker, 1_000, true, 1), Some(1_000));
+    assert_eq!(pacemaker.due(at(1_002), 1), Some(2), "not even for the periodic advance");
+    commit(&mut pacemaker, 1_003);
+    commit(&mut pacemaker, 1_003);
+    assert_eq!(pacemaker.due(at(1_003), 1), Some(1));
+}
+
+#[test]
+fn renewals_that_overlap_are_gathered_for_twenty_milliseconds_at_most() {
+    let mut pacemaker = counting();
+    assert_eq!(pacemaker.due(at(10), 1), Some(10));
+    assert_eq!(pacemaker.due(at(29), 500), None);
+    assert_eq!(pacemaker.due(at(30), 500), Some(20));
+    commit(&mut pacemaker, 31);
+    commit(&mut pacemaker, 32);
+    assert_eq!(pacemaker.due(at(49), 4), None);
+    assert_eq!(pacemaker.due(at(50), 4), Some(20));
+    commit(&mut pacemaker, 51);
+    assert_eq!(pacemaker.due(at(52), 1), None);
+    assert_eq!(pacemaker.due(at(53), 1), Some(3));
+}
+
+#[test]
+fn the_clock_advances_when_something_ends() {
+    let mut pacemaker = counting();
+    pacemaker.follow(at(0), Some(OWN), ends_in(300));
+    assert_eq!(pacemaker.due(at(299), 0), None);
+    assert_eq!(pacemaker.due(at(300), 0), Some(300));
+}
+
+#[test]
+fn no_advance_counts_more_from_before_a_command_than_its_session_allows() {
+    assert_eq!(session_lifetime_ms(3_000, DEFAULT_CLOCK_INTERVAL), 3_500);
+    let mut leader = counting();
+    assert_eq!(leader.before_commands(at(499)), None);
+    assert_eq!(leader.before_commands(at(900)), Some(900));
+    let mut elected = Pacemaker::default();
+    elected.applied_clock(at(0), EARLIER);
+    assert_eq!(due(&mut elected, 1_800, false, 1), None);
+    assert_eq!(elected.before_commands(at(1_800)), None, "it has entries to apply first");
+    assert_eq!(due(&mut elected, 2_300, true, 1), Some(1_000));
 }
 
 #[test]
 fn a_node_that_does_not_lead_proposes_nothing() {
     let mut pacemaker = Pacemaker::default();
+    pacemaker.applied_clock(at(0), EARLIER);
     for ms in (0..20_000).step_by(500) {
         assert_eq!(due(&mut pacemaker, ms, false, 1), None);
+        assert_eq!(pacemaker.due(at(ms), 1), None);
     }
 }
 
 #[test]
 fn without_sessions_nothing_is_proposed_and_no_time_is_saved_up() {
     let mut pacemaker = Pacemaker::default();
-    pacemaker.applied_clock(at(0));
+    pacemaker.applied_clock(at(0), EARLIER);
     assert_eq!(due(&mut pacemaker, 60_000, true, 0), None);
     assert_eq!(due(&mut pacemaker, 60_100, true, 1), None);
     assert_eq!(due(&mut pacemaker, 61_100, true, 1), Some(1_000));
@@ -44,45 +123,56 @@ fn without_sessions_nothing_is_proposed_and_no_time_is_saved_up() {
 #[test]
 fn an_outage_counts_as_two_intervals_at_most() {
     let mut pacemaker = Pacemaker::default();
-    pacemaker.applied_clock(at(0));
+    pacemaker.applied_clock(at(0), EARLIER);
     assert_eq!(due(&mut pacemaker, 500, false, 1), None);
     assert_eq!(due(&mut pacemaker, 3_600_000, true, 1), Some(2_000));
-    pacemaker.applied_clock(at(3_600_010));
+    commit(&mut pacemaker, 3_600_010);
     assert_eq!(due(&mut pacemaker, 3_600_020, true, 1), None);
 }
 
 #[test]
 fn a_new_leader_counts_from_the_last_clock_it_applied() {
     let mut pacemaker = Pacemaker::default();
-    pacemaker.applied_clock(at(0));
+    pacemaker.applied_clock(at(0), EARLIER);
     assert_eq!(due(&mut pacemaker, 700, false, 3), None);
     assert_eq!(due(&mut pacemaker, 900, true, 3), None);
     assert_eq!(due(&mut pacemaker, 1_500, true, 3), Some(1_500));
 }
 
 #[test]
+fn a_leader_that_returns_does_not_count_the_time_of_the_one_in_between() {
+    let mut pacemaker = counting();
+    assert_eq!(due(&mut pacemaker, 1_000, true, 1), Some(1_000));
+    commit(&mut pacemaker, 1_010);
+    pacemaker.applied_clock(at(1_900), Term(4));
+    pacemaker.follow(at(2_900), Some(Term(5)), ends_in(60_000));
+    assert_eq!(pacemaker.due(at(2_900), 0), Some(1_000));
+}
+
+#[test]
 fn a_new_leader_that_never_applied_a_clock_counts_from_its_first_sight() {
     let mut pacemaker = Pacemaker::default();
     assert_eq!(due(&mut pacemaker, 50_000, true, 1), None);
+    assert_eq!(pacemaker.due(at(50_000), 1), None, "other nodes would not notice this advance");
     assert_eq!(due(&mut pacemaker, 51_000, true, 1), Some(1_000));
 }
 
 #[test]
-fn while_nothing_commits_proposals_do_not_pile_up() {
-    let mut pacemaker = Pacemaker::default();
-    pacemaker.applied_clock(at(0));
-    let proposed: Vec<_> =
-        (0..60_000).step_by(100).filter_map(|ms| due(&mut pacemaker, ms, true, 1)).collect();
-    assert_eq!(proposed, [1_000, 2_000, 2_000, 2_000, 2_000, 2_000, 2_000, 2_000]);
+fn while_nothing_commits_advances_do_not_pile_up() {
+    for (renewals, expected) in [(0, 1_000), (1, 2_000)] {
+        let mut pacemaker = counting();
+        let times = (100..60_000).step_by(100);
+        assert_eq!(times.filter_map(|ms| pacemaker.due(at(ms), renewals)).sum::<u64>(), expected);
+    }
 }
 
 #[test]
-fn a_proposal_of_a_lost_leadership_is_not_waited_for() {
-    let mut pacemaker = Pacemaker::default();
-    pacemaker.applied_clock(at(0));
+fn the_time_of_a_refused_advance_is_counted_by_the_next() {
+    let mut pacemaker = counting();
     assert_eq!(due(&mut pacemaker, 1_000, true, 1), Some(1_000));
-    assert_eq!(due(&mut pacemaker, 1_500, false, 1), None);
-    assert_eq!(due(&mut pacemaker, 1_600, true, 1), Some(1_600));
+    pacemaker.advance_refused();
+    pacemaker.settled();
+    assert_eq!(due(&mut pacemaker, 1_010, true, 1), Some(1_010));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 use super::*;
 use crate::kv::drawn;
+use crate::kv::is_reused_id;
 
 const TTL_MS: u64 = 1_000;
 
@@ -39,6 +40,30 @@ fn a_retry_gets_the_first_executions_reply() {
     replica.write(put("other", "x")).unwrap();
     assert_eq!(replica.write_as(session, 1, 0, increment("n", 1)), first);
     assert_eq!((replica.value("n").as_deref(), replica.revision()), (Some("1"), 3));
+}
+
+#[test]
+fn a_different_write_under_a_used_id_is_refused_also_after_a_snapshot() {
+    let (mut replica, session) = with_session(8);
+    let first = replica.write_as(session, 1, 0, put("a", "1"));
+    for mut replica in [replica.moved(), replica] {
+        for other in [put("a", "2"), put("b", "1"), put("a1", ""), lend("a", 7), delete("a")] {
+            assert!(is_reused_id(&replica.write_as(session, 1, 0, other).unwrap_err()));
+        }
+        assert_eq!(replica.write_as(session, 1, 0, put("a", "1")), first);
+        assert_eq!(replica.revision(), 2);
+    }
+}
+
+#[test]
+fn a_grant_is_the_same_request_whichever_number_a_node_draws() {
+    let (mut replica, session) = with_session(8);
+    let grant = |lease, ttl_ms| WriteOp::GrantLease { lease, ttl_ms };
+    let first = replica.write_as(session, 1, 0, grant(drawn(1 << 20), 5_000));
+    assert_eq!(replica.write_as(session, 1, 0, grant(drawn(2 << 20), 5_000)), first);
+    for other in [grant(drawn(1 << 20), 6_000), grant(7, 5_000)] {
+        assert!(is_reused_id(&replica.write_as(session, 1, 0, other).unwrap_err()));
+    }
 }
 
 #[test]

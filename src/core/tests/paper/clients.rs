@@ -2,7 +2,7 @@
 //! fed a log by hand.
 
 use bytes::Bytes;
-use quorate_core::kv::{Command, Pacemaker, Page, StateMachine, Timed, WriteOp};
+use quorate_core::kv::{Command, Pacemaker, Page, StateMachine, WriteOp};
 use quorate_core::types::{Entry, Index, Moment, Payload, Term};
 use quorate_core::wire::client::{ErrorCode, OpResult, Success};
 
@@ -202,15 +202,16 @@ fn the_leaders_time_and_keep_alives_decide_over_sessions() {
     let session = replica.register();
     let mut pacemaker = Pacemaker::default();
     let second = |seconds: u64| Moment(1_000_000 * seconds);
-    let timed = Timed { count: 1, ..Timed::default() };
-    assert_eq!(pacemaker.due(second(1), false, timed), None, "it does not lead");
-    assert_eq!(pacemaker.due(second(1), true, timed), None, "it begins to count");
+    let timed = replica.state.timed();
+    pacemaker.follow(second(1), None, timed);
+    assert_eq!(pacemaker.due(second(1), 0), None, "it does not lead");
+    pacemaker.follow(second(1), Some(Term(1)), timed);
+    assert_eq!(pacemaker.due(second(1), 0), None, "it begins to count");
     for seconds in 2..20 {
         replica.apply(&Command::KeepAlive { session }).expect("the session is alive");
-        let advance_ms =
-            pacemaker.due(second(seconds), true, timed).expect("an interval has passed");
+        let advance_ms = pacemaker.due(second(seconds), 0).expect("an interval has passed");
         assert_eq!(advance_ms, 1_000);
-        pacemaker.applied_clock(second(seconds));
+        pacemaker.settled();
         replica
             .apply(&Command::Clock { advance_ms: advance_ms - 1, renewed: vec![] })
             .expect("time passes");

@@ -19,6 +19,7 @@ mod logs;
 mod members;
 mod narrow;
 mod stores;
+mod time;
 mod votes;
 mod watches;
 

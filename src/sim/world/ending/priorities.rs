@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_core::levels::LEVEL;
+use quorate_core::levels::V0_3;
 use quorate_core::raft::{Input, Surroundings};
 use quorate_core::types::NodeId;
 
@@ -17,7 +17,7 @@ impl World {
             return;
         }
         let ids = self.ids();
-        let allows_priorities = ids.iter().all(|id| self.level(*id) == LEVEL);
+        let allows_priorities = ids.iter().all(|id| self.level(*id) >= V0_3);
         let is_stopping = Chance::stream(self.plan.seed, "stopping", node.0, 0).percent(15);
         let chance = &mut self.machine_mut(node).chance;
         let measure = |id| (id, Duration::from_millis(chance.below(30)));

@@ -1,0 +1,136 @@
+//! I41: while a leader works, a lease or session that nobody renews ends on time.
+//!
+//! It may be late by a fifth of the clock's interval, and by a few of the leader's longest recent
+//! delays: a commit, or the time between two ticks. This catches a clock that does not count the time
+//! of its own commits, and a leader that notices an expiry only at the next periodic advance.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use quorate_core::types::{Index, NodeId, Term};
+
+use super::Invariant;
+use super::renewals::{Expiring, renewed_by};
+use crate::facts::Fact;
+use crate::known::Known;
+
+/// The delays that may add up: the grant's commit, and then twice an advance in flight, a tick and
+/// the commit of the next advance.
+const DELAYS: u64 = 7;
+
+/// A stretch of time in which one leader has worked without a long delay.
+#[derive(Debug)]
+struct Stretch {
+    leader: (NodeId, Term),
+    last_tick: u64,
+    longest_delay: u64,
+    /// The last index of each batch that the leader has not applied, and when it was staged.
+    staged: VecDeque<(Index, u64)>,
+    /// When each lease and session was last renewed, if that was in this stretch.
+    renewed: BTreeMap<Expiring, u64>,
+}
+
+/// Leases and sessions end on time.
+#[derive(Debug, Default)]
+pub(super) struct NothingEndsLate {
+    /// The rate of each node's clock, in parts per million.
+    rates: BTreeMap<NodeId, u64>,
+    stretch: Option<Stretch>,
+}
+
+impl NothingEndsLate {
+    fn ticked(
+        &mut self,
+        known: &Known,
+        leader: (NodeId, Term),
+        interval_ms: u64,
+    ) -> Result<(), String> {
+        let now = known.now;
+        let rate = self.rates.get(&leader.0).copied().unwrap_or(1_000_000);
+        let true_us = |ms: u64| ms * 1_000 * 1_000_000 / rate;
+        if self.stretch.as_ref().is_none_or(|stretch| stretch.leader != leader) {
+            self.stretch = Some(Stretch::new(leader, now));
+        }
+        let Some(stretch) = &mut self.stretch else { return Ok(()) };
+        let oldest = stretch.staged.front().map_or(now, |(_, at)| *at);
+        stretch.delayed(now - oldest.min(stretch.last_tick));
+        stretch.last_tick = now;
+        // The clock drops time on purpose if commits take very long.
+        if stretch.longest_delay > true_us(interval_ms) / 4 {
+            stretch.longest_delay = 0;
+            stretch.renewed.clear();
+        }
+        let allowance = true_us(interval_ms / 5) + DELAYS * stretch.longest_delay;
+        stretch.renewed.retain(|what, _| what.ttl_ms(&known.oracle).is_some());
+        for (what, renewed) in &stretch.renewed {
+            let ttl_ms = what.ttl_ms(&known.oracle).unwrap_or(0);
+            let lasted = now - renewed;
+            if lasted > true_us(ttl_ms) + allowance {
+                return Err(format!("{what:?} of {ttl_ms} ms still exists after {lasted} us"));
+            }
+        }
+        Ok(())
+    }
+
+    fn stretch_of(&mut self, node: NodeId) -> Option<&mut Stretch> {
+        self.stretch.as_mut().filter(|stretch| stretch.leader.0 == node)
+    }
+}
+
+impl Stretch {
+    fn new(leader: (NodeId, Term), now: u64) -> Self {
+        let staged = VecDeque::new();
+        Self { leader, last_tick: now, longest_delay: 0, staged, renewed: BTreeMap::new() }
+    }
+
+    fn delayed(&mut self, us: u64) {
+        self.longest_delay = self.longest_delay.max(us);
+    }
+}
+
+impl Invariant for NothingEndsLate {
+    fn id(&self) -> &'static str {
+        "I41"
+    }
+
+    fn claim(&self) -> &'static str {
+        "while a leader works, a lease or session that nobody renews ends on time"
+    }
+
+    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+        match fact {
+            Fact::Clock { node, rate, .. } => {
+                self.rates.insert(*node, *rate);
+                self.stretch.iter_mut().for_each(|stretch| stretch.renewed.clear());
+            }
+            Fact::Ticked { node, term, interval_ms } => {
+                return self.ticked(known, (*node, *term), *interval_ms);
+            }
+            // A leader that is overloaded or hands over refuses advances too.
+            Fact::Refused { node, .. } => {
+                self.stretch_of(*node).into_iter().for_each(|stretch| stretch.renewed.clear());
+            }
+            Fact::Staged { node, persist } => {
+                if let Some((stretch, last)) = self.stretch_of(*node).zip(persist.entries.last()) {
+                    stretch.staged.push_back((last.index, known.now));
+                }
+            }
+            Fact::Applied { node, entry, .. } => {
+                if known.newly_executed.is_some()
+                    && let Some(stretch) = &mut self.stretch
+                {
+                    let renewed = renewed_by(entry, &known.oracle).into_iter();
+                    stretch.renewed.extend(renewed.map(|what| (what, known.now)));
+                }
+                if let Some(stretch) = self.stretch_of(*node)
+                    && let Some(&(last, at)) = stretch.staged.front()
+                    && last <= entry.index
+                {
+                    stretch.staged.pop_front();
+                    stretch.delayed(known.now - at);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,59 @@
+//! I42: a node never answers from an older state than one that it has served, even across restarts.
+//!
+//! A power failure may take it back by a second. This catches a node that answers from its checkpoint
+//! before it has applied its log, and one that has no record and takes that for a first start.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_core::levels::V0_4;
+use quorate_core::types::{Index, NodeId};
+
+use super::Invariant;
+use crate::facts::Fact;
+use crate::known::Known;
+
+const SECOND_US: u64 = 1_000_000;
+
+/// A node's answers only go forward.
+#[derive(Debug, Default)]
+pub(super) struct NoGoingBack {
+    /// When each node first served each newer state.
+    served: BTreeMap<NodeId, Vec<(u64, Index)>>,
+    /// The nodes of versions that do not promise this.
+    old: BTreeSet<NodeId>,
+}
+
+impl Invariant for NoGoingBack {
+    fn id(&self) -> &'static str {
+        "I42"
+    }
+
+    fn claim(&self) -> &'static str {
+        "a node never answers from an older state than it has served, except by a second after a \
+         power failure"
+    }
+
+    fn check(&mut self, known: &Known, fact: &Fact<'_>) -> Result<(), String> {
+        match fact {
+            Fact::Version { node, level } if *level < V0_4 => drop(self.old.insert(*node)),
+            Fact::Version { node, .. } => drop(self.old.remove(node)),
+            Fact::Replaced { node } => drop(self.served.remove(node)),
+            Fact::PowerFailed { node } => {
+                let served = self.served.entry(*node).or_default();
+                let last = served.last().map_or(0, |(at, _)| *at);
+                served.retain(|(at, _)| at + SECOND_US <= last);
+            }
+            Fact::Served { node, index } => {
+                let served = self.served.entry(*node).or_default();
+                let newest = served.last().map_or(Index(0), |(_, index)| *index);
+                if *index > newest {
+                    served.push((known.now, *index));
+                } else if *index < newest && !self.old.contains(node) {
+                    return Err(format!("node {node} serves index {index} after index {newest}"));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}

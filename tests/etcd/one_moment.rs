@@ -1,0 +1,72 @@
+//! A transaction with a range at a given revision is explained by one moment, whatever another client
+//! does between the read of that range and the transaction's entry in the log.
+
+use quorate_core::kv::WriteOp;
+use serde_json::{Value, json};
+
+use crate::gateway::b64;
+use crate::in_memory::InMemory;
+
+/// A store at revision 3, in which another client's write follows every read.
+fn racing(write: WriteOp) -> InMemory {
+    let mut store = InMemory::new();
+    for value in ["old", "new"] {
+        store.post("/kv/put", &json!({"key": b64("t"), "value": b64(value)}));
+    }
+    store.after_reads = Some(write);
+    store
+}
+
+fn read_at(revision: u64) -> Value {
+    json!({"request_range": {"key": b64("t"), "revision": revision}})
+}
+
+fn put() -> Value {
+    json!({"request_put": {"key": b64("u")}})
+}
+
+fn has_put(mut store: InMemory) -> bool {
+    store.after_reads = None;
+    store.post("/kv/range", &json!({"key": b64("u")}))["count"] == "1"
+}
+
+fn write_of_t() -> WriteOp {
+    WriteOp::Put { key: "t".into(), value: "newest".into(), return_previous: false, lease: 0 }
+}
+
+#[test]
+fn a_revision_that_the_comparison_has_seen_is_not_in_the_future() {
+    let store = racing(write_of_t());
+    let compare = json!({"key": b64("t"), "target": "MOD", "mod_revision": 4});
+    let txn = store.post("/kv/txn", &json!({"compare": [compare], "success": [read_at(4), put()]}));
+    assert_eq!(txn["responses"][0]["response_range"]["kvs"][0]["value"], b64("newest"), "{txn}");
+    assert!(has_put(store));
+}
+
+#[test]
+fn a_revision_that_is_still_in_the_future_fails_the_transaction() {
+    let store = racing(write_of_t());
+    let txn = store.post("/kv/txn", &json!({"success": [put(), read_at(5)]}));
+    assert_eq!(txn["message"], "etcdserver: mvcc: required revision is a future revision");
+    assert!(!has_put(store));
+}
+
+#[test]
+fn a_compaction_that_precedes_the_transaction_fails_it() {
+    let store = racing(WriteOp::Compact { revision: 3 });
+    let txn = store.post("/kv/txn", &json!({"success": [read_at(2), put()]}));
+    assert_eq!(txn["message"], "etcdserver: mvcc: required revision has been compacted");
+    assert!(!has_put(store));
+}
+
+#[test]
+fn a_reading_transaction_does_not_mix_an_old_comparison_with_a_newer_compaction() {
+    let mut store = racing(write_of_t());
+    store.after_reads = None;
+    store.post("/kv/compaction", &json!({"revision": 3}));
+    store.after_reads = Some(write_of_t());
+    let compare = json!({"key": b64("t"), "target": "VALUE", "value": b64("new")});
+    let txn = store.post("/kv/txn", &json!({"compare": [compare], "success": [read_at(2)]}));
+    assert_eq!(txn["succeeded"], Value::Null, "the log sees the newest value: {txn}");
+    assert!(txn["header"].is_object(), "{txn}");
+}
