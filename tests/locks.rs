@@ -18,6 +18,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 #[path = "locks/commands.rs"]
 mod commands;
+#[path = "locks/given_up.rs"]
+mod given_up;
 #[path = "locks/lines.rs"]
 mod lines;
 #[path = "locks/lists.rs"]

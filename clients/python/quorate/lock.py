@@ -5,6 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sys
+import threading
+import weakref
+from collections.abc import Iterator
 from dataclasses import dataclass
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
@@ -14,6 +17,7 @@ from .errors import Lost, NotExecuted, is_temporary
 from .lease import Lease
 from .line import Place
 from .route import Backoff
+from .transport import log
 from .txn import Committed, Txn
 from .wire import Data, as_bytes
 
@@ -95,7 +99,10 @@ class Lock:
         self._wait = wait
         self._holds: dict[object, Hold] = {}
         """By owner. There are several if a block that has lost the lock is still running."""
-        self._latest = Hold(self._new_place(), is_released=True)
+        self._nothing = Hold(self._new_place(), is_released=True)
+        self._latest = self._nothing
+        self._gave_up: weakref.WeakSet[object] = weakref.WeakSet()
+        """The tasks and threads whose latest attempt to take or release it did not finish."""
 
     @property
     def fence(self) -> int:
@@ -142,9 +149,26 @@ class Lock:
         await self._release(self._hold_of(_current_task()))
 
     async def _release(self, hold: Hold) -> None:
+        if hold is self._nothing and not self._latest.is_released:
+            log.info("%s is not released: the caller gave up, and another holds it", self._name)
         if not hold.has_block:
             self._forget(hold)
-        await hold.release()
+        with self._noting_failure(hold.owner):
+            await hold.release()
+
+    @contextlib.contextmanager
+    def _noting_failure(self, owner: object) -> Iterator[None]:
+        try:
+            yield
+        except BaseException:
+            if owner:
+                self._gave_up.add(owner)
+            raise
+
+    async def _undo(self, hold: Hold) -> None:
+        """Release a hold that its owner has stopped waiting for."""
+        self._gave_up.add(hold.owner)
+        await self._finish(hold)
 
     async def open(self, task: asyncio.Task[Any] | None) -> None:
         """Deprecated: use `async with`, or `acquire`."""
@@ -171,7 +195,10 @@ class Lock:
         # which has lost the lock never writes with the fence of the next holder.
         holds = list(self._holds.values())
         blocks = (hold for hold in holds if hold.has_block and not hold.is_released)
-        return next(blocks, self._latest)
+        hold = next(blocks, self._latest)
+        # Clean-up after a call that was given up must not end what somebody else has taken since.
+        is_foreign = caller in self._gave_up and hold.owner is not caller and _runs(hold.owner)
+        return self._nothing if is_foreign else hold
 
     def _forget(self, hold: Hold) -> None:
         if self._holds.get(hold.owner) is hold:
@@ -196,7 +223,10 @@ class Lock:
             if not earlier.is_released and (earlier.has_block or not earlier.place.is_lost):
                 raise RuntimeError(f"{self._name} is not reentrant: the caller already holds it")
             await earlier.release()
-        place = await (self._take_if_free() if only_if_free else self._wait_within_limit())
+        with self._noting_failure(owner):
+            place = await (self._take_if_free() if only_if_free else self._wait_within_limit())
+        if owner:
+            self._gave_up.discard(owner)
         hold = Hold(place, owner, has_block)
         if task and sys.version_info >= (3, 11):
             hold.earlier_cancellations = task.cancelling()
@@ -243,6 +273,13 @@ class Lock:
                 if not isinstance(error, Lost) and not is_temporary(error):
                     raise
             await asyncio.sleep(backoff.next())
+
+
+def _runs(owner: object) -> bool:
+    """Return whether an owner is still at work. One that has ended took the lock for another."""
+    if isinstance(owner, threading.Thread):
+        return owner.is_alive()
+    return isinstance(owner, asyncio.Task) and not owner.done()
 
 
 def _current_task() -> asyncio.Task[Any] | None:

@@ -168,7 +168,7 @@ class Lock:
     def _take(self, has_block: bool, only_if_free: bool = False) -> None:
         lock = self._lock
         taking = lock._take(threading.current_thread(), None, has_block, only_if_free)
-        self._client._background.run(taking, undo=lock._finish)
+        self._client._background.run(taking, undo=lock._undo)
 
     def __enter__(self) -> Lock:
         self._take(has_block=True)
