@@ -10,6 +10,7 @@ pub mod backup;
 pub mod bench;
 pub mod bulk;
 pub mod certs;
+mod client_log;
 pub mod cluster;
 pub mod configuration;
 pub mod connect;
@@ -57,13 +58,7 @@ use output::{Failed, print_line};
 pub fn run(cli: Cli) -> Result<(), Failed> {
     let Cli { common, command } = cli;
     if !matches!(command, Command::Node(_)) {
-        let level = if common.verbose { "debug" } else { "error" };
-        let lines = env_logger::Target::Pipe(Box::new(say::Lines::default()));
-        env_logger::Builder::new()
-            .parse_filters(level)
-            .target(lines)
-            .write_style(say::style())
-            .init();
+        client_log::start(&common);
     }
     crate::panics::hide_expected_panics();
     let handles_signals = matches!(

@@ -16,6 +16,8 @@ use quorate_harness::bare::Socket;
 mod gateway;
 #[path = "replaced_clusters/revisions.rs"]
 mod revisions;
+#[path = "replaced_clusters/strangers.rs"]
+mod strangers;
 #[path = "replaced_clusters/tags.rs"]
 mod tags;
 

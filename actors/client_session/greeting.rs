@@ -1,9 +1,10 @@
 //! Handles `hello`, which opens a session, resumes one, or asks for none.
 
 use actix::prelude::*;
+use bytes::BytesMut;
 use quorate_core::kv::Command;
 use quorate_core::types::Index;
-use quorate_core::wire::client::{Hello, OpResult, Success, Welcome};
+use quorate_core::wire::client::{Hello, OpResult, Success, Welcome, encode_hello_answer};
 
 use super::{ClientSessionActor, Greeting, Phase};
 use crate::client_session::batch::Batch;
@@ -73,6 +74,13 @@ impl ClientSessionActor {
             store: view.store().0,
             next_id,
         }
+    }
+
+    /// Encodes the answer to `hello`, with what identifies the cluster.
+    pub(super) fn encode_greeting(&self, message: &mut BytesMut, result: &OpResult) {
+        let view = &self.shared.view;
+        let members: Vec<_> = view.members().into_iter().map(|member| member.client).collect();
+        encode_hello_answer(message, result, view.cluster(), &members);
     }
 
     /// Handles the outcome of one step of `hello`. Returns the answer for the client, or `None` if

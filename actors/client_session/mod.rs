@@ -253,7 +253,10 @@ impl ClientSessionActor {
                 if let Phase::Open(session) = self.phase {
                     log::trace!("request {session}:{id} answered, ok: {}", result.is_ok());
                 }
-                encode_answer(&mut message, id, &result);
+                match id {
+                    0 => self.encode_greeting(&mut message, &result),
+                    _ => encode_answer(&mut message, id, &result),
+                }
                 if self.bye == Some(id) && result.is_ok() {
                     self.phase = Phase::Leaving;
                 }

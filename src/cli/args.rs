@@ -37,6 +37,10 @@ pub struct Common {
         value_name = "HOST:PORT,.."
     )]
     pub endpoints: Vec<String>,
+    /// Use only nodes of the cluster with this name [default: from the configuration, unless
+    /// --endpoints is given]
+    #[arg(long, global = true, env = "QUORATE_CLUSTER", value_name = "NAME")]
+    pub cluster: Option<String>,
     /// The TLS and token options.
     #[command(flatten)]
     pub trust: Trust,
@@ -82,6 +86,12 @@ impl Common {
     #[must_use]
     pub fn config_file(&self) -> &Path {
         self.config.as_deref().unwrap_or_else(|| super::connect::default_config())
+    }
+
+    /// The name given with `--cluster`. An empty variable counts as unset.
+    #[must_use]
+    pub fn named_cluster(&self) -> Option<&str> {
+        self.cluster.as_deref().filter(|name| !name.is_empty())
     }
 
     /// Whether results and errors are JSON.

@@ -19,7 +19,8 @@ use serde_json::json;
 use self::spool::Spool;
 use super::access::{plain, refused};
 use super::args::{BackupCommand, Common};
-use super::connect::{endpoints, http_get};
+use super::connect::http_get;
+use super::connect::sieve::Sieve;
 use super::out_file::OutFile;
 use super::output::{Failed, exit, print_line};
 use super::records::start::packer;
@@ -198,16 +199,16 @@ fn save(common: &Common, file: &Path) -> Result<(), Failed> {
     let mut errors = Vec::new();
     // The timeout applies to each step, since a large download can take arbitrarily long.
     let time = Some(Duration::from_millis(common.timeout_ms));
-    let addresses = endpoints(common)?;
+    let mut sieve = Sieve::new(common)?;
+    let mut refusal = None;
     // Open the file first, so that an unwritable path fails before the download.
     let mut out = begin(file)?;
-    for address in addresses {
+    for address in sieve.endpoints.clone() {
         let request = http_get(&address, "/v1/backup").config();
         let request = request.timeout_connect(time).timeout_recv_response(time);
         let answer = request.timeout_per_read(time).build().call();
-        if let Some(refused) = answer.as_ref().err().and_then(refused) {
-            return Err(refused);
-        }
+        // A node that refuses the token does not name its cluster, so the others are asked too.
+        refusal = refusal.or_else(|| answer.as_ref().err().and_then(refused));
         let mut body = match answer {
             Ok(answer) => answer.into_body(),
             Err(error) => {
@@ -216,7 +217,13 @@ fn save(common: &Common, file: &Path) -> Result<(), Failed> {
             }
         };
         match receive(common, body.with_config().limit(u64::MAX).reader(), &mut out) {
-            Ok(head) => return finish(common, (file, out), &head),
+            Ok((head, spool)) => match sieve.admit_by_http(&address, &head.cluster)? {
+                Ok(()) => {
+                    unspool(spool, &mut out).map_err(|error| Failed::file(&name(file), &error))?;
+                    return finish(common, (file, out), &head);
+                }
+                Err(reason) => errors.push(format!("{address}: {reason}")),
+            },
             Err(NotCopied::File(error)) => return Err(Failed::file(&name(file), &error)),
             Err(NotCopied::Damaged(what)) => {
                 errors.push(format!("{address}: the backup did not arrive whole: {what}"));
@@ -225,19 +232,26 @@ fn save(common: &Common, file: &Path) -> Result<(), Failed> {
     }
     let text =
         format!("no backup, nothing was saved: no node provided one ({})", errors.join("; "));
-    Err(Failed::new(exit::UNREACHABLE, "unreachable", text))
+    Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
 }
 
-/// Verifies a download and writes it to `out`, in place of any earlier attempt.
-fn receive(common: &Common, from: impl Read, out: &mut OutFile) -> Result<Head, NotCopied> {
+/// Verifies a download and writes it to `out`, in place of any earlier attempt. Bytes in a pipe
+/// cannot be taken back, so for a pipe they go to the returned spool.
+fn receive(
+    common: &Common,
+    from: impl Read,
+    out: &mut OutFile,
+) -> Result<(Head, Option<Spool>), NotCopied> {
     if let Some(file) = out.emptied()? {
-        return copy_verified(common, from, file).map(|(head, _)| head);
+        return copy_verified(common, from, file).map(|(head, _)| (head, None));
     }
-    // Bytes in a pipe cannot be taken back, so it gets none until all are verified.
     let mut spool = Spool::new(&std::env::temp_dir());
     let (head, _) = copy_verified(common, from, &mut spool)?;
-    io::copy(&mut spool.read()?, out)?;
-    Ok(head)
+    Ok((head, Some(spool)))
+}
+
+fn unspool(spool: Option<Spool>, out: &mut OutFile) -> io::Result<()> {
+    spool.map_or(Ok(()), |spool| io::copy(&mut spool.read()?, out).map(drop))
 }
 
 fn name(file: &Path) -> Cow<'_, str> {

@@ -17,6 +17,7 @@ use crate::config::{Config, Warning, address_of, shipped};
 
 pub(super) mod refusal;
 pub(super) mod short;
+pub(super) mod sieve;
 
 /// The client addresses of the built-in configuration.
 const DEFAULT_ENDPOINTS: [&str; 3] = ["127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103"];
@@ -35,16 +36,24 @@ const LONGEST_VALUE_BYTES: u64 = 64 << 20;
 /// # Errors
 /// If an address is malformed, or the configuration exists but is invalid.
 pub fn endpoints(common: &Common) -> Result<Vec<String>, Failed> {
+    target(common).map(|(endpoints, _)| endpoints)
+}
+
+/// The [`endpoints`], and the name of their cluster: `--cluster` (or its variable), else the name
+/// in the configuration that lists them.
+fn target(common: &Common) -> Result<(Vec<String>, Option<String>), Failed> {
+    let named = common.named_cluster().map(str::to_owned);
     if !common.endpoints.is_empty() {
         let written: Result<Vec<_>, _> =
             common.endpoints.iter().map(|it| without_http(it)).collect();
-        return addresses("--endpoints (or QUORATE_ENDPOINTS)", &written?);
+        return Ok((addresses("--endpoints (or QUORATE_ENDPOINTS)", &written?)?, named));
     }
     if common.config.is_none() && !is_there(common.config_file()) {
-        return Ok(DEFAULT_ENDPOINTS.map(str::to_owned).to_vec());
+        return Ok((DEFAULT_ENDPOINTS.map(str::to_owned).to_vec(), named));
     }
     let config = load(common)?;
-    Ok(config.nodes.iter().map(|node| node.client_advertise.clone()).collect())
+    let endpoints = config.nodes.iter().map(|node| node.client_advertise.clone()).collect();
+    Ok((endpoints, named.or(Some(config.cluster.name))))
 }
 
 /// Strips `http://` or `ws://` from an endpoint. Neither of them turns TLS off.
@@ -197,16 +206,19 @@ pub fn client() -> Builder {
     }
 }
 
-/// A client builder with the endpoints and timeout from the command line.
+/// A client builder with the endpoints, cluster and timeout from the command line.
 ///
 /// # Errors
 /// The same as [`endpoints`].
 pub fn builder(common: &Common) -> Result<Builder, Failed> {
     let name = concat!("quorate-cli/", env!("CARGO_PKG_VERSION"));
-    Ok(client()
-        .endpoints(endpoints(common)?)
-        .name(name)
-        .deadline(Duration::from_millis(common.timeout_ms)))
+    let (endpoints, cluster) = target(common)?;
+    let deadline = Duration::from_millis(common.timeout_ms);
+    let builder = client().endpoints(endpoints).name(name).deadline(deadline);
+    Ok(match cluster {
+        Some(cluster) => builder.cluster(cluster),
+        None => builder,
+    })
 }
 
 /// An HTTP client that connects to nodes directly, as the websocket client does. By default ureq

@@ -14,7 +14,8 @@ use quorate_core::wire::client::{Admin, MemberInfo, Op, Success};
 use serde_json::json;
 
 use super::args::{AddArgs, Common, LeaderCommand, MemberCommand, ReplaceArgs};
-use super::connect::{client, endpoints, load, short};
+use super::connect::sieve::Sieve;
+use super::connect::{client, load, short};
 use super::output::{Failed, exit, print_line};
 use super::say::{ask, say};
 use super::status::{Answer, Survey, ask_all, leader};
@@ -25,7 +26,9 @@ use super::status::{Answer, Survey, ask_all, leader};
 /// If the request fails. Exit code 1 if the nodes belong to different clusters.
 pub async fn members(common: &Common) -> Result<(), Failed> {
     let listing = async { member_list(common, &short::sessionless(common).await?).await };
-    let (members, survey) = tokio::try_join!(listing, Survey::take_now(common))?;
+    let (members, survey) = tokio::join!(listing, Survey::take_now(common));
+    let survey = survey?;
+    let members = members.or_else(|failed| survey.one_cluster().and(Err(failed)))?;
     print(common, &members, &survey.health)?;
     survey.one_cluster()
 }
@@ -289,7 +292,7 @@ pub fn confirm(question: &str, yes: bool) -> Result<(), Failed> {
 /// If there is no leader, or the transfer fails.
 pub async fn leadership(common: &Common, command: Option<&LeaderCommand>) -> Result<(), Failed> {
     let timeout = Duration::from_millis(common.timeout_ms.min(2_000));
-    let addresses = endpoints(common)?;
+    let mut sieve = Sieve::new(common)?;
     if let Some(LeaderCommand::Transfer { to }) = command {
         let client = short::sessionless(common).await?;
         let to = NodeId(to.unwrap_or(0));
@@ -303,14 +306,16 @@ pub async fn leadership(common: &Common, command: Option<&LeaderCommand>) -> Res
         // The old leader has stepped down, but the new one may not be elected yet.
         let started = Instant::now();
         while started.elapsed() < timeout {
-            let answers = ask_all(&addresses, timeout).await;
+            let mut answers = ask_all(&sieve.endpoints, timeout).await;
+            sieve.sift(&mut answers)?;
             if leader(&answers).is_some_and(|status| to.0 == 0 || status.node == to.0) {
                 return print_leader(common, &answers);
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
-    let answers = ask_all(&addresses, timeout).await;
+    let mut answers = ask_all(&sieve.endpoints, timeout).await;
+    sieve.sift(&mut answers)?;
     print_leader(common, &answers)
 }
 
@@ -334,21 +339,16 @@ fn print_leader(common: &Common, answers: &[Answer]) -> Result<(), Failed> {
 /// If no node answers.
 pub async fn snapshot(common: &Common) -> Result<(), Failed> {
     let mut done = Vec::new();
-    let mut last = String::from("no endpoint");
+    let mut last = String::from("no endpoint belongs to the cluster");
     // A failure to print must not prevent checkpoints on the remaining nodes.
     let mut printed = Ok(());
-    let connect = |address: String| {
-        let client = client().endpoint(&address).pinned(true).short_lived(true);
-        (address, tokio::spawn(client.deadline(Duration::from_millis(common.timeout_ms)).connect()))
-    };
-    // Connect to all nodes at once, but keep only one disk busy at a time.
-    let connecting: Vec<_> = endpoints(common)?.into_iter().map(connect).collect();
-    for (address, client) in connecting {
-        let Ok(client) = client.await else { continue };
+    // Keep only one disk busy at a time.
+    for (address, client) in connect_to_each(common).await? {
         let asked = match client {
             Ok(client) => {
                 let time = Some(Duration::from_secs(60));
-                client.call(Op::Admin(Admin::Snapshot), time).await.map(drop)
+                let answer = client.call(Op::Admin(Admin::Snapshot), time).await;
+                answer.map(drop).map_err(|error| error.to_string())
             }
             Err(error) => Err(error),
         };
@@ -361,7 +361,7 @@ pub async fn snapshot(common: &Common) -> Result<(), Failed> {
                 done.push(address);
             }
             Err(error) => {
-                last = error.to_string();
+                last = error;
                 super::output::warn(common.json(), &format!("{address}: {last}"));
             }
         }
@@ -377,6 +377,38 @@ pub async fn snapshot(common: &Common) -> Result<(), Failed> {
         return print_line(json!({"checkpoints": done}));
     }
     printed
+}
+
+/// A client for each endpoint that belongs to the cluster, or why it could not connect.
+async fn connect_to_each(common: &Common) -> Result<Vec<(String, Result<Client, String>)>, Failed> {
+    let mut sieve = Sieve::new(common)?;
+    let deadline = Duration::from_millis(common.timeout_ms);
+    let connect = |address: String| {
+        let builder = client().endpoint(&address).pinned(true).short_lived(true).deadline(deadline);
+        let connecting = async {
+            let client = builder.connect().await?;
+            Ok::<_, quorate_client::Error>((client.connection().await?.cluster, client))
+        };
+        (address, tokio::spawn(connecting))
+    };
+    let mut reached = Vec::new();
+    let mut clients = Vec::new();
+    for (address, connecting) in sieve.endpoints.iter().cloned().map(connect).collect::<Vec<_>>() {
+        match connecting.await {
+            Ok(Ok((cluster, client))) => {
+                sieve.hear(&address, &cluster);
+                reached.push((address, cluster, client));
+            }
+            Ok(Err(error)) => clients.push((address, Err(error.to_string()))),
+            Err(_) => {}
+        }
+    }
+    for (address, cluster, client) in reached {
+        if sieve.admit(&address, &cluster)?.is_ok() {
+            clients.push((address, Ok(client)));
+        }
+    }
+    Ok(clients)
 }
 
 #[cfg(test)]

@@ -1,18 +1,19 @@
 //! Configuring and starting a client.
 
-use std::env::var_os;
+use std::env::{var, var_os};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use quorate_core::client::{Config, Resume, Session};
+use quorate_core::client::{Config, Home, Resume, Session};
 use quorate_core::types::Moment;
 use quorate_core::wire::client::{ErrorCode, Op, Relay};
 use quorate_net::tls::{Pair, Security};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
+use crate::admission::Admission;
 use crate::driver::Driver;
 use crate::early_hello::EarlyHello;
 use crate::link::{Credentials, Link};
@@ -32,6 +33,7 @@ fn wall_clock() -> Option<u64> {
 #[derive(Clone, Debug)]
 pub struct Builder {
     config: Config,
+    cluster: Option<String>,
     deadline: Duration,
     tls: TlsOptions,
     token_file: Option<TokenFile>,
@@ -47,6 +49,7 @@ impl Default for Builder {
         let config = Config { client_name, seed, relay: Some(Relay::Near), ..Config::default() };
         Self {
             config,
+            cluster: None,
             deadline: Duration::from_secs(10),
             tls: TlsOptions::default(),
             token_file: None,
@@ -63,6 +66,7 @@ impl Builder {
     /// | variable | setting |
     /// |---|---|
     /// | `QUORATE_ENDPOINTS` | [`endpoints`](Self::endpoints), separated by commas |
+    /// | `QUORATE_CLUSTER` | [`cluster`](Self::cluster) |
     /// | `QUORATE_CA` | [`ca`](Self::ca) |
     /// | `QUORATE_TOKEN_FILE` | [`token_file`](Self::token_file) |
     /// | `QUORATE_CERT`, `QUORATE_CERT_KEY` | [`certificate`](Self::certificate) |
@@ -78,6 +82,7 @@ impl Builder {
         Self {
             tls: TlsOptions { ca: file("QUORATE_CA"), own, security: None },
             token_file: file("QUORATE_TOKEN_FILE").map(TokenFile::at),
+            cluster: var("QUORATE_CLUSTER").ok().filter(|name| !name.is_empty()),
             uses_environment: true,
             ..Self::default()
         }
@@ -96,6 +101,17 @@ impl Builder {
     #[must_use]
     pub fn endpoints<A: Into<String>>(mut self, addresses: impl IntoIterator<Item = A>) -> Self {
         self.config.endpoints.extend(addresses.into_iter().map(Into::into));
+        self
+    }
+
+    /// Names the cluster, as `cluster.name` in its configuration. Nodes of any other cluster are
+    /// passed over, with a warning in the log.
+    ///
+    /// By default the client keeps the name of the first cluster that it reaches, and calls fail
+    /// with `bad_request` if the endpoints that answer then belong to different clusters.
+    #[must_use]
+    pub fn cluster(mut self, name: impl Into<String>) -> Self {
+        self.cluster = Some(name.into());
         self
     }
 
@@ -277,14 +293,20 @@ impl Builder {
     /// Starts the client's task and returns at once. Calls wait until the client is connected.
     ///
     /// # Errors
-    /// If there is no valid endpoint, or a certificate or token file cannot be used.
+    /// If there is no valid endpoint, the cluster's name is invalid, or a certificate or token file cannot be used.
     ///
     /// # Panics
     /// See [`Builder::connect`].
     pub fn start(mut self) -> Result<Client, Error> {
         let (endpoints, security) = self.checked_endpoints()?;
         let token_file = self.token_file.map(TokenFile::open).transpose()?;
-        let credentials = Credentials { security, token_file };
+        if self.cluster.as_ref().is_some_and(|name| !is_cluster_name(name)) {
+            let text = "a cluster's name has 1 to 64 characters from a-z, 0-9 and -";
+            return Err(Error::refused(ErrorCode::BadRequest, text));
+        }
+        let home = Home::new(self.cluster, &endpoints);
+        let admission = Admission::new(home, self.deadline.min(self.config.silence) / 2);
+        let credentials = Credentials { security, token_file, admission };
         self.config.endpoints = endpoints;
         self.config.wall_clock = wall_clock();
         let (sender, receiver) = mpsc::channel(self.config.queue.max(1));
@@ -338,6 +360,11 @@ async fn refusal_by_all(endpoints: &[String]) -> Option<String> {
         }
     }
     reason
+}
+
+fn is_cluster_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    (1..=64).contains(&name.len()) && name.bytes().all(is_allowed)
 }
 
 fn is_address(endpoint: &str) -> bool {

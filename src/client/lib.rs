@@ -78,6 +78,7 @@
 //! socket, the clock and the result types.
 
 mod access;
+mod admission;
 mod answers;
 mod builder;
 mod clock;
@@ -113,6 +114,7 @@ mod view;
 mod waiting;
 mod watching;
 
+pub use admission::OTHER_CLUSTER_LOG;
 pub use answers::{Appended, Deleted, DeletedRange, Found, Incremented, Read, Swapped, Written};
 pub use builder::Builder;
 pub use bytes::Bytes;

@@ -1,22 +1,41 @@
-//! A task's connection to one node after another. It presents the credentials, and logs why each
-//! connection ends.
+//! A task's connection to one node after another. It presents the credentials, passes over nodes of
+//! other clusters, and logs why each connection ends.
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use quorate_core::client::Dial;
-use quorate_core::wire::client::{Hello, Op, Replies, Success, decode_success};
+use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
+use quorate_core::client::{Dial, Verdict};
+use quorate_core::wire::client::{
+    Decoded, Hello, Introduction, Limits, Op, Replies, Request, Requests, Success, decode_success,
+    encode_answer, encode_request,
+};
 use quorate_net::tls::Security;
 
+use crate::admission::Admission;
 use crate::early_hello::EarlyHello;
 use crate::socket::{Event, Socket};
 use crate::token_file::TokenFile;
 
-/// What a client needs to be accepted by a node.
+/// What a client needs to be accepted by a node, and to accept the node.
 #[derive(Clone, Debug)]
 pub(crate) struct Credentials {
     pub(crate) security: Security,
     pub(crate) token_file: Option<TokenFile>,
+    pub(crate) admission: Admission,
+}
+
+/// How far a connection is with its `hello`.
+enum Greeting {
+    Unsent,
+    Sent(Hello),
+    /// The reply is held back until it is known whether the node belongs to the client's cluster.
+    Held {
+        frame: Bytes,
+        has_opened_session: bool,
+        verdict: BoxFuture<'static, Verdict>,
+    },
+    Over,
 }
 
 /// The connection of a session, or of a client's watches.
@@ -28,7 +47,7 @@ pub(crate) struct Link {
     address: String,
     /// The number of connection attempts so far.
     turn: usize,
-    has_greeted: bool,
+    greeting: Greeting,
     /// Kept until the first connection opens.
     early_hello: Option<Arc<EarlyHello>>,
 }
@@ -42,7 +61,7 @@ impl Link {
             socket,
             address: String::new(),
             turn: 0,
-            has_greeted: false,
+            greeting: Greeting::Unsent,
             early_hello: None,
         }
     }
@@ -69,7 +88,8 @@ impl Link {
         self.race(Dial::race(address, &[]));
     }
 
-    pub(crate) fn race(&mut self, dial: Dial) {
+    pub(crate) fn race(&mut self, mut dial: Dial) {
+        self.credentials.admission.thin_out(&mut dial);
         log::debug!("opening a {} to {}", self.name, dial.address);
         self.socket.leave();
         self.address.clone_from(&dial.address);
@@ -80,23 +100,25 @@ impl Link {
             self.early_hello.clone(),
         );
         self.turn += 1;
-        self.has_greeted = false;
+        self.greeting = Greeting::Unsent;
     }
 
     pub(crate) fn send(&mut self, mut message: Bytes) {
-        let is_hello = !std::mem::replace(&mut self.has_greeted, true);
-        if is_hello && matches!(&self.socket, Socket::Open(.., remote) if remote.is_greeted) {
-            return;
-        }
-        if is_hello && let Some(file) = self.token_file() {
-            message = file.present(message);
+        if matches!(self.greeting, Greeting::Unsent) {
+            if let Some(file) = self.token_file() {
+                message = file.present(message);
+            }
+            self.greeting = Greeting::Sent(hello_in(&message).unwrap_or_default());
+            if matches!(&self.socket, Socket::Open(.., remote) if remote.is_greeted) {
+                return;
+            }
         }
         self.socket.send(message);
     }
 
     /// Writes the queued messages and waits for the next event. Safe to cancel.
     pub(crate) async fn event(&mut self) -> Event {
-        let event = self.socket.event().await;
+        let event = self.admitted_event().await;
         if let (Event::Connected, Socket::Open(.., winner)) = (&event, &self.socket) {
             self.address.clone_from(&winner.address);
             self.early_hello = None;
@@ -110,6 +132,50 @@ impl Link {
         }
     }
 
+    /// The socket's next event. A node of another cluster appears as a lost connection.
+    async fn admitted_event(&mut self) -> Event {
+        loop {
+            if let Greeting::Held { frame, has_opened_session, verdict } = &mut self.greeting {
+                let verdict = verdict.await;
+                let frame = std::mem::take(frame);
+                let has_opened_session = *has_opened_session;
+                self.greeting = Greeting::Over;
+                return self.follow(verdict, frame, has_opened_session);
+            }
+            let event = self.socket.event().await;
+            let (Event::Frame(frame), Greeting::Sent(hello)) = (&event, &self.greeting) else {
+                return event;
+            };
+            let Some(reply) = Introduction::in_frame(frame) else { return event };
+            let has_opened_session = hello.session.is_none() && reply.session != 0;
+            let Credentials { admission, security, .. } = &self.credentials;
+            let verdict =
+                admission.judge(self.address.clone(), hello.clone(), reply, security.clone());
+            self.greeting = Greeting::Held { frame: frame.clone(), has_opened_session, verdict };
+        }
+    }
+
+    fn follow(&mut self, verdict: Verdict, frame: Bytes, has_opened_session: bool) -> Event {
+        let event = match verdict {
+            Verdict::Believe => return Event::Frame(frame),
+            Verdict::PassOver(reason) => Event::Lost(reason),
+            Verdict::Ask(_) => unreachable!("the questions have been asked"),
+            Verdict::Refuse(failure) => {
+                let mut refusal = BytesMut::new();
+                encode_answer(&mut refusal, 0, &Err(failure));
+                Event::Frame(refusal.freeze())
+            }
+        };
+        // Otherwise a client that keeps trying would fill the other cluster with sessions.
+        if has_opened_session {
+            let mut bye = BytesMut::new();
+            encode_request(&mut bye, 1, &Op::Bye, 0);
+            self.socket.leave_after(bye.freeze());
+        }
+        self.socket.leave();
+        event
+    }
+
     /// See [`Socket::hand_over_bye`].
     pub(crate) fn hand_over_bye(&mut self) -> bool {
         self.socket.hand_over_bye()
@@ -120,17 +186,25 @@ impl Link {
         if !matches!(self.socket, Socket::Closed) {
             log::info!("{} to {} closed: {reason}", self.name, self.address);
         }
-        self.socket.leave();
+        self.finish();
     }
 
     /// Closes a connection that has served its purpose.
     pub(crate) fn finish(&mut self) {
+        self.greeting = Greeting::Over;
         self.socket.leave();
     }
 
     pub(crate) async fn close(self) {
         self.socket.close().await;
     }
+}
+
+/// The `hello` that a message begins with.
+pub(crate) fn hello_in(message: &Bytes) -> Option<Hello> {
+    let first = Requests::new(message, &Limits::default()).next()?.ok()?;
+    let Decoded::Request(Request { op: Op::Hello(hello), .. }) = first else { return None };
+    Some(hello)
 }
 
 /// Explains why the core leaves a node: because of the message just received, or else a timer.

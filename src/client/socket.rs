@@ -97,6 +97,14 @@ impl Socket {
             && matches!(write(ws, outbox, &mut context), Poll::Ready(Ok(())))
     }
 
+    /// Sends a last message if that is possible at once, and closes the connection.
+    pub(crate) fn leave_after(&mut self, message: Bytes) {
+        if let Socket::Open(ws, ..) = self {
+            let _ = write(ws, &mut [message].into(), &mut Context::from_waker(Waker::noop()));
+        }
+        self.leave();
+    }
+
     /// Closes the connection without waiting for the close frame to be sent.
     pub(crate) fn leave(&mut self) {
         if let Socket::Open(ws, ..) = self {

@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::wire::client::{
-    Decoded, ErrorCode, Failure, Hello, Limits, MAX_DEPTH, Op, RawReply, Replies, Request,
-    Requests, encode_answer, encode_request,
+    ErrorCode, Failure, Hello, MAX_DEPTH, Op, RawReply, Replies, encode_answer, encode_request,
 };
 use quorate_core::wire::scan::value_len;
 use quorate_net::secrets;
 
 use crate::Error;
+use crate::link::hello_in;
 
 /// The most bytes to read, far more than any token needs.
 const LONGEST_BYTES: u64 = 64 << 10;
@@ -70,14 +70,11 @@ impl TokenFile {
 
     /// Puts the token into a message if that is a `hello`.
     pub(crate) fn present(&mut self, message: Bytes) -> Bytes {
-        let first = Requests::new(&message, &Limits::default()).next();
-        let Some(Ok(Decoded::Request(Request { id, op: Op::Hello(hello), acked }))) = first else {
-            return message;
-        };
+        let Some(hello) = hello_in(&message) else { return message };
         self.presented.clone_from(&self.token);
         let hello = Hello { token: Some(self.token.clone()), ..hello };
         let mut out = BytesMut::new();
-        encode_request(&mut out, id, &Op::Hello(hello), acked);
+        encode_request(&mut out, 0, &Op::Hello(hello), 0);
         out.freeze()
     }
 

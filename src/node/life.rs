@@ -102,7 +102,8 @@ async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
     };
     let others = config.nodes.iter().filter(|other| other.id != node.id);
     let others = others.map(|other| &other.client_advertise);
-    let client = Client::builder().security(security).endpoint(&address).endpoints(others);
+    let client = Client::builder().security(security).cluster(&config.cluster.name);
+    let client = client.endpoint(&address).endpoints(others);
     Ok(Prepared { start, first_start, listeners, started: Started { address, client } })
 }
 

@@ -83,9 +83,14 @@ export class Route {
   #tried = new Set();
   /** @type {Set<string>} */
   #followedHints = new Set();
+  #isForeign;
 
-  /** @param {string[]} endpoints */
-  constructor(endpoints) {
+  /**
+   * @param {string[]} endpoints
+   * @param {(address: string) => boolean} [isForeign] whether it leads to another cluster
+   */
+  constructor(endpoints, isForeign = () => false) {
+    this.#isForeign = isForeign;
     this.endpoints = [...endpoints];
   }
 
@@ -113,9 +118,12 @@ export class Route {
     if (isNew && this.endpoints.length < MAX_ADDRESSES) this.endpoints.push(address);
   }
 
-  /** @param {string} address */
+  /**
+   * The rivals of an address in a race, which a near node of another cluster would always win.
+   * @param {string} address
+   */
   others(address) {
-    return this.endpoints.filter((other) => other !== address);
+    return this.endpoints.filter((other) => other !== address && !this.#isForeign(other));
   }
 
   /**

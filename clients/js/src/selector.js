@@ -1,6 +1,7 @@
 // Chooses the nodes that a session dials, from how earlier attempts ended.
 
 import { dialNearest } from "./dialing.js";
+import { OtherCluster } from "./home.js";
 import { PATIENCE_MS } from "./socket.js";
 
 /**
@@ -21,6 +22,8 @@ export class Selector {
   #namedLeader;
   /** @type {string | undefined} */
   #redirectedBy;
+  /** @type {Leader | undefined} The leader that the latest connection was meant to reach. */
+  #expectedLeader;
   #dialMs = MIN_DIAL_MS;
 
   /**
@@ -50,6 +53,7 @@ export class Selector {
       if (performance.now() - startedAt > limitMs / 2) this.#dialMs = 2 * limitMs;
       this.#onDialFailed(addresses);
     }
+    this.#expectedLeader = this.#redirectedBy ? this.#namedLeader : undefined;
     this.#namedLeader = undefined;
     this.#redirectedBy = undefined;
     return socket;
@@ -60,7 +64,8 @@ export class Selector {
     const preferred = this.route.next();
     if (this.#redirectedBy) return [preferred];
     const addresses = [preferred, ...this.route.others(preferred)];
-    return addresses.filter((address) => !this.#avoided.has(address));
+    const left = addresses.filter((address) => !this.#avoided.has(address));
+    return left.length > 0 ? left : [preferred];
   }
 
   /** @param {string[]} addresses */
@@ -102,10 +107,19 @@ export class Selector {
   /**
    * Notes that a node was of no use. If it has named a leader, only that is dialed next.
    * @param {string} address
+   * @param {unknown} problem
    */
-  onRefused(address) {
+  onRefused(address, problem) {
+    if (problem instanceof OtherCluster) this.#onOtherCluster();
     this.#avoided.add(address);
     if (this.#namedLeader) this.#redirectedBy = address;
+  }
+
+  /** Notes that the winner is foreign. A leader with that address is out of reach from here. */
+  #onOtherCluster() {
+    if (!this.#expectedLeader || this.#expectedLeader.id === this.unreachable?.id) return;
+    this.unreachable = this.#expectedLeader;
+    this.#avoided.clear();
   }
 
   /** Notes that a node has refused to connect. A follower must not get around its limits. */

@@ -7,6 +7,7 @@ import { Call } from "./call.js";
 import { Calls } from "./calls.js";
 import { SharedDeadline } from "./deadlines.js";
 import { SetupError, closedError, errorFrom, outcome } from "./errors.js";
+import { FINAL_CODES } from "./home.js";
 import { CHECK_MS, Monitor, Silence } from "./monitor.js";
 import { Probes } from "./probes.js";
 import { Refusal } from "./refusal.js";
@@ -23,8 +24,6 @@ import { onAbort, sleep } from "./waiting.js";
  */
 /** @typedef {"connecting" | "connected" | "closed"} State */
 
-/** Refusals of `hello` that every other node would repeat. */
-const FINAL_CODES = ["unauthenticated", "permission_denied", "bad_request", "unsupported"];
 const BYE_DEADLINE_MS = 1000;
 /** Holds back new calls like a refusal, until the connection has answered all of its own. */
 const MOVING = "another node is a shorter way";
@@ -178,7 +177,7 @@ export class Session {
       problem = error;
     }
     if (this.state === "connected" && !this.#calls.markInterrupted()) this.#selector.reset();
-    else this.#selector.onRefused(socket.address);
+    else this.#selector.onRefused(socket.address, problem);
     if (problem instanceof Silence) this.#selector.onSilence(socket);
     this.#report(socket.address, problem);
   }

@@ -7,6 +7,7 @@ import { addresses, withoutSecrets } from "./route.js";
 /** @import { State } from "./session.js" */
 /**
  * @typedef {object} Settings Files need Node.js, and are read again for each connection.
+ * @property {string} [cluster] the cluster's name; by default, that of the first one reached
  * @property {string | (() => string | Promise<string>)} [token] for clusters that require one
  * @property {string} [tokenFile] a file with the token
  * @property {boolean} [tls] encrypt connections, as addresses with `wss://` do
@@ -17,13 +18,15 @@ import { addresses, withoutSecrets } from "./route.js";
  * @property {boolean} [sessionless] use any node; a write whose answer is lost is `Unknown`
  * @property {boolean} [relay] use a follower always or never; by default, when that is faster
  * @property {(state: State) => void} [onState] called when `Client.state` changes
- * @property {(message: string) => void} [log] called with the reason for each reconnect
+ * @property {(message: string) => void} [log] called with warnings, and for each reconnect
  */
 /** @typedef {{ca?: string, cert?: string, key?: string}} Certificates The files' contents. */
 
 const LOCAL_CLUSTER = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";
 const FILES = /** @type {const} */ (["tokenFile", "ca", "cert", "certKey"]);
-const NAMES = [...FILES, "token", "tls", "deadline", "sessionless", "relay", "onState", "log"];
+const NAMES = [
+  ...FILES, "cluster", "token", "tls", "deadline", "sessionless", "relay", "onState", "log",
+];
 
 /**
  * Checks the settings. Without endpoints, the environment fills in those that are missing.
@@ -39,12 +42,14 @@ export function configure(endpoints, given) {
   const log = guarded("log", settings.log ?? debugLog);
   return {
     found,
+    cluster: settings.cluster,
     security: new Security(settings, encrypted, log),
     deadline: settings.deadline ?? 10_000,
     sessionless: settings.sessionless ?? false,
     relay: settings.relay ?? undefined,
     onState: guarded("onState", settings.onState),
     log,
+    warn: settings.log ? log : (/** @type {string} */ text) => console.warn(`quorate: ${text}`),
   };
 }
 
@@ -55,6 +60,7 @@ function defaultEndpoints() {
 /** @param {Settings} given */
 function withEnvironment(given) {
   const settings = { ...given };
+  settings.cluster ??= environment("QUORATE_CLUSTER");
   if (given.token === undefined) settings.tokenFile ??= environment("QUORATE_TOKEN_FILE");
   if (given.tls === false) return settings;
   settings.ca ??= environment("QUORATE_CA");

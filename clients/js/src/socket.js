@@ -9,6 +9,7 @@ import { Wakeup, onAbort, startTimer, unlessAborted, waitAtMost } from "./waitin
 
 /**
  * @import { Failure } from "./errors.js"
+ * @import { Home } from "./home.js"
  * @import { Security } from "./settings.js"
  */
 /** @typedef {{ok?: any, error?: Failure, event?: any}} Result */
@@ -32,16 +33,20 @@ const batch = new Writer();
 /**
  * Reads the token and the certificates, so that the time of a dial depends only on the node.
  * @param {Security} security
+ * @param {Home} home
  * @param {AbortSignal} stop
  * @returns {Promise<Dial>}
  */
-export async function dialer(security, stop) {
+export async function dialer(security, home, stop) {
   const token = await currentToken(security, stop);
   const open = await webSocketOpener(await security.certificates());
-  return async (address, signal, limitMs = PATIENCE_MS) => {
+  /** @type {Judge} */
+  const judge = (socket, result, isNew) => home.judge(socket, result, isNew, dial, stop);
+  /** @type {Dial} */
+  const dial = async (address, signal, limitMs = PATIENCE_MS) => {
     signal.throwIfAborted();
     const url = `${security.encrypted ? "wss" : "ws"}://${address}/v1/session`;
-    const socket = new Socket(open(url), address, token);
+    const socket = new Socket(open(url), address, token, judge);
     socket.closeOn(signal);
     try {
       await socket.opened(limitMs);
@@ -50,6 +55,7 @@ export async function dialer(security, stop) {
     }
     return socket;
   };
+  return dial;
 }
 
 /**
@@ -70,6 +76,7 @@ function currentToken(security, signal) {
  * @typedef {(address: string, signal: AbortSignal, limitMs?: number) => Promise<Socket>} Dial
  */
 /** @typedef {(signal: AbortSignal) => Promise<Dial>} Dialer */
+/** @typedef {(socket: Socket, result: Result, isNewSession: boolean) => Promise<Result>} Judge */
 /** @typedef {{id: number, address: string}} Leader */
 /** @typedef {{relay: "near" | "always", unreachable?: number}} Relay */
 
@@ -91,6 +98,7 @@ export class Socket {
   /** @type {WebSocket & {terminate?: () => void}} */
   #socket;
   #token;
+  #judge;
   #stopListening = () => {};
   /** @type {Reply[]} */
   #received = [];
@@ -102,11 +110,13 @@ export class Socket {
    * @param {any} socket a WebSocket; programs for Node.js may not have that type
    * @param {string} address
    * @param {string | undefined} token
+   * @param {Judge} judge
    */
-  constructor(socket, address, token) {
+  constructor(socket, address, token, judge) {
     this.#socket = socket;
     this.address = address;
     this.#token = token;
+    this.#judge = judge;
     this.#socket.binaryType = "arraybuffer";
     // Only `ws` has this event.
     socket.on?.("unexpected-response", this.#readRefusal.bind(this));
@@ -157,12 +167,22 @@ export class Socket {
   }
 
   /**
-   * Sends `hello` and returns the answer.
+   * Sends `hello` and returns the answer. Throws `OtherCluster` if that cannot be believed.
    * @param {number | null} session the session to resume, null for a new one, or 0 for none
    * @param {Relay} [relay] when a follower should serve the connection
    * @returns {Promise<Result>}
    */
   async hello(session, relay) {
+    return this.#judge(this, await this.greet(session, relay), session === null);
+  }
+
+  /**
+   * Like `hello`, but returns the answer of any cluster.
+   * @param {number | null} session
+   * @param {Relay} [relay]
+   * @returns {Promise<Result>}
+   */
+  async greet(session, relay) {
     this.relay = relay;
     const hello = { session, token: this.#token ?? null, client: CLIENT_NAME, ...relay };
     this.send([{ id: 0, op: encode({ hello }) }]);

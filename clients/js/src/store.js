@@ -2,6 +2,7 @@
 
 import { CALL_OPTIONS, expectation, onlyIf } from "./arguments.js";
 import { Unknown, checkOptions, errorFrom } from "./errors.js";
+import { Home } from "./home.js";
 import { writeWithTtl } from "./lease.js";
 import { Route } from "./route.js";
 import { Session } from "./session.js";
@@ -38,8 +39,9 @@ const PUT_OPTIONS = [...CALL_OPTIONS, "lease", "ttl"];
  */
 export function openSession(endpoints, settings) {
   const checked = configure(endpoints, settings);
-  const route = new Route(checked.found);
-  const prepare = (/** @type {AbortSignal} */ signal) => dialer(checked.security, signal);
+  const home = new Home(checked.cluster, checked.found, checked.deadline, checked.warn);
+  const route = new Route(checked.found, (address) => home.isForeign(address));
+  const prepare = (/** @type {AbortSignal} */ signal) => dialer(checked.security, home, signal);
   /** @type {Dial} */
   const dialNode = async (address, signal) => (await prepare(signal))(address, signal);
   return { ...checked, route, dialNode, session: new Session(route, prepare, checked) };

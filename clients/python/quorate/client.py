@@ -16,6 +16,7 @@ from typing import Any, Literal, NoReturn, TypeAlias
 from . import listing
 from .election import Election
 from .errors import NotExecuted, Unknown, failed
+from .home import Home
 from .lease import Lease, checked_ttl_ms
 from .line import Line
 from .lock import Lock
@@ -57,9 +58,10 @@ class Client:
         on_state: Callable[[State], None] | None,
         sessionless: bool = False,
         relay: bool | None = None,
+        home: Home | None = None,
     ) -> None:
         tokens = token if isinstance(token, TokenSource) else TokenSource(token)
-        route = Route(endpoints, tls)
+        route = Route(endpoints, tls, home)
         self._deadline = deadline
         self._resources = Resources()
         self._line_reads: dict[bytes, asyncio.Task[Line | None]] = {}
@@ -418,6 +420,7 @@ class Connecting:
 def connect(
     endpoints: str | Iterable[str] | None = None,
     *,
+    cluster: str | None = None,
     token: str | Callable[[], str] | None = None,
     token_file: FileName | None = None,
     ca: FileName | None = None,
@@ -430,9 +433,11 @@ def connect(
 ) -> Connecting:
     """Connect to a cluster, given the `host:port` of one or more of its nodes.
 
-    Without `endpoints`, missing settings come from `QUORATE_ENDPOINTS`, `QUORATE_TOKEN_FILE`,
-    `QUORATE_CA`, `QUORATE_CERT` and `QUORATE_CERT_KEY`.
+    Without `endpoints`, missing settings come from `QUORATE_ENDPOINTS`, `QUORATE_CLUSTER`,
+    `QUORATE_TOKEN_FILE`, `QUORATE_CA`, `QUORATE_CERT` and `QUORATE_CERT_KEY`.
 
+    `cluster` is the cluster's name. Nodes of any other are passed over, with a warning in the log.
+    By default the client keeps the first name, and refuses endpoints that disagree about it.
     `token` is sent to the nodes. A function, or `token_file`, is read again every second.
     `cert` and `cert_key` name the client's own certificate, if the nodes require one.
     `ca` names the file of the CA that signed the nodes' certificates, and turns on TLS.
@@ -445,12 +450,14 @@ def connect(
     >>> async with quorate.connect("127.0.0.1:7101,127.0.0.1:7102") as db:
     ...     await db.put("config/limit", "10")
     """
-    settings = Settings(endpoints, token, token_file, ca, cert, cert_key)
+    settings = Settings(endpoints, token, token_file, ca, cert, cert_key, cluster)
     found = settings.addresses
     tokens = settings.tokens
     tls = settings.tls
+    # The client of a forked child is made from this too, and so keeps the name.
+    home = Home(settings.cluster, found, tls, deadline)
     return Connecting(
-        lambda: Client(found, deadline, tokens, tls, on_state, sessionless, relay), deadline
+        lambda: Client(found, deadline, tokens, tls, on_state, sessionless, relay, home), deadline
     )
 
 

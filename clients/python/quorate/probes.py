@@ -46,7 +46,7 @@ class Probes:
         current = self._current
         known = {current.node, current.leader and current.leader.id}
         async with dial_nearest(addresses, self._route.tls) as socket:
-            await socket.hello(0, self._token)
+            await self._route.home.hello(socket, 0, self._token)
             is_new = socket.leader and socket.leader.id not in known
             return socket.address if is_new and socket.has_store(current.store) else None
 
@@ -83,7 +83,8 @@ class Probes:
         return leader.address
 
     async def _would_serve(self, socket: Socket) -> bool:
-        welcome = await socket.hello(0, self._token, self._selector.relay_arguments())
+        relay = self._selector.relay_arguments()
+        welcome = await self._route.home.hello(socket, 0, self._token, relay)
         if "error" in welcome or not socket.has_store(self._current.store):
             return False
         # Old followers accept that hello too, but only one that relays has the leader's status.

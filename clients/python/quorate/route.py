@@ -7,6 +7,7 @@ import re
 import ssl
 from collections.abc import Iterable, Sequence
 
+from .home import Home
 from .secret import redact
 from .transport import Trust
 
@@ -40,8 +41,11 @@ class Route:
     After a whole round there is a pause.
     """
 
-    def __init__(self, endpoints: Sequence[str], tls: Trust | ssl.SSLContext | None) -> None:
+    def __init__(
+        self, endpoints: Sequence[str], tls: Trust | ssl.SSLContext | None, home: Home | None = None
+    ) -> None:
         self.endpoints = list(endpoints)
+        self.home = home or Home(None, endpoints, tls)
         self.tls = tls
         self._position = 0
         self._hint: str | None = None
@@ -68,8 +72,12 @@ class Route:
             self.endpoints.append(address)
 
     def others(self, address: str) -> list[str]:
-        """Return the known addresses except this one."""
-        return [other for other in self.endpoints if other != address]
+        """Return the rivals of an address in a race, which a near foreign node would always win."""
+        return [
+            other
+            for other in self.endpoints
+            if other != address and not self.home.is_foreign(other)
+        ]
 
     def pause(self, was_down: bool) -> float:
         """Return the seconds to wait before the next address. `was_down` is about the last one."""

@@ -22,6 +22,8 @@ class Selector:
         self._avoided: set[str] = set()
         self._named_leader: Leader | None = None
         self._redirected_by: str | None = None
+        self._expected_leader: Leader | None = None
+        """The leader that the latest connection was meant to reach."""
         self._dial_seconds = MIN_DIAL_SECONDS
 
     def candidates(self) -> list[str]:
@@ -32,7 +34,7 @@ class Selector:
         if self._redirected_by:
             return [preferred]
         addresses = [preferred, *self.route.others(preferred)]
-        return [address for address in addresses if address not in self._avoided]
+        return [address for address in addresses if address not in self._avoided] or [preferred]
 
     def dial_limit(self) -> float:
         """Return the seconds that the candidates have to open a connection."""
@@ -65,7 +67,14 @@ class Selector:
     def on_open(self, socket: Socket) -> None:
         """Note the winner of a race."""
         self._dial_seconds = max(self._dial_seconds, 4 * socket.opening_seconds)
+        self._expected_leader = self._named_leader if self._redirected_by else None
         self._forget_redirect()
+
+    def on_other_cluster(self) -> None:
+        """Note that the winner is foreign. A leader with that address is out of reach from here."""
+        if self._expected_leader and self._expected_leader != self.unreachable:
+            self.unreachable = self._expected_leader
+            self._avoided.clear()
 
     def on_welcome(self, socket: Socket) -> None:
         """Note that a node serves the session."""

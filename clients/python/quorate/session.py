@@ -19,6 +19,7 @@ from .calls import LEAVING, Call, Calls, Staleness, new_call
 from .clock import now
 from .dialing import dial_nearest
 from .errors import CLOSED, NotExecuted, QuorateError, Unknown, closed, failed
+from .home import FINAL_REFUSALS, OtherClusterError
 from .monitor import Monitor, SilenceError
 from .probes import Probes
 from .route import Route
@@ -43,8 +44,6 @@ TOKEN_SECONDS = 1.0
 """How often the source of the token is asked for a new one."""
 MAX_LOGGED = 64
 """The most different failures that are logged during one outage."""
-FINAL_REFUSALS = frozenset({"unauthenticated", "permission_denied", "bad_request", "unsupported"})
-"""Answers to `hello` that every other node would give as well."""
 
 
 class Session(Calls):
@@ -270,6 +269,8 @@ class Session(Calls):
         return socket is not None
 
     def _on_end(self, socket: Socket, problem: Exception | None) -> None:
+        if isinstance(problem, OtherClusterError):
+            self._selector.on_other_cluster()
         if self.state == "connected" and not self._mark_interrupted():
             self._selector.reset()
         else:
@@ -361,8 +362,9 @@ class Session(Calls):
     async def _hello(self, socket: Socket) -> Result:
         """Prefer a new token, but keep a working session if the cluster refuses that token."""
         relay = self._selector.relay_arguments(self._needs_leader())
+        home = self._route.home
         if token := self._next_token():
-            result = await socket.hello(0 if self._sessionless else None, token, relay)
+            result = await home.hello(socket, 0 if self._sessionless else None, token, relay)
             if "ok" in result:
                 self._adopt(token)
             elif result["error"]["code"] == "unauthenticated":
@@ -370,7 +372,7 @@ class Session(Calls):
                 log.warning("the new token was refused: %s", result["error"]["message"])
                 raise failed(result["error"])
             return result
-        result = await socket.hello(self.number, self._token, relay)
+        result = await home.hello(socket, self.number, self._token, relay)
         if "error" in result and self._is_outdated_token(result["error"]["code"]):
             self._adopt(self._tokens.current())
             raise failed(result["error"])

@@ -24,12 +24,15 @@ class Settings:
         ca: FileName | None,
         cert: FileName | None,
         cert_key: FileName | None,
+        cluster: str | None = None,
     ) -> None:
         if token is not None and token_file is not None:
             raise TypeError("pass either `token` or `token_file`, not both")
         # The environment's token must not reach a cluster that the program names itself.
         if endpoints is None:
             endpoints = _endpoints_of_environment()
+            if cluster is None:
+                cluster = os.environ.get("QUORATE_CLUSTER") or None
             ca = _or_variable(ca, "QUORATE_CA")
             if token is None:
                 token_file = _or_variable(token_file, "QUORATE_TOKEN_FILE")
@@ -43,6 +46,7 @@ class Settings:
         urls = split(endpoints)
         is_encrypted = ca is not None or cert is not None or any(map(asks_for_tls, urls))
         self.addresses = addresses(urls)
+        self.cluster = cluster
         self.tokens = TokenSource(token) if token_file is None else TokenSource.of_file(token_file)
         self.tls = Trust(ca, cert, cert_key) if is_encrypted else None
 

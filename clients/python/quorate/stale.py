@@ -117,7 +117,8 @@ class StaleReads:
                 return
             self._avoided.add(socket.address)
             token = self._token()
-            if "ok" in await socket.hello(0, token) and socket.has_store(self._calls.store):
+            result = await self._route.home.hello(socket, 0, token)
+            if "ok" in result and socket.has_store(self._calls.store):
                 await self._serve(socket, token)
 
     async def _serve(self, socket: Socket, token: Token) -> None:

@@ -53,6 +53,7 @@ class WatchConnection:
         self.address = address
         self.has_failed = False
         self._tls = route.tls
+        self._home = route.home
         self._tokens = tokens
         self._accepted = accepted
         self._token = accepted()
@@ -103,11 +104,11 @@ class WatchConnection:
         self._token = self._offered
         try:
             async with dial(self.address, self._tls) as socket:
-                result = await socket.hello(0, self._token)
+                result = await self._home.hello(socket, 0, self._token)
                 if "error" in result and self._token != self._accepted():
                     # A new token that is wrong must not end watches while the old one works.
                     self._token = self._accepted()
-                    result = await socket.hello(0, self._token)
+                    result = await self._home.hello(socket, 0, self._token)
                 if "error" in result:
                     self.end(failed(result["error"]))
                     return

@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
-use ureq::http::Response;
-use ureq::{Agent, Body};
+use ureq::Agent;
+use ureq::http::Uri;
 
 use super::print_entry;
 use crate::cli::access;
 use crate::cli::args::Common;
-use crate::cli::connect::{endpoints, http_agent, shows_token};
+use crate::cli::connect::sieve::Sieve;
+use crate::cli::connect::{http_agent, shows_token};
 use crate::cli::output::{Failed, exit, is_read, warn};
 
 /// The most requests in a chain of redirects, which grows while leaders change.
@@ -33,7 +34,7 @@ struct Entry {
 /// Prints the keys of a prefix. Fails with `unreachable` if HTTP does not work either.
 pub(super) fn export(common: &Common, prefix: &[u8], unreachable: Failed) -> Result<(), Failed> {
     let timeout = Duration::from_millis(common.timeout_ms);
-    let nodes = Nodes { agent: http_agent(), endpoints: endpoints(common)?, timeout };
+    let mut nodes = Nodes { agent: http_agent(), sieve: Sieve::new(common)?, timeout };
     let query = format!("/v1/kv?limit=1000&prefix={}", percent(prefix));
     let mut page = match nodes.try_each(&query) {
         Err(failed) if failed.exit == exit::UNREACHABLE => return Err(unreachable),
@@ -59,12 +60,12 @@ pub(super) fn export(common: &Common, prefix: &[u8], unreachable: Failed) -> Res
 
 struct Nodes {
     agent: Agent,
-    endpoints: Vec<String>,
+    sieve: Sieve,
     timeout: Duration,
 }
 
 impl Nodes {
-    fn retry(&self, query: &str) -> Result<Page, Failed> {
+    fn retry(&mut self, query: &str) -> Result<Page, Failed> {
         let started = Instant::now();
         loop {
             match self.try_each(query) {
@@ -76,38 +77,46 @@ impl Nodes {
         }
     }
 
-    fn try_each(&self, query: &str) -> Result<Page, Failed> {
+    fn try_each(&mut self, query: &str) -> Result<Page, Failed> {
         let mut last = String::new();
-        for endpoint in &self.endpoints {
-            let url = format!("{}://{endpoint}{query}", access::scheme(endpoint));
-            let body = self.follow(url).and_then(|mut answer| {
-                answer.body_mut().with_config().limit(1 << 30).read_to_vec()
-            });
-            last = match body.map(|body| serde_json::from_slice(&body)) {
+        let mut refusal = None;
+        for endpoint in self.sieve.endpoints.clone() {
+            let url = format!("{}://{endpoint}{query}", access::scheme(&endpoint));
+            last = match self.follow(url)?.map(|body| serde_json::from_slice(&body)) {
                 Ok(Ok(page)) => return Ok(page),
                 Ok(Err(error)) => format!("{endpoint}: {error}"),
                 Err(error) => {
-                    access::refused(&error).map_or(Ok(()), Err)?;
+                    // Such a node does not name its cluster, so the others are asked too.
+                    refusal = refusal.or_else(|| access::refused(&error));
                     format!("{endpoint}: {}", access::plain(&error))
                 }
             };
         }
         let text = format!("no node answers: {last}. Nothing more was read");
-        Err(Failed::new(exit::UNREACHABLE, "unreachable", text))
+        Err(refusal.unwrap_or_else(|| Failed::new(exit::UNREACHABLE, "unreachable", text)))
     }
 
-    /// Follows redirects to the leader. If ureq followed them, it would drop the token.
-    fn follow(&self, mut url: String) -> Result<Response<Body>, ureq::Error> {
+    /// Follows redirects to the leader, and returns the body. If ureq followed them, it would drop
+    /// the token. The outer error ends the command.
+    fn follow(&mut self, mut url: String) -> Result<Result<Vec<u8>, ureq::Error>, Failed> {
         for _ in 0..MOST_HOPS {
+            let uri = url.parse::<Uri>().unwrap_or_default();
+            let address = uri.authority().map_or("", |authority| authority.as_str());
+            if let Err(reason) = self.sieve.ask_and_admit(address)? {
+                return Ok(Err(ureq::Error::Other(reason.into())));
+            }
             let request = shows_token(self.agent.get(&url)).config().max_redirects(0);
-            let answer = request.timeout_global(Some(self.timeout)).build().call()?;
+            let mut answer = match request.timeout_global(Some(self.timeout)).build().call() {
+                Ok(answer) => answer,
+                Err(error) => return Ok(Err(error)),
+            };
             let leader = answer.headers().get("location").and_then(|url| url.to_str().ok());
             match leader.filter(|_| answer.status().is_redirection()) {
                 Some(leader) => url = leader.to_owned(),
-                None => return Ok(answer),
+                None => return Ok(answer.body_mut().with_config().limit(1 << 30).read_to_vec()),
             }
         }
-        Err(ureq::Error::TooManyRedirects)
+        Ok(Err(ureq::Error::TooManyRedirects))
     }
 }
 

@@ -9,7 +9,7 @@ use quorate_core::wire::client::Status;
 
 use super::{Answer, ClosedPort, ask_each, leader};
 use crate::cli::args::Common;
-use crate::cli::connect::endpoints;
+use crate::cli::connect::sieve::Sieve;
 use crate::cli::output::{Failed, exit};
 
 /// The pause before nodes are asked again.
@@ -42,8 +42,12 @@ impl Survey {
 
     async fn collect(common: &Common, closed: ClosedPort) -> Result<Self, Failed> {
         let timeout = Duration::from_millis(common.timeout_ms.min(2_000));
-        let mut survey = Self { answers: vec![], health: assess(&[]) };
-        survey.ask(endpoints(common)?, timeout, closed).await;
+        let mut sieve = Sieve::new(common)?;
+        let mut answers = ask_each(&sieve.endpoints, timeout, closed).await;
+        let mut sieve = sifts(common, &sieve, &answers).then_some(&mut sieve);
+        sift(&mut sieve, &mut answers)?;
+        let mut survey = Self { answers, health: assess(&[]) };
+        survey.ask(survey.not_asked(), timeout, closed, &mut sieve).await?;
         let started = Instant::now();
         let first = leader(&survey.answers).cloned();
         let election = survey.reports().map(election_timeout).max().unwrap_or_default();
@@ -56,7 +60,7 @@ impl Survey {
                 return Ok(survey);
             }
             tokio::time::sleep(PAUSE).await;
-            survey.ask(survey.answering(), timeout, closed).await;
+            survey.ask(survey.answering(), timeout, closed, &mut sieve).await?;
         }
     }
 
@@ -115,9 +119,16 @@ impl Survey {
     }
 
     /// Asks these addresses, then the members that have not been asked yet.
-    async fn ask(&mut self, mut addresses: Vec<String>, timeout: Duration, closed: ClosedPort) {
+    async fn ask(
+        &mut self,
+        mut addresses: Vec<String>,
+        timeout: Duration,
+        closed: ClosedPort,
+        sieve: &mut Option<&mut Sieve>,
+    ) -> Result<(), Failed> {
         while !addresses.is_empty() {
-            let new = ask_each(&addresses, timeout, closed).await;
+            let mut new = ask_each(&addresses, timeout, closed).await;
+            sift(sieve, &mut new)?;
             // A load balancer may pick a different node each time. Keep the earlier report, which
             // may be the leader's.
             let is_balanced = |old: &Answer| {
@@ -130,6 +141,7 @@ impl Survey {
             addresses = self.not_asked();
         }
         self.answers.sort_by_key(|it| it.status.as_ref().map_or(u64::MAX, |report| report.node));
+        Ok(())
     }
 
     fn answering(&self) -> Vec<String> {
@@ -174,4 +186,16 @@ impl Survey {
         }
         any
     }
+}
+
+fn sift(sieve: &mut Option<&mut Sieve>, answers: &mut [Answer]) -> Result<(), Failed> {
+    sieve.as_mut().map_or(Ok(()), |sieve| sieve.sift(answers))
+}
+
+/// Whether to leave out the nodes of other clusters. Otherwise the report says that the endpoints
+/// belong to several, which is what an operator needs to hear about a list or a configuration.
+fn sifts(common: &Common, sieve: &Sieve, answers: &[Answer]) -> bool {
+    let Some(own) = sieve.cluster() else { return false };
+    let mut reports = answers.iter().filter_map(|answer| answer.status.as_ref().ok());
+    common.named_cluster().is_some() || reports.all(|report| report.cluster != own)
 }

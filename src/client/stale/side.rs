@@ -33,7 +33,7 @@ pub(super) struct Side {
     /// The members' addresses.
     learned: Vec<String>,
     state: State,
-    /// The failures since a connection last opened.
+    /// The failures since a node last welcomed the client.
     losses: usize,
     /// The unanswered reads by number, which is also the request's id.
     sent: BTreeMap<u64, Op>,
@@ -97,7 +97,6 @@ impl Side {
         let waited = now.since(std::mem::replace(&mut self.heard, now));
         match event {
             Event::Connected => {
-                self.losses = 0;
                 self.state = State::Open { since: now, opening: waited };
                 self.send(HELLO_ID, &self.hello());
             }
@@ -187,6 +186,7 @@ impl Side {
             let reply = reply.map_err(|malformed| malformed.to_string())?;
             if reply.id == HELLO_ID {
                 self.check_welcome(main, reply)?;
+                self.losses = 0;
             } else if let Some(op) = self.sent.remove(&reply.id) {
                 let success = reply.result.ok().and_then(|ok| decode_success(&op, &ok).ok());
                 answers.push((reply.id, success));

@@ -22,7 +22,8 @@
 //! * [`Outcome::NotExecuted`] and [`Outcome::Unreachable`] are final. A write that was sent and has
 //!   no definite reply is [`Outcome::Unknown`].
 //! * A sessionless client never resends a lost write.
-//! * A session's requests go only to the store in which the session was created.
+//! * A session's requests go only to the store in which the session was created. The driver keeps
+//!   nodes of other clusters away with [`Home`].
 //! * Writes take effect in order of submission ([`crate::order`]). The exception is a write that
 //!   ends as [`Outcome::Unknown`], which may still be executed after newer ones. It is resent only
 //!   by [`Session::resolve`].
@@ -55,10 +56,12 @@ use book::Book;
 use link::{Link, Route};
 
 pub use dialing::Dial;
+pub use home::{Home, Verdict};
 pub use watching::{Watcher, WatcherAction};
 
 mod book;
 mod dialing;
+mod home;
 mod link;
 mod patience;
 mod probing;

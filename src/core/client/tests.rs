@@ -14,6 +14,7 @@ use crate::wire::client::{
 mod deadlines;
 mod distance;
 mod failover;
+mod home;
 mod promises;
 mod resolved;
 mod sessions;

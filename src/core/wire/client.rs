@@ -29,13 +29,13 @@ pub use access::{AccessOp, Grant, Mode, Role, Token, TokenHash, Tokens};
 pub use admin::Admin;
 pub use decode::{Decoded, Malformed, Requests};
 pub use encode::{
-    encode_answer, encode_event, encode_progress, encode_reply, encode_request, encode_result,
-    encode_watch_answer,
+    encode_answer, encode_event, encode_hello_answer, encode_progress, encode_reply,
+    encode_request, encode_result, encode_watch_answer,
 };
 pub use failure::{ErrorCode, Failure, OpResult};
 pub use lease::{Lease, LeaseOp, Resolved};
 pub use range::{DeleteRange, KeyRange, Range};
-pub use replies::{RawReply, Replies, decode_event, decode_success, told_store};
+pub use replies::{Introduction, RawReply, Replies, decode_event, decode_success, told_store};
 pub use status::{
     CERTIFICATE_ENDS, Conflict, DISK_HANGS, LACKS_STATE, LOW_SPACE, MemberInfo, MemberLevel,
     PeerStatus, RoundTrip, StateHash, Status, Successor,

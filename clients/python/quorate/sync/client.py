@@ -215,6 +215,7 @@ class Client:
 def connect(
     endpoints: str | Iterable[str] | None = None,
     *,
+    cluster: str | None = None,
     token: str | Callable[[], str] | None = None,
     token_file: FileName | None = None,
     ca: FileName | None = None,
@@ -228,6 +229,7 @@ def connect(
     """Connect to a cluster. See `quorate.connect`. `on_state` runs on the background thread."""
     connecting = asynchronous.connect(
         endpoints,
+        cluster=cluster,
         token=token,
         token_file=token_file,
         ca=ca,

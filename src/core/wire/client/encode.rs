@@ -17,6 +17,8 @@ mod hello;
 mod lease;
 mod multi_key;
 
+pub use hello::encode_hello_answer;
+
 /// The `result` map of a reply: `{ok: {...}}` or `{error: {...}}`.
 #[must_use]
 pub fn encode_result(result: &OpResult) -> Bytes {
@@ -34,7 +36,7 @@ fn put_result(out: &mut BytesMut, result: &OpResult) {
         }
         Err(failure) => {
             pack::text(out, "error");
-            put_failure(out, failure);
+            put_failure(out, failure, None);
         }
     }
 }
@@ -278,7 +280,7 @@ fn put_expect(out: &mut BytesMut, expect: &Expect) {
 /// Writes the `ok` map of a reply.
 fn put_success(out: &mut BytesMut, success: &Success) {
     match success {
-        Success::Hello(welcome) => put_welcome(out, welcome),
+        Success::Hello(welcome) => put_welcome(out, welcome, &[]),
         Success::Empty => pack::map(out, 0),
         Success::Put { revision, index, previous } => {
             place(out, count([previous.is_some()]), *revision, *index);
@@ -385,8 +387,9 @@ fn put_key_value(out: &mut BytesMut, entry: &KeyValue) {
     uint_unless_0(out, "lease", entry.lease);
 }
 
-fn put_welcome(out: &mut BytesMut, welcome: &Welcome) {
-    pack::map(out, 6 + count([welcome.store != 0, welcome.next_id != 0]));
+/// Writes a welcome, with the members' client addresses if there are any.
+fn put_welcome(out: &mut BytesMut, welcome: &Welcome, members: &[String]) {
+    pack::map(out, 6 + count([welcome.store != 0, welcome.next_id != 0, !members.is_empty()]));
     uint(out, "session", welcome.session);
     uint(out, "node", welcome.node.0);
     pack::text(out, "leader");
@@ -410,6 +413,11 @@ fn put_welcome(out: &mut BytesMut, welcome: &Welcome) {
     uint(out, "txn_ops", txn_ops);
     uint_unless_0(out, "store", welcome.store);
     uint_unless_0(out, "next_id", welcome.next_id);
+    if !members.is_empty() {
+        pack::text(out, "members");
+        pack::array(out, members.len());
+        members.iter().for_each(|address| pack::text(out, address));
+    }
 }
 
 fn put_leader(out: &mut BytesMut, leader: &Leader) {
@@ -419,8 +427,9 @@ fn put_leader(out: &mut BytesMut, leader: &Leader) {
     pack::text(out, &leader.address);
 }
 
-fn put_failure(out: &mut BytesMut, failure: &Failure) {
-    pack::map(out, 2 + count([failure.leader.is_some(), failure.revision.is_some()]));
+fn put_failure(out: &mut BytesMut, failure: &Failure, cluster: Option<&str>) {
+    let optional = [failure.leader.is_some(), failure.revision.is_some(), cluster.is_some()];
+    pack::map(out, 2 + count(optional));
     pack::text(out, "code");
     pack::text(out, failure.code.as_str());
     pack::text(out, "message");
@@ -431,6 +440,10 @@ fn put_failure(out: &mut BytesMut, failure: &Failure) {
     }
     if let Some(revision) = failure.revision {
         uint(out, "revision", revision);
+    }
+    if let Some(cluster) = cluster {
+        pack::text(out, "cluster");
+        pack::text(out, cluster);
     }
 }
 

@@ -14,8 +14,11 @@ use crate::types::{NodeId, StoreId};
 use crate::wire::scan::{Reader, Token, value_len};
 
 mod access;
+mod introduction;
 mod lease;
 mod multi_key;
+
+pub use introduction::Introduction;
 
 /// A reply whose `ok` or `event` map is not decoded yet.
 #[derive(Clone, Debug, PartialEq, Eq)]

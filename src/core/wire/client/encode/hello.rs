@@ -1,10 +1,29 @@
-//! Encodes the arguments of `hello`.
+//! Encodes the arguments of `hello`, and its reply.
 
 use bytes::BytesMut;
 
-use super::count;
-use crate::wire::client::{Hello, Relay};
+use super::{count, put_failure, put_success, put_welcome};
+use crate::wire::client::{Hello, OpResult, Relay, Success};
 use crate::wire::pack;
+
+/// Appends the reply to `hello`. A refusal also names the `cluster`, and a welcome lists the client
+/// addresses of its `members`, so that a client can tell whether it has reached its own cluster.
+pub fn encode_hello_answer(
+    out: &mut BytesMut,
+    result: &OpResult,
+    cluster: &str,
+    members: &[String],
+) {
+    pack::array(out, 2);
+    pack::uint(out, 0);
+    pack::map(out, 1);
+    pack::text(out, if result.is_ok() { "ok" } else { "error" });
+    match result {
+        Ok(Success::Hello(welcome)) => put_welcome(out, welcome, members),
+        Ok(other) => put_success(out, other),
+        Err(failure) => put_failure(out, failure, Some(cluster)),
+    }
+}
 
 pub(super) fn arguments(out: &mut BytesMut, hello: &Hello) {
     let token = hello.token.as_deref();

@@ -1,0 +1,187 @@
+// Keeps a client with its cluster, although an address may lead to a node of another.
+//
+// The cluster's name is given, or else it is the name on which the listed nodes agree. It never
+// changes. The rules are those of docs/protocol.md, "Clusters".
+
+import { encode } from "./encode.js";
+import { withoutCredentials } from "./route.js";
+import { link, waitAtMost } from "./waiting.js";
+
+/** @import { Dial, Result, Socket } from "./socket.js" */
+
+/** The longest wait for the names of other nodes. */
+const PATIENCE_MS = 1000;
+/** The same once most of the list agrees, so that the others cannot be the intended cluster. */
+const SHORT_PATIENCE_MS = 250;
+/** Refusals of `hello` that every other node of the cluster would repeat. */
+export const FINAL_CODES = ["unauthenticated", "permission_denied", "bad_request", "unsupported"];
+
+/** A node does not belong to the client's cluster, or may not. */
+export class OtherCluster extends Error {}
+
+export class Home {
+  #name;
+  #listed;
+  #mostPatienceMs;
+  #warn;
+  /** @type {Map<string, string>} The name that each address gave last. */
+  #named = new Map();
+  /** @type {Set<string>} */
+  #members = new Set();
+  /** Why the list is refused. This is final: later, only the wrong node might answer. */
+  #disagreement = "";
+  /** @type {Set<string>} */
+  #reported = new Set();
+
+  /**
+   * @param {string | undefined} name
+   * @param {string[]} addresses
+   * @param {number} deadline of a call, in milliseconds
+   * @param {(message: string) => void} warn
+   */
+  constructor(name, addresses, deadline, warn) {
+    if (name !== undefined && !(typeof name === "string" && /^[a-z0-9-]{1,64}$/.test(name))) {
+      throw new TypeError("a cluster's name has 1 to 64 characters from a-z, 0-9 and -");
+    }
+    this.#name = name;
+    this.#listed = [...new Set(addresses)];
+    this.#mostPatienceMs = deadline / 2;
+    this.#warn = warn;
+  }
+
+  /**
+   * Whether a node of another cluster answered at this address last time.
+   * @param {string} address
+   */
+  isForeign(address) {
+    return Boolean(this.#name) && (this.#named.get(address) ?? this.#name) !== this.#name;
+  }
+
+  /**
+   * Returns the answer to `hello` that counts, or throws `OtherCluster`.
+   * @param {Socket} socket
+   * @param {Result} result
+   * @param {boolean} isNewSession whether `hello` asked for one
+   * @param {Dial} dial
+   * @param {AbortSignal} signal
+   * @returns {Promise<Result>}
+   */
+  async judge(socket, result, isNewSession, dial, signal) {
+    const cluster = this.#hear(socket.address, result);
+    const code = result.error?.code;
+    const hasConsequences = !code || code === "session_expired" || FINAL_CODES.includes(code);
+    if (!hasConsequences && !(this.#name && cluster)) return result;
+    await this.#askAll(this.#inQuestion(socket.address, cluster, code), dial, signal);
+    if (!this.#name && !this.#disagreement) this.#settle(cluster);
+    const objection = this.#objection(socket.address, cluster, code);
+    if (!objection) return result;
+    // Otherwise a client that keeps trying would fill the other cluster with sessions.
+    if (isNewSession && !code) socket.send([{ id: 1, op: encode({ bye: {} }) }]);
+    if (this.#disagreement) return { error: { code: "bad_request", message: objection } };
+    throw new OtherCluster(objection);
+  }
+
+  /**
+   * @param {string} address
+   * @param {Result} result
+   * @returns {string | undefined}
+   */
+  #hear(address, { ok, error }) {
+    const { cluster, members } = error ?? ok;
+    if (typeof cluster !== "string") return undefined;
+    this.#named.set(address, cluster);
+    if (!this.#name && Array.isArray(members)) members.forEach((it) => this.#members.add(it));
+    return cluster;
+  }
+
+  /** The listed addresses whose cluster must be known before the name is settled. */
+  #unaccounted() {
+    if (this.#name) return [];
+    return this.#listed.filter((it) => !this.#named.has(it) && !this.#members.has(it));
+  }
+
+  /**
+   * @param {string} address
+   * @param {string | undefined} cluster
+   * @param {string | undefined} code
+   */
+  #inQuestion(address, cluster, code) {
+    if (this.#disagreement) return [];
+    const others = this.#unaccounted().filter((other) => other !== address);
+    const isOwn = this.#name && this.#named.get(address) === this.#name;
+    // Nodes up to 0.3.0 refuse without a name. One that refuses the token cannot be asked.
+    return code === "session_expired" && !cluster && !isOwn ? [...others, address] : others;
+  }
+
+  /**
+   * @param {string[]} addresses
+   * @param {Dial} dial
+   * @param {AbortSignal} signal
+   */
+  async #askAll(addresses, dial, signal) {
+    if (addresses.length === 0) return;
+    const beganAt = performance.now();
+    const done = new AbortController();
+    const unlink = link(done, signal);
+    /** @type {Map<string, Promise<unknown>>} */
+    const asking = new Map();
+    const ask = async (/** @type {string} */ address) => {
+      this.#hear(address, await (await dial(address, done.signal)).greet(0));
+    };
+    for (const address of addresses) {
+      asking.set(address, ask(address).catch(() => {}).then(() => asking.delete(address)));
+    }
+    while ([...asking.keys()].some((address) => this.#name || !this.#members.has(address))) {
+      const leftMs = beganAt + this.#patienceMs() - performance.now();
+      if (leftMs <= 0) break;
+      await waitAtMost(leftMs, Promise.race(asking.values()));
+    }
+    unlink();
+    done.abort();
+    // Questions that were cut short must not settle the name.
+    if (signal.aborted) throw new Error("this client was closed");
+  }
+
+  #patienceMs() {
+    const hasMajority = !this.#name && 2 * this.#unaccounted().length < this.#listed.length;
+    return Math.min(hasMajority ? SHORT_PATIENCE_MS : PATIENCE_MS, this.#mostPatienceMs);
+  }
+
+  /**
+   * Takes the name from the listed nodes. A leader's advertised address may lead elsewhere.
+   * @param {string | undefined} cluster
+   */
+  #settle(cluster) {
+    const listed = this.#listed.filter((address) => this.#named.has(address));
+    const found = [...new Map(listed.map((address) => [this.#named.get(address), address]))];
+    if (found.length <= 1) {
+      this.#name = found[0]?.[0] ?? cluster;
+      return;
+    }
+    const which = found.map(([name, address]) => `${address} to "${name}"`).join(", and ");
+    const advice = "Correct the list, or name the cluster";
+    const text = `the endpoints belong to different clusters: ${which}. ${advice}`;
+    this.#disagreement = withoutCredentials(text);
+  }
+
+  /**
+   * Why an answer is not believed, or an empty string.
+   * @param {string} address
+   * @param {string | undefined} given
+   * @param {string | undefined} code
+   */
+  #objection(address, given, code) {
+    if (!this.#name) return this.#disagreement;
+    const cluster = given ?? this.#named.get(address);
+    if (!cluster && code && [...this.#named.values()].includes(this.#name)) {
+      return `${code}, from a node that may not belong to "${this.#name}"`;
+    }
+    if (!cluster || cluster === this.#name) return "";
+    const reason = `the node belongs to cluster "${cluster}", not to "${this.#name}"`;
+    if (!this.#reported.has(address)) {
+      this.#reported.add(address);
+      this.#warn(withoutCredentials(`${address} is not used: ${reason}`));
+    }
+    return reason;
+  }
+}

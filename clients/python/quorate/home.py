@@ -1,0 +1,160 @@
+"""Keeps a client with its cluster, although an address may lead to a node of another.
+
+The cluster's name is given, or else it is the name on which the listed nodes agree. It never
+changes. The rules are those of docs/protocol.md, "Clusters".
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import re
+import ssl
+from collections.abc import Collection, Iterable
+
+from .clock import now
+from .secret import Token
+from .tasks import cancel
+from .transport import Socket, Trust, dial, log
+from .wire import Arguments, Result, encode
+
+PATIENCE_SECONDS = 1.0
+"""The longest wait for the names of other nodes."""
+SHORT_PATIENCE_SECONDS = 0.25
+"""The same once most of the list agrees, so that the others cannot be the intended cluster."""
+FINAL_REFUSALS = frozenset({"unauthenticated", "permission_denied", "bad_request", "unsupported"})
+"""Answers to `hello` that every other node of the cluster would give as well."""
+NAME = re.compile(r"[a-z0-9-]{1,64}")
+
+
+class OtherClusterError(ConnectionError):
+    """A node does not belong to the client's cluster, or may not."""
+
+
+class Home:
+    """A client's cluster, and what the client knows about each address."""
+
+    def __init__(
+        self,
+        name: str | None,
+        addresses: Iterable[str],
+        tls: Trust | ssl.SSLContext | None,
+        deadline: float = math.inf,
+    ) -> None:
+        if name is not None and not NAME.fullmatch(name):
+            raise ValueError("a cluster's name has 1 to 64 characters from a-z, 0-9 and -")
+        self._name = name
+        self._listed = set(addresses)
+        self._tls = tls
+        self._most_patience = deadline / 2
+        self._named: dict[str, str] = {}
+        """The name that each address gave last."""
+        self._members: set[str] = set()
+        self._disagreement = ""
+        """Why the list is refused. This is final: later, only the wrong node might answer."""
+        self._reported: set[str] = set()
+
+    def is_foreign(self, address: str) -> bool:
+        """Return whether a node of another cluster answered at this address last time."""
+        return self._name is not None and self._named.get(address, self._name) != self._name
+
+    async def hello(
+        self, socket: Socket, session: int | None, token: Token, relay: Arguments | None = None
+    ) -> Result:
+        """Like `Socket.hello`, but raise `OtherClusterError` unless the answer can be believed."""
+        result = await socket.hello(session, token, relay)
+        cluster = self._hear(socket.address, result)
+        code = result["error"]["code"] if "error" in result else None
+        has_consequences = code in (None, "session_expired") or code in FINAL_REFUSALS
+        if not has_consequences and not (self._name and cluster):
+            return result
+        await self._ask_all(self._in_question(socket.address, cluster, code), token)
+        if not self._name and not self._disagreement:
+            self._settle(cluster)
+        objection = self._objection(socket.address, cluster, code, token)
+        if objection and session is None and code is None:
+            # Otherwise a client that keeps trying would fill the other cluster with sessions.
+            with contextlib.suppress(Exception):
+                await socket.send(encode(1, "bye", {}))
+        if self._disagreement:
+            return {"error": {"code": "bad_request", "message": token.redact(objection)}}
+        if objection:
+            raise OtherClusterError(objection)
+        return result
+
+    def _hear(self, address: str, result: Result) -> str | None:
+        body = result["error"] if "error" in result else result["ok"]
+        cluster = body.get("cluster")
+        if not isinstance(cluster, str):
+            return None
+        self._named[address] = cluster
+        if not self._name:
+            self._members.update(body.get("members") or ())
+        return cluster
+
+    def _unaccounted(self) -> set[str]:
+        """Return the listed addresses whose cluster must be known before the name is settled."""
+        return set() if self._name else self._listed - self._named.keys() - self._members
+
+    def _in_question(self, address: str, cluster: str | None, code: str | None) -> set[str]:
+        if self._disagreement:
+            return set()
+        is_own = self._name is not None and self._named.get(address) == self._name
+        # Nodes up to 0.3.0 refuse without a name. One that refuses the token cannot be asked.
+        if code == "session_expired" and not cluster and not is_own:
+            return self._unaccounted() | {address}
+        return self._unaccounted() - {address}
+
+    async def _ask_all(self, addresses: Collection[str], token: Token) -> None:
+        began = now()
+        asking = {asyncio.create_task(self._ask(address, token)): address for address in addresses}
+        try:
+            while pending := [task for task in asking if self._awaits(task, asking[task])]:
+                left = began + self._patience() - now()
+                if left <= 0:
+                    return
+                await asyncio.wait(pending, timeout=left, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            await cancel(*asking)
+
+    def _awaits(self, task: asyncio.Task[None], address: str) -> bool:
+        return not task.done() and (self._name is not None or address not in self._members)
+
+    def _patience(self) -> float:
+        has_majority = not self._name and 2 * len(self._unaccounted()) < len(self._listed)
+        seconds = SHORT_PATIENCE_SECONDS if has_majority else PATIENCE_SECONDS
+        return min(seconds, self._most_patience)
+
+    async def _ask(self, address: str, token: Token) -> None:
+        with contextlib.suppress(Exception):
+            async with dial(address, self._tls) as socket:
+                self._hear(address, await socket.hello(0, token))
+
+    def _settle(self, cluster: str | None) -> None:
+        """Take the name from the listed nodes. A leader's advertised address may lead elsewhere."""
+        listed = sorted(self._listed & self._named.keys())
+        found = {self._named[address]: address for address in listed}
+        if len(found) > 1:
+            which = ", and ".join(f'{address} to "{name}"' for name, address in found.items())
+            self._disagreement = (
+                f"the endpoints belong to different clusters: {which}. "
+                "Correct the list, or name the cluster"
+            )
+        else:
+            self._name = next(iter(found), cluster)
+
+    def _objection(self, address: str, cluster: str | None, code: str | None, token: Token) -> str:
+        """Return why an answer is not believed, or an empty string."""
+        if not self._name:
+            return self._disagreement
+        cluster = cluster or self._named.get(address)
+        if cluster is None and self._name in self._named.values():
+            return f'{code}, from a node that may not belong to "{self._name}"'
+        if cluster in (None, self._name):
+            return ""
+        reason = f'the node belongs to cluster "{cluster}", not to "{self._name}"'
+        if address not in self._reported:
+            self._reported.add(address)
+            log.warning("%s", token.redact(f"{address} is not used: {reason}"))
+        return reason

@@ -1,0 +1,146 @@
+//! Keeps the commands that address each node separately, or use HTTP, with their cluster. The rules
+//! are those of every client, in [`Home`].
+
+use std::time::Duration;
+
+use quorate_core::client::{Home, Verdict};
+use quorate_core::wire::client::{ErrorCode, Introduction};
+use serde_json::Value;
+
+use super::refusal::Refusal;
+use super::{http_get, target};
+use crate::cli::access::plain;
+use crate::cli::args::Common;
+use crate::cli::output::{Failed, warn};
+use crate::cli::status::Answer;
+
+/// The most bytes to read of a node's status.
+const STATUS_BYTES: u64 = 1 << 20;
+
+/// Sorts out the nodes of other clusters, and warns of each once.
+pub(in crate::cli) struct Sieve {
+    pub(in crate::cli) endpoints: Vec<String>,
+    home: Home,
+    timeout: Duration,
+    json: bool,
+}
+
+/// Whether a node may be used, or else why not.
+pub(in crate::cli) type Admitted = Result<(), String>;
+
+impl Sieve {
+    pub(in crate::cli) fn new(common: &Common) -> Result<Self, Failed> {
+        let (endpoints, cluster) = target(common)?;
+        let timeout = Duration::from_millis(common.timeout_ms);
+        Ok(Self { home: Home::new(cluster, &endpoints), endpoints, timeout, json: common.json() })
+    }
+
+    /// The cluster's name, if it was given or has been found.
+    pub(in crate::cli) fn cluster(&self) -> Option<&str> {
+        self.home.name()
+    }
+
+    /// Records a node's cluster. Do this for all nodes before the first [`Self::admit`].
+    pub(in crate::cli) fn hear(&mut self, address: &str, cluster: &str) {
+        self.home.hear(address, &naming(cluster));
+    }
+
+    /// Decides on a node. Fails if no cluster is named and the endpoints disagree.
+    pub(in crate::cli) fn admit(
+        &mut self,
+        address: &str,
+        cluster: &str,
+    ) -> Result<Admitted, Failed> {
+        let verdict = self.home.conclude(address, &naming(cluster));
+        self.follow(verdict)
+    }
+
+    /// Replaces the reports of other clusters' nodes with the reason.
+    pub(in crate::cli) fn sift(&mut self, answers: &mut [Answer]) -> Result<(), Failed> {
+        for Answer { address, status, .. } in answers.iter() {
+            status.iter().for_each(|status| self.hear(address, &status.cluster));
+        }
+        for answer in answers {
+            if let Ok(status) = &answer.status
+                && let Err(reason) = self.admit(&answer.address, &status.cluster)?
+            {
+                answer.status = Err(reason);
+            }
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::admit`], but asks the other endpoints for their names over HTTP.
+    pub(in crate::cli) fn admit_by_http(
+        &mut self,
+        address: &str,
+        cluster: &str,
+    ) -> Result<Admitted, Failed> {
+        self.judge(address, &naming(cluster))
+    }
+
+    /// Like [`Self::admit_by_http`], for a node that has not named its cluster yet.
+    pub(in crate::cli) fn ask_and_admit(&mut self, address: &str) -> Result<Admitted, Failed> {
+        match ask(address, self.timeout) {
+            Ok(reply) => self.judge(address, &reply),
+            Err(error) => Ok(Err(plain(&error))),
+        }
+    }
+
+    fn judge(&mut self, address: &str, reply: &Introduction) -> Result<Admitted, Failed> {
+        let mut verdict = self.home.judge(address, reply);
+        if let Verdict::Ask(others) = verdict {
+            self.ask_all(&others, self.home.patience().min(self.timeout));
+            verdict = self.home.conclude(address, reply);
+        }
+        self.follow(verdict)
+    }
+
+    fn ask_all(&mut self, addresses: &[String], timeout: Duration) {
+        std::thread::scope(|scope| {
+            let asking = addresses.iter().map(|it| (it, scope.spawn(move || ask(it, timeout))));
+            for (address, answer) in asking.collect::<Vec<_>>() {
+                if let Ok(Ok(reply)) = answer.join() {
+                    self.home.hear(address, &reply);
+                }
+            }
+        });
+    }
+
+    fn follow(&mut self, verdict: Verdict) -> Result<Admitted, Failed> {
+        for warning in self.home.take_warnings() {
+            warn(self.json, &warning);
+        }
+        match verdict {
+            Verdict::Believe => Ok(Ok(())),
+            Verdict::PassOver(reason) => Ok(Err(reason)),
+            Verdict::Refuse(failure) => Err(quorate_client::Error::from(failure).into()),
+            Verdict::Ask(_) => unreachable!("the questions have been asked"),
+        }
+    }
+}
+
+fn naming(cluster: &str) -> Introduction {
+    Introduction { cluster: Some(cluster.to_owned()), ..Introduction::default() }
+}
+
+/// Reads the cluster and its members from a node's status. A refusal names neither.
+fn ask(address: &str, timeout: Duration) -> Result<Introduction, ureq::Error> {
+    let request = http_get(address, "/v1/status").config().timeout_global(Some(timeout));
+    let body = match request.build().call() {
+        Ok(mut answer) => answer.body_mut().with_config().limit(STATUS_BYTES).read_to_vec()?,
+        Err(ureq::Error::StatusCode(_)) => Vec::new(),
+        Err(error) if Refusal::of(&error).is_some() => Vec::new(),
+        Err(error) => return Err(error),
+    };
+    let status: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let Some(cluster) = status["cluster"].as_str() else {
+        return Ok(Introduction {
+            refusal: Some(ErrorCode::PermissionDenied),
+            ..Introduction::default()
+        });
+    };
+    let members = status["members"].as_array().into_iter().flatten();
+    let members = members.filter_map(|member| member["client"].as_str()).map(str::to_owned);
+    Ok(Introduction { members: members.collect(), ..naming(cluster) })
+}

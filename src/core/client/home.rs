@@ -1,0 +1,204 @@
+//! Keeps a client with its cluster. An address can lead to a node of another cluster, by a mistake
+//! in the list or because the address was reused, and that node answers like any other.
+//!
+//! All connections of a client share one [`Home`]. The driver shows it each reply to `hello`
+//! ([`Home::judge`]) before the session, probe or watcher sees that reply.
+//!
+//! * The cluster's name is given, or else it is the name on which the listed nodes agree. It never
+//!   changes. A restored store has the same name, and is left to the session and the watcher.
+//! * A listed address is asked for its name unless a node counts it among its members. So a correct
+//!   list costs no connection and no wait, even if some of its nodes are far away or dead.
+//! * Nodes up to 0.3.0 do not name their cluster when they refuse. Their refusal of a session or a
+//!   token counts only once the address is known to belong to the cluster.
+//!
+//! If only the wrong node answers when a client starts, nothing but a given name can reveal it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::Dial;
+use crate::wire::client::{ErrorCode, Failure, Introduction};
+
+/// The longest wait for the names of other nodes.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// The same once most of the list agrees, so that the others cannot be the intended cluster.
+const SHORT_PATIENCE: Duration = Duration::from_millis(250);
+
+/// What to do with a reply to `hello`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Pass the reply on.
+    Believe,
+    /// Drop the reply and treat the connection as lost, for this reason.
+    PassOver(String),
+    /// Send these addresses a sessionless `hello`, and pass their replies to [`Home::hear`] until
+    /// [`Home::awaits`] is false or [`Home::patience`] is over. Then call [`Home::conclude`].
+    Ask(Vec<String>),
+    /// Replace the reply with this refusal.
+    Refuse(Failure),
+}
+
+/// A client's cluster, and what the client knows about each address.
+#[derive(Clone, Debug)]
+pub struct Home {
+    name: Option<String>,
+    /// The addresses that the user gave.
+    listed: BTreeSet<String>,
+    /// The name that each address gave last.
+    named: BTreeMap<String, String>,
+    /// The members that nodes reported while the name was open.
+    members: BTreeSet<String>,
+    /// Why the list is refused. This is final: later, only the wrong node might answer.
+    disagreement: Option<String>,
+    /// The addresses that the user has been warned about.
+    reported: BTreeSet<String>,
+    warnings: Vec<String>,
+}
+
+impl Home {
+    /// A client of the cluster `name`, or else of the cluster at `endpoints`.
+    #[must_use]
+    pub fn new(name: Option<String>, endpoints: &[String]) -> Self {
+        Self {
+            name,
+            listed: endpoints.iter().cloned().collect(),
+            named: BTreeMap::new(),
+            members: BTreeSet::new(),
+            disagreement: None,
+            reported: BTreeSet::new(),
+            warnings: Vec::new(),
+        }
+    }
+
+    /// The cluster's name, once it is settled.
+    #[must_use]
+    pub fn name(&self) -> Option<&str> {
+        self.name.as_deref()
+    }
+
+    /// Decides on the reply to `hello` from `address`.
+    pub fn judge(&mut self, address: &str, reply: &Introduction) -> Verdict {
+        self.hear(address, reply);
+        let is_comparable = self.name.is_some() && reply.cluster.is_some();
+        if !is_comparable && !has_consequences(reply) {
+            return Verdict::Believe;
+        }
+        let mut unknown: BTreeSet<&str> = self.unaccounted().map(String::as_str).collect();
+        if reply.cluster.is_none() && !self.is_own(address) {
+            unknown.insert(address);
+        }
+        // A node that refuses the token would refuse the question too.
+        if reply.refusal != Some(ErrorCode::SessionExpired) {
+            unknown.remove(address);
+        }
+        if unknown.is_empty() || self.disagreement.is_some() {
+            return self.conclude(address, reply);
+        }
+        Verdict::Ask(unknown.into_iter().map(str::to_owned).collect())
+    }
+
+    /// Records what the node at `address` says about its cluster.
+    pub fn hear(&mut self, address: &str, reply: &Introduction) {
+        let Some(cluster) = &reply.cluster else { return };
+        self.named.insert(address.to_owned(), cluster.clone());
+        if self.name.is_none() {
+            self.members.extend(reply.members.iter().cloned());
+        }
+    }
+
+    /// Whether an answer is still needed from one of the `asked` addresses.
+    #[must_use]
+    pub fn awaits(&self, asked: &[String]) -> bool {
+        let is_open = |address: &String| self.name.is_some() || !self.members.contains(address);
+        asked.iter().any(is_open)
+    }
+
+    /// How long to wait for the answers, counted from the questions.
+    #[must_use]
+    pub fn patience(&self) -> Duration {
+        let has_majority = 2 * self.unaccounted().count() < self.listed.len();
+        if self.name.is_none() && has_majority { SHORT_PATIENCE } else { PATIENCE }
+    }
+
+    /// Decides on a reply without further questions. Never returns [`Verdict::Ask`].
+    pub fn conclude(&mut self, address: &str, reply: &Introduction) -> Verdict {
+        if self.name.is_none() && self.disagreement.is_none() {
+            self.settle(reply);
+        }
+        if let Some(text) = &self.disagreement {
+            return Verdict::Refuse(Failure::new(ErrorCode::BadRequest, text));
+        }
+        let Some(own) = &self.name else { return Verdict::Believe };
+        match reply.cluster.as_ref().or(self.named.get(address)) {
+            Some(cluster) if cluster == own => Verdict::Believe,
+            Some(other) => {
+                let reason = format!("the node belongs to cluster {other:?}, not to {own:?}");
+                if self.reported.insert(address.to_owned()) {
+                    self.warnings.push(format!("{address} is not used: {reason}"));
+                }
+                Verdict::PassOver(reason)
+            }
+            None if self.named.values().all(|cluster| cluster != own) => Verdict::Believe,
+            None => {
+                let code = reply.refusal.unwrap_or(ErrorCode::Internal);
+                Verdict::PassOver(format!("{code}, from a node that may not belong to {own:?}"))
+            }
+        }
+    }
+
+    /// The warnings for the user since the last call. Each address causes at most one.
+    pub fn take_warnings(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.warnings)
+    }
+
+    /// Takes nodes of other clusters out of a race, which a near one would always win. They are
+    /// still dialed when it is their turn, because the address may return to the cluster.
+    pub fn thin_out(&self, dial: &mut Dial) {
+        let is_foreign = |address: &str| self.named.contains_key(address) && !self.is_own(address);
+        dial.others.retain(|(address, _)| self.name.is_none() || !is_foreign(address));
+    }
+
+    fn is_own(&self, address: &str) -> bool {
+        self.name.is_some() && self.named.get(address) == self.name.as_ref()
+    }
+
+    /// The listed addresses whose cluster must be known before the name is settled.
+    fn unaccounted(&self) -> impl Iterator<Item = &String> {
+        let is_known = |it: &String| self.named.contains_key(it) || self.members.contains(it);
+        self.listed.iter().filter(move |address| self.name.is_none() && !is_known(address))
+    }
+
+    /// Takes the name from the listed nodes. A leader that they point to counts only if they give
+    /// none, because its advertised address may lead elsewhere from here.
+    fn settle(&mut self, reply: &Introduction) {
+        let mut named = self.named.iter().filter(|(address, _)| self.listed.contains(*address));
+        let Some((first, name)) = named.next() else {
+            return self.name.clone_from(&reply.cluster);
+        };
+        match named.find(|(_, other)| *other != name) {
+            None => self.name = Some(name.clone()),
+            Some((second, other)) => {
+                self.disagreement = Some(format!(
+                    "the endpoints belong to different clusters: {first} to {name:?}, and {second} \
+                     to {other:?}. Correct the list, or name the cluster"
+                ));
+            }
+        }
+    }
+}
+
+/// Whether a reply makes a client use the node, give up its session, or fail its calls. After any
+/// other reply it only tries again.
+fn has_consequences(reply: &Introduction) -> bool {
+    reply.refusal.is_none_or(|code| {
+        matches!(
+            code,
+            ErrorCode::SessionExpired
+                | ErrorCode::Unauthenticated
+                | ErrorCode::PermissionDenied
+                | ErrorCode::BadRequest
+                | ErrorCode::Unsupported
+                | ErrorCode::TooLarge
+        )
+    })
+}

@@ -1,0 +1,124 @@
+//! Tests that a client stays with its cluster.
+
+use super::*;
+use crate::wire::client::{Introduction, encode_answer, encode_hello_answer};
+
+fn list(addresses: &[&str]) -> Vec<String> {
+    addresses.iter().map(|address| (*address).to_owned()).collect()
+}
+
+fn home(name: Option<&str>) -> Home {
+    Home::new(name.map(str::to_owned), &list(&[A, B, C]))
+}
+
+/// What a client reads from a node's reply.
+fn sent(result: &OpResult, cluster: &str, members: &[&str]) -> Introduction {
+    let mut frame = BytesMut::new();
+    encode_answer(&mut frame, 5, &Ok(Success::Empty));
+    encode_hello_answer(&mut frame, result, cluster, &list(members));
+    Introduction::in_frame(&frame.freeze()).unwrap()
+}
+
+fn welcome_of(cluster: &str, members: &[&str]) -> Introduction {
+    let welcome = Welcome { cluster: cluster.to_owned(), ..welcome(9, 1, 1) };
+    sent(&Ok(Success::Hello(welcome)), cluster, members)
+}
+
+fn refusal_of(cluster: &str, code: ErrorCode) -> Introduction {
+    sent(&Err(Failure::new(code, "no")), cluster, &[])
+}
+
+/// A refusal by a node up to 0.3.0.
+fn nameless(code: ErrorCode) -> Introduction {
+    Introduction { refusal: Some(code), ..Introduction::default() }
+}
+
+fn is_passed_over(verdict: &Verdict) -> bool {
+    matches!(verdict, Verdict::PassOver(_))
+}
+
+#[test]
+fn a_list_of_members_costs_no_question() {
+    let mut home = home(None);
+    assert_eq!(home.judge(B, &welcome_of("prod", &[A, B, C])), Verdict::Believe);
+    assert_eq!(home.name(), Some("prod"));
+}
+
+#[test]
+fn a_list_whose_nodes_disagree_is_refused_for_good() {
+    let mut home = home(None);
+    let staging = welcome_of("staging", &[C]);
+    assert_eq!(home.judge(C, &staging), Verdict::Ask(list(&[A, B])));
+    assert_eq!(home.patience(), Duration::from_secs(1));
+    home.hear(A, &welcome_of("prod", &[A, B]));
+    assert!(!home.awaits(&list(&[B])), "A has vouched for it");
+    let Verdict::Refuse(failure) = home.conclude(C, &staging) else { panic!("believed") };
+    assert!(failure.message.contains(r#"a:1 to "prod", and c:1 to "staging""#), "{failure}");
+    assert_eq!(home.judge(C, &staging), Verdict::Refuse(failure));
+}
+
+#[test]
+fn a_silent_address_delays_a_majority_only_briefly_and_is_passed_over_later() {
+    let mut home = home(None);
+    let prod = welcome_of("prod", &[A, B]);
+    assert_eq!(home.judge(A, &prod), Verdict::Ask(list(&[C])));
+    assert_eq!(home.patience(), Duration::from_millis(250));
+    assert_eq!(home.conclude(A, &prod), Verdict::Believe);
+    assert!(is_passed_over(&home.judge(C, &welcome_of("staging", &[C]))));
+}
+
+#[test]
+fn nothing_that_another_cluster_says_counts_and_the_user_is_warned_once() {
+    let mut home = home(Some("prod"));
+    for code in ErrorCode::ALL {
+        assert!(is_passed_over(&home.judge(C, &refusal_of("staging", *code))), "{code}");
+        assert_eq!(home.judge(A, &refusal_of("prod", *code)), Verdict::Believe, "{code}");
+    }
+    let warning = r#"c:1 is not used: the node belongs to cluster "staging", not to "prod""#;
+    assert_eq!(home.take_warnings(), [warning]);
+}
+
+#[test]
+fn a_foreign_address_leaves_the_races_until_it_returns_to_the_cluster() {
+    let mut home = home(Some("prod"));
+    let rivals = |home: &Home| {
+        let mut dial = Dial::race(A.to_owned(), &list(&[B, C]));
+        home.thin_out(&mut dial);
+        dial.others.into_iter().map(|(address, _)| address).collect::<Vec<_>>()
+    };
+    home.judge(C, &welcome_of("staging", &[]));
+    assert_eq!(rivals(&home), [B]);
+    assert_eq!(home.judge(C, &welcome_of("prod", &[])), Verdict::Believe);
+    assert_eq!(rivals(&home), [B, C]);
+}
+
+#[test]
+fn an_old_node_is_asked_for_its_name_before_it_may_end_a_session() {
+    let expired = nameless(ErrorCode::SessionExpired);
+    for (cluster, is_believed) in [("prod", true), ("staging", false)] {
+        let mut home = home(Some("prod"));
+        home.judge(A, &welcome_of("prod", &[]));
+        assert_eq!(home.judge(A, &expired), Verdict::Believe);
+        assert_eq!(home.judge(B, &expired), Verdict::Ask(list(&[B])));
+        home.hear(B, &welcome_of(cluster, &[]));
+        assert_eq!(home.conclude(B, &expired) == Verdict::Believe, is_believed);
+    }
+}
+
+#[test]
+fn an_old_node_may_refuse_the_token_only_if_no_other_has_accepted_it() {
+    let refusal = nameless(ErrorCode::Unauthenticated);
+    let mut home = home(Some("prod"));
+    assert_eq!(home.judge(C, &refusal), Verdict::Believe);
+    home.judge(A, &welcome_of("prod", &[]));
+    assert!(is_passed_over(&home.judge(C, &refusal)));
+    assert_eq!(home.judge(A, &refusal), Verdict::Believe);
+}
+
+#[test]
+fn a_leader_whose_address_leads_elsewhere_does_not_give_the_name() {
+    let mut home = Home::new(None, &list(&[A]));
+    assert_eq!(home.judge(A, &refusal_of("prod", ErrorCode::NotLeader)), Verdict::Believe);
+    assert!(is_passed_over(&home.judge(B, &welcome_of("staging", &[B]))));
+    assert_eq!(home.name(), Some("prod"));
+}

@@ -1,0 +1,153 @@
+//! A client stays with its cluster, although one of its addresses leads to another.
+
+use quorate_client::{Builder, Security};
+use quorate_harness::{Setup, run, wait_for};
+
+use super::*;
+
+const LONG: Duration = Duration::from_secs(60);
+const WARNING: &str = r#"is not used: the node belongs to cluster "staging", not to "test""#;
+
+/// The clusters "test" and "staging". The key `name` tells them apart.
+async fn two_clusters() -> (Cluster, Cluster) {
+    let own = Cluster::start(quorate(), 1, "");
+    let mut staging = Setup::new(quorate(), 1).prepare();
+    rename(&staging, "test", "staging");
+    staging.start_node(1);
+    own.client().await.put("name", "test").await.unwrap();
+    staging.client().await.put("name", "staging").await.unwrap();
+    (own, staging)
+}
+
+fn rename(cluster: &Cluster, from: &str, to: &str) {
+    let config = std::fs::read_to_string(&cluster.config).unwrap();
+    let config = config.replace(&format!("name = \"{from}\""), &format!("name = \"{to}\""));
+    std::fs::write(&cluster.config, config).unwrap();
+}
+
+fn wrong_first(own: &Cluster, staging: &Cluster) -> Builder {
+    let endpoints = [staging.endpoint(1), own.endpoint(1)];
+    Client::builder().security(Security::Clear).endpoints(endpoints).deadline(LONG)
+}
+
+async fn is_untouched(staging: &Cluster) -> bool {
+    staging.client().await.get("order").await.unwrap().entry.is_none()
+}
+
+#[tokio::test]
+async fn a_list_whose_nodes_disagree_is_refused_on_every_kind_of_connection() {
+    let (own, staging) = two_clusters().await;
+    let builder = wrong_first(&own, &staging);
+    let start = || builder.clone().start().unwrap();
+    let errors = [
+        builder.clone().connect().await.err(),
+        builder.clone().short_lived(true).connect().await.err(),
+        builder.clone().pinned(true).connect().await.err(),
+        start().put("order", "1").await.err(),
+        start().get_stale("name").await.err(),
+        start().watch(Watch::of(Watched::Key("name".into()))).await.err(),
+    ];
+    for error in errors {
+        let Some(Error::NotExecuted { code: ErrorCode::BadRequest, message, .. }) = error else {
+            panic!("{error:?}");
+        };
+        assert!(message.contains("\"staging\"") && message.contains("\"test\""), "{message}");
+    }
+    assert!(is_untouched(&staging).await);
+}
+
+#[tokio::test]
+async fn a_client_waits_for_its_cluster_and_keeps_its_session_and_its_watch() {
+    let (mut own, staging) = two_clusters().await;
+    let client = wrong_first(&own, &staging).cluster("test").connect().await.unwrap();
+    let session = async || client.connection().await.unwrap().session.unwrap().session;
+    let before = session().await;
+    let mut watch = client.watch(Watch::of(Watched::Key("order".into()))).await.unwrap();
+    own.kill(1);
+    let write = client.submit(put("order", "1"), None);
+    let stale = tokio::time::timeout(Duration::from_secs(2), client.get_stale("name")).await;
+    assert!(stale.is_err(), "{stale:?}");
+    own.start_node(1);
+    write.await.unwrap();
+    assert_eq!(watch.next().await.unwrap().events[0].entry.value, "1");
+    assert_eq!(session().await, before);
+    assert!(is_untouched(&staging).await);
+}
+
+#[tokio::test]
+async fn an_address_that_passes_to_another_cluster_is_not_followed() {
+    let mut cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    cluster.kill(1);
+    cluster.wipe(1);
+    rename(&cluster, "test", "staging");
+    cluster.start_node(1);
+    cluster.leader().await;
+    wait_for("the reason", LONG, async || {
+        let error = client.call(put("order", "1"), Some(Duration::from_secs(1))).await.unwrap_err();
+        error.to_string().contains(r#"belongs to cluster "staging""#).then_some(())
+    })
+    .await;
+    assert!(is_untouched(&cluster).await);
+}
+
+fn command(own: &Cluster, staging: &Cluster, line: &str) -> Command {
+    let endpoints = format!("{},{}", staging.endpoint(1), own.endpoint(1));
+    let mut command = Command::new(quorate());
+    command.current_dir(own.dir.path()).args(["--timeout-ms", "30000", "--endpoints", &endpoints]);
+    command.args(line.split(' '));
+    command
+}
+
+#[tokio::test]
+async fn commands_refuse_a_mixed_list_unless_the_cluster_is_named() {
+    let (own, staging) = two_clusters().await;
+    for (line, result) in [
+        ("get name", "test"),
+        ("get name --consistency stale", "test"),
+        ("put order 1", ""),
+        ("lock job -- true", ""),
+        ("leader", own.endpoint(1)),
+        ("snapshot", own.endpoint(1)),
+        ("backup save all.backup", "2 keys"),
+    ] {
+        let refused = run(command(&own, &staging, line));
+        assert_eq!(refused.code, Some(2), "{line}: {}", refused.text());
+        assert!(refused.err.contains("different clusters"), "{line}: {}", refused.err);
+        let named = run(command(&own, &staging, line).env("QUORATE_CLUSTER", "test"));
+        assert!(named.out.contains(result) && !named.out.contains(staging.endpoint(1)), "{line}");
+        named.success();
+    }
+    for line in ["status", "members"] {
+        assert_eq!(run(command(&own, &staging, line)).code, Some(1), "{line}");
+        let named = run(command(&own, &staging, line).args(["--cluster", "test"]));
+        assert!(named.err.contains(WARNING), "{line}: {}", named.err);
+        named.success();
+    }
+    assert!(is_untouched(&staging).await);
+}
+
+#[tokio::test]
+async fn commands_keep_to_the_name_in_the_configuration_that_lists_the_nodes() {
+    let (own, staging) = two_clusters().await;
+    let config = std::fs::read_to_string(&own.config).unwrap();
+    std::fs::write(&own.config, config.replace(own.endpoint(1), staging.endpoint(1))).unwrap();
+    for line in ["put order 1", "export", "status", "backup save all.backup"] {
+        let words: Vec<_> = ["--timeout-ms", "2000"].into_iter().chain(line.split(' ')).collect();
+        let finished = own.quorate(&words);
+        assert_eq!(finished.code, Some(69), "{line}: {}", finished.text());
+        assert!(finished.err.contains(WARNING), "{line}: {}", finished.err);
+    }
+    assert!(is_untouched(&staging).await);
+}
+
+#[tokio::test]
+async fn a_token_error_of_another_cluster_fails_no_call() {
+    let (own, staging) = two_clusters().await;
+    let token = staging.dir.path().join("root.token");
+    staging.quorate(&["auth", "init", "--out", token.to_str().unwrap()]).success();
+    let client = wrong_first(&own, &staging).relay(false).cluster("test").connect().await.unwrap();
+    assert_eq!(client.get("name").await.unwrap().entry.unwrap().value, "test");
+    let mut backup = command(&own, &staging, "--cluster test backup save all.backup");
+    run(&mut backup).success();
+}
