@@ -285,6 +285,8 @@ sometimes! {
     IdleClientStayed,
     /// the store was recreated while its clients kept running
     StoreRecreated,
+    /// a client passed over a node of another cluster
+    OtherClusterPassedOver,
     /// a watch ended because the store had been recreated
     WatchOutlivedItsStore,
     /// the whole cluster recovered after all faults were healed

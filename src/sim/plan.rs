@@ -178,6 +178,9 @@ pub struct Workload {
     /// How many calls in a thousand come from a new program that resumes the client's session.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub heirs_per_mille: u64,
+    /// The percentage of connections that lead to a node of another cluster.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub stranger_percent: u64,
     /// The percentage of clients that ask followers to serve them.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub relay_percent: u64,

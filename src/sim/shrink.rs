@@ -128,6 +128,7 @@ const PLAINER: &[fn(&mut Plan)] = &[
     |plan| plan.workload.padding_bytes = 0,
     |plan| plan.workload.quiet_percent = 0,
     |plan| plan.workload.stuck_percent = 0,
+    |plan| plan.workload.stranger_percent = 0,
     |plan| plan.workload.read_percent = 0,
     |plan| plan.workload.late_millionths = 0,
     |plan| plan.workload.latency_us = 100,

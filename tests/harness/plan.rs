@@ -231,6 +231,7 @@ pub fn workload() -> Workload {
     Workload {
         bank_percent: 0,
         heirs_per_mille: 0,
+        stranger_percent: 0,
         relay_percent: 0,
         resolved_percent: 0,
         lease_percent: 0,

@@ -389,6 +389,10 @@ mutants! {
     ResolvesUnderANewId,
     /// A client does not check that a node still has the same store.
     OtherStoresGoUnnoticed,
+    /// A client accepts the welcome of a node of another cluster.
+    OtherClustersAreUsed,
+    /// A client gives up its session or its calls when a node of another cluster refuses it.
+    RefusalsOfOtherClustersCount,
     /// Writes are sent again in the opposite order of their ids.
     ResendsBackwards,
     /// New writes are sent before pending retries.

@@ -196,6 +196,7 @@ fn workload(chance: &mut Chance) -> Workload {
         stuck_percent: chance.pick(&[0, 0, 20, 50]),
         bank_percent: 0,
         heirs_per_mille: 0,
+        stranger_percent: 0,
         relay_percent: 0,
         resolved_percent: 0,
         lease_percent: 0,

@@ -45,6 +45,9 @@ impl Plan {
             Some(Theme::Leaders) => self.restless_leaders(chance),
             Some(Theme::Idle) => self.idle_clients(chance),
             Some(Theme::Narrow) => self.narrow_links(chance),
+            None if Chance::stream(self.seed, "strangers", 0, 0).percent(10) => {
+                self.workload.stranger_percent = 20;
+            }
             None => {}
         }
         if self.workload.explorer_percent > 0 {

@@ -10,6 +10,7 @@ use super::World;
 use super::gateway::{Conn, Standing};
 use super::queue::Event;
 use super::races::Races;
+use super::strangers::Strangers;
 use crate::chance::Chance;
 
 /// How many immediate wake-ups in a row mean that a client is in a busy loop.
@@ -20,6 +21,7 @@ pub(super) struct End {
     /// The client's newest connection.
     pub(super) conn: Option<u64>,
     pub(super) races: Races,
+    pub(super) strangers: Strangers,
     chance: Chance,
     wake_at: u64,
     /// How often the client has asked to be woken at a time in the past.
@@ -45,7 +47,9 @@ impl World {
     /// Registers a client and wakes it.
     pub(super) fn add_end(&mut self, id: u64, chance: Chance) {
         let races = Races::default();
-        self.ends.insert(id, End { conn: None, races, chance, wake_at: u64::MAX, spins: 0 });
+        let strangers = Strangers::default();
+        let end = End { conn: None, races, strangers, chance, wake_at: u64::MAX, spins: 0 };
+        self.ends.insert(id, end);
         self.queue.push(self.now, Event::Wake { client: id });
     }
 
@@ -236,7 +240,7 @@ impl World {
         }
     }
 
-    pub(super) fn at_client(&mut self, conn: u64, frame: &Bytes) {
+    pub(super) fn hand_to_client(&mut self, conn: u64, frame: &Bytes) {
         // If commits take longer than the keep-alive interval, each answer triggers another
         // keep-alive, and the log would never stop growing.
         if self.silent {

@@ -10,16 +10,19 @@ use quorate_core::raft::{Input, Refusal};
 use quorate_core::types::{ChangeRefusal, Index, NodeId, StoreId, Ticket};
 use quorate_core::wire::client::{
     DISK_HANGS, Decoded, ErrorCode, Failure, Hello, Leader, LeaseOp, Limits, Op, OpResult, Request,
-    Requests, Status, Success, Welcome, encode_reply, encode_result,
+    Requests, Status, Success, Welcome,
 };
 use quorate_core::wire::forward;
 
 use super::World;
 use super::machine::{Question, Waiting};
 use super::queue::Event;
+use super::strangers::reply;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::{Fact, Lease};
+
+const CLUSTER: &str = "simulated";
 
 /// How much of a range is read at a time.
 const PAGE: Page = Page { entries: 1_000, bytes: 1 << 20 };
@@ -80,7 +83,7 @@ impl World {
     }
 
     /// Bytes have reached the node.
-    pub(super) fn at_node(&mut self, conn: u64, frame: &Bytes) {
+    pub(super) fn hand_to_node(&mut self, conn: u64, frame: &Bytes) {
         let Some(known) = self.conns.get(&conn).filter(|known| !known.mute) else { return };
         let node = known.node;
         let epoch = known.epoch;
@@ -242,10 +245,10 @@ impl World {
         self.answer(conn, 0, &Ok(Success::Hello(welcome)));
     }
 
-    fn welcome(&self, session: u64, node: NodeId) -> Welcome {
+    pub(super) fn welcome(&self, session: u64, node: NodeId) -> Welcome {
         let limits = self.limits();
         let leader = self.leader_of(node);
-        let cluster = "simulated".to_owned();
+        let cluster = CLUSTER.to_owned();
         let version = String::new();
         let store = self.store_of(node).0;
         Welcome { session, node, leader, cluster, version, limits, store, next_id: 0 }
@@ -500,9 +503,7 @@ impl World {
             return;
         }
         self.count_answer(conn);
-        let mut frame = BytesMut::new();
-        encode_reply(&mut frame, id, &encode_result(result));
-        self.send_down(conn, frame.freeze());
+        self.send_down(conn, reply(id, result, CLUSTER));
     }
 
     /// Sends a frame from a node to a client.

@@ -69,6 +69,7 @@ mod recreate;
 mod relays;
 mod shortcuts;
 mod snapshots;
+mod strangers;
 mod tokens;
 mod upkeep;
 mod versions;

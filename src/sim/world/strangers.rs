@@ -1,0 +1,117 @@
+//! Addresses that lead to a node of another cluster, for one connection at a time. That node
+//! welcomes or refuses whoever comes, and the client must act on neither (I24).
+
+use std::collections::BTreeSet;
+
+use bytes::{Bytes, BytesMut};
+use quorate_core::client::{Home, Outcome, Verdict};
+use quorate_core::wire::client::{
+    Decoded, ErrorCode, Failure, Introduction, Limits, Op, OpResult, Request, Requests, Success,
+    Welcome, encode_answer, encode_hello_answer,
+};
+
+use super::World;
+use crate::chance::Chance;
+use crate::coverage::Sometimes;
+
+const OTHER_CLUSTER: &str = "staging";
+
+/// What a client knows of its cluster, and which of its connections have really reached another.
+pub(super) struct Strangers {
+    home: Home,
+    conns: BTreeSet<u64>,
+}
+
+impl Default for Strangers {
+    fn default() -> Self {
+        Self { home: Home::new(None, &[]), conns: BTreeSet::new() }
+    }
+}
+
+impl World {
+    /// Bytes have reached the other end of a client's connection.
+    pub(super) fn at_node(&mut self, conn: u64, frame: &Bytes) {
+        if !self.reaches_stranger(conn, frame) {
+            self.hand_to_node(conn, frame);
+        }
+    }
+
+    /// Lets another cluster take a frame, if the connection leads there. Returns whether it does.
+    fn reaches_stranger(&mut self, conn: u64, frame: &Bytes) -> bool {
+        let percent = self.plan.workload.stranger_percent;
+        let Some(known) = self.conns.get(&conn).filter(|_| percent > 0) else { return false };
+        let client = known.client;
+        let node = known.node;
+        let Some(end) = self.ends.get_mut(&client) else { return false };
+        if end.strangers.conns.contains(&conn) {
+            self.observer.violated("I24", format!("client {client} uses another cluster"));
+            return true;
+        }
+        let first = Requests::new(frame, &Limits::default()).next();
+        let Some(Ok(Decoded::Request(Request { op: Op::Hello(hello), .. }))) = first else {
+            return false;
+        };
+        let mut chance = Chance::stream(self.plan.seed, "stranger", conn, 0);
+        // A client cannot know better before it has met its own cluster.
+        if self.calm || end.strangers.home.name().is_none() || !chance.percent(percent) {
+            return false;
+        }
+        end.strangers.conns.insert(conn);
+        let result = match hello.session {
+            _ if chance.percent(30) => Err(Failure::new(ErrorCode::Unauthenticated, OTHER_CLUSTER)),
+            Some(1..) => Err(Failure::new(ErrorCode::SessionExpired, OTHER_CLUSTER)),
+            session => Ok(Success::Hello(Welcome {
+                cluster: OTHER_CLUSTER.to_owned(),
+                leader: None,
+                store: 1,
+                ..self.welcome(session.unwrap_or(1), node)
+            })),
+        };
+        self.send_down(conn, reply(0, &result, OTHER_CLUSTER));
+        true
+    }
+
+    /// Shows a frame to the client's [`Home`] first, as the real driver does.
+    pub(super) fn at_client(&mut self, conn: u64, frame: &Bytes) {
+        let has_strangers = self.plan.workload.stranger_percent > 0;
+        let known = self.conns.get(&conn).filter(|_| has_strangers);
+        let Some((known, reply)) = known.and_then(|it| Some((it, Introduction::in_frame(frame)?)))
+        else {
+            return self.hand_to_client(conn, frame);
+        };
+        let client = known.client;
+        let address = format!("n{}", known.node);
+        let Some(end) = self.ends.get_mut(&client) else { return };
+        let is_stranger = end.strangers.conns.contains(&conn);
+        let verdict = end.strangers.home.judge(&address, &reply);
+        let session = self.session_of(client);
+        if verdict == Verdict::Believe {
+            self.hand_to_client(conn, frame);
+        } else {
+            self.observer.sometimes(Sometimes::OtherClusterPassedOver);
+            self.lost(conn);
+        }
+        if is_stranger && (self.session_of(client) != session || self.was_turned_away(client)) {
+            self.observer.violated("I24", format!("client {client} believes another cluster"));
+        }
+    }
+
+    fn session_of(&self, client: u64) -> Option<u64> {
+        self.clients.get(&client)?.session.session()
+    }
+
+    fn was_turned_away(&self, client: u64) -> bool {
+        let newest = self.clients.get(&client).and_then(|client| client.newest.as_ref());
+        matches!(newest, Some(Outcome::NotExecuted(failure)) if failure.message == OTHER_CLUSTER)
+    }
+}
+
+/// The reply of a node of `cluster`, which names it if the request was `hello`.
+pub(super) fn reply(id: u64, result: &OpResult, cluster: &str) -> Bytes {
+    let mut frame = BytesMut::new();
+    match id {
+        0 => encode_hello_answer(&mut frame, result, cluster, &[]),
+        _ => encode_answer(&mut frame, id, result),
+    }
+    frame.freeze()
+}
