@@ -293,6 +293,36 @@ sometimes! {
     WholeAgain,
     /// a bare quorum served clients at the end of a run
     QuorumServedAlone,
+    /// a forwarded write was answered with its result
+    ForwardExecuted,
+    /// a forwarded write was answered as not executed
+    ForwardRefused,
+    /// a forwarded write was answered as unknown
+    ForwardUnknown,
+    /// a forwarded write was answered while the voters were changing
+    ForwardMetAChange,
+    /// a write of etcd's API was matched with its change of the store
+    EtcdWriteExplained,
+    /// a serializable read of etcd's API was answered from an old state
+    EtcdReadWasStale,
+    /// a call of etcd's API named a compacted revision
+    EtcdRevisionCompacted,
+    /// a call of etcd's API named a future revision
+    EtcdRevisionInTheFuture,
+    /// a node installed a snapshot while a stream of etcd's API had watches there
+    StreamMetASnapshot,
+    /// a watch of etcd's API ended because its events were compacted
+    StreamWatchCompacted,
+    /// a stream of etcd's API got the progress report that it had asked for
+    StreamProgressAsked,
+    /// a watch of etcd's API got its periodic progress report on time
+    StreamProgressOnTime,
+    /// a snapshot arrived after the log had overtaken it
+    SnapshotOvertaken,
+    /// one of three voters held its leader's report of an earlier term on a replaced entry
+    OldReportOfTheLeader,
+    /// one of five voters held another node's report of an earlier term on a replaced entry
+    OldReportOfAPeer,
 }
 
 /// How often each situation occurred.

@@ -20,7 +20,7 @@
 //! | Check linearizability | [`history`] |
 //! | Explain a failure | [`story`], [`shrink`] |
 //! | Test the simulator itself | [`canary`], [`coverage`], `bugs/` |
-//! | Forward writes through followers | [`forwarding`] |
+//! | Forward calls, drive etcd's API, check timers | [`forwarding`] |
 //! | Check users and roles | [`users`] |
 //! | Try every interleaving of a small cluster | [`search`] |
 //! | Run campaigns and record their results | `bin/sim/`, [`ledger`] |
@@ -42,13 +42,10 @@
 //! 2. Add the faulty code, guarded by `mutant!(Name)`, to the source file's diff. For
 //!    `src/core/raft/leader.rs` that is `bugs/core/raft/leader.diff`. `bin/sim/plant.rs` describes
 //!    the format.
-//! 3. Check that the bug is found, and record the result:
+//! 3. Check that the bug is found, and record the result. A test fails until you have done so.
 //!
 //! ```console
-//! $ cargo run -p quorate-sim --bin sim -- --plant target/bugs
-//! $ (cd target/bugs && cargo run --release -p quorate-sim --features mutants --bin sim -- \
-//!       --mutants 2000 --only Name --ledger)
-//! $ cargo run -p quorate-sim --bin sim -- --page
+//! $ cargo run --bin sim -- --record
 //! ```
 
 pub mod bank;

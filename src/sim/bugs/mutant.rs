@@ -538,6 +538,70 @@ mutants! {
     OffersFitAnyQuestion,
     /// A follower reads on the leader's word alone, however many members vote.
     OffersNeedNoMajority,
+    /// A follower counts what its leader reported as stored in an earlier term.
+    OldLeaderReportsCount,
+    /// A follower counts what a third node reported as stored in an earlier term.
+    OldPeerReportsCount,
+    // The translation of etcd's API.
+    /// A linearizable range is read without asking the leader.
+    RangesAskNoLeader,
+    /// A node that lags calls an existing revision a future one.
+    LaggingNodesReportTheFuture,
+    /// A transaction without writes is read without asking the leader.
+    ReadTransactionsAreSerializable,
+    /// Each read of a transaction without writes sees the newest revision.
+    ReadTransactionsSeeSeveralMoments,
+    /// A nested comparison sees the writes of its own transaction.
+    ComparisonsSeeOwnWrites,
+    /// A write that timed out is reported as not executed.
+    TimeoutsSeemRefused,
+    /// Whether a transaction can read a revision is decided before it enters the log.
+    RevisionsAreJudgedBeforeTheLog,
+    /// The revisions that are joined into one response are out of order.
+    JoinedRevisionsChangePlaces,
+    /// The header of a replayed response names a revision whose events are still to come.
+    ReplayedHeadersRunAhead,
+    /// The events of one revision are sent in several responses.
+    StreamsSplitRevisions,
+    /// A watch whose events are compacted ends without a response.
+    CompactedWatchesEndSilently,
+    // Bounds in time.
+    /// Election timeouts are slightly too short.
+    ElectionsComeEarly,
+    /// Election timeouts are slightly too long.
+    ElectionsComeLate,
+    /// A follower waits less than a heartbeat for a leader whose sockets have closed.
+    DeadLeadersGetNoTime,
+    /// A follower waits more than two heartbeats for a leader whose sockets have closed.
+    DeadLeadersGetMoreTime,
+    /// A leader without a quorum steps down slightly too early.
+    CheckQuorumComesEarly,
+    /// A leader without a quorum steps down slightly too late.
+    CheckQuorumComesLate,
+    /// The interval between heartbeats is slightly too long.
+    HeartbeatsComeLate,
+    /// A leadership transfer is given up slightly too early.
+    TransfersEndEarly,
+    /// A leadership transfer is given up slightly too late.
+    TransfersEndLate,
+    /// A learner is promoted after half of its wait.
+    PromotionsComeEarly,
+    /// A learner is promoted after four times its wait.
+    PromotionsComeLate,
+    /// A preferred node takes over after twice its wait.
+    HandsOverLate,
+    /// A forwarded call is given up slightly too early.
+    ForwardsEndEarly,
+    /// A forwarded call is given up slightly too late.
+    ForwardsEndLate,
+    /// A client gives a call up before its deadline.
+    CallsEndEarly,
+    /// A client gives a call up after its deadline.
+    CallsEndLate,
+    /// A watch of etcd's API gets its progress reports slightly too often.
+    ProgressComesEarly,
+    /// A watch of etcd's API gets its progress reports slightly too seldom.
+    ProgressComesLate,
 }
 
 thread_local! {
@@ -562,6 +626,7 @@ pub fn is_armed(mutant: Mutant) -> bool {
 }
 
 /// Whether the bug with this name is enabled.
+#[macro_export]
 macro_rules! mutant {
     ($name:ident) => {
         $crate::mutant::is_armed($crate::mutant::Mutant::$name)

@@ -1,19 +1,24 @@
-//! Compares the answers with what happened. Each call increments a key of its own, so that key's
-//! version is the number of its executions.
+//! F1, and the forwarder's part of T1. Each call increments a key of its own, so that key's version
+//! is the number of its executions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::forward::{Finished, TIMEOUT};
 use quorate_core::kv::{ReadOp, StateMachine};
-use quorate_core::types::{Entry, Index, Moment, NodeId, Term};
-use quorate_core::wire::client::{ErrorCode, Get, Success};
+use quorate_core::types::{Moment, NodeId};
+use quorate_core::wire::client::{ErrorCode, Get, OpResult, Success};
 
+use super::faults::Faults;
 use super::server::Server;
-use super::{Faults, Tally};
+use super::{Checked, Scene, violated};
+use crate::coverage::Sometimes;
 
-/// How long a call may take once its node knows a working leader, or its deadline has passed.
+/// How long a call is tried, as documented.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// How much later than that a call may end.
+const SLACK: Duration = Duration::from_millis(50);
+/// How long a call may take once its node knows a working leader.
 const PROMPT: Duration = Duration::from_millis(600);
 
 #[derive(Default)]
@@ -23,8 +28,6 @@ pub(super) struct Checks {
     waiting: BTreeMap<u64, (NodeId, Moment)>,
     /// How often a call was executed, if its answer says so.
     promised: BTreeMap<u64, u64>,
-    applied: BTreeMap<Index, Term>,
-    tally: Tally,
 }
 
 pub(super) fn key(call: u64) -> Bytes {
@@ -34,6 +37,51 @@ pub(super) fn key(call: u64) -> Bytes {
 fn executions(state: &StateMachine, call: u64) -> u64 {
     let read = state.read(&ReadOp::Get(Get { key: key(call), ..Get::default() }));
     if let Ok(Success::Get { entry: Some(entry), .. }) = read { entry.version } else { 0 }
+}
+
+/// Checks the answer to a call, and notes what it promises.
+pub(super) fn answered(
+    scene: &mut Scene,
+    server: &Server,
+    call: u64,
+    result: &OpResult,
+) -> Checked {
+    let Scene { now, checks, coverage, .. } = scene;
+    let wrong = |claim, what: &str| {
+        violated(claim, format!("call {call} on node {} {what}: {result:?}", server.id))
+    };
+    let Some((_, start)) = checks.waiting.remove(&call) else {
+        return wrong("F1", "is answered twice");
+    };
+    if server.is_spared && now.since(start.max(server.route_changed)) > PROMPT {
+        return wrong("F1", "is slow although a leader is known");
+    }
+    let is_in_time = now.since(start) < TIMEOUT;
+    match result.as_ref().map_err(|failure| failure.code) {
+        Ok(_) if executions(&server.replica.state, call) == 0 => {
+            return wrong("F1", "is answered before that node has applied it");
+        }
+        Ok(Success::Increment { number: 1, .. }) => {
+            checks.promised.insert(call, 1);
+            coverage.hit(Sometimes::ForwardExecuted);
+            if server.replica.status.membership.is_joint() {
+                coverage.hit(Sometimes::ForwardMetAChange);
+            }
+        }
+        Err(_) if server.is_spared => return wrong("F1", "fails although a quorum works"),
+        Err(ErrorCode::Timeout | ErrorCode::NoLeader) if is_in_time => {
+            return wrong("T1", "is given up early");
+        }
+        Err(ErrorCode::Timeout | ErrorCode::UnknownOutcome) => {
+            coverage.hit(Sometimes::ForwardUnknown);
+        }
+        Err(ErrorCode::NoLeader | ErrorCode::Overloaded | ErrorCode::Unauthenticated) => {
+            checks.promised.insert(call, 0);
+            coverage.hit(Sometimes::ForwardRefused);
+        }
+        Ok(_) | Err(_) => return wrong("F1", "gets an impossible answer"),
+    }
+    Ok(())
 }
 
 impl Checks {
@@ -48,71 +96,36 @@ impl Checks {
         self.waiting.retain(|_, (at, _)| *at != node);
     }
 
-    pub(super) fn applied(&mut self, node: NodeId, entry: &Entry) -> Result<(), String> {
-        if *self.applied.entry(entry.index).or_insert(entry.term) != entry.term {
-            return Err(format!("node {node} applies a different entry {}", entry.index));
-        }
-        Ok(())
-    }
-
-    pub(super) fn answered(
-        &mut self,
-        now: Moment,
-        server: &Server,
-        finished: &Finished<u64>,
-    ) -> Result<(), String> {
-        let Finished { waiter: call, result, .. } = finished;
-        let wrong =
-            |what: &str| Err(format!("call {call} on node {} {what}: {result:?}", server.id));
-        let Some((_, start)) = self.waiting.remove(call) else { return wrong("is answered twice") };
-        if server.is_spared && now.since(start.max(server.route_changed)) > PROMPT {
-            return wrong("is slow although a leader is known");
-        }
-        match result.as_ref().map_err(|failure| failure.code) {
-            Ok(_) if executions(&server.state, *call) == 0 => {
-                return wrong("is answered before that node has applied it");
-            }
-            Ok(Success::Increment { number: 1, .. }) => {
-                self.promised.insert(*call, 1);
-                self.tally.executed += 1;
-            }
-            Err(_) if server.is_spared => return wrong("fails although a quorum works"),
-            Err(ErrorCode::Timeout | ErrorCode::UnknownOutcome) => self.tally.unknown += 1,
-            Err(ErrorCode::NoLeader | ErrorCode::Overloaded | ErrorCode::Unauthenticated) => {
-                self.promised.insert(*call, 0);
-                self.tally.refused += 1;
-            }
-            Ok(_) | Err(_) => return wrong("gets an impossible answer"),
-        }
-        Ok(())
-    }
-
-    pub(super) fn nothing_is_late(&self, now: Moment, server: &Server) -> Result<(), String> {
-        match self.waiting.iter().find(|(_, (node, _))| *node == server.id) {
-            Some((call, (_, start))) if now.since(*start) > TIMEOUT + PROMPT => {
-                Err(format!("call {call} on node {} is past its deadline", server.id))
+    pub(super) fn nothing_is_late(&self, now: Moment, node: NodeId) -> Checked {
+        match self.waiting.iter().find(|(_, (at, _))| *at == node) {
+            Some((call, (_, start))) if now.since(*start) > TIMEOUT + SLACK => {
+                violated("T1", format!("call {call} on node {node} is past its deadline"))
             }
             Some(_) | None => Ok(()),
         }
     }
 
-    pub(super) fn at_end(&self, servers: &[Server], faults: Faults) -> Result<Tally, String> {
-        let states = servers.iter().map(|server| &server.state);
-        let state = states.max_by_key(|state| state.applied()).ok_or("there are no nodes")?;
+    pub(super) fn at_end(&self, servers: &[Server], faults: Faults) -> Checked {
+        let states = servers.iter().map(|server| &server.replica.state);
+        let state = states.max_by_key(|state| state.applied()).expect("there are nodes");
         for call in 1..=self.calls {
             let count = executions(state, call);
             let promised = self.promised.get(&call);
             if count > 1 || promised.is_some_and(|promised| *promised != count) {
-                return Err(format!("call {call} ran {count} times; its answer said {promised:?}"));
+                let what = format!("call {call} ran {count} times; its answer said {promised:?}");
+                return violated("F1", what);
             }
         }
-        if let Some(server) = servers.iter().find(|server| server.forwarder.pause().is_some()) {
-            return Err(format!("node {} still has calls or sessions", server.id));
+        // A removed node has no leader that could close its sessions.
+        let is_member = |id| state.membership().is_some_and(|it| it.member(id).is_some());
+        let mut members = servers.iter().filter(|server| is_member(server.id));
+        if let Some(server) = members.find(|server| server.forwarder.pause().is_some()) {
+            return violated("F1", format!("node {} still has calls or sessions", server.id));
         }
         // After a fault, a session may be left to expire.
         if faults == Faults::None && state.summary().sessions > 0 {
-            return Err("idle sessions were not closed".to_owned());
+            return violated("F1", "idle sessions were not closed".to_owned());
         }
-        Ok(self.tally)
+        Ok(())
     }
 }

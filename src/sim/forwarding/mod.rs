@@ -1,150 +1,160 @@
-//! Simulates three nodes that forward their clients' writes ([`quorate_core::forward`]).
+//! Simulates a cluster in which every member serves clients: it forwards their writes
+//! ([`quorate_core::forward`]) and speaks etcd's API ([`quorate_etcd`]).
 //!
-//! Raft, the state machine and the forwarder are real. Links lose, delay and reorder messages;
-//! nodes crash, freeze and are cut off; sessions expire, a token is revoked, and leaders refuse
-//! writes. Disks and membership changes are left to [`world`](crate::world).
+//! Raft, the state machine, the forwarder, the watches and the translation of etcd's API are real.
+//! Time passes in steps, and all clocks are exact, so bounds in time can be checked closely. Faults
+//! of files and clocks are left to [`world`](crate::world).
+//!
+//! | File | Job |
+//! |---|---|
+//! | `server.rs`, `replica.rs` | a node: its forwarder; its Raft core and state |
+//! | `disk.rs`, `links.rs`, `faults.rs` | the surroundings, and what goes wrong in them |
+//! | `checks.rs` | F1 |
+//! | `etcd/` | the clients of etcd's API, E1 and E2 |
+//! | `timers.rs` | Raft's part of T1 |
 
 use std::time::Duration;
 
-use quorate_core::forward::Call;
-use quorate_core::kv::{Command, WriteOp};
-use quorate_core::types::{Moment, NodeId};
-use quorate_core::wire::client::AccessOp;
+use quorate_core::types::{Membership, Moment, NodeId};
 
 use crate::chance::Chance;
+use crate::coverage::Coverage;
+use crate::invariants::Violation;
+use crate::known::is_quorum;
 use checks::Checks;
+use etcd::Timeline;
+use faults::{Faults, Saboteur};
 use links::Links;
-use server::{SESSION_TTL_MS, Server, TOKENS};
+use server::Server;
 
 mod checks;
+mod disk;
+mod etcd;
+mod faults;
 mod links;
+mod replica;
 mod server;
+mod timers;
 
-/// The short name of the claim.
-pub const ID: &str = "F1";
-
-/// What [`run`] checks.
-pub const CLAIM: &str =
-    "a forwarded write is executed at most once, its answer is true, and a failover only delays it";
+/// The id and the sentence of each claim that only [`run`] checks.
+pub const CLAIMS: [(&str, &str); 4] = [
+    (
+        "F1",
+        "a forwarded write is executed at most once, its answer is true, and a failover or a \
+         change of members only delays it",
+    ),
+    ("E1", "one moment during each call of etcd's API explains its whole answer and its effect"),
+    (
+        "E2",
+        "a stream of etcd's API gets each event once, in order and with its whole revision, and \
+         its progress reports are true",
+    ),
+    ("T1", "a node's timers fire neither early nor late"),
+];
 
 const STEP: Duration = Duration::from_millis(10);
-const FAILOVER_AT: Moment = Moment(3_000_000);
 const CALLS_END: Moment = Moment(10_000_000);
 /// By then every call has timed out, and every session has been idle for long enough.
 const END: Moment = Moment(23_000_000);
 
-/// The faults of a run. The fewer there are, the more is claimed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Faults {
-    None,
-    /// The leader crashes or freezes once.
-    Failover,
-    All,
+type Checked = Result<(), Violation>;
+
+fn violated<T>(claim: &str, what: String) -> Result<T, Violation> {
+    Err(Violation { invariant: claim.to_owned(), what })
 }
 
-/// How many calls got each kind of answer.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
-    /// Answered with their result.
-    pub executed: u64,
-    /// Answered as not executed.
-    pub refused: u64,
-    /// Answered as unknown.
-    pub unknown: u64,
-}
-
-/// Runs the simulation that a seed describes.
+/// Runs the simulation that a seed describes, and counts the situations that it reaches.
 ///
 /// # Errors
-/// A description of how [`CLAIM`] was violated.
-pub fn run(seed: u64) -> Result<Tally, String> {
+/// The first claim that does not hold.
+pub fn run(seed: u64, coverage: &mut Coverage) -> Result<(), Violation> {
     let mut chance = Chance::stream(seed, "forwarding", 0, 0);
-    let faults =
-        chance.pick(&[Faults::None, Faults::Failover, Faults::All, Faults::All, Faults::All]);
-    let mut cluster = Cluster {
-        servers: (1..=3).map(|id| Server::new(NodeId(id), faults, &mut chance)).collect(),
-        links: Links::new(seed, if faults == Faults::All { chance.pick(&[0, 2, 10]) } else { 0 }),
-        checks: Checks::default(),
+    let faults = Faults::draw(&mut chance);
+    let voters = chance.pick(&[3, 3, 5]);
+    let spares = faults.spares(&mut chance);
+    let loss_percent = if faults == Faults::All { chance.pick(&[0, 2, 10]) } else { 0 };
+    let mut saboteur = Saboteur::new(&mut chance);
+    let server = |id| Server::first(NodeId(id), voters, faults, &mut chance);
+    let mut servers: Vec<Server> = (1..=voters + spares).map(server).collect();
+    let mut scene = Scene {
         now: Moment(0),
-        chance,
         faults,
+        chance,
+        links: Links::new(seed, loss_percent),
+        checks: Checks::default(),
+        timeline: Timeline::default(),
+        memberships: vec![disk::founders(voters)],
+        coverage,
     };
-    while cluster.now < END {
-        cluster.step().map_err(|what| format!("at {} ms, {what}", cluster.now.0 / 1_000))?;
+    while scene.now < END {
+        scene.now = scene.now + STEP;
+        saboteur.step(&mut servers, &mut scene);
+        scene.step(&mut servers).map_err(|Violation { invariant, what }| {
+            let what = format!("at {} ms, with {voters} voters, {what}", scene.now.0 / 1_000);
+            Violation { invariant, what }
+        })?;
     }
-    cluster.checks.at_end(&cluster.servers, faults)
+    scene.checks.at_end(&servers, faults)?;
+    scene.timeline.at_end()?;
+    servers.iter().try_for_each(|server| server.gateway.at_end(&server.replica, &scene.timeline))
 }
 
-struct Cluster {
-    servers: Vec<Server>,
+/// Everything outside the nodes.
+struct Scene<'a> {
+    now: Moment,
+    faults: Faults,
+    chance: Chance,
     links: Links,
     checks: Checks,
-    now: Moment,
-    chance: Chance,
-    faults: Faults,
+    timeline: Timeline,
+    /// Each membership that a node has used.
+    memberships: Vec<Membership>,
+    coverage: &'a mut Coverage,
 }
 
-impl Cluster {
-    fn step(&mut self) -> Result<(), String> {
-        self.now = self.now + STEP;
-        let now = self.now;
-        match self.faults {
-            Faults::Failover if now == FAILOVER_AT => self.strike(2, 100),
-            Faults::All if now >= CALLS_END => self.links.heal(),
-            Faults::All if self.chance.percent(1) => self.strike(9, 70),
-            Faults::None | Faults::Failover | Faults::All => {}
-        }
-        for server in self.servers.iter_mut().filter(|server| now >= server.frozen_until) {
-            while now < CALLS_END && self.chance.percent(6) {
-                let number = self.checks.called(now, server.id);
-                let op = WriteOp::Increment { key: checks::key(number), by: 1 };
-                let token = self.chance.pick(&TOKENS);
-                server.forwarder.submit(now, Call::Write { token, op }, number);
+impl Scene<'_> {
+    fn step(&mut self, servers: &mut [Server]) -> Checked {
+        for place in 0..servers.len() {
+            if self.now >= servers[place].frozen_until {
+                servers[place].step(self)?;
+                self.check_commits(servers)?;
             }
-            server.step(now, &mut self.links, &mut self.checks, &mut self.chance)?;
-            self.checks.nothing_is_late(now, server)?;
         }
         Ok(())
     }
 
-    /// Injects one of the first `kinds` faults, at the leader with the given probability.
-    fn strike(&mut self, kinds: u64, leader_percent: u64) {
-        let leader = self.servers.iter().position(Server::leads);
-        let leader = leader.filter(|_| self.chance.percent(leader_percent));
-        let place = leader.unwrap_or_else(|| self.chance.pick(&[0, 1, 2]));
-        let Some(server) = self.servers.get_mut(place) else { return };
-        let until = self.now + Duration::from_millis(self.chance.pick(&[300, 1_500, 3_000, 6_000]));
-        server.is_spared = false;
-        match self.chance.below(kinds) {
-            0 => {
-                self.checks.crashed(server.id);
-                server.restart(until, &mut self.chance);
-            }
-            1 => server.frozen_until = until,
-            2 => self.links.cut(server.id, until),
-            3 => server.overloaded_until = until,
-            4 => server.full_until = until,
-            5 => self.servers.iter_mut().for_each(|server| server.connection += 1),
-            6 => {
-                let revoke = AccessOp::Revoke(server::token_name(TOKENS[2]));
-                server.propose_itself(self.now, &server::access(revoke));
-            }
-            _ => {
-                let expire = Command::Clock { advance_ms: SESSION_TTL_MS, renewed: Vec::new() };
-                server.propose_itself(self.now, &expire);
+    /// I5, for the entries that were just applied for the first time.
+    fn check_commits(&mut self, servers: &[Server]) -> Checked {
+        for position in self.timeline.take_newly_applied() {
+            let holders = servers.iter().filter(|server| server.replica.disk.holds(position));
+            let holders: Vec<NodeId> = holders.map(|server| server.id).collect();
+            let holds = |id| holders.contains(&id);
+            if !self.memberships.iter().any(|members| is_quorum(members, holds)) {
+                return violated("I5", format!("{position} is applied, but only on {holders:?}"));
             }
         }
+        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::coverage::Sometimes;
 
     #[test]
-    fn forwarded_writes_get_true_answers_of_every_kind() {
-        let run = |seed| run(seed).unwrap_or_else(|what| panic!("seed {seed}: {what}"));
-        let tallies: Vec<Tally> = (0..30).map(run).collect();
-        assert!(tallies.iter().any(|it| it.executed > 0 && it.refused > 0 && it.unknown > 0));
+    fn the_claims_hold_in_runs_that_reach_each_of_their_situations() {
+        let mut coverage = Coverage::default();
+        let own = Sometimes::ForwardExecuted..=Sometimes::OldReportOfAPeer;
+        let mut missing = Vec::new();
+        for seed in 0..1_000 {
+            assert_eq!(run(seed, &mut coverage), Ok(()), "sim --forwarding 1 --from {seed}");
+            missing = coverage.missing();
+            missing.retain(|what| own.contains(what));
+            if missing.is_empty() {
+                return;
+            }
+        }
+        panic!("never reached: {missing:?}");
     }
 }

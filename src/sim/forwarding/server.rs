@@ -1,30 +1,74 @@
-//! One node: its Raft core, state machine and forwarder, connected as the actors connect them.
+//! One node: its replica, its forwarder and its clients, connected as the actors connect them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_core::forward::{Config, Echoes, Forwarder, Route, out_of_space};
-use quorate_core::kv::{Command, StateMachine, WriteOp, drawn};
-use quorate_core::raft::{self, Boot, Input, Node, Persist, Refusal, RoleKind};
-use quorate_core::types::{
-    Entry, Index, Member, Membership, Moment, NodeId, Payload, Term, Ticket,
-};
-use quorate_core::wire::client::{AccessOp, ErrorCode, Failure, Grant, OpResult, Role, Token};
+use quorate_core::forward::{self, Call, Echoes, Forwarder, Route, out_of_space};
+use quorate_core::kv::{ReadOp, WriteOp, drawn};
+use quorate_core::raft::{self, Input, Refusal, RoleKind};
+use quorate_core::types::{Index, Moment, NodeId, Ticket};
+use quorate_core::watch::Bounds;
+use quorate_core::wire::client::{ErrorCode, Failure, OpResult};
 use quorate_core::wire::forward::{Answer, Request};
 
-use super::Faults;
-use super::checks::Checks;
-use super::links::{Links, Packet, Sender};
+use super::disk::{Disk, TOKENS};
+use super::etcd::Gateway;
+use super::faults::Faults;
+use super::links::{Packet, Sender};
+use super::replica::{Drained, Replica};
+use super::{CALLS_END, Checked, Scene, checks, violated};
 use crate::chance::Chance;
 
-/// No token, and the two that are created at these indexes of every log.
-pub(super) const TOKENS: [u64; 3] = [0, 2, 3];
 pub(super) const SESSION_TTL_MS: u64 = 60_000;
+
+/// The client that waits for the forwarder, by the number of its call.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Waiter {
+    Counter(u64),
+    Etcd(u64),
+}
+
+/// What a node's processes have in common.
+#[derive(Clone)]
+struct Settings {
+    raft: raft::Config,
+    forward: forward::Config,
+    watches: Bounds,
+    takes_shortcuts: bool,
+    /// The chance of a new call in each step, for each kind of client.
+    call_percent: u64,
+}
+
+impl Settings {
+    fn draw(id: NodeId, voters: u64, faults: Faults, chance: &mut Chance) -> Self {
+        let raft = raft::Config {
+            priority: u16::from(faults == Faults::None && id == NodeId(1)),
+            snapshot_entries: chance.pick(&[30, 100]),
+            trailing_entries: 5,
+            catch_up_bytes: chance.pick(&[0, 0, 1 << 20]),
+            promote_after: Duration::from_millis(500),
+            ..raft::Config::new(id, chance.draw())
+        };
+        let takes_shortcuts = faults == Faults::Overwrites || chance.percent(60);
+        let mut limit = |tight| if faults.are_mild() || chance.percent(60) { 1_000 } else { tight };
+        let forward = forward::Config {
+            calls: limit(10),
+            bytes: 1 << 20,
+            window: limit(2) as u64,
+            session_ttl_ms: SESSION_TTL_MS,
+            max_sessions: limit(5) as u64,
+            value_bytes: 100,
+        };
+        let watches = Bounds { lag_events: limit(2), part_events: limit(3), ..Bounds::default() };
+        Self { raft, forward, watches, takes_shortcuts, call_percent: 18 / voters }
+    }
+}
 
 pub(super) struct Server {
     pub(super) id: NodeId,
-    pub(super) state: StateMachine,
-    pub(super) forwarder: Forwarder<u64>,
+    pub(super) replica: Replica,
+    pub(super) forwarder: Forwarder<Waiter>,
+    pub(super) gateway: Gateway,
     /// Whether no fault excuses a failed or slow call on this node.
     pub(super) is_spared: bool,
     pub(super) frozen_until: Moment,
@@ -32,117 +76,150 @@ pub(super) struct Server {
     pub(super) full_until: Moment,
     pub(super) connection: u64,
     pub(super) route_changed: Moment,
+    /// Inputs for Raft at the next step.
+    pub(super) orders: Vec<Input>,
     route: Option<Route>,
     echoes: Echoes<u64>,
-    takes_shortcuts: bool,
-    config: Config,
-    node: Node,
-    disk: Boot,
+    settings: Settings,
     restarts: u64,
     last_ticket: u64,
-    waiting: BTreeMap<Ticket, Sender>,
+    proposals: BTreeMap<Ticket, Sender>,
+    /// Linearizable reads, each with its tag and, once Raft has allowed it, its read index.
+    reads: BTreeMap<Ticket, (u64, ReadOp, Option<Index>)>,
     answers: Vec<(Sender, Index, OpResult)>,
 }
 
 impl Server {
-    pub(super) fn new(id: NodeId, faults: Faults, chance: &mut Chance) -> Self {
-        let is_spared = faults != Faults::All;
-        let mut limit = |tight| if is_spared || chance.percent(60) { 1_000 } else { tight };
-        let config = Config {
-            calls: usize::try_from(limit(10)).unwrap_or(usize::MAX),
-            bytes: 1 << 20,
-            window: limit(2),
-            session_ttl_ms: SESSION_TTL_MS,
-            max_sessions: limit(5),
-            value_bytes: 100,
-        };
-        let disk = first_boot();
+    /// A node at the start of a run. One beyond `voters` has an empty disk and waits to be added.
+    pub(super) fn first(id: NodeId, voters: u64, faults: Faults, chance: &mut Chance) -> Self {
+        let disk = if id.0 <= voters { Disk::first(voters) } else { Disk::default() };
+        let settings = Settings::draw(id, voters, faults, chance);
+        Self { is_spared: faults.are_mild(), ..Self::start(settings, disk, Moment(0)) }
+    }
+
+    fn start(settings: Settings, disk: Disk, at: Moment) -> Self {
         Self {
-            id,
-            state: StateMachine::default(),
-            forwarder: Forwarder::new(config),
-            is_spared,
-            frozen_until: Moment(0),
-            overloaded_until: Moment(0),
-            full_until: Moment(0),
+            id: settings.raft.id,
+            replica: Replica::start(settings.raft.clone(), settings.watches, disk, at),
+            forwarder: Forwarder::new(settings.forward),
+            gateway: Gateway::default(),
+            is_spared: false,
+            frozen_until: at,
+            overloaded_until: at,
+            full_until: at,
             connection: 0,
-            route_changed: Moment(0),
+            route_changed: at,
+            orders: Vec::new(),
             route: None,
             echoes: Echoes::default(),
-            takes_shortcuts: chance.percent(60),
-            config,
-            node: Node::new(raft::Config::new(id, chance.draw()), disk.clone(), Moment(0)),
-            disk,
+            settings,
             restarts: 0,
             last_ticket: 0,
-            waiting: BTreeMap::new(),
+            proposals: BTreeMap::new(),
+            reads: BTreeMap::new(),
             answers: Vec::new(),
         }
     }
 
-    pub(super) fn leads(&self) -> bool {
-        self.node.status().role == RoleKind::Leader
-    }
-
     /// Crashes now, and starts again at the given time.
     pub(super) fn restart(&mut self, at: Moment, chance: &mut Chance) {
-        self.node = Node::new(raft::Config::new(self.id, chance.draw()), self.disk.clone(), at);
-        self.state = StateMachine::default();
-        self.forwarder = Forwarder::new(self.config);
-        self.waiting.clear();
-        self.echoes = Echoes::default();
-        self.restarts += 1;
-        self.frozen_until = at;
+        self.settings.raft.seed = chance.draw();
+        let disk = std::mem::take(&mut self.replica.disk);
+        *self =
+            Self { restarts: self.restarts + 1, ..Self::start(self.settings.clone(), disk, at) };
     }
 
-    pub(super) fn propose_itself(&mut self, now: Moment, command: &Command) {
-        self.propose(now, command.encode());
+    pub(super) fn leads(&self, now: Moment) -> bool {
+        self.replica.status.role == RoleKind::Leader && now >= self.frozen_until
     }
 
-    pub(super) fn step(
-        &mut self,
-        now: Moment,
-        links: &mut Links,
-        checks: &mut Checks,
-        chance: &mut Chance,
-    ) -> Result<(), String> {
-        self.node.step(now, Input::Shortcuts(self.takes_shortcuts));
-        for packet in links.receive(now, self.id) {
+    pub(super) fn step(&mut self, scene: &mut Scene) -> Checked {
+        let now = scene.now;
+        self.replica.feed(now, Input::Shortcuts(self.settings.takes_shortcuts));
+        for packet in scene.links.receive(now, self.id) {
             self.receive(now, packet);
         }
-        self.drain_raft(now, links, checks)?;
-        let raft::Status { leader, term, .. } = self.node.status();
-        for (to, index, result) in self.answers.drain(..) {
-            let remote = (to.node != self.id).then_some(term);
-            let answer = Box::new(Answer { tag: to.tag, index, result });
-            links.send(now, self.id, to.node, Packet::Answer(to, remote, answer));
+        for input in std::mem::take(&mut self.orders) {
+            self.replica.feed(now, input);
         }
+        let drained = self.replica.drain(scene)?;
+        self.settle(now, drained);
+        self.answer_reads(now);
+        for (to, index, result) in self.answers.drain(..) {
+            let remote = (to.node != self.id).then_some(self.replica.status.term);
+            let answer = Box::new(Answer { tag: to.tag, index, result });
+            scene.links.send(now, self.id, to.node, Packet::Answer(to, remote, answer));
+        }
+        self.start_calls(scene);
+        self.gateway.step(&mut self.replica, &mut self.forwarder, scene)?;
+        self.forward(scene)?;
+        scene.checks.nothing_is_late(now, self.id)
+    }
+
+    fn start_calls(&mut self, scene: &mut Scene) {
+        if scene.now >= CALLS_END || self.replica.status.added.is_none() {
+            return;
+        }
+        while scene.chance.percent(self.settings.call_percent) {
+            let number = scene.checks.called(scene.now, self.id);
+            let op = WriteOp::Increment { key: checks::key(number), by: 1 };
+            let token = scene.chance.pick(&TOKENS);
+            self.forwarder.submit(scene.now, Call::Write { token, op }, Waiter::Counter(number));
+        }
+        while scene.chance.percent(self.settings.call_percent) {
+            self.gateway.start_call(scene);
+        }
+    }
+
+    fn forward(&mut self, scene: &mut Scene) -> Checked {
+        let now = scene.now;
+        let raft::Status { leader, term, .. } = self.replica.status;
         let route = leader.map(|leader| Route { leader, term, connection: self.connection });
         if std::mem::replace(&mut self.route, route) != route {
             self.route_changed = now;
         }
-        self.forwarder.applied(self.state.applied());
-        let effects = self.forwarder.drain(now, route, || drawn(chance.draw()));
+        self.forwarder.applied(self.replica.state.applied());
+        let effects = self.forwarder.drain(now, route, || drawn(scene.chance.draw()));
         for (tag, request) in effects.requests {
-            let leader = leader.ok_or("a request is sent without a route")?;
+            let Some(leader) = leader else {
+                return violated("F1", "a request is sent without a route".to_owned());
+            };
             if let Request::Propose(command) = &request
-                && self.takes_shortcuts
+                && self.settings.takes_shortcuts
                 && leader != self.id
             {
                 self.echoes.expect(now, command, tag);
             }
             let sender = Sender { node: self.id, restarts: self.restarts, tag };
-            links.send(now, self.id, leader, Packet::Request(sender, request));
+            scene.links.send(now, self.id, leader, Packet::Request(sender, request));
+        }
+        for (tag, op) in effects.reads {
+            let ticket = self.next_ticket();
+            self.reads.insert(ticket, (tag, op, None));
+            self.replica.feed(now, Input::Read(vec![ticket]));
         }
         if let Some(position) = effects.committed {
-            self.node.step(now, Input::Committed(position));
+            self.replica.feed(now, Input::Committed(position));
         }
-        effects.finished.iter().try_for_each(|finished| checks.answered(now, self, finished))
+        for finished in effects.finished {
+            match finished.waiter {
+                Waiter::Counter(call) => checks::answered(scene, self, call, &finished.result)?,
+                Waiter::Etcd(call) => self.gateway.answered(call, finished.result),
+            }
+        }
+        Ok(())
     }
 
     fn receive(&mut self, now: Moment, packet: Packet) {
         match packet {
-            Packet::Raft(from, message) => self.node.step(now, Input::Received { from, message }),
+            Packet::Raft(from, message) => {
+                self.replica.feed(now, Input::Received { from, message });
+            }
+            Packet::Closed(peer) => self.replica.feed(now, Input::Silenced { peer }),
+            Packet::Snapshot(from, state) => self.replica.snapshot_arrived(now, from, state),
+            Packet::HasSnapshot(peer, index) => {
+                self.replica.feed(now, Input::SnapshotSent { peer, index });
+            }
             Packet::Request(sender, _) if now < self.overloaded_until => {
                 self.refuse(sender, ErrorCode::Overloaded);
             }
@@ -150,9 +227,10 @@ impl Server {
                 self.answers.push((sender, Index(0), Err(out_of_space("simulated"))));
             }
             Packet::Request(sender, Request::Propose(command)) => {
-                let ticket = self.propose(now, command);
-                self.waiting.insert(ticket, sender);
-                self.node.step(now, Input::Expedite);
+                let ticket = self.next_ticket();
+                self.proposals.insert(ticket, sender);
+                self.replica.feed(now, Input::Propose(vec![(ticket, command)]));
+                self.replica.feed(now, Input::Expedite);
             }
             Packet::Request(sender, _) => self.refuse(sender, ErrorCode::Unsupported),
             Packet::Answer(to, remote, answer) if to.restarts == self.restarts => {
@@ -162,89 +240,50 @@ impl Server {
         }
     }
 
-    fn propose(&mut self, now: Moment, command: Bytes) -> Ticket {
+    fn next_ticket(&mut self) -> Ticket {
         self.last_ticket += 1;
-        let ticket = Ticket(self.last_ticket);
-        self.node.step(now, Input::Propose(vec![(ticket, command)]));
-        ticket
+        Ticket(self.last_ticket)
     }
 
     fn refuse(&mut self, sender: Sender, code: ErrorCode) {
         self.answers.push((sender, Index(0), Err(Failure::new(code, "simulated"))));
     }
 
-    fn drain_raft(
-        &mut self,
-        now: Moment,
-        links: &mut Links,
-        checks: &mut Checks,
-    ) -> Result<(), String> {
-        let mut effects = self.node.drain(now);
-        if let Some(mut persist) = effects.persist {
-            effects.messages.append(&mut persist.then);
-            self.persist(now, persist);
-        }
-        for (to, message) in effects.messages {
-            links.send(now, self.id, to, Packet::Raft(self.id, message));
-        }
-        for (ticket, refusal) in effects.refused {
-            let Some(sender) = self.waiting.remove(&ticket) else { continue };
+    /// Passes what Raft has decided on to the requests that wait.
+    fn settle(&mut self, now: Moment, drained: Drained) {
+        for (ticket, refusal) in drained.refused {
             let is_unknown = refusal == Refusal::Unknown;
-            self.refuse(
-                sender,
-                if is_unknown { ErrorCode::UnknownOutcome } else { ErrorCode::NoLeader },
-            );
-        }
-        let Some(apply) = effects.apply else { return Ok(()) };
-        for entry in &apply.entries {
-            checks.applied(self.id, entry)?;
-            let result = self.state.apply(entry);
-            if let Some(result) = result.clone()
-                && let Some(tag) = self.echoes.applied(entry, &result)
-            {
-                self.forwarder.answered(now, Answer { tag, index: entry.index, result }, None);
+            let code = if is_unknown { ErrorCode::UnknownOutcome } else { ErrorCode::NoLeader };
+            if let Some(sender) = self.proposals.remove(&ticket) {
+                self.refuse(sender, code);
+            } else if let Some((tag, ..)) = self.reads.remove(&ticket) {
+                let result = Err(Failure::new(code, "simulated"));
+                self.forwarder.answered(now, Answer { tag, index: Index(0), result }, None);
             }
-            let ticket = apply.waiting.iter().find(|(index, _)| *index == entry.index);
-            let sender = ticket.and_then(|(_, ticket)| self.waiting.remove(ticket));
-            self.answers.extend(sender.zip(result).map(|(to, result)| (to, entry.index, result)));
         }
-        self.node.step(now, Input::Applied { index: self.state.applied() });
-        Ok(())
-    }
-
-    fn persist(&mut self, now: Moment, persist: Persist) {
-        self.disk.hard_state = persist.hard_state.unwrap_or(self.disk.hard_state);
-        if let Some(from) = persist.truncate_from {
-            self.disk.entries.retain(|entry| entry.index < from);
+        for (ticket, index) in drained.reads {
+            self.reads.entry(ticket).and_modify(|(_, _, allowed)| *allowed = Some(index));
         }
-        self.disk.entries.extend(persist.entries);
-        self.node.step(now, Input::Persisted { seq: persist.seq });
+        for (entry, result, ticket) in drained.applied {
+            if let Some(tag) = self.echoes.applied(&entry, &result) {
+                let answer = Answer { tag, index: entry.index, result: result.clone() };
+                self.forwarder.answered(now, answer, None);
+            }
+            let sender = ticket.and_then(|ticket| self.proposals.remove(&ticket));
+            self.answers.extend(sender.map(|to| (to, entry.index, result)));
+        }
     }
-}
 
-pub(super) fn token_name(token: u64) -> String {
-    format!("token-{token}")
-}
-
-pub(super) fn access(op: AccessOp) -> Command {
-    Command::Write {
-        session: 0,
-        id: 0,
-        acked: 0,
-        value_bytes: 0,
-        op: WriteOp::Access(Box::new(op)),
+    fn answer_reads(&mut self, now: Moment) {
+        let state = &self.replica.state;
+        let index = state.applied();
+        self.reads.retain(|_, (tag, op, allowed)| {
+            let is_due = allowed.is_some_and(|allowed| allowed <= index);
+            if is_due {
+                let answer = Answer { tag: *tag, index, result: state.read(op) };
+                self.forwarder.answered(now, answer, None);
+            }
+            !is_due
+        });
     }
-}
-
-fn first_boot() -> Boot {
-    let member = |id| Member::voter(NodeId(id), String::new(), String::new());
-    let mut boot = Boot::first(Membership::of((1..=3).map(member).collect()));
-    for number in TOKENS.into_iter().skip(1) {
-        let name = token_name(number);
-        let hash = crate::warden::hash(number);
-        let token = Token { name, grant: Grant::of(Role::Writer), ends_at: 0 };
-        let payload = Payload::Command(access(AccessOp::Create { token, hash }).encode());
-        boot.entries.push(Entry { term: Term(1), index: Index(number), payload });
-    }
-    boot
 }

@@ -49,6 +49,7 @@ mod i40_slow_is_not_lost;
 mod i41_nothing_ends_late;
 mod i42_no_going_back;
 mod i43_no_session_ends_early;
+mod i44_transfers_wait;
 mod renewals;
 mod rounds;
 #[cfg(test)]
@@ -91,6 +92,16 @@ pub struct Violation {
     pub invariant: String,
     /// A description of the violation.
     pub what: String,
+}
+
+impl Violation {
+    /// A failed assertion, given the payload of its panic.
+    #[must_use]
+    pub fn of_panic(panic: &dyn std::any::Any) -> Self {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default();
+        Self { invariant: "ASSERT".to_owned(), what: text.to_owned() }
+    }
 }
 
 /// All claims, and what is known of the run.
@@ -204,5 +215,6 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i41_nothing_ends_late::NothingEndsLate::default()),
         Box::new(i42_no_going_back::NoGoingBack::default()),
         Box::new(i43_no_session_ends_early::NoSessionEndsEarly::default()),
+        Box::new(i44_transfers_wait::TransfersWait::default()),
     ]
 }

@@ -10,6 +10,11 @@ use super::{Oracle, refused};
 const MISSING: Bytes = Bytes::new();
 
 impl Oracle {
+    /// The leases that exist.
+    pub fn lease_ids(&self) -> impl Iterator<Item = u64> {
+        self.leases.keys().copied()
+    }
+
     /// A put with `ignore_value` or `ignore_lease`. It raises the version like any other put.
     pub(super) fn update(
         &mut self,
@@ -46,6 +51,26 @@ impl Oracle {
             success: transaction.success.iter().map(decide).collect(),
             failure: transaction.failure.iter().map(decide).collect(),
             upfront: None,
+        }
+    }
+
+    /// Leaves out, at every depth, the steps that require a revision which can be read. The size
+    /// limit of the history is ignored: no workload requires a revision that it may have dropped.
+    pub(super) fn without_met_requirements(&self, transaction: &Transaction) -> Transaction {
+        let readable = self.compacted()..=self.writes + 1;
+        let left = |step: &Step| match step {
+            Step::Require(revision) if readable.contains(revision) => None,
+            Step::Write(WriteOp::Transaction(inner)) => {
+                let inner = self.without_met_requirements(inner);
+                Some(Step::Write(WriteOp::Transaction(Box::new(inner))))
+            }
+            other => Some(other.clone()),
+        };
+        Transaction {
+            compare: transaction.compare.clone(),
+            success: transaction.success.iter().filter_map(left).collect(),
+            failure: transaction.failure.iter().filter_map(left).collect(),
+            upfront: transaction.upfront.clone(),
         }
     }
 

@@ -21,6 +21,12 @@ pub(super) struct Kept {
 }
 
 impl Oracle {
+    /// The highest revision of a compaction; 0 before the first.
+    #[must_use]
+    pub fn compacted(&self) -> u64 {
+        self.kept.oldest
+    }
+
     pub(super) fn keep_history(&mut self, bytes: u64) {
         if self.kept.bytes == 0 && self.writes > 0 {
             self.kept.oldest = self.writes + 2;

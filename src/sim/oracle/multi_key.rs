@@ -98,7 +98,8 @@ impl Oracle {
         let data = self.data.clone();
         let writes = self.writes;
         let mut has_written = false;
-        let result = self.branch(transaction, value_bytes, index, &mut has_written);
+        let transaction = self.without_met_requirements(transaction);
+        let result = self.branch(&transaction, value_bytes, index, &mut has_written);
         self.writes = writes;
         match result {
             Ok(success) if is_aborted(&success) => {
@@ -143,7 +144,7 @@ impl Oracle {
                 Step::Get(key) => {
                     Success::Get { revision: 0, index, entry: self.data.get(key).cloned() }
                 }
-                // Explorers require only revisions that never exist.
+                // The requirements that are met were removed before.
                 Step::Abort(_) | Step::Require(_) => Success::Empty,
                 Step::Scan(asked) | Step::WholeScan(asked) => scan(&self.data, asked, index),
             });

@@ -34,6 +34,8 @@ pub(super) struct Client {
     will: Option<Resume>,
     /// The pending calls by the session's token, each with its number and operation.
     pub(super) open: BTreeMap<u64, (u64, Op)>,
+    /// The deadlines of the pending calls, by the session's token.
+    pub(super) deadlines: BTreeMap<u64, Moment>,
     /// Calls whose request was sent in a session: by session and id.
     pub(super) posted: BTreeMap<(u64, u64), u64>,
     pub(super) habits: Habits,
@@ -100,6 +102,7 @@ impl World {
             config,
             will: None,
             open: BTreeMap::new(),
+            deadlines: BTreeMap::new(),
             posted: BTreeMap::new(),
             habits,
             messages: 0,
@@ -232,6 +235,7 @@ impl World {
         let Some(client) = self.clients.get_mut(&id) else { return };
         let token = client.session.submit(Moment(now), op.clone(), deadline);
         client.open.insert(token, (call, op));
+        client.deadlines.insert(token, deadline);
         self.pump(id);
     }
 
@@ -239,11 +243,14 @@ impl World {
         let now = self.now;
         let Some(client) = self.clients.get_mut(&id) else { return };
         let Some((call, op)) = client.open.remove(&token) else { return };
+        let deadline = client.deadlines.remove(&token).expect("every call has a deadline");
+        self.check_deadline(call, deadline, &outcome);
         if let Outcome::Unknown { session: session @ 1.., id: request, .. } = outcome {
             self.doubts.push((session, request));
             let mut chance = Chance::stream(self.plan.seed, "resolved", id, call);
             if !self.calm && chance.percent(self.plan.workload.resolved_percent) {
                 self.observer.tell(now, &Fact::AskedAgain { client: id, call });
+                let client = self.clients.get_mut(&id).expect("it was just found");
                 return client.puzzles.push(Puzzle { call, op, outcome });
             }
         }

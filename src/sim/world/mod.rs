@@ -15,7 +15,7 @@
 //! | `gateway.rs`, `admission.rs`, `order.rs`, `tokens.rs`, `watches.rs` | the node's side of clients |
 //! | `relays.rs`, `lanes.rs` | followers that serve clients through the leader |
 //! | `ends.rs`, `races.rs` | the client's side of connections |
-//! | `clients.rs`, `workload.rs`, `puzzles.rs` | clients that make and resolve calls |
+//! | `clients.rs`, `workload.rs`, `puzzles.rs`, `deadlines.rs` | clients that make and resolve calls |
 //! | `watchers.rs` | clients that watch |
 //! | `faults.rs`, `operator.rs`, `versions.rs` | faults, membership changes, upgrades |
 //! | `ending.rs`, `idle.rs`, `health.rs` | healing and the final checks |
@@ -46,6 +46,7 @@ use watchers::Watching;
 mod admission;
 mod checkpoint;
 mod clients;
+mod deadlines;
 mod driver;
 mod ending;
 mod ends;
@@ -98,12 +99,8 @@ pub fn run(plan: &Plan, story: bool) -> Run {
     let mut world = World::new(plan.clone(), story);
     let ended = catch_unwind(AssertUnwindSafe(|| world.run()));
     if let Err(panic) = ended {
-        let text = panic
-            .downcast_ref::<String>()
-            .cloned()
-            .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()))
-            .unwrap_or_default();
-        world.observer.violated("ASSERT", text);
+        let Violation { invariant, what } = Violation::of_panic(&*panic);
+        world.observer.violated(&invariant, what);
     }
     let World { plan, observer: mut watch, now, .. } = world;
     if let (Some(story), Some(violation)) = (&mut watch.story, &watch.violation) {
@@ -200,9 +197,9 @@ impl World {
             self.end();
         }
         if self.plan.seed % FORWARDING_EVERY == 1
-            && let Err(what) = forwarding::run(self.plan.seed)
+            && let Err(violation) = forwarding::run(self.plan.seed, &mut self.observer.coverage)
         {
-            self.observer.violated(forwarding::ID, what);
+            self.observer.violated(&violation.invariant, violation.what);
         }
         if self.plan.seed % USERS_EVERY == 3
             && let Err(what) = users::run(self.plan.seed)

@@ -29,6 +29,7 @@ impl World {
             match client.session.resolve(Moment(self.now), session, request, deadline) {
                 Some(token) => {
                     client.open.insert(token, (puzzle.call, puzzle.op));
+                    client.deadlines.insert(token, deadline);
                     self.observer.sometimes(Sometimes::UnknownResolved);
                 }
                 None => self.learn(id, puzzle.call, &puzzle.op, puzzle.outcome),

@@ -1,16 +1,19 @@
 //! Runs a campaign: the canary, then many seeds on all cores, then the coverage check.
 
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
-use quorate_sim::canary;
 use quorate_sim::coverage::{Coverage, Sometimes};
+use quorate_sim::invariants::Violation;
 use quorate_sim::observer::Tally;
 use quorate_sim::plan::{Plan, Theme};
 use quorate_sim::world::{self, Run};
+use quorate_sim::{canary, forwarding};
 
 use crate::{Args, ledger, replay};
 
@@ -80,6 +83,26 @@ pub(crate) fn campaign(args: &Args) -> ExitCode {
         println!("that is a failure only in a campaign of {SEES_EVERYTHING} seeds or more");
     }
     ExitCode::SUCCESS
+}
+
+/// Runs seeds of the smaller simulation alone, on one core.
+pub(crate) fn forwarding(seeds: Range<u64>) -> ExitCode {
+    let mut coverage = Coverage::default();
+    let mut failures = 0;
+    for seed in seeds {
+        let run = AssertUnwindSafe(|| forwarding::run(seed, &mut coverage));
+        if let Err(violation) =
+            catch_unwind(run).unwrap_or_else(|it| Err(Violation::of_panic(&*it)))
+        {
+            println!("seed {seed}: {}: {}", violation.invariant, violation.what);
+            failures += 1;
+        }
+    }
+    for what in Sometimes::ALL.iter().filter(|what| coverage.count(**what) > 0) {
+        println!("{:>12}  {}", coverage.count(*what), what.words());
+    }
+    println!("{failures} violations");
+    if failures == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn run_all(args: &Args) -> Findings {

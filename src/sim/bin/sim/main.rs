@@ -6,6 +6,8 @@
 //! sim --seeds 1000              run a campaign on all cores
 //! sim --minutes 10 --ledger     run for ten minutes and add the result to docs/reliability.json
 //! sim --page                    regenerate the figures in the docs and the README
+//! sim --forwarding 1000         run only the smaller simulation, with etcd's API
+//! sim --record                  hunt the planted bugs that have no recorded run, and record them
 //! sim --plant DIR               copy the sources to DIR and add the planted bugs
 //! sim --mutants                 in DIR, with --features mutants: check which bugs are found
 //! ```
@@ -26,6 +28,7 @@ mod ledger;
 mod mutants;
 mod page;
 mod plant;
+mod record;
 mod replay;
 
 /// Runs the whole cluster in one deterministic process, under faults.
@@ -44,6 +47,9 @@ struct Args {
     /// Run a campaign for N minutes
     #[arg(long, value_name = "N")]
     minutes: Option<u64>,
+    /// Run N seeds of the smaller simulation alone, which has etcd's API
+    #[arg(long, value_name = "N", conflicts_with_all = ["seed", "plan", "seeds", "minutes"])]
+    forwarding: Option<u64>,
     /// The campaign's first seed
     #[arg(long, value_name = "SEED", default_value_t = 1)]
     from: u64,
@@ -71,6 +77,9 @@ struct Args {
     /// Copy the project's sources into this folder and add the planted bugs
     #[arg(long, value_name = "DIR")]
     plant: Option<PathBuf>,
+    /// Hunt planted bugs and record the result (default: those that no recorded run has found)
+    #[arg(long, value_name = "NAMES", num_args = 0..=1, default_missing_value = "")]
+    record: Option<String>,
     /// How many of a run's last events to print in full
     #[arg(long, value_name = "N", default_value_t = 60)]
     last: usize,
@@ -103,6 +112,12 @@ fn main() -> ExitCode {
     }
     if let Some(to) = &args.plant {
         return plant(to);
+    }
+    if let Some(only) = &args.record {
+        return record::record(only);
+    }
+    if let Some(seeds) = args.forwarding {
+        return campaign::forwarding(args.from..args.from.saturating_add(seeds));
     }
     if let Some(seed) = args.seed {
         return replay::replay(&Plan::of_seed(seed, args.wish()), &args);

@@ -48,6 +48,7 @@ pub(crate) fn measure(seeds: u64, only: &str, keep: bool) -> ExitCode {
         ledger.mutants.retain(|old| !found.iter().any(|new| new.mutant == old.mutant));
         ledger.mutants.extend(found);
         let place = |name: &str| Mutant::ALL.iter().position(|mutant| mutant.name() == name);
+        ledger.mutants.retain(|old| place(&old.mutant).is_some());
         ledger.mutants.sort_by_key(|found| place(&found.mutant));
         ledger::write(&ledger);
     }
@@ -61,12 +62,19 @@ fn report(found: &MutantResult) {
 }
 
 fn by_seeds(mutant: Mutant, seeds: u64) -> MutantResult {
-    mutant::arm(Some(mutant));
+    let violation = |seed, armed| {
+        mutant::arm(armed);
+        world::run(&Plan::of_seed(seed, Wish::default()), false).watch.violation
+    };
     let failing = (1..=seeds).find_map(|seed| {
-        let run = world::run(&Plan::of_seed(seed, Wish::default()), false);
-        run.watch.violation.map(|violation| (seed, violation))
+        let found = violation(seed, Some(mutant))?;
+        // Otherwise one real bug would seem to find every planted one.
+        if let Some(real) = violation(seed, None) {
+            println!("seed {seed} breaks {} without a planted bug", real.invariant);
+            return None;
+        }
+        Some((seed, found))
     });
-    mutant::arm(None);
     let by = failing.as_ref().map(|(_, violation)| match violation.invariant.as_str() {
         "ASSERT" => "an assertion of the core".to_owned(),
         id => format!("{id}: {}", crate::replay::claim(id)),
@@ -79,7 +87,9 @@ fn by_seeds(mutant: Mutant, seeds: u64) -> MutantResult {
 
 /// The first test of the core or of the exhaustive search that fails with the bug enabled.
 fn by_tests(mutant: &str) -> Option<String> {
-    failing_test(mutant, &["-p", "quorate-core"])
+    // The unit tests are the cheapest to build.
+    failing_test(mutant, &["-p", "quorate-core", "--lib"])
+        .or_else(|| failing_test(mutant, &["-p", "quorate-core"]))
         .or_else(|| failing_test(mutant, &["-p", "quorate-sim", "--features", "mutants", "--lib"]))
 }
 

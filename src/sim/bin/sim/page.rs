@@ -48,15 +48,6 @@ fn pages(ledger: &Ledger) -> Vec<(&'static str, Vec<Part>)> {
     ]
 }
 
-/// The number of planted bugs, tested or not. They are counted in the source text because the
-/// `Mutant` type exists only in the planted copy.
-fn all_mutants() -> usize {
-    let text = include_str!("../../bugs/mutant.rs");
-    let (_, names) = text.split_once("\nmutants! {").expect("the list of bugs");
-    let (names, _) = names.split_once("\n}").expect("its end");
-    names.lines().filter(|line| line.ends_with(',') && !line.trim().starts_with("//")).count()
-}
-
 /// A page with its parts replaced.
 fn replaced(page: &str, parts: &[Part]) -> Result<String, &'static str> {
     let mut page = page.to_owned();
@@ -96,13 +87,12 @@ fn proof(ledger: &Ledger) -> String {
     let found = ledger.mutants.iter().filter(|mutant| mutant.by.is_some()).count();
     format!(
         "**{} simulated cluster-hours, {} faults, {} operations: {} violations open.** Of {} planted\n\
-         bugs, {} were tested and {} were found.",
+         bugs, {} were found.",
         grouped(hours),
         grouped(sum(ledger, fault_count)),
         grouped(sum(ledger, |campaign| campaign.calls)),
         open_violations(ledger),
-        all_mutants(),
-        ledger.mutants.len(),
+        crate::record::all_bugs().count(),
         found,
     )
 }
@@ -209,7 +199,7 @@ fn claims() -> String {
     for invariant in invariants::all() {
         writeln!(out, "| {} | {} |", invariant.id(), invariant.claim()).expect("memory");
     }
-    for id in ["L1", "L2", "L3", "L4", "L5", "L6", "H1", "H2", "F1", "U1"] {
+    for id in ["L1", "L2", "L3", "L4", "L5", "L6", "H1", "H2", "F1", "E1", "E2", "T1", "T2", "U1"] {
         writeln!(out, "| {id} | {} |", crate::replay::claim(id)).expect("writes into memory");
     }
     out

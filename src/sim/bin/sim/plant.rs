@@ -165,11 +165,7 @@ mod tests {
     #[test]
     fn every_bug_on_purpose_has_its_place_and_its_name() {
         let root = Path::new(ROOT);
-        let names = fs::read_to_string(root.join(BUGS).join("mutant.rs")).unwrap();
-        let (_, names) = names.split_once("\nmutants! {").unwrap();
-        let (names, _) = names.split_once("\n}").unwrap();
-        let named: BTreeSet<&str> =
-            names.lines().filter_map(|line| line.trim().strip_suffix(',')).collect();
+        let named: BTreeSet<&str> = crate::record::all_bugs().collect();
         let mut planted = BTreeSet::new();
         let diffs = files(&root.join(BUGS)).unwrap();
         let diffs: Vec<_> =

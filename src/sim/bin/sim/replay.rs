@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use quorate_sim::invariants;
 use quorate_sim::plan::Plan;
 use quorate_sim::shrink::shrink;
 use quorate_sim::world::{self, Run};
+use quorate_sim::{forwarding, invariants};
 
 use crate::Args;
 
@@ -69,8 +69,11 @@ pub(crate) fn claim(id: &str) -> String {
     if let Some(invariant) = known {
         return invariant.claim().to_owned();
     }
+    if let Some((_, claim)) = forwarding::CLAIMS.into_iter().find(|(known, _)| *known == id) {
+        return claim.to_owned();
+    }
     let sentence = match id {
-        quorate_sim::forwarding::ID => quorate_sim::forwarding::CLAIM,
+        "T2" => "a client gives a call up at its deadline, neither before nor after",
         quorate_sim::users::ID => quorate_sim::users::CLAIM,
         "H1" => "the order of the log explains every answer and respects real time",
         "H2" => "some order of each key's operations explains every answer",

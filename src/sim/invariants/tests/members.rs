@@ -196,3 +196,24 @@ fn i20_a_belief_in_the_disk_before_is_noticed_unless_its_member_is_meant() {
     }
     feed.drain(&status).unwrap_err();
 }
+
+#[test]
+fn a_transfer_waits_until_its_target_has_the_whole_log() {
+    let asks_at = |match_index| {
+        let target = quorate_core::raft::Follower {
+            id: NodeId(2),
+            match_index: Index(match_index),
+            next_index: Index(6),
+            state: quorate_core::raft::ProgressState::Replicate,
+            connected: true,
+            last_contact: Moment(0),
+            keeps_up: true,
+        };
+        let mut feed = Feed::of("I44");
+        feed.send(1, 2, &Message::TimeoutNow { term: Term(2) })?;
+        let transfers_to = Some(NodeId(2));
+        feed.drain(&Status { transfers_to, followers: vec![target], ..leader(1, 2, 5, 5) })
+    };
+    asks_at(5).unwrap();
+    asks_at(4).unwrap_err();
+}

@@ -1,0 +1,158 @@
+//! The clients of etcd's API at one node. Their requests go through the real translation, whose
+//! reads and writes go through the node's forwarder.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `requests.rs` | draws requests, and passes them to the translation |
+//! | `model.rs` | what etcd answers in a given state |
+//! | `timeline.rs` | the states of the store; E1 |
+//! | `stream.rs`, `watcher.rs` | a watch stream; its client, which checks E2 |
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::future::{poll_fn, ready};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+
+use quorate_core::forward::{Call, Forwarder};
+use quorate_core::kv::{ReadOp, StateMachine, WriteOp};
+use quorate_core::wire::client::{Consistency, Get, Limits, OpResult, Success};
+use quorate_etcd::{Error, Store};
+
+use super::replica::Replica;
+use super::server::Waiter;
+use super::{Checked, Scene, violated};
+use requests::{Request, Response};
+use stream::Stream;
+pub(super) use timeline::Timeline;
+
+mod model;
+mod requests;
+mod stream;
+mod timeline;
+mod watcher;
+
+/// The calls and the stream of one process.
+#[derive(Default)]
+pub(super) struct Gateway {
+    calls: BTreeMap<u64, Running>,
+    stream: Stream,
+    /// The highest revision in any result of this node.
+    newest_revision: Rc<Cell<u64>>,
+}
+
+struct Running {
+    port: Rc<Port>,
+    call: Pin<Box<dyn Future<Output = Result<Response, Error>>>>,
+}
+
+impl Gateway {
+    pub(super) fn start_call(&mut self, scene: &mut Scene) {
+        let request = Request::draw(&mut scene.chance, &scene.timeline);
+        let number = scene.timeline.called(request.clone());
+        let newest_revision = Rc::clone(&self.newest_revision);
+        let port = Rc::new(Port { newest_revision, ..Port::default() });
+        self.calls.insert(number, Running { call: request.send(Rc::clone(&port)), port });
+    }
+
+    /// Takes the forwarder's answer.
+    pub(super) fn answered(&mut self, number: u64, result: OpResult) {
+        self.calls[&number].port.answer(result);
+    }
+
+    /// Lets each call make one read or write, so the state can change between any two of them.
+    pub(super) fn step(
+        &mut self,
+        replica: &mut Replica,
+        forwarder: &mut Forwarder<Waiter>,
+        scene: &mut Scene,
+    ) -> Checked {
+        let mut ended = Vec::new();
+        for (&number, Running { port, call }) in &mut self.calls {
+            if port.wants_state.get() && port.result.borrow().is_some() {
+                port.state.replace(Some(replica.state.point_in_time()));
+            }
+            if let Poll::Ready(result) = call.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+            {
+                scene.timeline.answered(number, &result, scene.coverage)?;
+                ended.push(number);
+            }
+            match port.asked.take() {
+                Some(Call::Read(op)) if op.consistency() == Consistency::Stale => {
+                    port.answer(replica.state.read(&op));
+                }
+                Some(call) => forwarder.submit(scene.now, call, Waiter::Etcd(number)),
+                None => {}
+            }
+        }
+        self.calls.retain(|number, _| !ended.contains(number));
+        self.stream.step(replica, self.newest_revision.get(), scene)
+    }
+
+    pub(super) fn at_end(&self, replica: &Replica, timeline: &Timeline) -> Checked {
+        if let Some(call) = self.calls.keys().next() {
+            return violated("E1", format!("call {call} never ends"));
+        }
+        self.stream.watcher.at_end(replica.state.revision().cast_signed(), timeline)
+    }
+}
+
+/// The store of one call. It holds each read or write until the [`Gateway`] has its result.
+#[derive(Default)]
+struct Port {
+    asked: RefCell<Option<Call>>,
+    result: RefCell<Option<OpResult>>,
+    wants_state: Cell<bool>,
+    state: RefCell<Option<StateMachine>>,
+    newest_revision: Rc<Cell<u64>>,
+}
+
+impl Port {
+    fn ask(&self, call: Call) -> impl Future<Output = Result<OpResult, Error>> {
+        assert!(self.asked.replace(Some(call)).is_none(), "a call asks one thing at a time");
+        poll_fn(|_| self.result.take().map_or(Poll::Pending, |result| Poll::Ready(Ok(result))))
+    }
+
+    fn answer(&self, result: OpResult) {
+        if let Some((revision, _)) = result.as_ref().ok().and_then(Success::place) {
+            self.newest_revision.set(self.newest_revision.get().max(revision));
+        }
+        self.result.replace(Some(result));
+    }
+}
+
+impl Store for Port {
+    fn limits(&self) -> Limits {
+        Limits::default()
+    }
+
+    fn revision(&self) -> u64 {
+        self.newest_revision.get()
+    }
+
+    fn random(&self) -> u64 {
+        unreachable!("the clients choose the ids of their leases")
+    }
+
+    fn permit(&self, _: &WriteOp) -> impl Future<Output = Result<(), Error>> {
+        ready(Ok(()))
+    }
+
+    fn read(&self, op: ReadOp) -> impl Future<Output = Result<OpResult, Error>> {
+        self.ask(Call::Read(op))
+    }
+
+    fn state(&self) -> impl Future<Output = Result<StateMachine, Error>> {
+        self.wants_state.set(true);
+        async {
+            self.read(ReadOp::Get(Get::default())).await??;
+            self.wants_state.set(false);
+            Ok(self.state.take().expect("the state comes with the result"))
+        }
+    }
+
+    fn write(&self, op: WriteOp) -> impl Future<Output = Result<OpResult, Error>> {
+        self.ask(Call::Write { token: 0, op })
+    }
+}

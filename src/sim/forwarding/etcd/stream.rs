@@ -1,0 +1,88 @@
+//! One watch stream, between its client and the node's watches. The client is sometimes slow.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use quorate_core::types::Moment;
+use quorate_core::watch::{Notice, Notices, StreamNotice};
+use quorate_core::wire::client::Limits;
+use quorate_etcd::watch::{Message, WatchStream, event};
+
+use super::super::replica::Replica;
+use super::super::{CALLS_END, Checked, Scene};
+use super::watcher::Watcher;
+
+const CONNECTION: u64 = 1;
+
+pub(super) struct Stream {
+    stream: WatchStream,
+    pub(super) watcher: Watcher,
+    /// The batches of notices that the stream has not taken yet.
+    inbox: VecDeque<Vec<(u64, Notice)>>,
+    /// The client reads nothing until then.
+    slow_until: Moment,
+}
+
+impl Default for Stream {
+    fn default() -> Self {
+        Self {
+            stream: WatchStream::new(Limits::default()),
+            watcher: Watcher::default(),
+            inbox: VecDeque::new(),
+            slow_until: Moment(0),
+        }
+    }
+}
+
+impl Stream {
+    /// `seen` is the highest revision that the node has reported to its clients.
+    pub(super) fn step(&mut self, replica: &mut Replica, seen: u64, scene: &mut Scene) -> Checked {
+        let now = scene.now;
+        let Replica { publisher, state, status, .. } = replica;
+        self.queue(publisher.publish(state));
+        self.queue(publisher.catch_up(state).0);
+        if status.is_kept_up(now) {
+            self.queue(publisher.progress(now));
+        }
+        let mut op = self.stream.own_request();
+        if now < CALLS_END && status.added.is_some() {
+            if self.stream.is_ready() && scene.chance.percent(3) {
+                op = self.stream.request(self.watcher.request(seen, scene), |_| Ok(()));
+            }
+            if !scene.faults.are_mild() && scene.chance.below(200) == 0 {
+                self.slow_until = now + Duration::from_millis(scene.chance.below(2_000));
+            }
+        }
+        if let Some(op) = op {
+            self.queue(publisher.stream_request(CONNECTION, op, seen, now, state));
+        }
+        while now >= self.slow_until
+            && let Some(notices) = self.inbox.pop_front()
+        {
+            for bytes in notices.iter().filter_map(|(_, notice)| queued_bytes(notice)) {
+                publisher.taken(CONNECTION, 1, bytes);
+            }
+            self.stream.receive(notices);
+            while let Some(Message { mut response, shared }) = self.stream.next_message() {
+                response.events.extend(shared.iter().flat_map(|it| &it.events).map(event));
+                self.watcher.received(response, scene)?;
+            }
+        }
+        self.watcher.no_report_is_late(scene)
+    }
+
+    fn queue(&mut self, notices: Notices) {
+        self.inbox.extend(notices.into_iter().map(|(_, notices)| notices));
+    }
+}
+
+/// The size of a notice that counts as a queued event.
+fn queued_bytes(notice: &Notice) -> Option<usize> {
+    match notice {
+        Notice::Stream(StreamNotice::Live(events) | StreamNotice::Replayed(events)) => {
+            Some(events.bytes)
+        }
+        Notice::Stream(StreamNotice::Progress(_)) => Some(0),
+        _ => None,
+    }
+}

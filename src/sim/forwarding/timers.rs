@@ -1,0 +1,257 @@
+//! T1 for Raft: compares what a node does with the messages that it has received, and when.
+//!
+//! | event | not before | not after |
+//! |---|---|---|
+//! | a voter asks for pre-votes | an election timeout without its leader | two of them |
+//! | the same after its leader's sockets closed | one heartbeat | two heartbeats |
+//! | a leader steps down | an election timeout without a quorum, or without a sync | the same |
+//! | a leader gives up a transfer | an election timeout | the same |
+//! | a leader sends heartbeats | | one heartbeat |
+//! | a learner is promoted | `promote_after` | a second more, without faults |
+//! | a voter of higher priority takes over | three election timeouts | a second more, likewise |
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_core::raft::{Config, Effects, Message, Note, RoleKind, Status, StepDownReason};
+use quorate_core::types::{MemberRole, Moment, NodeId};
+
+use super::faults::Faults;
+use super::{Checked, STEP, Scene, violated};
+use crate::known::is_quorum;
+
+/// How long it may take until a wait begins that needs the member's answers.
+const SLACK: Duration = Duration::from_secs(1);
+
+type Judged = Result<(), &'static str>;
+
+/// The timers of one process.
+pub(super) struct Timers {
+    config: Config,
+    last_drain: Moment,
+    /// A process that stood still reads its sockets until then, and suspects nobody.
+    grace: Moment,
+    earliest_election: Moment,
+    latest_election: Moment,
+    leading: Option<Leading>,
+    /// When each peer last answered an append or a heartbeat of the node's term.
+    answered: BTreeMap<NodeId, Moment>,
+    /// When anything last arrived from each peer.
+    heard: BTreeMap<NodeId, Moment>,
+}
+
+struct Leading {
+    /// The drain before the one that reported the victory, which came in between.
+    since: Moment,
+    last_heartbeat: Moment,
+    members_changed: Moment,
+    /// The target and the start of a transfer.
+    transfer: Option<(NodeId, Moment)>,
+    /// Since when this leader has had each learner.
+    learners: BTreeMap<NodeId, Moment>,
+}
+
+impl Timers {
+    pub(super) fn new(config: &Config, now: Moment) -> Self {
+        Self {
+            config: config.clone(),
+            last_drain: now,
+            grace: now,
+            earliest_election: now + config.election_timeout,
+            latest_election: now + config.election_timeout * 2,
+            leading: None,
+            answered: BTreeMap::new(),
+            heard: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn received(&mut self, now: Moment, from: NodeId, message: &Message, own: &Status) {
+        self.heard.insert(from, now);
+        match message {
+            Message::AppendEntries { term, .. } | Message::Heartbeat { term, .. }
+                if *term >= own.term =>
+            {
+                self.earliest_election = now + self.config.election_timeout;
+                self.extend_wait(now);
+            }
+            Message::FastHeartbeat { .. } => self.extend_wait(now),
+            Message::AppendEntriesReply { term, .. } | Message::HeartbeatReply { term, .. }
+                if *term == own.term =>
+            {
+                self.answered.insert(from, now);
+            }
+            _ => {}
+        }
+    }
+
+    /// A peer's sockets have closed.
+    pub(super) fn closed(&mut self, now: Moment, is_leader: bool) {
+        if is_leader {
+            self.earliest_election = self.earliest_election.min(now + self.config.heartbeat);
+            self.latest_election = self.latest_election.min(now + self.config.heartbeat * 2);
+        }
+    }
+
+    fn extend_wait(&mut self, now: Moment) {
+        self.latest_election = now + self.config.election_timeout * 2;
+    }
+
+    /// Checks a drain. `disk_waits` is the age of the oldest unsynced write.
+    pub(super) fn drained(
+        &mut self,
+        scene: &Scene,
+        effects: &Effects,
+        status: &Status,
+        disk_waits: Duration,
+    ) -> Checked {
+        let now = scene.now;
+        if now.since(self.last_drain) > STEP {
+            self.grace = now + self.config.heartbeat;
+        }
+        let mut notes = effects.notes.iter();
+        let judged = notes.try_for_each(|note| self.noted(now, note, status, disk_waits));
+        let judged = judged.and_then(|()| match status.role {
+            RoleKind::Leader if disk_waits >= self.config.election_timeout => {
+                Err("leads with a stalled disk")
+            }
+            RoleKind::Leader => {
+                self.check_leader(now, effects, status)?;
+                self.check_waits(now, status, scene.faults)
+            }
+            _ => self.check_election(now, effects, status, disk_waits),
+        });
+        self.last_drain = now;
+        judged.or_else(|what| violated("T1", format!("node {} {what}", status.id)))
+    }
+
+    fn noted(&mut self, now: Moment, note: &Note, status: &Status, disk_waits: Duration) -> Judged {
+        let timeout = self.config.election_timeout;
+        match (note, &mut self.leading) {
+            (Note::AsksPreVotes { .. }, _) => {
+                if now < self.earliest_election {
+                    return Err("asks for pre-votes early");
+                }
+                self.earliest_election = now + timeout;
+                self.extend_wait(now);
+            }
+            (Note::Follows { .. } | Note::Voted { .. } | Note::Campaigns { .. }, _) => {
+                self.extend_wait(now);
+            }
+            (Note::Leads { .. }, leading) => *leading = Some(Leading::new(self.last_drain, now)),
+            (Note::SteppedDown { why, .. }, Some(Leading { since, .. })) => {
+                let is_answered = now.since(*since) < timeout
+                    || hears_quorum(&self.answered, now, timeout, status);
+                if *why == StepDownReason::NoQuorum && is_answered
+                    || *why == StepDownReason::DiskStalled && disk_waits < timeout
+                {
+                    return Err("steps down early");
+                }
+                self.leading = None;
+                self.extend_wait(now);
+            }
+            (Note::Members { .. }, Some(leading)) => leading.members_changed = now,
+            (Note::Transfers { to, by_priority }, Some(leading)) => {
+                if *by_priority && now.since(leading.since) < timeout * 3 {
+                    return Err("hands over early");
+                }
+                leading.transfer = Some((*to, now));
+            }
+            (Note::TransferFailed { .. }, Some(leading)) => {
+                if let Some((to, since)) = leading.transfer.take()
+                    && status.membership.voters().any(|voter| voter == to)
+                    && now.since(since) < timeout
+                {
+                    return Err("gives up a transfer early");
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn check_election(
+        &mut self,
+        now: Moment,
+        effects: &Effects,
+        status: &Status,
+        disk_waits: Duration,
+    ) -> Judged {
+        let is_installing = effects.install.is_some_and(|install| install.accept);
+        let could_lead = status.membership.votes(status.id)
+            && disk_waits < self.config.election_timeout
+            && !is_installing
+            && now >= self.grace;
+        if !could_lead {
+            self.extend_wait(now);
+        }
+        if now >= self.latest_election { Err("asks for no pre-votes") } else { Ok(()) }
+    }
+
+    fn check_leader(&mut self, now: Moment, effects: &Effects, status: &Status) -> Judged {
+        let Config { election_timeout: timeout, heartbeat, .. } = self.config;
+        let Some(leading) = &mut self.leading else { return Ok(()) };
+        let beats = |(_, message): &(NodeId, Message)| matches!(message, Message::Heartbeat { .. });
+        let deferred = effects.persist.iter().flat_map(|persist| &persist.then);
+        if effects.messages.iter().chain(deferred).any(beats) {
+            leading.last_heartbeat = now;
+        }
+        if now.since(leading.last_heartbeat) >= heartbeat {
+            return Err("sends no heartbeats");
+        }
+        if leading.transfer.is_some_and(|(_, since)| now.since(since) >= timeout) {
+            return Err("does not give up a transfer");
+        }
+        let is_excused = now < self.grace || now.since(leading.members_changed) < timeout;
+        if !is_excused && !hears_quorum(&self.heard, now, timeout, status) {
+            return Err("leads without a quorum");
+        }
+        Ok(())
+    }
+
+    /// Checks the waits before a promotion, and before a transfer by priority.
+    fn check_waits(&mut self, now: Moment, status: &Status, faults: Faults) -> Judged {
+        let Config { election_timeout: timeout, promote_after, .. } = self.config;
+        let Some(leading) = &mut self.leading else { return Ok(()) };
+        for member in &status.membership.members {
+            if member.role == MemberRole::Learner {
+                let since = *leading.learners.entry(member.id).or_insert(now);
+                if faults == Faults::Members && now.since(since) > promote_after + SLACK {
+                    return Err("does not promote a learner");
+                }
+            } else if let Some(since) = leading.learners.remove(&member.id)
+                && now.since(since) < promote_after
+            {
+                return Err("promotes a learner early");
+            }
+        }
+        // In a run without faults, one node has a priority.
+        let is_outranked = faults == Faults::None && status.priority == 0;
+        if is_outranked && now.since(leading.since) > timeout * 3 + SLACK {
+            return Err("does not hand over to a higher priority");
+        }
+        Ok(())
+    }
+}
+
+impl Leading {
+    fn new(since: Moment, now: Moment) -> Self {
+        Self {
+            since,
+            last_heartbeat: now,
+            members_changed: now,
+            transfer: None,
+            learners: BTreeMap::new(),
+        }
+    }
+}
+
+/// Whether the node and the peers with a recent time in `times` are a quorum.
+fn hears_quorum(
+    times: &BTreeMap<NodeId, Moment>,
+    now: Moment,
+    timeout: Duration,
+    own: &Status,
+) -> bool {
+    let is_recent = |id| times.get(&id).is_some_and(|at| now.since(*at) < timeout);
+    is_quorum(&own.membership, |id| id == own.id || is_recent(id))
+}
