@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use quorate_harness::proxy::Way;
 use quorate_harness::{Cluster, Setup, wait_until};
 use serde_json::{Value, json};
 
@@ -139,7 +140,7 @@ async fn an_abandoned_call_does_not_release_a_lock_that_its_retry_got_at_once() 
 
 /// A cluster in which lease 1 holds `n`, with clients of the leader and of a follower.
 async fn held_by_another() -> (Cluster, Gateway, u64, Value) {
-    let cluster = Setup::new(quorate(), 3).start();
+    let cluster = Setup::new(quorate(), 3).proxies(1).start();
     let leader = cluster.leader().await;
     let gateway = Gateway::at(cluster.endpoint(leader));
     let held = gateway.ok("/lock/lock", &contender(&gateway, 1));
@@ -163,15 +164,20 @@ async fn an_abandoned_call_that_arrives_last_leaves_the_key_of_its_retry_alone()
     for path in ["/lock/lock", "/election/campaign"] {
         let (cluster, gateway, follower, held) = held_by_another().await;
         let mut request = contender(&gateway, 2);
-        cluster.pause(follower);
-        drop(Chunks::post(cluster.endpoint(follower), path, &request));
+        let slow = Gateway::at(cluster.endpoint(follower));
+        for other in cluster.ids() {
+            cluster.net().change(Way::nodes(follower, other), |rules| rules.clogged = true);
+        }
+        let abandoned = Chunks::post(cluster.endpoint(follower), path, &request);
         request["value"] = b64("retry").into();
         thread::scope(|scope| {
             let retry = scope.spawn(|| gateway.post(path, &request));
             wait_for_contenders(&gateway, "2");
             let written = own_key(&gateway);
-            cluster.resume(follower);
-            wait_until_abandoned(&Gateway::at(cluster.endpoint(follower)));
+            drop(abandoned);
+            wait_for_watches(&slow, 0);
+            cluster.net().heal();
+            wait_until_abandoned(&slow);
             let found = own_key(&gateway);
             gateway.ok("/lock/unlock", &held);
             assert_eq!(retry.join().unwrap().0, 200);
