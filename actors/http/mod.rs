@@ -36,6 +36,7 @@ mod probes;
 mod revisions;
 mod sessions;
 mod shortcut;
+mod ttl;
 pub(crate) mod ui;
 mod writes;
 

@@ -7,10 +7,8 @@ use actix_web::http::header::{
 };
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::Bytes;
-use quorate_core::kv::{Command, ReadOp, WriteOp, drawn, require_leases};
-use quorate_core::wire::client::{
-    Append, Delete, ErrorCode, Failure, Get, LeaseOp, Op, Put, Success,
-};
+use quorate_core::kv::{Command, ReadOp, WriteOp, is_reused_id, require_leases};
+use quorate_core::wire::client::{Append, Delete, ErrorCode, Failure, Get, Op, Put, Success};
 use serde::Serialize;
 use serde_json::json;
 
@@ -20,7 +18,6 @@ use super::params::{Params, bad_request, idempotency, key_of};
 use super::revisions::{Guarded, Revisions, unwrap};
 use super::{Answer, Permit, Web, respond};
 use crate::forward::Call;
-use crate::shared::idempotency::bytes_for;
 use crate::shared::{levels, refusals};
 
 /// The query parameter that makes a write conditional.
@@ -61,8 +58,12 @@ pub(super) async fn put_key(request: &RequestHead, web: &Web, body: Payload) -> 
     if let Some(ttl_ms) = ttl_ms {
         put.lease = Box::pin(web.grant(&permit, request, ttl_ms)).await?;
     }
-    let op = Op::Put(put);
-    let outcome = web.write(&permit, request, &params, &key, op).await?;
+    let granted = ttl_ms.map(|_| put.lease);
+    let outcome = web.write(&permit, request, &params, &key, Op::Put(put)).await;
+    if let Some(lease) = granted.filter(|_| outcome.as_ref().is_err_and(is_reused_id)) {
+        Box::pin(web.revoke(&permit, lease)).await;
+    }
+    let outcome = outcome?;
     if permit.is_forwarded() {
         // The write is done, so a failure must not be reported. The tag then matches nothing.
         drop(web.learn_store(&permit).await);
@@ -147,13 +148,6 @@ fn refused(request: &RequestHead, outcome: &Guarded) -> Answer {
     })))
 }
 
-/// The lease of a put with `ttl_ms` and an `Idempotency-Key`.
-fn lease_for(key: (u64, u64), ttl_ms: u64) -> u64 {
-    let bits = bytes_for(key).first_chunk().copied().map_or(0, u64::from_le_bytes);
-    // `drawn` drops the low bits.
-    drawn(bits ^ ttl_ms.reverse_bits())
-}
-
 /// Refuses a `Content-Encoding`. The value would be stored encoded and later served as if it were
 /// plain (RFC 9110 §12.5.3, §15.5.16).
 fn encoded(request: &RequestHead) -> Option<HttpResponse> {
@@ -209,28 +203,6 @@ impl Web {
         // Boxed, so that the future of every other write stays small.
         let read = Box::pin(self.shared.execute(Call::Read(ReadOp::Get(Get::default()))));
         read.await.result.map(drop)
-    }
-
-    /// Grants a lease for one key. If the write then fails, the unused lease simply expires.
-    async fn grant(
-        &self,
-        permit: &Permit<'_>,
-        request: &RequestHead,
-        ttl_ms: u64,
-    ) -> Result<u64, Failure> {
-        LeaseOp::check_ttl(ttl_ms).map_err(bad_request)?;
-        let key = idempotency(request.headers())?;
-        let lease = if key == (0, 0) { levels::draw() } else { lease_for(key, ttl_ms) };
-        let op = Op::Lease(LeaseOp::Grant { lease, ttl_ms });
-        levels::too_new(&op, &self.shared.view).map_or(Ok(()), Err)?;
-        let value_bytes = self.shared.limits.value_bytes;
-        let op = WriteOp::GrantLease { lease, ttl_ms };
-        let command = Command::Write { session: 0, id: 0, acked: 0, value_bytes, op };
-        match self.propose(permit, &command).await?.result {
-            // An earlier attempt has granted it.
-            Err(failure) if failure.code == ErrorCode::BadRequest && key != (0, 0) => Ok(lease),
-            result => result.map(|_| lease),
-        }
     }
 
     /// The revisions of the key at which the request allows the write.

@@ -73,9 +73,14 @@ impl StateMachineActor {
         passed
     }
 
-    /// Keeps a message about watches if it must wait for the floor.
+    /// A restored store is about to skip revisions, which a watch would take for a gap.
+    fn admits_watches(&self) -> bool {
+        self.gate.is_open && !self.state.awaits_revision()
+    }
+
+    /// Keeps a message about watches if it must wait.
     pub(super) fn pass_watching(&mut self, message: Watching) -> Option<Watching> {
-        if self.gate.is_open {
+        if self.admits_watches() {
             return Some(message);
         }
         if matches!(message.what, Attention::Ended) {
@@ -88,22 +93,21 @@ impl StateMachineActor {
 
     /// Handles the waiting requests once the floor is reached.
     pub(super) fn release_held(&mut self, ctx: &mut Context<Self>) {
-        if !self.gate.is_open {
-            return;
-        }
-        if !self.gate.questions.is_empty() {
+        if self.gate.is_open && !self.gate.questions.is_empty() {
             let held = std::mem::take(&mut self.gate.questions).into_iter();
             self.handle(Query(held.map(|(_, question)| (Index(0), question)).collect()), ctx);
         }
-        for (_, message) in std::mem::take(&mut self.gate.watches) {
-            self.handle(message, ctx);
+        if self.admits_watches() {
+            for (_, message) in std::mem::take(&mut self.gate.watches) {
+                self.handle(message, ctx);
+            }
         }
     }
 
     /// Refuses the requests that have waited too long, again and again until the floor is reached.
     /// Streams go on waiting, because etcd's clients take a refused watch as final.
     pub(super) fn refuse_overdue(&mut self, ctx: &mut Context<Self>) {
-        if self.gate.is_open {
+        if self.admits_watches() {
             return;
         }
         let now = self.view.clock.now();

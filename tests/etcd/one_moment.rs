@@ -61,12 +61,21 @@ fn a_compaction_that_precedes_the_transaction_fails_it() {
 
 #[test]
 fn a_reading_transaction_does_not_mix_an_old_comparison_with_a_newer_compaction() {
-    let mut store = racing(write_of_t());
-    store.after_reads = None;
+    let store = racing(write_of_t());
     store.post("/kv/compaction", &json!({"revision": 3}));
-    store.after_reads = Some(write_of_t());
     let compare = json!({"key": b64("t"), "target": "VALUE", "value": b64("new")});
     let txn = store.post("/kv/txn", &json!({"compare": [compare], "success": [read_at(2)]}));
     assert_eq!(txn["succeeded"], Value::Null, "the log sees the newest value: {txn}");
     assert!(txn["header"].is_object(), "{txn}");
+}
+
+#[test]
+fn a_serializable_transaction_learns_of_a_compaction_without_the_log() {
+    let store = racing(write_of_t());
+    store.post("/kv/compaction", &json!({"revision": 3}));
+    let mut reads = [read_at(0), read_at(2)];
+    reads.iter_mut().for_each(|read| read["request_range"]["serializable"] = true.into());
+    let txn = store.post("/kv/txn", &json!({"success": reads}));
+    assert_eq!(txn["message"], "etcdserver: mvcc: required revision has been compacted");
+    assert_eq!(store.level.get(), None, "it made no write");
 }

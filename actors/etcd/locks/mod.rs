@@ -23,7 +23,8 @@ pub(super) async fn lock(call: &Call, request: LockRequest) -> Result<LockRespon
 }
 
 /// Removes the key that exists now. An unlock that was held up on its way must not remove the key of
-/// a later lock: it is dropped during the read if its client has left, and is too late afterwards.
+/// a later lock: it is dropped during the read if its client has left, and its delete names the
+/// revision that created the key.
 pub(super) async fn unlock(call: &Call, request: UnlockRequest) -> Result<UnlockResponse, Error> {
     let mut found = kv::range(call, requests::get(&request.key)).await?;
     let Some(held) = found.kvs.pop() else { return Ok(UnlockResponse { header: found.header }) };

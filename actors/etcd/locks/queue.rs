@@ -152,7 +152,7 @@ impl Waiter {
     }
 
     /// Reads the key, and fails if the caller has left. A call that was held up on its way notices
-    /// here that it was given up. If it is held up later, its write is based on this read and fails.
+    /// here that it was given up. If it is held up later, its write needs the key as it was read.
     async fn read_for_write(&self) -> Result<(Option<ResponseHeader>, Option<KeyValue>), Error> {
         let mut response = kv::range(&self.call, requests::get(&self.place.key)).await?;
         if self.reply.as_ref().is_none_or(Reply::is_closed) {

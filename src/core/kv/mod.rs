@@ -132,7 +132,7 @@ pub use pacemaker::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed, session_lifetime_m
 pub use read::{Listing, ReadOp, Summary};
 pub use record::{Record, RecordError};
 pub(crate) use record::{decode_reply, encode_reply};
-pub use request_hash::is_reused_id;
+pub use request_hash::{is_reused_id, lease_of_attempt};
 pub use restored::{Jump, first_revision, longest_jump};
 pub use selection::{Order, Selection};
 pub use snapshot::{Builder, Chunk};

@@ -7,7 +7,7 @@
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::command::is_drawn;
+use super::command::{drawn, is_drawn};
 use super::transaction::{Step, Transaction};
 use super::write::WriteOp;
 use crate::wire::client::{ErrorCode, Failure};
@@ -15,6 +15,20 @@ use crate::wire::client::{ErrorCode, Failure};
 /// Ends the message of a refused write. It is part of the peer protocol.
 const REUSED: &str =
     "was already used for a different request: this one was not executed, and needs a new id";
+
+/// The bits of a [drawn] lease number that do not count in the hash of a put.
+const ATTEMPT_BITS: u64 = 0xfff << 40;
+
+/// A number for the lease that a node grants for one attempt at a put. Puts whose leases have the
+/// same `request` bits count as the same request, whatever their `chance`.
+#[must_use]
+pub fn lease_of_attempt(request: u64, chance: u64) -> u64 {
+    without_attempt(drawn(request)) | (chance & ATTEMPT_BITS)
+}
+
+fn without_attempt(lease: u64) -> u64 {
+    if is_drawn(lease) { lease & !ATTEMPT_BITS } else { lease }
+}
 
 /// The hash of what a client asked for. It is stored, so the way to compute it must never change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,7 +41,7 @@ impl RequestHash {
     pub(super) fn of(op: &WriteOp) -> Self {
         let hash = if let WriteOp::Put { key, value, return_previous, lease } = op {
             // The most frequent write is hashed without a copy.
-            let key = xxh3_64_with_seed(key, *lease);
+            let key = xxh3_64_with_seed(key, without_attempt(*lease));
             xxh3_64_with_seed(value, key ^ u64::from(*return_previous))
         } else {
             xxh3_64(&super::record::encode_with_room(&as_asked(op.clone()), op.payload_bytes()))
@@ -45,6 +59,9 @@ impl RequestHash {
 fn as_asked(op: WriteOp) -> WriteOp {
     if let WriteOp::GrantLease { lease, ttl_ms } = op {
         return WriteOp::GrantLease { lease: if is_drawn(lease) { 0 } else { lease }, ttl_ms };
+    }
+    if let WriteOp::Put { key, value, return_previous, lease } = op {
+        return WriteOp::Put { key, value, return_previous, lease: without_attempt(lease) };
     }
     let WriteOp::Transaction(transaction) = op else { return op };
     let steps = |steps: Vec<Step>| {

@@ -94,13 +94,15 @@ impl<S: Store> Reader<'_, S> {
         if request.revision > header.revision {
             return Err(Error::FUTURE_REVISION);
         }
-        if request.revision <= 0 {
+        let is_current = request.revision <= 0;
+        if is_current {
             request.revision = header.revision;
         }
         // This node has applied the revision, so it need not ask the leader again.
         request.serializable = true;
         let result = ranges::read(self.store, &request).await;
-        self.lost_revision = result == Err(Error::COMPACTED);
+        // A serializable transaction must work without a leader.
+        self.lost_revision = (is_current || !self.serializable) && result == Err(Error::COMPACTED);
         let mut response = result?;
         *response.header_mut() = header;
         Ok(response)
