@@ -132,12 +132,6 @@ impl StateMachineActor {
         }
     }
 
-    /// The highest index whose questions can be answered. The backup's revision is below those of
-    /// the lost store, so a restored state answers only stale reads until it has its own.
-    fn answerable(&self) -> Index {
-        if self.state.awaits_revision() { Index(0) } else { self.state.applied() }
-    }
-
     /// Answers questions, or queues them until their index is applied. Returns those left when the
     /// time slice ends. The clock is not read after single-key reads, which are always fast.
     fn answer_for_a_while(&mut self, questions: Vec<(Index, Question)>) -> Vec<(Index, Question)> {

@@ -19,6 +19,9 @@ pub(super) mod refusal;
 pub(super) mod short;
 pub(super) mod sieve;
 
+/// The cluster's name in the built-in configuration.
+const DEFAULT_NAME: &str = "demo";
+
 /// The client addresses of the built-in configuration.
 const DEFAULT_ENDPOINTS: [&str; 3] = ["127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103"];
 /// The data directory of the built-in configuration, relative to the current directory.
@@ -52,8 +55,10 @@ fn target(common: &Common) -> Result<(Vec<String>, Option<String>), Failed> {
         return Ok((DEFAULT_ENDPOINTS.map(str::to_owned).to_vec(), named));
     }
     let config = load(common)?;
-    let endpoints = config.nodes.iter().map(|node| node.client_advertise.clone()).collect();
-    Ok((endpoints, named.or(Some(config.cluster.name))))
+    let endpoints: Vec<_> = config.nodes.iter().map(|node| node.client_advertise.clone()).collect();
+    // The shipped file stands for no file, so that commands beside it reach the playground too.
+    let is_shipped = endpoints == DEFAULT_ENDPOINTS && config.cluster.name == DEFAULT_NAME;
+    Ok((endpoints, named.or((!is_shipped).then_some(config.cluster.name))))
 }
 
 /// Strips `http://` or `ws://` from an endpoint. Neither of them turns TLS off.
