@@ -124,7 +124,8 @@ impl Model {
             None => self.execute(op.clone()),
         };
         let session = self.sessions.get_mut(&id).unwrap();
-        let is_same = *session.asked.entry(request).or_insert_with(|| op.clone()) == op;
+        let is_same = session.asked.get(&request).is_none_or(|first| *first == op);
+        session.asked.entry(request).or_insert(op);
         session.executed.insert(request, Some(result.clone()));
         // The mark never falls, even if ids arrive out of order.
         session.acked = session.mark().max(acked.min(request - 1));
