@@ -30,12 +30,6 @@ impl StateMachineActor {
         answers.add(reply, Outcome { index: self.state.applied(), result });
     }
 
-    /// The highest index whose questions can be answered. The backup's revision is below those of
-    /// the lost store, so a restored state answers only stale reads until it has its own.
-    pub(super) fn answerable(&self) -> Index {
-        if self.state.awaits_revision() { Index(0) } else { self.state.applied() }
-    }
-
     /// What a leader must apply before it may say that a revision does not exist. The client may
     /// have it from a follower that committed it first.
     pub(super) fn index_for_min_revision(&self, question: &Question) -> Index {
