@@ -56,3 +56,15 @@ fn hunt(only: &str) -> Result<bool, String> {
         .status();
     Ok(status.map_err(|error| format!("cannot run cargo: {error}"))?.success())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recorded_run_has_found_every_planted_bug() {
+        let ledger = ledger::read();
+        assert_eq!(unrecorded(&ledger), [""; 0], "run `cargo run --bin sim -- --record`");
+        assert_eq!(ledger.mutants.len(), all_bugs().count(), "a recorded bug is gone");
+    }
+}
