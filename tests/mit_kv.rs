@@ -20,7 +20,7 @@ use quorate_harness::course::{Lab, is_full, length};
 use quorate_harness::history;
 use quorate_harness::judge::judge;
 use quorate_harness::proxy::Rules;
-use quorate_harness::workload::Recorder;
+use quorate_harness::recorder::Recorder;
 use tokio::time::sleep;
 
 /// A checkpoint after a thousand entries or a mebibyte, and files of a mebibyte: the course's

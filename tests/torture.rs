@@ -1,6 +1,7 @@
 //! Torture tests: real processes under constant load, with overlapping faults of every kind. No
 //! acknowledged write may be lost or doubled, no read may be stale, and all nodes must end in the
-//! same state.
+//! same state. No lease may end early, no lock may have two holders, no watch may miss a change, and
+//! no member may go back to an older revision. The clients use the native protocol and etcd's API.
 //!
 //! ```console
 //! $ cargo test --test torture                                            # half a minute
@@ -14,14 +15,21 @@
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorate_core::client::Outcome;
+use quorate_core::wire::client::{Consistency, Get, Op, Put, Success};
 use quorate_harness::disk::Shim;
-use quorate_harness::judge::{EVERY_CALL, Judgement, judge};
+use quorate_harness::etcd::Member;
+use quorate_harness::judge::{EVERY_CALL, Judgement, judge_run};
 use quorate_harness::nemesis::{Happened, Nemesis};
-use quorate_harness::observer::{Observer, Received};
+use quorate_harness::observer::Observer;
 use quorate_harness::plan::Plan;
+use quorate_harness::proxy::{Rules, Way};
+use quorate_harness::recorder::{Record, Recorder};
 use quorate_harness::workload::Load;
 use quorate_harness::{Cluster, Setup, history, ledger};
 use quorate_sim::history::Operation;
@@ -35,6 +43,12 @@ const SHORT_GAP_MS: u64 = 700;
 const SHORT_FAULTS: u64 = 34;
 
 const NODES: u64 = 5;
+
+/// The fewest answered calls for each second of a plan.
+const ANSWERS_PER_SECOND: u64 = 100;
+
+/// How long the load may go on after the last fault.
+const PATIENCE: Duration = Duration::from_secs(90);
 
 /// Checkpoints, trimmed logs and snapshots, as often as possible.
 const SMALL_LOGS: &str = "
@@ -52,40 +66,81 @@ fn program() -> PathBuf {
     std::env::var_os("QUORATE_PROGRAM").unwrap_or_else(built).into()
 }
 
+/// What must succeed in a generated plan, besides the kinds of native call.
+const CALLS: &str = "etcd's put, etcd's get, etcd's range, etcd's delete, etcd's delete_range, \
+    etcd's compare_and_swap, etcd's transaction, etcd's lease_grant, etcd's lease_keep_alive, \
+    etcd's lock, abandoned lock call, native lock, serializable read, stale read, status, \
+    etcd's status, watch from now, relayed put, resolved write";
+
+/// The messages by which followers answer after one round trip.
+const ONE_TRIP: [&str; 4] = ["Stored", "Ask", "Offer", "Confirm"];
+
 /// The result of a run.
 struct Run {
     time: Duration,
     judgement: Judgement,
     happened: Happened,
     state: (u64, String),
-    received: Received,
+    events: usize,
+    /// How often each situation occurred.
+    covered: BTreeMap<String, u64>,
 }
 
-/// Runs a plan against real processes and checks the history.
-async fn run(plan: &Plan) -> Run {
+/// Runs a plan against real processes and checks the history. The load goes on after the last fault
+/// until it has `answers` and has reached the `needed` situations, for which a busy machine takes
+/// longer.
+async fn run(plan: &Plan, answers: u64, needed: &[&str]) -> Run {
     let shim = Shim::compile().unwrap();
     let setup = Setup::new(&program(), plan.nodes).proxies(plan.seed).disk_faults(shim);
     let mut cluster = setup.more(SMALL_LOGS).start();
     cluster.leader().await;
     let started = Instant::now();
-    let nodes: Vec<String> = (1..=plan.nodes).map(|id| cluster.addresses_of(id).1).collect();
-    let observer = Observer::start(&nodes, plan.seed);
-    let load = Load::start(&cluster.endpoints(), &plan.workload, plan.seed);
+    let recorder = Arc::new(Recorder::default());
+    let observer = Observer::start(&cluster, plan.seed, &recorder);
+    let load = Load::start(&cluster, &plan.workload, plan.seed, &recorder);
     let happened = Nemesis::new(&mut cluster, plan.seed).run(plan).await;
-    let recorder = load.stop().await;
+    let is_enough =
+        || recorder.acked() >= answers && missing(&recorder.record().covered, needed).is_empty();
+    let deadline = Instant::now() + PATIENCE;
+    while !is_enough() && Instant::now() < deadline {
+        recorder.next_ack(PATIENCE).await;
+    }
+    load.stop().await;
     let time = started.elapsed();
-    let calm = calm_client(&cluster).await;
-    recorder.read_all(&calm).await;
-    let last = calm.put("the end", "of all writes").await.unwrap();
-    let (received, missed) = observer.finish(last.revision).await;
+    let record = finish(&cluster, &recorder, observer).await;
     let state = cluster.settled().await;
-    let operations = recorder.history();
-    history::keep_if_asked(&operations);
-    let mut judgement = judge(&operations, EVERY_CALL);
-    judgement.failures.extend(missed);
+    history::keep_if_asked(&record.operations);
+    let mut judgement = judge_run(&record, EVERY_CALL);
     judgement.failures.extend(happened.failures.iter().cloned());
-    keep_history(&judgement, &operations, plan);
-    Run { time, judgement, happened, state, received }
+    keep_history(&judgement, &record.operations, plan);
+    let events = record.changes.iter().map(|change| change.events.len()).sum();
+    let mut covered = record.covered;
+    let messages = cluster.net().total();
+    covered.extend(ONE_TRIP.map(|it| (it.into(), messages.of(it))));
+    covered.insert("expired lease".into(), judgement.expired_leases);
+    Run { time, judgement, happened, state, events, covered }
+}
+
+/// Reads every key, and waits until the watches have all changes.
+async fn finish(cluster: &Cluster, recorder: &Recorder, observer: Observer) -> Record {
+    let calm = calm_client(cluster).await;
+    recorder.read_all(&calm).await;
+    let last = recorder.call(0, &calm, put("last", "of all writes")).await;
+    let Outcome::Done(Success::Put { revision, .. }) = last else { panic!("{last:?}") };
+    observer.finish(revision).await;
+    std::mem::take(&mut recorder.record())
+}
+
+fn missing<'a>(covered: &BTreeMap<String, u64>, needed: &[&'a str]) -> Vec<&'a str> {
+    needed
+        .iter()
+        .copied()
+        .filter(|name| covered.get(*name).is_none_or(|times| *times == 0))
+        .collect()
+}
+
+fn put(key: &'static str, value: &'static str) -> Op {
+    Op::Put(Put { key: key.into(), value: value.into(), ..Put::default() })
 }
 
 async fn calm_client(cluster: &Cluster) -> quorate_client::Client {
@@ -117,7 +172,7 @@ impl Run {
             "torture: {} faults of {} kinds in {:.0} s ({}); {operations} operations ({:.0} \
              acknowledged a second), {} acknowledged, {unknown} unknown, {} refused; {lost} lost, \
              {doubled} doubled, {stale} stale; longest outage {longest_outage_ms} ms; {} events \
-             received, in {} parts; state {} at {} on all nodes",
+             received; state {} at {} on all nodes; covered: {:?}",
             self.happened.faults(),
             self.happened.kinds.len(),
             self.time.as_secs_f64(),
@@ -125,11 +180,17 @@ impl Run {
             self.rate(),
             self.judgement.all_acked(),
             self.judgement.refused,
-            self.received.events,
-            self.received.restarts + 1,
+            self.events,
             self.state.1,
             self.state.0,
+            self.covered,
         )
+    }
+
+    /// A run proves nothing about a situation that it never reached.
+    fn assert_covers(&self, situations: &[&str]) {
+        let missing = missing(&self.covered, situations);
+        assert!(missing.is_empty(), "the run never reached: {missing:?}");
     }
 
     #[expect(clippy::cast_precision_loss, reason = "for people")]
@@ -182,14 +243,20 @@ static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 async fn mixed_faults_lose_nothing_double_nothing_and_show_nothing_stale() {
     let _alone = ONE_AT_A_TIME.lock().await;
     let plan = plan();
-    let run = run(&plan).await;
+    let is_generated = std::env::var_os("QUORATE_TORTURE_PLAN").is_none();
+    let calls: Vec<&str> = CALLS.split(", ").filter(|_| is_generated).collect();
+    let answers = plan.run_ms * ANSWERS_PER_SECOND / 1_000;
+    let run = run(&plan, answers, &calls).await;
     println!("{}", run.line());
     if std::env::var_os("QUORATE_TORTURE_LEDGER").is_some() {
         ledger::add(run.ledger_row(&plan));
     }
     run.judgement.assert_ok();
+    if is_generated {
+        run.assert_covers(&[&calls[..], &ONE_TRIP, &["expired lease"]].concat());
+    }
     assert!(run.happened.kinds.len() >= 14 || !plan.more.is_empty(), "too few kinds of faults");
-    assert!(run.rate() > 100.0, "{:.0} operations a second", run.rate());
+    assert!(run.judgement.all_acked() >= answers, "fewer than {answers} calls were answered");
 }
 
 /// Runs the plans in `tests/harness/plans`. Those without `more` also run in the simulator.
@@ -202,8 +269,40 @@ async fn the_stored_fault_plans_pass() {
     paths.sort();
     for path in paths {
         let plan = Plan::read(&path);
-        let run = run(&plan).await;
+        let run = run(&plan, 0, &[]).await;
         println!("{}: {}", path.file_stem().unwrap().to_string_lossy(), run.line());
         run.judgement.assert_ok();
+        if plan.distance_ms > 0 {
+            // With three nodes, the leader and a follower need nobody to confirm.
+            run.assert_covers(&ONE_TRIP[..3]);
+        }
     }
+}
+
+/// The control: if the judge accepted this, its verdict on etcd's API would mean nothing.
+#[tokio::test]
+async fn serializable_reads_that_are_passed_off_as_linearizable_are_rejected() {
+    let _alone = ONE_AT_A_TIME.lock().await;
+    let setup = Setup::new(&program(), 3).more("[raft]\nelection_timeout_ms = 2_000\n");
+    let cluster = setup.proxies(1).start();
+    let leader = cluster.leader().await;
+    let recorder = Arc::default();
+    let observer = Observer::start(&cluster, 1, &recorder);
+    let [writer, reader] =
+        [leader, leader % 3 + 1].map(|id| Member::new(id, &cluster.addresses[&id], &recorder));
+    let get = |consistency| Op::Get(Get { key: "key".into(), consistency, ..Get::default() });
+    writer.call(1, &put("key", "old")).await;
+    reader.call(2, &get(Consistency::Linearizable)).await;
+    let clogged = Rules { clogged: true, ..Rules::default() };
+    cluster.net().set(Way::nodes(writer.id, reader.id), clogged);
+    writer.call(1, &put("key", "new")).await;
+    reader.call(2, &get(Consistency::Stale)).await;
+    cluster.net().heal();
+    let mut record = finish(&cluster, &recorder, observer).await;
+    judge_run(&record, &["put", "get"]).assert_ok();
+
+    let serializable = record.operations.iter_mut().find(|it| it.op == get(Consistency::Stale));
+    serializable.unwrap().op = get(Consistency::Linearizable);
+    let judgement = judge_run(&record, &[]);
+    assert_eq!(judgement.stale, 1, "{judgement:?}");
 }

@@ -121,9 +121,19 @@ impl Frame {
 /// A message's name as in the Raft paper, such as `RequestVote` or `AppendEntries`.
 #[must_use]
 pub fn kind(message: &Message) -> String {
+    name_of(message)
+}
+
+/// The step of a `Shortcut` message, such as `Stored` or `Offer`.
+pub(crate) fn shortcut(message: &Message) -> Option<String> {
+    let Message::Shortcut { step, .. } = message else { return None };
+    Some(name_of(step))
+}
+
+fn name_of(variant: &impl std::fmt::Debug) -> String {
     let mut name = Name(String::new());
     // The name is the first word of what `Debug` prints; the writer refuses the rest.
-    let _ = write!(name, "{message:?}");
+    let _ = write!(name, "{variant:?}");
     name.0
 }
 

@@ -13,7 +13,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use super::frame::{Frame, kind};
+use super::frame::{Frame, kind, shortcut};
 use super::rules::Rules;
 use super::{Connection, Shared, Way};
 
@@ -189,8 +189,8 @@ impl Pump {
         };
         let kinds: Vec<String> = messages.iter().map(kind).collect();
         self.shared.count(self.way, |counts| {
-            for kind in &kinds {
-                *counts.messages.entry(kind.clone()).or_default() += 1;
+            for kind in kinds.iter().cloned().chain(messages.iter().filter_map(shortcut)) {
+                *counts.messages.entry(kind).or_default() += 1;
             }
         });
         if rules.hold.is_empty() && rules.late_replies.is_none() {

@@ -132,7 +132,8 @@ pub struct Counts {
     pub frames: u64,
     /// Bytes that were passed on, with the frames' headers.
     pub bytes: u64,
-    /// Messages between nodes by kind, including those that were not delivered.
+    /// Messages between nodes by kind, including those that were not delivered. A `Shortcut` also
+    /// counts under the name of its step.
     pub messages: BTreeMap<String, u64>,
     /// Frames that were dropped.
     pub dropped: u64,

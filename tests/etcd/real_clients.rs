@@ -30,7 +30,8 @@ fn tool(variable: &str, name: &str, needs: &[&str]) -> Option<PathBuf> {
         return Some(name.into());
     }
     // Unlike `eprintln!`, this is shown for a test that passes.
-    writeln!(std::io::stderr(), "SKIPPED: `{name}` is missing, or one of {needs:?}").unwrap();
+    let notice = format!("SKIPPED: this test needs {}\n", [&[name], needs].concat().join(" and "));
+    std::io::stderr().write_all(notice.as_bytes()).unwrap();
     None
 }
 

@@ -15,9 +15,10 @@
 //! | `invoked_ns` | when it was called, in nanoseconds on one monotonic clock of all clients, cut to microseconds |
 //! | `ended_ns` | when it was answered or given up, on the same clock; null if the run ended before |
 //! | `outcome` | `ok`: it took effect once, between the two times. `failed`: it did not and never will; an unanswered read also counts as failed. `unknown`: a write that took effect once at any time after its call, or does later, or never |
-//! | `result` | with `ok`: the answer, by the names of `docs/protocol.md` |
+//! | `result` | with `ok`: the answer, by the names of `docs/protocol.md`. An answer of etcd's API has no `index` |
 //! | `reason` | otherwise: a human-readable cause |
 //!
+//! Calls on several keys, keys that a lease may delete and reads at old revisions are left out.
 //! Keys and values that are not UTF-8 are `{"hex": "00ff"}`.
 
 use std::fs::File;
@@ -28,6 +29,7 @@ use bytes::Bytes;
 use quorate_core::client::Outcome;
 use quorate_core::wire::client::{Expect, KeyValue, Op, Success};
 use quorate_sim::history::Operation;
+use quorate_sim::tenant::is_leased;
 use serde_json::{Map, Value, json};
 
 /// Writes a history under the running test's name, if `QUORATE_HISTORY` is set.
@@ -61,8 +63,12 @@ fn write_to(file: File, history: &[Operation]) {
     file.flush().expect("the history can be written");
 }
 
-/// Converts a call to a JSON line. Returns `None` if the call is not about a key.
+/// Converts a call to a JSON line. Returns `None` if the call is left out.
 fn line(operation: &Operation) -> Option<Value> {
+    let is_past = matches!(&operation.op, Op::Get(get) if get.revision != 0);
+    if is_past || is_leased(operation.op.key()?) {
+        return None;
+    }
     let mut line = arguments(&operation.op)?;
     line.insert("client".into(), operation.client.into());
     line.insert("op".into(), operation.op.name().into());
@@ -151,6 +157,9 @@ fn result(success: &Success) -> Option<Value> {
     };
     if let Some(previous) = previous_entry {
         result["previous"] = previous.as_ref().map(entry).into();
+    }
+    if result["index"] == 0 {
+        result.as_object_mut()?.remove("index");
     }
     Some(result)
 }

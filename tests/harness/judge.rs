@@ -5,6 +5,9 @@
 //! order explains every answer. If that is undecided, Wing and Gong's search looks for any valid
 //! order. Finally, the unique tokens in the last reads are counted. An undecided verdict is a
 //! failure, and so is a kind of call that never succeeded.
+//!
+//! A torture run also has every change of the store, which makes the witness check exact, and adds
+//! the rules for leases, locks and single members: see [`judge_run`].
 
 use std::collections::BTreeMap;
 
@@ -15,7 +18,11 @@ use quorate_sim::history::wgl::Verdict;
 use quorate_sim::history::witness::{Rule, Violation};
 use quorate_sim::history::{Operation, wgl, witness};
 
-use crate::workload::TOKENS;
+use crate::recorder::Record;
+use crate::workload::{TOKENS, is_lock_key};
+
+mod members;
+mod timed;
 
 /// The most search steps for one key.
 const SEARCH_STEPS: u64 = 2_000_000;
@@ -27,7 +34,7 @@ pub const EVERY_CALL: &[&str] =
 /// The result of checking a history.
 #[derive(Clone, Debug, Default)]
 pub struct Judgement {
-    /// How many calls there were.
+    /// How many calls there were. No figure counts the reads that may be stale.
     pub operations: u64,
     /// How many calls succeeded, by operation name.
     pub acked: BTreeMap<&'static str, u64>,
@@ -43,6 +50,8 @@ pub struct Judgement {
     pub refused_and_there: u64,
     /// Reads that returned outdated data.
     pub stale: u64,
+    /// Leases that were seen to end without a revocation.
+    pub expired_leases: u64,
     /// The longest time between two successes, in milliseconds.
     pub longest_outage_ms: u64,
     /// All violations found. The history passes if this is empty.
@@ -75,10 +84,37 @@ impl Judgement {
 /// `needed` must have succeeded at least once.
 #[must_use]
 pub fn judge(history: &[Operation], needed: &[&str]) -> Judgement {
-    judge_within(history, needed, SEARCH_STEPS)
+    let mut judgement = count(history, needed);
+    match witness::check(history) {
+        Ok(_) => {}
+        Err(violation) if violation.rule == Rule::Decidable => {
+            search(history, SEARCH_STEPS, &mut judgement);
+        }
+        Err(violation) => judgement.add(&violation),
+    }
+    judgement
 }
 
-fn judge_within(history: &[Operation], needed: &[&str], steps: u64) -> Judgement {
+/// Like [`judge`], for a run that has recorded every change. It covers calls on several keys and
+/// calls of etcd's API too. Besides, no lease may end early, no lock may have two holders, and no
+/// member may go back to an older revision.
+#[must_use]
+pub fn judge_run(record: &Record, needed: &[&str]) -> Judgement {
+    let mut judgement = count(&record.operations, needed);
+    let checked = witness::check_with_changes(&record.operations, &record.changes, is_lock_key);
+    if let Err(violation) = checked {
+        judgement.add(&violation);
+    }
+    let ends = timed::Ends::of(record);
+    judgement.expired_leases = ends.expired_leases();
+    judgement.failures.extend(record.failures.iter().cloned());
+    judgement.failures.extend(ends.early_leases());
+    judgement.failures.extend(ends.broken_locks());
+    judgement.failures.extend(members::steps_back(&record.served));
+    judgement
+}
+
+fn count(history: &[Operation], needed: &[&str]) -> Judgement {
     let mut judgement = tally(history);
     for name in needed {
         if !judgement.acked.contains_key(name) {
@@ -86,23 +122,13 @@ fn judge_within(history: &[Operation], needed: &[&str], steps: u64) -> Judgement
         }
     }
     count_tokens(history, &mut judgement);
-    match witness::check(history) {
-        Ok(_) => {}
-        Err(violation) if violation.rule == Rule::Decidable => {
-            search(history, steps, &mut judgement);
-        }
-        Err(violation) => {
-            judgement.stale += u64::from(is_stale_read(&violation));
-            judgement.failures.push(format!("violation: {violation}"));
-        }
-    }
     judgement
 }
 
 fn is_stale_read(violation: &Violation) -> bool {
     let accused = violation.operations.last();
     violation.rule == Rule::RealTime
-        && accused.is_some_and(|operation| matches!(operation.op, Op::Get(_)))
+        && accused.is_some_and(|operation| matches!(operation.op, Op::Get(_) | Op::Range(_)))
 }
 
 /// Searches for any valid order. Used when the servers' order is not enough to decide.
@@ -119,9 +145,11 @@ fn search(history: &[Operation], steps: u64, judgement: &mut Judgement) {
 }
 
 fn tally(history: &[Operation]) -> Judgement {
-    let mut judgement = Judgement { operations: history.len() as u64, ..Judgement::default() };
+    let mut judgement = Judgement::default();
     let mut successes = Vec::new();
-    for operation in history {
+    // Stale reads succeed during an outage too.
+    for operation in history.iter().filter(|operation| !operation.is_stale_read()) {
+        judgement.operations += 1;
         match &operation.outcome {
             Some(Outcome::Done(_)) => {
                 *judgement.acked.entry(operation.op.name()).or_default() += 1;
@@ -181,6 +209,11 @@ fn count_tokens(history: &[Operation], judgement: &mut Judgement) {
 }
 
 impl Judgement {
+    fn add(&mut self, violation: &Violation) {
+        self.stale += u64::from(is_stale_read(violation));
+        self.failures.push(format!("violation: {violation}"));
+    }
+
     fn count_key(&mut self, key: &Bytes, tokens: &Tokens<'_>) {
         if !tokens.was_read {
             self.failures.push(format!("coverage: {key:?} was never read"));

@@ -13,9 +13,9 @@
 //! * [`disk`] makes a process's syncs and writes fail or wait, and shifts its wall clock.
 //! * [`plan`] describes faults as data, and [`nemesis`] injects them.
 //! * [`bare`] has misbehaving clients, and measures a process's memory.
-//! * [`grpc`] is a client of etcd's API.
 //! * [`browser`] drives a real browser, for the web UI.
-//! * [`workload`] records client calls and their answers, and [`judge`] checks them.
+//! * [`workload`] runs clients, [`recorder`] keeps their answers, and [`judge`] checks them.
+//! * [`grpc`] is a client of etcd's API, and [`etcd`] makes a workload's calls with it.
 //! * [`observer`] watches all keys and checks that no change is missed.
 //! * [`history`] writes the recorded calls to a file, for independent checkers.
 //!
@@ -33,6 +33,7 @@ mod cli;
 pub mod cluster;
 pub mod course;
 pub mod disk;
+pub mod etcd;
 pub mod grpc;
 pub mod history;
 pub mod judge;
@@ -43,6 +44,7 @@ pub mod nemesis;
 pub mod observer;
 pub mod plan;
 pub mod playground;
+pub mod recorder;
 mod running;
 mod wait;
 pub mod workload;

@@ -137,6 +137,7 @@ impl<'a> Nemesis<'a> {
 
     /// Runs a plan, then clears all faults and starts every node.
     pub async fn run(mut self, plan: &Plan) -> Happened {
+        self.spread(plan.distance_ms);
         let started = Instant::now();
         for (at_ms, fault) in plan.in_order() {
             self.at(started + Duration::from_millis(at_ms), Step::Begin(fault));

@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 
 mod draw;
 
+/// The longest constant delay of a link in a generated plan.
+const DISTANCE_MS: u64 = 8;
+
 /// A workload and a schedule of faults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
@@ -21,6 +24,10 @@ pub struct Plan {
     pub nodes: u64,
     /// How long clients work, at least, in milliseconds.
     pub run_ms: u64,
+    /// Each direction between two nodes has its own constant delay, from 1 ms up to this many.
+    /// Followers then answer after one round trip. With 0, the links have no delay.
+    #[serde(default)]
+    pub distance_ms: u64,
     /// What clients do.
     #[serde(default = "workload")]
     pub workload: Workload,
@@ -191,6 +198,7 @@ impl Plan {
             seed,
             nodes,
             run_ms: faults * gap_ms,
+            distance_ms: DISTANCE_MS,
             workload: workload(),
             faults: Vec::new(),
             more: Vec::new(),
@@ -232,9 +240,9 @@ pub fn workload() -> Workload {
         bank_percent: 0,
         heirs_per_mille: 0,
         stranger_percent: 0,
-        relay_percent: 0,
-        resolved_percent: 0,
-        lease_percent: 0,
+        relay_percent: 36,
+        resolved_percent: 80,
+        lease_percent: 20,
         line_percent: 0,
         wardens: 0,
         limited_tokens: false,

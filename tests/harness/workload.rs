@@ -1,145 +1,49 @@
-//! Runs concurrent clients on a few keys, and records their calls and answers on one monotonic
-//! clock.
+//! Runs the concurrent clients of a torture run.
 //!
-//! The simulator's [`Habits`] choose the calls. Each client also appends unique tokens to keys of
-//! its own that are never overwritten, so lost and doubled writes can be counted at the end.
+//! | clients | what they do |
+//! |---|---|
+//! | the plan's native clients | follow the leader, are relayed by a follower, or read at one node |
+//! | one client of etcd's API at each member | the same calls on the same keys, as far as that API has them |
+//! | `contenders.rs` | compete for a native lock, and for one of etcd's Lock service |
+//! | `probes.rs` | ask each member for what it answers from its own state |
+//!
+//! `choices.rs` chooses the calls.
 
-use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_client::{Client, Error};
+use quorate_client::{Builder, Client, Error};
 use quorate_core::client::Outcome;
-use quorate_core::wire::client::{Append, ErrorCode, Failure, Get, Op};
-use quorate_sim::chance::Chance;
-use quorate_sim::habits::Habits;
-use quorate_sim::history::Operation;
+use quorate_core::wire::client::Op;
 use quorate_sim::plan::Workload;
 use tokio::task::JoinHandle;
 
-use crate::wait::wait_for;
+use crate::Cluster;
+use crate::etcd::Member;
+use crate::recorder::{Recorder, outcome};
+use choices::Chooser;
+pub use choices::TOKENS;
+pub use contenders::is_lock_key;
 
-/// The prefix of the keys that hold tokens.
-pub const TOKENS: &str = "t";
+mod choices;
+mod contenders;
+mod probes;
 
-/// The most tokens in one key, so that values stay short.
-const TOKENS_PER_KEY: u64 = 300;
+/// Added to a member's id, it gives the number of its client of etcd's API.
+const ETCD_CLIENTS: u64 = 100;
 
-/// The client number used for the final reads.
-const READER: u64 = 1_000_000;
+/// The percentage of writes that a client gives up early, if it resolves unknown outcomes.
+const IMPATIENT_PERCENT: u64 = 10;
 
-/// The percentage of calls that append a token.
-const TOKEN_PERCENT: u64 = 15;
-
-/// Records client calls and their outcomes.
-#[derive(Debug)]
-pub struct Recorder {
-    started: Instant,
-    history: Mutex<Vec<Operation>>,
-    acked: AtomicU64,
-}
-
-impl Default for Recorder {
-    fn default() -> Self {
-        Self { started: Instant::now(), history: Mutex::default(), acked: AtomicU64::new(0) }
-    }
-}
-
-impl Recorder {
-    /// Makes a call and records it with its outcome.
-    ///
-    /// # Errors
-    /// If the client's call fails.
-    pub async fn call(&self, number: u64, client: &Client, op: Op) -> Outcome {
-        self.call_within(number, client, op, None).await
-    }
-
-    /// Like [`Recorder::call`], with its own deadline.
-    pub async fn call_within(
-        &self,
-        number: u64,
-        client: &Client,
-        op: Op,
-        deadline: Option<Duration>,
-    ) -> Outcome {
-        let invoked = self.now();
-        let outcome = outcome(client.call(op.clone(), deadline).await);
-        let ended = Some(self.now());
-        if matches!(outcome, Outcome::Done(_)) {
-            self.acked.fetch_add(1, Ordering::SeqCst);
-        }
-        let noted = Some(outcome.clone());
-        self.history.lock().unwrap_or_else(PoisonError::into_inner).push(Operation {
-            client: number,
-            invoked,
-            ended,
-            op,
-            outcome: noted,
-        });
-        outcome
-    }
-
-    /// Reads every key that any call has used.
-    ///
-    /// # Panics
-    /// If a key cannot be read within the client's deadline.
-    pub async fn read_all(&self, client: &Client) {
-        let keys: BTreeSet<Bytes> =
-            self.history().iter().filter_map(|operation| operation.op.key().cloned()).collect();
-        for key in keys {
-            let get = Op::Get(Get { key, ..Get::default() });
-            let outcome = self.call(READER, client, get.clone()).await;
-            assert!(matches!(outcome, Outcome::Done(_)), "{get:?} ended with {outcome:?}");
-        }
-    }
-
-    /// The calls recorded so far.
-    #[must_use]
-    pub fn history(&self) -> Vec<Operation> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// How many calls were answered.
-    #[must_use]
-    pub fn acked(&self) -> u64 {
-        self.acked.load(Ordering::SeqCst)
-    }
-
-    /// Waits until another call is answered, and returns how long that took.
-    pub async fn next_ack(&self, within: Duration) -> Duration {
-        let started = Instant::now();
-        let before = self.acked();
-        wait_for("answered call", within, async || (self.acked() != before).then_some(())).await;
-        started.elapsed()
-    }
-
-    fn now(&self) -> u64 {
-        u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX)
-    }
-}
-
-/// Converts a client's result back to the session's outcome.
-fn outcome(result: Result<quorate_client::Success, Error>) -> Outcome {
-    match result {
-        Ok(success) => Outcome::Done(success),
-        Err(Error::NotExecuted { code, message, .. }) => {
-            Outcome::NotExecuted(Failure::new(code, message))
-        }
-        Err(Error::Compacted { message, .. }) => {
-            Outcome::NotExecuted(Failure::new(ErrorCode::Compacted, message))
-        }
-        Err(Error::Unreachable { reason }) => Outcome::Unreachable { reason },
-        Err(Error::Unknown { session, id, reason }) => Outcome::Unknown { session, id, reason },
-    }
-}
+/// The longest wait of such a write.
+const IMPATIENT_US: u64 = 20_000;
 
 /// Clients that make calls until they are stopped.
 #[derive(Debug)]
 pub struct Load {
-    /// Records the clients' calls.
-    pub recorder: Arc<Recorder>,
+    recorder: Arc<Recorder>,
+    seed: u64,
     stop: Arc<AtomicBool>,
     tasks: Vec<JoinHandle<()>>,
 }
@@ -147,111 +51,170 @@ pub struct Load {
 impl Load {
     /// Starts the clients of a plan.
     #[must_use]
-    pub fn start(endpoints: &[String], workload: &Workload, seed: u64) -> Self {
-        let recorder = Arc::new(Recorder::default());
-        let stop = Arc::new(AtomicBool::new(false));
-        let mut tasks = Vec::new();
+    pub fn start(
+        cluster: &Cluster,
+        workload: &Workload,
+        seed: u64,
+        recorder: &Arc<Recorder>,
+    ) -> Self {
+        let recorder = Arc::clone(recorder);
+        let mut load = Self { recorder, seed, stop: Arc::default(), tasks: Vec::new() };
         for number in 1..=workload.clients {
-            let is_stuck = number * 100 <= workload.clients * workload.stuck_percent;
-            let (known, workload) = if is_stuck {
-                stuck(endpoints, workload, number)
-            } else {
-                (endpoints.to_vec(), workload.clone())
-            };
-            let client = Client::builder()
-                .endpoints(known)
-                .pinned(is_stuck)
-                .deadline(Duration::from_millis(workload.deadline_ms))
-                .silence(Duration::from_millis(workload.silence_ms))
-                .seed(seed.wrapping_add(number))
-                .start()
-                .expect("there are endpoints");
-            let worker = Arc::new(Worker {
-                number,
-                client,
-                workload,
-                is_stuck,
-                recorder: Arc::clone(&recorder),
-                chooser: Mutex::new(Chooser::new(seed, number)),
-            });
-            for _ in 0..worker.workload.outstanding {
-                let worker = Arc::clone(&worker);
-                let stop = Arc::clone(&stop);
-                tasks.push(tokio::spawn(async move {
-                    while !stop.load(Ordering::SeqCst) {
-                        worker.work().await;
-                    }
-                }));
-            }
+            load.start_native(cluster.endpoints(), workload, number);
         }
-        Self { recorder, stop, tasks }
+        for member in load.members(cluster) {
+            load.start_worker(ETCD_CLIENTS + member.id, Link::Etcd(member), workload.clone());
+        }
+        contenders::start(&mut load, cluster, workload);
+        probes::start(&mut load, cluster);
+        load
     }
 
     /// Stops the load and waits for the calls in flight.
-    pub async fn stop(self) -> Arc<Recorder> {
+    pub async fn stop(self) {
         self.stop.store(true, Ordering::SeqCst);
         for task in self.tasks {
             task.await.expect("a client's task ends by itself");
         }
-        self.recorder
+    }
+
+    /// The first clients are stuck at one node, and the last ones are relayed.
+    fn start_native(&mut self, mut endpoints: Vec<String>, workload: &Workload, number: u64) {
+        let is_among = |place: u64, percent| place * 100 <= workload.clients * percent;
+        let first = usize::try_from(number).unwrap_or(0) % endpoints.len().max(1);
+        endpoints.rotate_left(first);
+        let builder = self.builder(workload, number);
+        let start = |builder: Builder| builder.start().expect("there are endpoints");
+        let mut workload = workload.clone();
+        let link = if is_among(number, workload.stuck_percent) {
+            // It reads, so that followers serve requests too.
+            workload = Workload { read_percent: 100, lease_percent: 0, ..workload };
+            Link::Stuck(start(builder.endpoints(endpoints.drain(..1)).pinned(true)))
+        } else if is_among(workload.clients + 1 - number, workload.relay_percent) {
+            Link::Relayed(start(builder.endpoints(endpoints).relay(true)))
+        } else {
+            Link::Free(start(builder.endpoints(endpoints)))
+        };
+        self.start_worker(number, link, workload);
+    }
+
+    fn start_worker(&mut self, number: u64, link: Link, workload: Workload) {
+        let recorder = Arc::clone(&self.recorder);
+        let chooser = Mutex::new(Chooser::new(self.seed, number));
+        let worker = Arc::new(Worker { number, link, workload, recorder, chooser });
+        for _ in 0..worker.workload.outstanding {
+            self.repeat(Arc::clone(&worker));
+        }
+    }
+
+    fn builder(&self, workload: &Workload, number: u64) -> Builder {
+        Client::builder()
+            .deadline(Duration::from_millis(workload.deadline_ms))
+            .silence(Duration::from_millis(workload.silence_ms))
+            .seed(self.seed.wrapping_add(number))
+    }
+
+    /// A new connection to each member.
+    fn members(&self, cluster: &Cluster) -> Vec<Member> {
+        let member = |(id, address): (&u64, &String)| Member::new(*id, address, &self.recorder);
+        cluster.addresses.iter().map(member).collect()
+    }
+
+    fn repeat(&mut self, mut client: impl Round) {
+        let stop = Arc::clone(&self.stop);
+        self.tasks.push(tokio::spawn(async move {
+            while !stop.load(Ordering::SeqCst) {
+                client.round().await;
+            }
+        }));
     }
 }
 
-/// The endpoint and workload of a client that is pinned to one node. It reads, so that followers
-/// serve requests too.
-fn stuck(endpoints: &[String], workload: &Workload, number: u64) -> (Vec<String>, Workload) {
-    let place = usize::try_from(number).unwrap_or(0) % endpoints.len().max(1);
-    let known = endpoints.get(place).cloned().into_iter().collect();
-    (known, Workload { read_percent: 100, ..workload.clone() })
+/// What a client does again and again.
+trait Round: Send + 'static {
+    fn round(&mut self) -> impl Future<Output = ()> + Send;
+}
+
+/// How a client reaches the cluster.
+enum Link {
+    Free(Client),
+    Relayed(Client),
+    Stuck(Client),
+    Etcd(Member),
 }
 
 /// One client.
 struct Worker {
     number: u64,
-    is_stuck: bool,
-    client: Client,
+    link: Link,
     workload: Workload,
     recorder: Arc<Recorder>,
     chooser: Mutex<Chooser>,
 }
 
-impl Worker {
-    async fn work(&self) {
-        let generation =
-            self.recorder.acked() / (self.workload.calls_per_key * self.workload.keys).max(1);
-        let (op, pause) = self.choose(generation);
+impl Round for Arc<Worker> {
+    async fn round(&mut self) {
+        let pause = self.chooser().habits.pause(&self.workload);
         tokio::time::sleep(Duration::from_micros(pause)).await;
-        let outcome = self.recorder.call(self.number, &self.client, op.clone()).await;
-        let mut chooser = self.chooser.lock().unwrap_or_else(PoisonError::into_inner);
-        chooser.habits.learn(&op, &outcome);
-    }
-
-    fn choose(&self, generation: u64) -> (Op, u64) {
-        let mut chooser = self.chooser.lock().unwrap_or_else(PoisonError::into_inner);
-        let pause = chooser.habits.pause(&self.workload);
-        if !self.is_stuck && chooser.chance.percent(TOKEN_PERCENT) {
-            return (chooser.token(self.number), pause);
+        let op = self.choose();
+        let outcome = match &self.link {
+            Link::Etcd(member) => member.call(self.number, &op).await,
+            Link::Stuck(client) => self.recorder.call(self.number, client, op.clone()).await,
+            Link::Free(client) | Link::Relayed(client) => {
+                self.recorder.note(self.number, &op, self.call_and_resolve(client, &op)).await
+            }
+        };
+        self.chooser().habits.learn(&op, &outcome);
+        if let (Link::Relayed(client), Op::Put(_), Outcome::Done(_)) = (&self.link, &op, &outcome)
+            && is_at_a_follower(client).await == Ok(true)
+        {
+            self.recorder.cover("relayed put");
         }
-        (chooser.habits.next(&self.workload, generation), pause)
     }
 }
 
-/// Chooses one client's calls.
-struct Chooser {
-    habits: Habits,
-    chance: Chance,
-    tokens: u64,
+impl Worker {
+    fn choose(&self) -> Op {
+        let Workload { calls_per_key, keys, .. } = self.workload;
+        let generation = self.recorder.acked() / (calls_per_key * keys).max(1);
+        let mut chooser = self.chooser();
+        if matches!(self.link, Link::Stuck(_)) {
+            return chooser.habits.next(&self.workload, generation);
+        }
+        loop {
+            let op = chooser.next(&self.workload, generation);
+            if !matches!(self.link, Link::Etcd(_)) || Member::has(&op) {
+                return op;
+            }
+        }
+    }
+
+    /// The answer of `resolve` is judged as if the call itself had returned it.
+    async fn call_and_resolve(&self, client: &Client, op: &Op) -> Outcome {
+        let resolves =
+            op.is_write() && self.chooser().chance.percent(self.workload.resolved_percent);
+        // Faults alone leave few outcomes unknown, because the client retries.
+        let is_impatient = resolves && self.chooser().chance.percent(IMPATIENT_PERCENT);
+        let deadline = is_impatient.then(|| self.chooser().chance.between(1, IMPATIENT_US));
+        let result = client.call(op.clone(), deadline.map(Duration::from_micros)).await;
+        let Some(error) = result.as_ref().err().filter(|error| resolves && error.may_resolve())
+        else {
+            return outcome(result);
+        };
+        let resolved = client.resolve(error).await;
+        if resolved.as_ref().err().is_none_or(Error::is_certain) {
+            self.recorder.cover("resolved write");
+        }
+        outcome(resolved)
+    }
+
+    fn chooser(&self) -> MutexGuard<'_, Chooser> {
+        self.chooser.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
-impl Chooser {
-    fn new(seed: u64, number: u64) -> Self {
-        let chance = Chance::stream(seed, "tokens", number, 0);
-        Self { habits: Habits::new(seed, number), chance, tokens: 0 }
-    }
-
-    fn token(&mut self, number: u64) -> Op {
-        let key = Bytes::from(format!("{TOKENS}{number}.{}", self.tokens / TOKENS_PER_KEY));
-        self.tokens += 1;
-        Op::Append(Append { key, value: Bytes::from(format!("{number}.{};", self.tokens)) })
-    }
+async fn is_at_a_follower(client: &Client) -> Result<bool, Error> {
+    let node = client.connection().await?.node;
+    let leader = client.status().await?.leader.map(|leader| leader.id);
+    Ok(node.zip(leader).is_some_and(|(node, leader)| node != leader))
 }

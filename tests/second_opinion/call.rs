@@ -83,7 +83,8 @@ pub(crate) enum Expect {
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Answer {
     pub(crate) revision: u64,
-    pub(crate) index: u64,
+    /// Absent in an answer of etcd's API.
+    pub(crate) index: Option<u64>,
     pub(crate) entry: Option<Shown>,
     /// Absent, nil or an entry.
     #[serde(default, deserialize_with = "present")]

@@ -86,14 +86,15 @@ fn answered(call: &Call, answer: &Answer, before: &Key) -> Option<Key> {
     };
     let least_revision = before.revision + u64::from(changes);
     let least_index = before.index + u64::from(!is_read);
-    if !fits || answer.revision < least_revision || answer.index < least_index {
+    let index = answer.index.unwrap_or(least_index);
+    if !fits || answer.revision < least_revision || index < least_index {
         return None;
     }
     let mut entry = effect.apply(found, Revision::Exact(answer.revision));
     if answer.swapped == Some(true) {
         entry = same(call, answer, answer.entry.as_ref(), entry.as_ref())?;
     }
-    Some(Key { entry, revision: answer.revision, index: answer.index })
+    Some(Key { entry, revision: answer.revision, index })
 }
 
 /// The key after a write whose outcome is unknown, if it takes effect here.

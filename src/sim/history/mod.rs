@@ -7,6 +7,7 @@
 //! ```text
 //!           ┌── witness::check ─────────── verifies the order of the servers' log indexes
 //! history ──┼── witness::check_with_log ── the same, but exact: it knows all executed writes
+//!           ├── witness::check_with_changes  exact too, by the revisions that a watch delivered
 //!           └── wgl::check ─────────────── searches for any valid order, ignoring indexes
 //! ```
 //!
@@ -17,12 +18,15 @@
 //! Both are pure functions. Stale reads are exempt from the real-time rule. The checkers skip
 //! `hello`, `ping`, `bye`, `status` and `members`. They also skip operations on several keys (see
 //! [`crate::bank`]), keys with leases and reads at old revisions, which have their own invariants.
+//! Only `check_with_changes` covers those too.
 
 use quorate_core::client::Outcome;
 use quorate_core::wire::client::{Consistency, Op, Success};
 
 use crate::tenant::is_leased;
 
+mod by_revision;
+mod draft;
 mod fit;
 mod guess;
 mod memo;
@@ -81,7 +85,9 @@ impl Operation {
     }
 
     /// Whether this is a stale read, which need not be linearizable.
-    fn is_stale_read(&self) -> bool {
+    #[must_use]
+    pub fn is_stale_read(&self) -> bool {
         matches!(&self.op, Op::Get(get) if get.consistency == Consistency::Stale)
+            || matches!(&self.op, Op::Range(range) if range.consistency == Consistency::Stale)
     }
 }

@@ -7,7 +7,7 @@ use quorate_core::wire::client::{CompareAndSwap, Expect, KeyValue, Op, Success};
 /// A revision that is known to be between `low` and `high`, inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Span {
-    low: u64,
+    pub(super) low: u64,
     high: u64,
 }
 
@@ -42,8 +42,22 @@ impl Span {
 pub(super) struct Entry {
     pub(super) value: Bytes,
     pub(super) version: u64,
-    created: Span,
-    modified: Span,
+    pub(super) created: Span,
+    pub(super) modified: Span,
+    pub(super) lease: u64,
+}
+
+impl Entry {
+    /// The entry that an answer or an event shows.
+    pub(super) fn of(shown: &KeyValue) -> Self {
+        Self {
+            value: shown.value.clone(),
+            version: shown.version,
+            created: Span::exact(shown.create_revision),
+            modified: Span::exact(shown.mod_revision),
+            lease: shown.lease,
+        }
+    }
 }
 
 /// The state of a key; `None` if it does not exist.
@@ -56,8 +70,8 @@ pub(super) enum Effect {
     Keep,
     /// The operation fails because of the key's value, and changes nothing.
     Refuse,
-    /// The key is set to this value.
-    Write(Bytes),
+    /// The key is set to this value, and attached to this lease. With `None`, it keeps its lease.
+    Write(Bytes, Option<u64>),
     /// The key is deleted if it exists.
     Remove,
 }
@@ -67,7 +81,7 @@ impl Effect {
     pub(super) fn writes(&self, before: &State) -> bool {
         match self {
             Effect::Keep | Effect::Refuse => false,
-            Effect::Write(_) => true,
+            Effect::Write(..) => true,
             Effect::Remove => before.is_some(),
         }
     }
@@ -76,10 +90,11 @@ impl Effect {
     pub(super) fn apply(self, before: &State, revision: Span) -> State {
         match self {
             Effect::Keep | Effect::Refuse => before.clone(),
-            Effect::Write(value) => {
+            Effect::Write(value, lease) => {
                 let version = before.as_ref().map_or(1, |entry| entry.version + 1);
                 let created = before.as_ref().map_or(revision, |entry| entry.created);
-                Some(Entry { value, version, created, modified: revision })
+                let lease = lease.or(before.as_ref().map(|entry| entry.lease)).unwrap_or(0);
+                Some(Entry { value, version, created, modified: revision, lease })
             }
             Effect::Remove => None,
         }
@@ -90,15 +105,15 @@ impl Effect {
 /// an answer, the operation is assumed to take effect.
 pub(super) fn effect(op: &Op, told: Option<&Success>, before: &State) -> Effect {
     match op {
-        Op::Put(put) => Effect::Write(put.value.clone()),
-        Op::Append(append) => Effect::Write(joined(before, &append.value)),
+        Op::Put(put) => Effect::Write(put.value.clone(), Some(put.lease)),
+        Op::Append(append) => Effect::Write(joined(before, &append.value), None),
         Op::Delete(_) => Effect::Remove,
         Op::CompareAndSwap(swap) if is_expected(swap, told, before) => match &swap.value {
-            Some(value) => Effect::Write(value.clone()),
+            Some(value) => Effect::Write(value.clone(), None),
             None => Effect::Remove,
         },
         Op::Increment(increment) => sum(before, increment.by)
-            .map_or(Effect::Refuse, |number| Effect::Write(Bytes::from(number.to_string()))),
+            .map_or(Effect::Refuse, |number| Effect::Write(Bytes::from(number.to_string()), None)),
         Op::Get(_)
         | Op::CompareAndSwap(_)
         | Op::Hello(_)
@@ -299,7 +314,7 @@ fn is_entry(op: &Op, shown: Option<&KeyValue>, state: &State) -> bool {
                 && entry.created.allows(shown.create_revision)
                 && entry.modified.allows(shown.mod_revision)
                 && shown.create_revision <= shown.mod_revision
-                && shown.lease == 0
+                && shown.lease == entry.lease
                 && op.key() == Some(&shown.key)
         }
         (Some(_), None) | (None, Some(_)) => false,

@@ -70,7 +70,7 @@ impl<'a> Order<'a> {
         }
         order.answers.sort_by_key(|answer| (answer.index, answer.is_read()));
         order.check_indexes()?;
-        let floors = Floors::of(&order.answers);
+        let floors = Floors::of(order.answers.iter().map(|it| (it.operation, it.index)));
         order.check_real_time(&floors)?;
         for maybe in &mut order.maybes {
             maybe.floor = floors.at(maybe.operation.invoked).map_or(0, |floor| floor.index);
@@ -187,25 +187,25 @@ fn wrong_revision(before: Option<&Answer<'_>>, answer: &Answer<'_>, least: u64) 
     Violation::new(Rule::Revision, both, message)
 }
 
-/// For each moment, the operation of the largest index among those that have ended.
-struct Floors<'a> {
+/// For each moment, the operation of the largest index among those that have ended. A revision can
+/// take the place of the index.
+pub(super) struct Floors<'a> {
     by_end: Vec<Floor<'a>>,
 }
 
 #[derive(Clone, Copy)]
-struct Floor<'a> {
+pub(super) struct Floor<'a> {
     ended: u64,
-    index: u64,
-    operation: &'a Operation,
+    pub(super) index: u64,
+    pub(super) operation: &'a Operation,
 }
 
 impl<'a> Floors<'a> {
-    fn of(answers: &[Answer<'a>]) -> Self {
-        let floor = |answer: &Answer<'a>| {
-            let Answer { operation, index, .. } = *answer;
+    pub(super) fn of(answers: impl Iterator<Item = (&'a Operation, u64)>) -> Self {
+        let floor = |(operation, index): (&'a Operation, u64)| {
             operation.ended.map(|ended| Floor { ended, index, operation })
         };
-        let mut by_end: Vec<Floor<'a>> = answers.iter().filter_map(floor).collect();
+        let mut by_end: Vec<Floor<'a>> = answers.filter_map(floor).collect();
         by_end.sort_by_key(|floor| floor.ended);
         let mut highest: Option<Floor<'a>> = None;
         for floor in &mut by_end {
@@ -220,7 +220,7 @@ impl<'a> Floors<'a> {
 
     /// The highest-indexed operation that ended before `moment`. An end and a call in the same
     /// microsecond count as concurrent, because their order is unknown.
-    fn at(&self, moment: u64) -> Option<&Floor<'a>> {
+    pub(super) fn at(&self, moment: u64) -> Option<&Floor<'a>> {
         let ended = self.by_end.partition_point(|floor| floor.ended < moment);
         ended.checked_sub(1).and_then(|last| self.by_end.get(last))
     }

@@ -14,6 +14,7 @@ use super::witness::{self, LoggedWrite, Rule};
 use super::{Fate, Operation};
 
 mod bad;
+mod by_revision;
 mod good;
 mod naive;
 mod printed;

@@ -21,6 +21,7 @@ use std::collections::BTreeMap;
 use quorate_core::wire::client::Op;
 
 use super::Operation;
+pub use super::by_revision::check_with_changes;
 use super::fit::{KeyHistory, Misfit};
 use super::order::Order;
 use super::replay;

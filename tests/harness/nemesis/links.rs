@@ -6,9 +6,21 @@ use std::time::Duration;
 use quorate_sim::plan::{Shape, Target};
 
 use super::{Nemesis, Step};
-use crate::proxy::{Place, Rules, Way};
+use crate::proxy::{Delay, Place, Rules, Way};
 
 impl Nemesis<'_> {
+    /// Gives each link between nodes a constant delay. A fault's delay replaces it.
+    pub(super) fn spread(&mut self, most_ms: u64) {
+        if most_ms == 0 {
+            return;
+        }
+        for way in self.all_ways() {
+            let delay = Delay::Fixed(Duration::from_millis(1 + self.random.below(most_ms)));
+            self.links.entry(0).or_default().push((way, Rules { delay, ..Rules::default() }));
+        }
+        self.apply_links();
+    }
+
     /// Applies rules to links for `ms` milliseconds.
     pub(super) fn rule(&mut self, ways: Vec<Way>, rules: &Rules, ms: u64) {
         self.next += 1;

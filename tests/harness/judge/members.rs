@@ -1,0 +1,45 @@
+//! Checks that a member never answers with an older revision than it has answered with before.
+
+use std::collections::BTreeMap;
+
+use crate::recorder::Served;
+
+/// Describes each member's first step back. Calls that overlap may be answered in either order.
+pub(super) fn steps_back(served: &[Served]) -> Vec<String> {
+    // A call and an answer in the same microsecond count as overlapping, so calls sort first.
+    let moments = served.iter().flat_map(|it| [(it.invoked, false, it), (it.ended, true, it)]);
+    let mut moments: Vec<_> = moments.collect();
+    moments.sort_by_key(|(time, is_answer, _)| (*time, *is_answer));
+    let mut floors: BTreeMap<u64, &Served> = BTreeMap::new();
+    let mut found = BTreeMap::new();
+    for (_, is_answer, this) in moments {
+        match floors.get(&this.member) {
+            Some(floor) if floor.revision > this.revision && !is_answer => {
+                let text = || format!("a member went back: {this:?} follows {floor:?}");
+                found.entry(this.member).or_insert_with(text);
+            }
+            Some(floor) if floor.revision >= this.revision => {}
+            _ if is_answer => drop(floors.insert(this.member, this)),
+            _ => {}
+        }
+    }
+    found.into_values().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn served(member: u64, invoked: u64, revision: u64) -> Served {
+        Served { member, call: "status", invoked, ended: invoked + 10, revision }
+    }
+
+    #[test]
+    fn only_a_later_call_at_the_same_member_must_see_a_revision() {
+        let first = served(1, 0, 7);
+        assert!(
+            steps_back(&[first, served(2, 20, 3), served(1, 10, 6), served(1, 30, 7)]).is_empty()
+        );
+        assert_eq!(steps_back(&[first, served(1, 5, 5), served(1, 30, 6)]).len(), 1);
+    }
+}
