@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::raft::{Boot, Input};
 use crate::store::StoreError;
-use crate::types::{Entry, NodeId, Payload, Position};
+use crate::types::{NodeId, Position, Term};
 use crate::wire::client::{ErrorCode, Failure};
 
 /// How often the record is synced.
@@ -45,15 +45,14 @@ pub struct Floor {
 
 impl Floor {
     /// The floor of a starting node. Without a record, as after an upgrade, the node may have served
-    /// any command in its log, and only a leader knows whether the last one is committed.
+    /// any entry in its log, and only a leader knows whether the last one is committed.
     #[must_use]
     pub fn at_start(recorded: Option<Position>, boot: &Boot) -> Self {
         if let Some(entry) = recorded {
             return Self { entry, is_committed: true };
         }
-        let is_command = |entry: &&Entry| matches!(entry.payload, Payload::Command(_));
-        let command = boot.entries.iter().rfind(is_command).map(Entry::position);
-        let entry = command.or(boot.unloaded.last()).unwrap_or(boot.base);
+        // No leader is elected in term 1, so a log that ends there was never served.
+        let entry = Some(boot.last()).filter(|last| last.term > Term(1)).unwrap_or_default();
         Self { entry, is_committed: false }
     }
 
@@ -84,7 +83,7 @@ pub fn below_floor(node: NodeId) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{Index, Membership, Term};
+    use crate::types::{Entry, Index, Membership, Payload};
 
     fn at(term: u64, index: u64) -> Position {
         Position { term: Term(term), index: Index(index) }
@@ -114,11 +113,11 @@ mod tests {
     }
 
     #[test]
-    fn without_a_record_the_last_command_must_be_applied_or_replaced() {
+    fn without_a_record_the_last_entry_must_be_applied_or_replaced() {
         let floor = Floor::at_start(None, &boot());
-        assert!(floor.replay().is_none(), "the command may not be committed");
-        assert!(!floor.is_reached_by(at(1, 1)));
-        assert!(floor.is_reached_by(at(2, 2)));
+        assert!(floor.replay().is_none(), "the entry may not be committed");
+        assert!(!floor.is_reached_by(at(2, 2)), "the status shows the applied index too");
+        assert!(floor.is_reached_by(at(2, 3)));
         assert!(floor.is_reached_by(at(3, 2)));
     }
 }

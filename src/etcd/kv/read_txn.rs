@@ -14,7 +14,7 @@ use crate::messages::{
 use crate::store::Store;
 
 /// Returns `None` if the transaction must go through the log: if it has writes, if it reads nothing
-/// and so learns no revision, if a revision may have left the history while it ran, or if this node
+/// and so learns no revision, if its revision leaves the history while it runs, or if this node
 /// may be behind a revision that it names.
 pub(super) async fn try_execute(
     store: &impl Store,
@@ -29,15 +29,24 @@ pub(super) async fn try_execute(
         serializable: !ranges.is_empty() && ranges.iter().all(|range| range.serializable),
         header: None,
         lost_revision: false,
+        compacted: 0,
         budget: ReadBudget::default(),
     };
-    match reader.txn(txn).await {
-        Ok(response) => {
-            Ok(reader.header.map(|header| TxnResponse { header: Some(header), ..response }))
-        }
-        Err(_) if reader.lost_revision => Ok(None),
-        Err(error) if reader.serializable && error == Error::FUTURE_REVISION => Ok(None),
-        Err(error) => Err(error),
+    loop {
+        let compacted = reader.compacted;
+        return match reader.txn(txn).await {
+            Ok(response) => {
+                Ok(reader.header.map(|header| TxnResponse { header: Some(header), ..response }))
+            }
+            Err(_) if reader.lost_revision => Ok(None),
+            // The compaction may be newer than the comparisons, so they are made again after it.
+            Err(_) if reader.compacted > compacted => {
+                reader = Reader { header: None, budget: ReadBudget::default(), ..reader };
+                continue;
+            }
+            Err(error) if reader.serializable && error == Error::FUTURE_REVISION => Ok(None),
+            Err(error) => Err(error),
+        };
     }
 }
 
@@ -46,8 +55,10 @@ struct Reader<'a, S> {
     serializable: bool,
     /// The header of the first read, with the transaction's revision.
     header: Option<ResponseHeader>,
-    /// Whether a later read found its revision compacted, which may have happened after the first.
+    /// Whether that revision has left the history.
     lost_revision: bool,
+    /// The newest revision that a range has asked for and found compacted.
+    compacted: i64,
     budget: ReadBudget,
 }
 
@@ -101,8 +112,10 @@ impl<S: Store> Reader<'_, S> {
         // This node has applied the revision, so it need not ask the leader again.
         request.serializable = true;
         let result = ranges::read(self.store, &request).await;
-        // A serializable transaction must work without a leader.
-        self.lost_revision = (is_current || !self.serializable) && result == Err(Error::COMPACTED);
+        if result == Err(Error::COMPACTED) {
+            self.lost_revision = is_current;
+            self.compacted = self.compacted.max(request.revision);
+        }
         let mut response = result?;
         *response.header_mut() = header;
         Ok(response)

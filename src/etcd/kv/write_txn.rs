@@ -23,8 +23,9 @@ pub(super) async fn execute(store: &impl Store, txn: &TxnRequest) -> Result<TxnR
     let can_require = old.ranges.is_empty() || store.has_level(V0_4);
     let op = steps::convert(txn, &|range| old.step(range, can_require))?;
     let result = writes::execute(store, op).await?.map_err(abort_error)?;
-    // A revision that did not exist may have been written before the transaction.
-    old.read(store).await.map_err(|error| unread(&error))?;
+    // A revision that did not exist may have been written before the transaction. If this read
+    // fails, that matters only to a range in the branch that was taken.
+    drop(old.read(store).await);
     let Success::Transaction { revision, .. } = result else { return Err(mismatch()) };
     let current = revision - u64::from(has_written(&result));
     let response = Responder { old, current, last: revision }.txn(txn, result)?;
@@ -100,17 +101,10 @@ impl<'a> OldRanges<'a> {
     fn take(&mut self, range: &RangeRequest) -> Result<RangeResponse, Error> {
         let position = self.position(range).expect("every range with a revision was read");
         let (_, outcome) = self.ranges.swap_remove(position);
-        outcome.map_err(|_| unread(&Error::COMPACTED))
+        let message =
+            "the transaction was executed, but a revision that it read cannot be read now";
+        outcome.map_err(|_| Error::new(Code::FailedPrecondition, message))
     }
-}
-
-/// The error for a transaction that was executed, but whose response cannot be completed.
-fn unread(cause: &Error) -> Error {
-    let message = format!(
-        "the transaction was executed, but a revision that it read cannot be read now: {}",
-        cause.message
-    );
-    Error::new(Code::FailedPrecondition, message)
 }
 
 /// Builds the responses of a transaction's operations, in order.

@@ -501,7 +501,7 @@ mutants! {
     RestartsServeTheCheckpoint,
     /// A node without a record of its last applied entry takes that for a first start.
     MissingFloorsAreZero,
-    /// A node without that record takes the last command in its log for committed.
+    /// A node without that record takes the last entry in its log for committed.
     GuessedFloorsAreCommitted,
     // Ids that are used twice.
     /// A different write under a used id gets the reply of the first.
