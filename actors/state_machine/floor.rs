@@ -79,9 +79,10 @@ impl StateMachineActor {
         if self.state.awaits_revision() { Index(0) } else { self.state.applied() }
     }
 
-    /// A restored store is about to skip revisions, which a watch would take for a gap.
+    /// A new member is about to get all earlier writes, which a watch would take for new ones. A
+    /// restored store is about to skip revisions, which it would take for a gap.
     fn admits_watches(&self) -> bool {
-        self.gate.is_open && !self.state.awaits_revision()
+        self.gate.is_open && self.answerable() > Index(0)
     }
 
     /// Keeps a message about watches if it must wait.

@@ -19,7 +19,8 @@ use crate::Error;
 use crate::settings::{cluster_id, membership};
 
 /// What a volume holds after a first start.
-const OWN_FILES: [&str; 9] = [
+const OWN_FILES: [&str; 10] = [
+    "applied",
     "LOCK",
     "first-start",
     "identity.toml",

@@ -26,6 +26,7 @@ pub(super) async fn lock(call: &Call, request: LockRequest) -> Result<LockRespon
 /// a later lock: it is dropped during the read if its client has left, and its delete names the
 /// revision that created the key.
 pub(super) async fn unlock(call: &Call, request: UnlockRequest) -> Result<UnlockResponse, Error> {
+    requests::permit_write(call, &request.key).await?;
     let mut found = kv::range(call, requests::get(&request.key)).await?;
     let Some(held) = found.kvs.pop() else { return Ok(UnlockResponse { header: found.header }) };
     let place = LeaderKey { key: held.key, rev: held.create_revision, ..LeaderKey::default() };

@@ -85,6 +85,7 @@ impl Waiter {
             self.share = Share::Lease;
         }
         self.place.key = requests::key(&self.place.name, self.place.lease);
+        requests::permit_write(&self.call, &self.place.key).await?;
         let is_shared = self.join(value).await?;
         if is_shared {
             self.publish(value).await?;

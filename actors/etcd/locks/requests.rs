@@ -1,10 +1,19 @@
 //! The reads and writes that locks and elections consist of.
 
 use bytes::Bytes;
+use quorate_core::kv::WriteOp;
 use quorate_etcd::messages::{
     Compare, CompareTarget, DeleteRangeRequest, LeaderKey, PutRequest, RangeRequest, RequestOp,
     ResponseHeader, SortOrder, SortTarget, TxnRequest,
 };
+use quorate_etcd::{Error, Store};
+
+use crate::etcd::call::Call;
+
+/// Checks the right to write a key. A call needs it even if it finds nothing to write.
+pub(super) async fn permit_write(call: &Call, key: &Bytes) -> Result<(), Error> {
+    Store::permit(call, &WriteOp::Delete { key: key.clone(), return_previous: false }).await
+}
 
 /// The prefix of all contenders' keys.
 pub(super) fn prefix(name: &[u8]) -> Bytes {
