@@ -426,15 +426,20 @@ async fn restart_alone_after_auth_init(megabytes_written_since: usize) {
     }
     cluster.settled().await;
     cluster.ids().into_iter().for_each(|id| cluster.kill(id));
-    cluster.start_node(1);
-    let listens = async || TcpStream::connect(cluster.endpoint(1)).await.is_ok().then_some(());
-    wait_for("the node", Duration::from_secs(10), listens).await;
-    for shown in [None, Some(&secret[..])] {
-        assert_eq!(
-            http(&cluster, 1, stale, shown).await.0,
-            503,
-            "nobody leads, and nobody is known"
-        );
+    for knows_what_it_has_applied in [true, false] {
+        cluster.start_node(1);
+        let listens = async || TcpStream::connect(cluster.endpoint(1)).await.is_ok().then_some(());
+        wait_for("the node", Duration::from_secs(10), listens).await;
+        assert_eq!(http(&cluster, 1, stale, None).await.0, 503, "nobody leads");
+        let with_token = async || http(&cluster, 1, stale, Some(&secret)).await.0;
+        if knows_what_it_has_applied {
+            let is_served = async || (with_token().await == 200).then_some(());
+            wait_for("the tokens of its own log", Duration::from_secs(30), is_served).await;
+            cluster.kill(1);
+            std::fs::remove_file(cluster.data_dir(1).join("applied")).unwrap();
+        } else {
+            assert_eq!(with_token().await, 503, "nobody leads, and nobody is known");
+        }
     }
     [2, 3].into_iter().for_each(|id| cluster.start_node(id));
     cluster.leader().await;

@@ -113,11 +113,12 @@ async fn no_position_of_the_lost_cluster_fits_the_restored_one() {
     let mut socket = Socket::connect(cluster.endpoint(1)).await.unwrap();
     socket.hello(Some(0)).await.unwrap();
     let resumed = Watch { from_revision: lost + 1, ..Watch::of(Watched::Key("kept".into())) };
-    socket.ask(1, Op::Watch(WatchOp::Begin(resumed.clone().into()))).await.unwrap();
+    let begin = Op::Watch(WatchOp::Begin(resumed.clone().into()));
+    assert_eq!(socket.ask(1, begin.clone()).await.unwrap_err().code, ErrorCode::NoLeader);
 
     cluster.start_node(2);
-    assert_eq!(socket.reply(1).await.unwrap_err().code, ErrorCode::Compacted);
     let client = cluster.client().await;
+    assert_eq!(socket.ask(2, begin).await.unwrap_err().code, ErrorCode::Compacted);
     assert!(matches!(client.watch(resumed).await, Err(Error::Compacted { .. })));
     let node = Gateway::at(cluster.endpoint(1));
     for revision in [saved, lost] {
