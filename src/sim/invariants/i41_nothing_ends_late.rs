@@ -23,7 +23,9 @@ struct Stretch {
     leader: (NodeId, Term),
     last_tick: u64,
     longest_delay: u64,
-    /// The last index of each batch that the leader has not applied, and when it was staged.
+    /// When the leader was first asked to propose something since its last drain.
+    asked: Option<u64>,
+    /// The last index of each batch that the leader has not applied, and when it was proposed.
     staged: VecDeque<(Index, u64)>,
     /// When each lease and session was last renewed, if that was in this stretch.
     renewed: BTreeMap<Expiring, u64>,
@@ -51,7 +53,7 @@ impl NothingEndsLate {
             self.stretch = Some(Stretch::new(leader, now));
         }
         let Some(stretch) = &mut self.stretch else { return Ok(()) };
-        let oldest = stretch.staged.front().map_or(now, |(_, at)| *at);
+        let oldest = stretch.staged.front().map(|(_, at)| *at).or(stretch.asked).unwrap_or(now);
         stretch.delayed(now - oldest.min(stretch.last_tick));
         stretch.last_tick = now;
         // The clock drops time on purpose if commits take very long.
@@ -79,7 +81,14 @@ impl NothingEndsLate {
 impl Stretch {
     fn new(leader: (NodeId, Term), now: u64) -> Self {
         let staged = VecDeque::new();
-        Self { leader, last_tick: now, longest_delay: 0, staged, renewed: BTreeMap::new() }
+        Self {
+            leader,
+            last_tick: now,
+            longest_delay: 0,
+            asked: None,
+            staged,
+            renewed: BTreeMap::new(),
+        }
     }
 
     fn delayed(&mut self, us: u64) {
@@ -109,9 +118,17 @@ impl Invariant for NothingEndsLate {
             Fact::Refused { node, .. } => {
                 self.stretch_of(*node).into_iter().for_each(|stretch| stretch.renewed.clear());
             }
+            Fact::Asked { node, command: Some(_), .. } => {
+                if let Some(stretch) = self.stretch_of(*node) {
+                    stretch.asked.get_or_insert(known.now);
+                }
+            }
+            Fact::Drained { node, .. } => {
+                self.stretch_of(*node).into_iter().for_each(|stretch| stretch.asked = None);
+            }
             Fact::Staged { node, persist } => {
                 if let Some((stretch, last)) = self.stretch_of(*node).zip(persist.entries.last()) {
-                    stretch.staged.push_back((last.index, known.now));
+                    stretch.staged.push_back((last.index, stretch.asked.unwrap_or(known.now)));
                 }
             }
             Fact::Applied { node, entry, .. } => {
