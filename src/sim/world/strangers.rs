@@ -1,5 +1,5 @@
 //! Addresses that lead to a node of another cluster, for one connection at a time. That node
-//! welcomes or refuses whoever comes, and the client must act on neither (I24).
+//! welcomes or refuses any client, and the client must act on neither (I24).
 
 use std::collections::BTreeSet;
 
