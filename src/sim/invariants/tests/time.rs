@@ -23,6 +23,7 @@ impl Feed {
         let entry = write(index, 1, &command);
         self.ask(1, index, Some(&command))?;
         self.write(1, &entries(vec![entry.clone()]))?;
+        self.drain(&leader(1, 1, index - 1, index))?;
         self.tell(&Fact::Applied { node: NODE, entry: &entry, waiter: None, result: None, hash: 0 })
     }
 
