@@ -1,7 +1,7 @@
 //! Turns explorers' writes into those that only etcd's API has.
 //!
 //! The client protocol cannot express them, so the simulated node translates a request, as the
-//! real gateway does. The result keeps the shape that the client expects.
+//! real one does. The result keeps the shape that the client expects.
 
 use quorate_core::kv::{RangeCompare, Scan, Step, Transaction, WriteOp};
 use quorate_core::wire::client::{Compare, KeyRange, Op, Relation, Target};

@@ -96,7 +96,7 @@ pub fn run(seed: u64, coverage: &mut Coverage) -> Result<(), Violation> {
     }
     scene.checks.at_end(&servers, faults)?;
     scene.timeline.at_end()?;
-    servers.iter().try_for_each(|server| server.gateway.at_end(&server.replica, &scene.timeline))
+    servers.iter().try_for_each(|server| server.etcd.at_end(&server.replica, &scene.timeline))
 }
 
 /// Everything outside the nodes.

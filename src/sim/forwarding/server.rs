@@ -12,7 +12,7 @@ use quorate_core::wire::client::{ErrorCode, Failure, OpResult};
 use quorate_core::wire::forward::{Answer, Request};
 
 use super::disk::{Disk, TOKENS};
-use super::etcd::Gateway;
+use super::etcd::Api;
 use super::faults::Faults;
 use super::links::{Packet, Sender};
 use super::replica::{Drained, Replica};
@@ -68,7 +68,7 @@ pub(super) struct Server {
     pub(super) id: NodeId,
     pub(super) replica: Replica,
     pub(super) forwarder: Forwarder<Waiter>,
-    pub(super) gateway: Gateway,
+    pub(super) etcd: Api,
     /// Whether no fault excuses a failed or slow call on this node.
     pub(super) is_spared: bool,
     pub(super) frozen_until: Moment,
@@ -102,7 +102,7 @@ impl Server {
             id: settings.raft.id,
             replica: Replica::start(settings.raft.clone(), settings.watches, disk, at),
             forwarder: Forwarder::new(settings.forward),
-            gateway: Gateway::default(),
+            etcd: Api::default(),
             is_spared: false,
             frozen_until: at,
             overloaded_until: at,
@@ -151,7 +151,7 @@ impl Server {
             scene.links.send(now, self.id, to.node, Packet::Answer(to, remote, answer));
         }
         self.start_calls(scene);
-        self.gateway.step(&mut self.replica, &mut self.forwarder, scene)?;
+        self.etcd.step(&mut self.replica, &mut self.forwarder, scene)?;
         self.forward(scene)?;
         scene.checks.nothing_is_late(now, self.id)
     }
@@ -167,7 +167,7 @@ impl Server {
             self.forwarder.submit(scene.now, Call::Write { token, op }, Waiter::Counter(number));
         }
         while scene.chance.percent(self.settings.call_percent) {
-            self.gateway.start_call(scene);
+            self.etcd.start_call(scene);
         }
     }
 
@@ -204,7 +204,7 @@ impl Server {
         for finished in effects.finished {
             match finished.waiter {
                 Waiter::Counter(call) => checks::answered(scene, self, call, &finished.result)?,
-                Waiter::Etcd(call) => self.gateway.answered(call, finished.result),
+                Waiter::Etcd(call) => self.etcd.answered(call, finished.result),
             }
         }
         Ok(())

@@ -7,7 +7,7 @@ use quorate_core::client::Session;
 use quorate_core::types::{Moment, NodeId};
 
 use super::World;
-use super::gateway::{Conn, Standing};
+use super::connections::{Conn, Standing};
 use super::queue::Event;
 use super::races::Races;
 use super::strangers::Strangers;

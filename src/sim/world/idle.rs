@@ -3,7 +3,7 @@
 use quorate_core::types::{NodeId, Term};
 
 use super::World;
-use super::gateway::Standing;
+use super::connections::Standing;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 

@@ -12,7 +12,8 @@
 //! | `proposals.rs` | entries that a leader proposes on its own |
 //! | `upkeep.rs`, `checkpoint.rs` | checkpoints, log trimming, installing snapshots |
 //! | `network.rs`, `handshake.rs`, `snapshots.rs` | links and transfers between nodes |
-//! | `gateway.rs`, `admission.rs`, `order.rs`, `tokens.rs`, `watches.rs` | the node's side of clients |
+//! | `connections.rs`, `requests.rs`, `answers.rs`, `watches.rs` | the node's side of clients |
+//! | `admission.rs`, `order.rs`, `tokens.rs` | what a node checks before it takes a request |
 //! | `relays.rs`, `lanes.rs` | followers that serve clients through the leader |
 //! | `ends.rs`, `races.rs` | the client's side of connections |
 //! | `clients.rs`, `workload.rs`, `puzzles.rs`, `deadlines.rs` | clients that make and resolve calls |
@@ -33,8 +34,8 @@ use crate::observer::Observer;
 use crate::plan::Plan;
 use crate::{forwarding, users};
 use clients::Client;
+use connections::Conn;
 use ends::End;
-use gateway::Conn;
 use lanes::Lanes;
 use machine::Machine;
 use network::Network;
@@ -44,15 +45,16 @@ use versions::Versions;
 use watchers::Watching;
 
 mod admission;
+mod answers;
 mod checkpoint;
 mod clients;
+mod connections;
 mod deadlines;
 mod driver;
 mod ending;
 mod ends;
 mod faults;
 mod floor;
-mod gateway;
 mod handshake;
 mod health;
 mod idle;
@@ -68,6 +70,7 @@ mod queue;
 mod races;
 mod recreate;
 mod relays;
+mod requests;
 mod shortcuts;
 mod snapshots;
 mod strangers;

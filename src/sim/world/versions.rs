@@ -125,7 +125,7 @@ impl World {
         Some(failure)
     }
 
-    /// Like [`Self::too_new`], for a write of etcd's API. The gateway does not ask again when it
+    /// Like [`Self::too_new`], for a write of etcd's API. A node does not ask again when it
     /// resends a write.
     pub(super) fn write_too_new(
         &mut self,

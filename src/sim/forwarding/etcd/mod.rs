@@ -35,7 +35,7 @@ mod watcher;
 
 /// The calls and the stream of one process.
 #[derive(Default)]
-pub(super) struct Gateway {
+pub(super) struct Api {
     calls: BTreeMap<u64, Running>,
     stream: Stream,
     /// The highest revision in any result of this node.
@@ -47,7 +47,7 @@ struct Running {
     call: Pin<Box<dyn Future<Output = Result<Response, Error>>>>,
 }
 
-impl Gateway {
+impl Api {
     pub(super) fn start_call(&mut self, scene: &mut Scene) {
         let request = Request::draw(&mut scene.chance, &scene.timeline);
         let number = scene.timeline.called(request.clone());
@@ -98,7 +98,7 @@ impl Gateway {
     }
 }
 
-/// The store of one call. It holds each read or write until the [`Gateway`] has its result.
+/// The store of one call. It holds each read or write until the [`Api`] has its result.
 #[derive(Default)]
 struct Port {
     asked: RefCell<Option<Call>>,
