@@ -38,7 +38,7 @@
 //!
 //! # To add a planted bug
 //!
-//! 1. Add its name and a one-sentence description to the list in `bugs/mutant.rs`.
+//! 1. Add its name and a one-sentence description to a list in `bugs/names/`.
 //! 2. Add the faulty code, guarded by `mutant!(Name)`, to the source file's diff. For
 //!    `src/core/raft/leader.rs` that is `bugs/core/raft/leader.diff`. `bin/sim/plant.rs` describes
 //!    the format.

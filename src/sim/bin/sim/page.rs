@@ -92,7 +92,7 @@ fn proof(ledger: &Ledger) -> String {
         grouped(sum(ledger, fault_count)),
         grouped(sum(ledger, |campaign| campaign.calls)),
         open_violations(ledger),
-        crate::record::all_bugs().count(),
+        crate::plant::all_bugs().count(),
         found,
     )
 }

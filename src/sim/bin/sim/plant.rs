@@ -37,6 +37,22 @@ const COPIED: [&str; 13] = [
 
 const BUGS: &str = "src/sim/bugs";
 
+/// The planted bugs by subject. Each line is `Name: a sentence`, a `#` heading, or empty.
+const NAMES: [&str; 5] = [
+    include_str!("../../bugs/names/raft.txt"),
+    include_str!("../../bugs/names/disk.txt"),
+    include_str!("../../bugs/names/state.txt"),
+    include_str!("../../bugs/names/requests.txt"),
+    include_str!("../../bugs/names/time.txt"),
+];
+
+/// The name and the description of each planted bug.
+pub(crate) fn all_bugs() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let lines = NAMES.into_iter().flat_map(str::lines);
+    let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
+    lines.map(|line| line.split_once(": ").expect("a bug has a name and a description"))
+}
+
 /// Copies the project from `root` to `to` and adds the bugs. Unchanged files are not rewritten, so
 /// cargo rebuilds only what changed. `docs` is a link to the original, which holds the ledger.
 ///
@@ -52,9 +68,10 @@ pub(crate) fn plant(root: &Path, to: &Path) -> Result<(), String> {
             copied.insert(to.join(place));
         }
     }
-    let names = root.join(BUGS).join("mutant.rs");
+    let switch = read(&root.join(BUGS).join("mutant.rs"))?;
+    let bugs: String = all_bugs().map(|(name, what)| format!("    {name}: {what:?},\n")).collect();
     let place = to.join("src/core/mutant.rs");
-    write(&place, &read(&names)?)?;
+    write(&place, &[switch, format!("\nmutants! {{\n{bugs}}}\n").into_bytes()].concat())?;
     copied.insert(place);
     for name in COPIED {
         for stale in files(&to.join(name))?.into_iter().filter(|file| !copied.contains(file)) {
@@ -165,7 +182,7 @@ mod tests {
     #[test]
     fn every_bug_on_purpose_has_its_place_and_its_name() {
         let root = Path::new(ROOT);
-        let named: BTreeSet<&str> = crate::record::all_bugs().collect();
+        let named: BTreeSet<&str> = all_bugs().map(|(name, _)| name).collect();
         let mut planted = BTreeSet::new();
         let diffs = files(&root.join(BUGS)).unwrap();
         let diffs: Vec<_> =

@@ -4,22 +4,13 @@
 use std::process::{Command, ExitCode};
 
 use crate::ledger::{self, Ledger};
-use crate::{page, plant};
-
-/// The names of the planted bugs. They are taken from the source text because the `Mutant` type
-/// exists only in the planted copy.
-pub(crate) fn all_bugs() -> impl Iterator<Item = &'static str> {
-    let text = include_str!("../../bugs/mutant.rs");
-    let (_, names) = text.split_once("\nmutants! {").expect("the list of bugs");
-    let (names, _) = names.split_once("\n}").expect("its end");
-    let lines = names.lines().map(str::trim).filter(|line| !line.starts_with("//"));
-    lines.filter_map(|line| line.strip_suffix(','))
-}
+use crate::page;
+use crate::plant::{self, all_bugs};
 
 /// The planted bugs that no recorded run has found.
 fn unrecorded(ledger: &Ledger) -> Vec<&'static str> {
     let is_found = |name| ledger.mutants.iter().any(|run| run.mutant == name && run.by.is_some());
-    all_bugs().filter(|name| !is_found(*name)).collect()
+    all_bugs().map(|(name, _)| name).filter(|name| !is_found(*name)).collect()
 }
 
 /// Records the bugs whose name contains one of the comma-separated texts in `only`. If that is
