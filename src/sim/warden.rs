@@ -3,14 +3,18 @@
 //! Each client always presents the same token. That token is valid from each time the warden
 //! creates it until the warden revokes it.
 
+use bytes::Bytes;
 use quorate_core::client::Outcome;
 use quorate_core::wire::client::{AccessOp, ErrorCode, Grant, Op, Role, Token, TokenHash};
 
 use crate::chance::Chance;
-use crate::explorer::grant_of;
 
 /// The warden's client id, which is higher than all others.
 pub const WARDEN: u64 = 3_000_000;
+
+/// The prefixes that tokens are limited to. Each is also a key, and is the exclusive end of the
+/// previous prefix's range.
+pub(crate) const AREAS: [&str; 3] = ["lease/a", "lease/b", "lease/c"];
 
 /// What one warden knows of the tokens.
 #[derive(Debug)]
@@ -23,6 +27,22 @@ pub struct Warden {
 /// The name of a client's token.
 fn name(client: u64) -> String {
     format!("t{client}")
+}
+
+/// A client's grant in runs with limited tokens. Another owner's keys can sort before, between and
+/// after its own.
+#[must_use]
+pub fn grant_of(client: u64) -> Grant {
+    let [a, b, c] = AREAS;
+    let (role, areas) = match client % 6 {
+        1 => (Role::Operator, vec![]),
+        2 => (Role::Writer, vec![a]),
+        3 => (Role::Admin, vec![b]),
+        4 => (Role::Writer, vec![a, c]),
+        5 => (Role::Reader, vec![b, c]),
+        _ => (Role::Writer, vec![c]),
+    };
+    Grant { role, prefixes: areas.into_iter().map(Bytes::from).collect() }
 }
 
 /// A stand-in for the hash of a client's token.

@@ -10,7 +10,7 @@ use quorate_core::types::{Moment, NodeId};
 use quorate_core::wire::client::{ErrorCode, Get, OpResult, Success};
 
 use super::faults::Faults;
-use super::server::Server;
+use super::replica::Replica;
 use super::{Checked, Scene, violated};
 use crate::coverage::Sometimes;
 
@@ -39,36 +39,38 @@ fn executions(state: &StateMachine, call: u64) -> u64 {
     if let Ok(Success::Get { entry: Some(entry), .. }) = read { entry.version } else { 0 }
 }
 
-/// Checks the answer to a call, and notes what it promises.
+/// Checks the answer to a call, and notes what it promises. Unless a fault excuses the node,
+/// `spared_since` is when its leader last changed.
 pub(super) fn answered(
     scene: &mut Scene,
-    server: &Server,
+    replica: &Replica,
+    spared_since: Option<Moment>,
     call: u64,
     result: &OpResult,
 ) -> Checked {
     let Scene { now, checks, coverage, .. } = scene;
     let wrong = |claim, what: &str| {
-        violated(claim, format!("call {call} on node {} {what}: {result:?}", server.id))
+        violated(claim, format!("call {call} on node {} {what}: {result:?}", replica.status.id))
     };
     let Some((_, start)) = checks.waiting.remove(&call) else {
         return wrong("F1", "is answered twice");
     };
-    if server.is_spared && now.since(start.max(server.route_changed)) > PROMPT {
+    if spared_since.is_some_and(|since| now.since(start.max(since)) > PROMPT) {
         return wrong("F1", "is slow although a leader is known");
     }
     let is_in_time = now.since(start) < TIMEOUT;
     match result.as_ref().map_err(|failure| failure.code) {
-        Ok(_) if executions(&server.replica.state, call) == 0 => {
+        Ok(_) if executions(&replica.state, call) == 0 => {
             return wrong("F1", "is answered before that node has applied it");
         }
         Ok(Success::Increment { number: 1, .. }) => {
             checks.promised.insert(call, 1);
             coverage.hit(Sometimes::ForwardExecuted);
-            if server.replica.status.membership.is_joint() {
+            if replica.status.membership.is_joint() {
                 coverage.hit(Sometimes::ForwardMetAChange);
             }
         }
-        Err(_) if server.is_spared => return wrong("F1", "fails although a quorum works"),
+        Err(_) if spared_since.is_some() => return wrong("F1", "fails although a quorum works"),
         Err(ErrorCode::Timeout | ErrorCode::NoLeader) if is_in_time => {
             return wrong("T1", "is given up early");
         }
@@ -105,9 +107,8 @@ impl Checks {
         }
     }
 
-    pub(super) fn at_end(&self, servers: &[Server], faults: Faults) -> Checked {
-        let states = servers.iter().map(|server| &server.replica.state);
-        let state = states.max_by_key(|state| state.applied()).expect("there are nodes");
+    /// `state` is the newest state, and `busy` lists the nodes that still have calls or sessions.
+    pub(super) fn at_end(&self, state: &StateMachine, busy: &[NodeId], faults: Faults) -> Checked {
         for call in 1..=self.calls {
             let count = executions(state, call);
             let promised = self.promised.get(&call);
@@ -118,9 +119,8 @@ impl Checks {
         }
         // A removed node has no leader that could close its sessions.
         let is_member = |id| state.membership().is_some_and(|it| it.member(id).is_some());
-        let mut members = servers.iter().filter(|server| is_member(server.id));
-        if let Some(server) = members.find(|server| server.forwarder.pause().is_some()) {
-            return violated("F1", format!("node {} still has calls or sessions", server.id));
+        if let Some(node) = busy.iter().find(|id| is_member(**id)) {
+            return violated("F1", format!("node {node} still has calls or sessions"));
         }
         // After a fault, a session may be left to expire.
         if faults == Faults::None && state.summary().sessions > 0 {

@@ -8,7 +8,7 @@
 //! | File | Job |
 //! |---|---|
 //! | `server.rs`, `replica.rs` | a node: its forwarder; its Raft core and state |
-//! | `disk.rs`, `links.rs`, `faults.rs` | the surroundings, and what goes wrong in them |
+//! | `disk.rs`, `links.rs`, `faults.rs`, `saboteur.rs` | the surroundings, and what goes wrong in them |
 //! | `checks.rs` | F1 |
 //! | `etcd/` | the clients of etcd's API, E1 and E2 |
 //! | `timers.rs` | Raft's part of T1 |
@@ -23,8 +23,9 @@ use crate::invariants::Violation;
 use crate::known::is_quorum;
 use checks::Checks;
 use etcd::Timeline;
-use faults::{Faults, Saboteur};
+use faults::Faults;
 use links::Links;
+use saboteur::Saboteur;
 use server::Server;
 
 mod checks;
@@ -33,6 +34,7 @@ mod etcd;
 mod faults;
 mod links;
 mod replica;
+mod saboteur;
 mod server;
 mod timers;
 
@@ -67,6 +69,9 @@ fn violated<T>(claim: &str, what: String) -> Result<T, Violation> {
 ///
 /// # Errors
 /// The first claim that does not hold.
+///
+/// # Panics
+/// If an assertion of the core fails.
 pub fn run(seed: u64, coverage: &mut Coverage) -> Result<(), Violation> {
     let mut chance = Chance::stream(seed, "forwarding", 0, 0);
     let faults = Faults::draw(&mut chance);
@@ -94,9 +99,20 @@ pub fn run(seed: u64, coverage: &mut Coverage) -> Result<(), Violation> {
             Violation { invariant, what }
         })?;
     }
-    scene.checks.at_end(&servers, faults)?;
+    let states = servers.iter().map(|server| &server.replica.state);
+    let state = states.max_by_key(|state| state.applied()).expect("there are nodes");
+    let busy = servers.iter().filter(|server| server.forwarder.pause().is_some());
+    let busy: Vec<NodeId> = busy.map(|server| server.id).collect();
+    scene.checks.at_end(state, &busy, faults)?;
     scene.timeline.at_end()?;
     servers.iter().try_for_each(|server| server.etcd.at_end(&server.replica, &scene.timeline))
+}
+
+/// The client that waits for the forwarder, by the number of its call.
+#[derive(Clone, Copy, Debug)]
+enum Waiter {
+    Counter(u64),
+    Etcd(u64),
 }
 
 /// Everything outside the nodes.

@@ -16,17 +16,10 @@ use super::etcd::Api;
 use super::faults::Faults;
 use super::links::{Packet, Sender};
 use super::replica::{Drained, Replica};
-use super::{CALLS_END, Checked, Scene, checks, violated};
+use super::{CALLS_END, Checked, Scene, Waiter, checks, violated};
 use crate::chance::Chance;
 
 pub(super) const SESSION_TTL_MS: u64 = 60_000;
-
-/// The client that waits for the forwarder, by the number of its call.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Waiter {
-    Counter(u64),
-    Etcd(u64),
-}
 
 /// What a node's processes have in common.
 #[derive(Clone)]
@@ -75,7 +68,7 @@ pub(super) struct Server {
     pub(super) overloaded_until: Moment,
     pub(super) full_until: Moment,
     pub(super) connection: u64,
-    pub(super) route_changed: Moment,
+    route_changed: Moment,
     /// Inputs for Raft at the next step.
     pub(super) orders: Vec<Input>,
     route: Option<Route>,
@@ -203,7 +196,10 @@ impl Server {
         }
         for finished in effects.finished {
             match finished.waiter {
-                Waiter::Counter(call) => checks::answered(scene, self, call, &finished.result)?,
+                Waiter::Counter(call) => {
+                    let spared_since = self.is_spared.then_some(self.route_changed);
+                    checks::answered(scene, &self.replica, spared_since, call, &finished.result)?;
+                }
                 Waiter::Etcd(call) => self.etcd.answered(call, finished.result),
             }
         }

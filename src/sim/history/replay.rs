@@ -8,8 +8,16 @@ use quorate_core::wire::client::Op;
 use super::model::{self, Effect, Span, State};
 use super::order::{Answer, Order};
 use super::violation::{Rule, Violation};
-use super::witness::LoggedWrite;
 use super::{Operation, timeline};
+
+/// A write that the state machine executed. Retries answered from the session do not count.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LoggedWrite {
+    /// Its log index.
+    pub index: u64,
+    /// The executed operation. One that writes several keys only increases the revision here.
+    pub op: Op,
+}
 
 /// Compares a history's answers with a replay of `log`. Returns how many unanswered writes took
 /// effect.

@@ -18,27 +18,17 @@
 
 use std::collections::BTreeMap;
 
-use quorate_core::wire::client::Op;
-
 use super::Operation;
 pub use super::by_revision::check_with_changes;
 use super::fit::{KeyHistory, Misfit};
 use super::order::Order;
 use super::replay;
+pub use super::replay::LoggedWrite;
 pub use super::violation::{Rule, Violation};
 
 /// The most nodes that the search for unknown writes may visit, over all keys. It needs one per
 /// answer, and a few more for each unknown write whose effect is visible.
 const SEARCH_NODES: u64 = 200_000;
-
-/// A write that the state machine executed. Retries answered from the session do not count.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LoggedWrite {
-    /// Its log index.
-    pub index: u64,
-    /// The executed operation. One that writes several keys only increases the revision here.
-    pub op: Op,
-}
 
 /// Statistics of a history that passed the check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::Order;
+use crate::chance::Chance;
 
 /// A fault and its time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -305,6 +306,15 @@ pub enum Target {
     Leader,
     /// The n-th node other than the leader, counted from 1.
     Follower(u64),
+}
+
+/// Draws a target, with a preference for the leader.
+pub(super) fn target(chance: &mut Chance, nodes: u64) -> Target {
+    match chance.below(5) {
+        0 | 1 => Target::Leader,
+        2 => Target::Follower(chance.between(1, nodes.saturating_sub(1).max(1))),
+        _ => Target::Node(chance.between(1, nodes)),
+    }
 }
 
 impl fmt::Display for Target {

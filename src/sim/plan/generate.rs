@@ -1,6 +1,7 @@
 //! Generates a plan from a seed. Each seed draws its own fault intensities ("swarm testing"), so
 //! some runs have a single kind of fault and others have all kinds at once.
 
+use super::faults::target;
 use super::{
     DiskPlan, Ending, Fault, Knobs, NetworkPlan, Plan, Point, Power, Shape, Target, Timed, Upkeep,
     Workload, members,
@@ -347,14 +348,6 @@ fn draw(chance: &mut Chance, weights: &Weights) -> Kind {
         left -= weight;
     }
     Kind::Crash
-}
-
-pub(super) fn target(chance: &mut Chance, nodes: u64) -> Target {
-    match chance.below(5) {
-        0 | 1 => Target::Leader,
-        2 => Target::Follower(chance.between(1, nodes.saturating_sub(1).max(1))),
-        _ => Target::Node(chance.between(1, nodes)),
-    }
 }
 
 fn two(chance: &mut Chance, nodes: u64) -> (Target, Target) {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::generate::target;
+use super::faults::target;
 use super::{Fault, Target, Timed};
 use crate::chance::Chance;
 

@@ -21,8 +21,8 @@ use quorate_core::raft::{
 };
 use quorate_core::types::{Entry, HardState, Index, Moment, NodeId, Term, Ticket};
 
+use super::packet::Packet;
 use super::print::{Print, print, print_all, print_of};
-use super::state::Packet;
 
 /// Long enough that all other waits together never reach it.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1_000);

@@ -44,6 +44,7 @@
 mod checks;
 mod explore;
 mod machine;
+mod packet;
 mod print;
 mod reactions;
 mod reduce;

@@ -9,9 +9,12 @@ use quorate_core::raft::Message;
 use super::Bounds;
 use super::checks::{Happened, check};
 use super::machine::{Event, Machine, Outcome};
+use super::packet::{Packet, is_followed};
 use super::print::{Print, print_all};
-use super::reduce::reduce;
-use super::state::{Choice, Packet, State, Words, is_followed};
+use super::reduce::{is_refusal, reduce};
+use super::state::{Choice, State};
+use crate::invariants::Violation;
+use crate::story::message_words;
 
 /// A cache of each machine's reaction to each event. Reactions are deterministic.
 #[derive(Default)]
@@ -58,7 +61,9 @@ impl Reactions {
         let happened = catch_unwind(AssertUnwindSafe(|| machine.after(event, syncs_at_once)));
         let reaction = match happened {
             Ok((after, outcome)) => Ok(Rc::new(self.reaction(machine, after, outcome))),
-            Err(panic) => Err(format!("n{} panics: {}", machine.id, said(&*panic))),
+            Err(panic) => {
+                Err(format!("n{} panics: {}", machine.id, Violation::of_panic(&*panic).what))
+            }
         };
         self.known.insert(key, reaction.clone());
         reaction
@@ -102,9 +107,17 @@ impl Reactions {
         }
         next.forget_connections();
         if bounds.reduced {
-            reduce(&mut next, self);
+            reduce(&mut next, |packet, receiver| self.changes_nothing(packet, receiver));
         }
         Ok(next)
+    }
+
+    /// Whether the receiver ignores or refuses a message.
+    fn changes_nothing(&mut self, packet: &Packet, receiver: &Machine) -> bool {
+        self.react(receiver, &Event::Receive(packet), true).is_ok_and(|reaction| {
+            reaction.after.print == receiver.print
+                && reaction.packets.iter().all(|answer| is_refusal(&answer.message))
+        })
     }
 
     /// Describes a step.
@@ -116,7 +129,7 @@ impl Reactions {
             (Event::Receive(packet), choice) => {
                 let copy = matches!(choice, Choice::DeliverCopy(_));
                 let copy = if copy { " (a copy)" } else { "" };
-                format!(" <- n{} {}{copy}", packet.from, Words(&packet.message))
+                format!(" <- n{} {}{copy}", packet.from, message_words(&packet.message))
             }
             (Event::Elapse, _) => ": its timeout fires".to_owned(),
             (Event::Sync, _) => ": its oldest write reaches the disk".to_owned(),
@@ -136,9 +149,4 @@ impl Reactions {
             if notes.is_empty() { String::new() } else { format!("  [{}]", notes.join("; ")) };
         format!("n{}{what}{notes}", machine.id)
     }
-}
-
-fn said(panic: &(dyn std::any::Any + Send)) -> &str {
-    let owned = panic.downcast_ref::<String>().map(String::as_str);
-    owned.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without a word")
 }

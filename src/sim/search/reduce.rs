@@ -18,12 +18,15 @@
 use quorate_core::raft::{AppendOutcome, Message, RoleKind};
 use quorate_core::types::{HardState, Term};
 
-use super::machine::{Event, Machine};
-use super::reactions::Reactions;
-use super::state::{Packet, State};
+use super::machine::Machine;
+use super::packet::Packet;
+use super::state::State;
 
 /// Drops the messages that can no longer matter.
-pub(super) fn reduce(state: &mut State, reactions: &mut Reactions) {
+pub(super) fn reduce(
+    state: &mut State,
+    mut changes_nothing: impl FnMut(&Packet, &Machine) -> bool,
+) {
     let State { machines, packets, .. } = state;
     let find = |id| machines.iter().find(|machine| machine.id == id);
     packets.retain(|packet| {
@@ -31,7 +34,7 @@ pub(super) fn reduce(state: &mut State, reactions: &mut Reactions) {
             return false;
         };
         let moot = is_moot(packet, sender, receiver)
-            || (is_idle(packet, receiver) && changes_nothing(packet, receiver, reactions));
+            || (is_idle(packet, receiver) && changes_nothing(packet, receiver));
         !moot
     });
 }
@@ -85,7 +88,7 @@ fn is_idle(packet: &Packet, receiver: &Machine) -> bool {
     }
 }
 
-fn is_refusal(message: &Message) -> bool {
+pub(super) fn is_refusal(message: &Message) -> bool {
     match message {
         Message::RequestVoteReply { granted, .. } => !granted,
         Message::AppendEntriesReply { outcome, .. } => {
@@ -113,11 +116,4 @@ fn has_left(machine: &Machine, term: Term, role: RoleKind) -> bool {
     let disk_term = machine.disk.hard_state.term;
     let there = machine.term == term && machine.role == role;
     disk_term > term || (disk_term == term && !there)
-}
-
-fn changes_nothing(packet: &Packet, receiver: &Machine, reactions: &mut Reactions) -> bool {
-    reactions.react(receiver, &Event::Receive(packet), true).is_ok_and(|reaction| {
-        reaction.after.print == receiver.print
-            && reaction.packets.iter().all(|answer| is_refusal(&answer.message))
-    })
 }

@@ -1,31 +1,15 @@
 //! The whole cluster at one moment of the search, and what can happen to it next.
 
-use std::fmt;
 use std::rc::Rc;
 
-use quorate_core::raft::{Message, RoleKind};
-use quorate_core::types::{Index, NodeId, Term};
+use quorate_core::raft::RoleKind;
+use quorate_core::types::{NodeId, Term};
 
 use super::Bounds;
 use super::checks::History;
 use super::machine::{Event, Machine};
-use super::print::{Print, print, print_all};
-
-/// A message on its way.
-#[derive(Debug)]
-pub(super) struct Packet {
-    pub(super) from: NodeId,
-    pub(super) to: NodeId,
-    pub(super) message: Message,
-    pub(super) print: Print,
-}
-
-impl Packet {
-    pub(super) fn new(from: NodeId, to: NodeId, message: Message) -> Self {
-        let print = print(&(from, to, &message));
-        Self { from, to, message, print }
-    }
-}
+use super::packet::Packet;
+use super::print::{Print, print_all};
 
 /// How much of the bounds a path has used.
 #[derive(Clone, Copy, Debug, Default)]
@@ -253,68 +237,4 @@ impl State {
 
 fn bit(id: NodeId) -> u8 {
     1 << (id.0 - 1)
-}
-
-/// Formats a message briefly.
-pub(super) struct Words<'a>(pub(super) &'a Message);
-
-impl fmt::Display for Words<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            Message::RequestVote { term, last, .. } => {
-                write!(f, "RequestVote term {term}, last {last}")
-            }
-            Message::RequestVoteReply { term, granted } => {
-                let what = if *granted { "granted" } else { "refused" };
-                write!(f, "RequestVoteReply term {term}, {what}")
-            }
-            Message::AppendEntries { term, prev, commit, entries } => {
-                write!(f, "AppendEntries term {term}, prev {prev}, commit {commit}, entries [")?;
-                for entry in entries {
-                    write!(f, " {}", entry.position())?;
-                }
-                write!(f, " ]")
-            }
-            Message::AppendEntriesReply { term, prev, outcome } => {
-                write!(f, "AppendEntriesReply term {term}, prev {prev}, {outcome:?}")
-            }
-            Message::Heartbeat { term, commit, .. } => {
-                write!(f, "Heartbeat term {term}, commit {commit}")
-            }
-            Message::PreVote { .. }
-            | Message::PreVoteReply { .. }
-            | Message::HeartbeatReply { .. }
-            | Message::TimeoutNow { .. }
-            | Message::Priority { .. }
-            | Message::ReadIndex { .. }
-            | Message::ReadIndexReply { .. }
-            | Message::Shortcut { .. }
-            | Message::FastHeartbeat { .. }
-            | Message::FastHeartbeatReply { .. }
-            | Message::WantSnapshot { .. } => write!(f, "{:?}", self.0),
-        }
-    }
-}
-
-/// Whether the search delivers this kind of message. Pre-votes are granted at once, the first
-/// heartbeats carry no information, and heartbeat replies serve only read rounds.
-pub(super) fn is_followed(message: &Message) -> bool {
-    match message {
-        Message::RequestVote { .. }
-        | Message::RequestVoteReply { .. }
-        | Message::AppendEntries { .. }
-        | Message::Shortcut { .. }
-        | Message::AppendEntriesReply { .. } => true,
-        Message::Heartbeat { commit, .. } => *commit > Index(0),
-        Message::PreVote { .. }
-        | Message::PreVoteReply { .. }
-        | Message::HeartbeatReply { .. }
-        | Message::TimeoutNow { .. }
-        | Message::Priority { .. }
-        | Message::ReadIndex { .. }
-        | Message::ReadIndexReply { .. }
-        | Message::FastHeartbeat { .. }
-        | Message::FastHeartbeatReply { .. }
-        | Message::WantSnapshot { .. } => false,
-    }
 }

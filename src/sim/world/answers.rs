@@ -6,7 +6,7 @@ use quorate_core::wire::client::{ErrorCode, Failure, Leader, OpResult};
 
 use super::World;
 use super::connections::{CLUSTER, Standing};
-use super::machine::{Question, Waiting};
+use super::process::{Question, Waiting};
 use super::strangers::reply;
 use crate::coverage::Sometimes;
 

@@ -9,7 +9,7 @@ use quorate_core::types::{Index, NodeId, StoreId};
 use quorate_core::wire::client::{Hello, Limits, OpResult, Success, Welcome};
 
 use super::World;
-use super::machine::Waiting;
+use super::process::Waiting;
 use super::queue::Event;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;

@@ -7,7 +7,8 @@ use quorate_core::types::{Index, Moment, NodeId, Ticket};
 use quorate_core::wire::client::{ErrorCode, Failure, OpResult};
 
 use super::World;
-use super::machine::{Process, Waiting, Work, fingerprint};
+use super::machine::fingerprint;
+use super::process::{Process, Waiting, Work};
 use super::queue::Event;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;

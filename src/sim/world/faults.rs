@@ -6,28 +6,12 @@ use quorate_core::raft::Input;
 use quorate_core::types::NodeId;
 
 use super::World;
-use super::machine::{Armed, Waiting};
-use super::queue::Event;
+use super::machine::Armed;
+use super::process::Waiting;
+use super::queue::{Event, Lift};
 use crate::chance::Chance;
 use crate::facts::Fact;
 use crate::plan::{Fault, Power, Shape, Target};
-
-/// The end of a temporary fault.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Lift {
-    /// These cut links are restored.
-    Cuts(Vec<(NodeId, NodeId)>),
-    /// A clogged link is released.
-    Clog(NodeId, NodeId),
-    /// These percentages of loss and duplication are removed.
-    Storm(u64, u64),
-    /// A slow node returns to normal speed.
-    Slow(NodeId),
-    /// There is room on a disk again.
-    Full(NodeId),
-    /// The next crash of a restart loop.
-    Crash(NodeId, Power),
-}
 
 impl World {
     /// The leader of the highest term.

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use quorate_core::kv::ReadOp;
-use quorate_core::types::{Index, NodeId, Term};
+use quorate_core::types::{Index, NodeId};
 use quorate_core::wire::client::OpResult;
 use quorate_core::wire::forward::{Answer, Decoder, Encoder, Request};
 
 use super::World;
-use super::machine::{Question, Waiting};
-use super::queue::Event;
+use super::process::{Question, Waiting};
+use super::queue::{Event, Hop};
 
 /// The leader's numbers for relayed connections start here, above those of clients.
 const FIRST_ADDRESS: u64 = 1 << 40;
@@ -39,13 +39,6 @@ struct Direction {
     epoch: u64,
     last_arrival: u64,
     has_gap: bool,
-}
-
-/// A message on a lane.
-#[derive(Clone, Debug)]
-pub(super) enum Hop {
-    Request { conn: u64, tag: u64, request: Request },
-    Answer(Term, Answer),
 }
 
 impl Lane {

@@ -1,4 +1,4 @@
-//! One node: its disk and clock, which outlive its process, and the process.
+//! One node: its disk and clock, which outlive its process, and how it boots.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -6,21 +6,19 @@ use std::time::Duration;
 
 use quorate_core::floor::Floor;
 use quorate_core::fs::memory::{Crash, Faults, MemoryFs};
-use quorate_core::kv::{Changes, Pacemaker, ReadOp, StateMachine};
-use quorate_core::order::Place;
-use quorate_core::raft::{Apply, Boot, Config, Node, Persist, RoleKind, Status};
+use quorate_core::kv::{Pacemaker, StateMachine};
+use quorate_core::raft::{Boot, Config, Node, RoleKind, Status};
 use quorate_core::store::{LogStore, StoreError};
 use quorate_core::types::{
-    ClusterId, HardState, Index, Member, Membership, Moment, NodeId, Position, Term, Ticket,
+    ClusterId, HardState, Index, Member, Membership, Moment, NodeId, Position, Term,
 };
 use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal, inspect};
 use quorate_core::watch::{Bounds, Publisher};
 
 use super::checkpoint::Checkpoint;
 use super::floor::FloorFile;
-use super::order::Awaited;
+use super::process::{Awaited, Process};
 use super::relays::Relays;
-use super::snapshots::{Incoming, Sending};
 use crate::chance::Chance;
 use crate::plan::{Knobs, Plan, Point, Power};
 
@@ -96,58 +94,6 @@ pub(super) struct Machine {
     pub(super) chance: Chance,
 }
 
-/// A running node.
-pub(super) struct Process {
-    pub(super) node: Node,
-    pub(super) wal: Wal,
-    pub(super) state: StateMachine,
-    pub(super) floor: Floor,
-    pub(super) publisher: Publisher,
-    /// Whether watches are catching up from the history, one part at a time.
-    pub(super) catches_up: bool,
-    pub(super) pacemaker: Pacemaker,
-    /// The status that the core last reported.
-    pub(super) status: Status,
-    /// When the process started, by the node's clock.
-    pub(super) since: Moment,
-    /// A drain is scheduled.
-    pub(super) dirty: bool,
-    /// Changes that are queued for the log.
-    pub(super) handed: VecDeque<Persist>,
-    /// Changes that are being written and synced.
-    pub(super) syncing: Vec<Persist>,
-    /// Work that is queued for the state machine.
-    pub(super) work: VecDeque<Work>,
-    /// Checkpoints that are waiting to be written, in order.
-    pub(super) storing: VecDeque<Storing>,
-    /// Whether the first entry of `storing` is being written.
-    pub(super) stores: bool,
-    /// The followers that need a snapshot.
-    pub(super) targets: Vec<NodeId>,
-    /// How many pieces of snapshots it has sent.
-    pub(super) pieces: u64,
-    /// Snapshots on their way out.
-    pub(super) sending: BTreeMap<NodeId, Sending>,
-    /// The snapshot that is coming in.
-    pub(super) incoming: Option<Incoming>,
-    /// A complete snapshot that the core has not yet accepted or rejected.
-    pub(super) received: Option<StateMachine>,
-    /// Whether an accepted snapshot is waiting to be installed.
-    pub(super) installs: bool,
-    pub(super) tickets: BTreeMap<Ticket, Waiting>,
-    pub(super) next_ticket: u64,
-    pub(super) awaited: Awaited,
-    pub(super) relays: Relays,
-    /// Reads that arrived since the last drain and may use the read lease.
-    pub(super) leased: Vec<Ticket>,
-    /// The time until which the core is idle, according to its last drain.
-    pub(super) rests_until: Option<Moment>,
-    /// Reads whose index is not applied yet.
-    pub(super) reads: BTreeMap<Index, Vec<Question>>,
-    /// Leases renewed since the last clock advance, each with the request that awaits the answer.
-    pub(super) renewals: Vec<(u64, Question)>,
-}
-
 /// The state recovered at a start.
 pub(super) struct Started {
     pub(super) recovered: Recovered,
@@ -157,47 +103,6 @@ pub(super) struct Started {
     pub(super) raised: HardState,
     /// The position that the log was reset to, if it was.
     pub(super) reset: Option<Position>,
-}
-
-/// A piece of work for the state machine.
-pub(super) enum Work {
-    Apply(Apply),
-    /// Answer these repeated writes.
-    Recall(Vec<(Ticket, bytes::Bytes)>),
-    /// Make a checkpoint of the state as it is then.
-    Capture,
-    /// Replace the state with a snapshot.
-    Install(Box<StateMachine>),
-}
-
-/// A checkpoint that is waiting to be written.
-pub(super) struct Storing {
-    pub(super) state: StateMachine,
-    /// The changes since the previous checkpoint; `None` when installing a snapshot.
-    pub(super) changes: Option<Changes>,
-}
-
-/// The request that a ticket belongs to.
-#[derive(Clone, Debug)]
-pub(super) enum Waiting {
-    /// A connection's request that needs a log entry. `place` is set for a client's write.
-    Write { conn: u64, id: u64, place: Option<Place> },
-    /// A read.
-    Read(Question),
-    /// The renewal requests that this entry answers.
-    Renewed(Vec<Question>),
-    /// An operator's membership change.
-    Change,
-    /// No answer is needed.
-    Nobody,
-}
-
-/// A read of a connection.
-#[derive(Clone, Debug)]
-pub(super) struct Question {
-    pub(super) conn: u64,
-    pub(super) id: u64,
-    pub(super) op: ReadOp,
 }
 
 impl Machine {

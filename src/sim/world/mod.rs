@@ -7,7 +7,7 @@
 //! | File | Job |
 //! |---|---|
 //! | `queue.rs` | the event queue |
-//! | `machine.rs`, `lives.rs` | a node's disk, clock and process; starts and crashes |
+//! | `machine.rs`, `process.rs`, `lives.rs` | a node's disk, clock and process; starts and crashes |
 //! | `driver.rs` | carries out the core's effects, with crash points |
 //! | `proposals.rs` | entries that a leader proposes on its own |
 //! | `upkeep.rs`, `checkpoint.rs` | checkpoints, log trimming, installing snapshots |
@@ -64,6 +64,7 @@ mod machine;
 mod network;
 mod operator;
 mod order;
+mod process;
 mod proposals;
 mod puzzles;
 mod queue;

@@ -7,7 +7,7 @@ use quorate_core::raft::{Input, Status};
 use quorate_core::types::{Change, Index, Member, MemberRole, Membership, NodeId};
 
 use super::World;
-use super::machine::Waiting;
+use super::process::Waiting;
 use super::queue::Event;
 use crate::chance::Chance;
 use crate::facts::Fact;

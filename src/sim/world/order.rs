@@ -1,8 +1,6 @@
 //! Keeps a connection's writes in order after one is refused, as `RaftActor` does
 //! ([`quorate_core::order`]).
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use quorate_core::order::{Order, Place};
 use quorate_core::raft::{Input, Refusal, RoleKind};
@@ -10,50 +8,9 @@ use quorate_core::types::{NodeId, Ticket};
 use quorate_core::wire::client::{ErrorCode, Failure};
 
 use super::World;
-use super::machine::{Process, Waiting};
+use super::process::Waiting;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
-
-/// The refused writes whose retries a process is waiting for.
-#[derive(Default)]
-pub(super) struct Awaited {
-    /// By the connection's number.
-    orders: BTreeMap<u64, Order>,
-    /// How many of the core's refusals since its last drain are recorded in `orders`.
-    noted: usize,
-    /// The connection and id of each later write that will be refused at the next drain.
-    refused: Vec<(u64, u64)>,
-}
-
-impl Awaited {
-    fn note(
-        &mut self,
-        refused: &[(Ticket, Refusal)],
-        tickets: &BTreeMap<Ticket, Waiting>,
-        window: u64,
-    ) {
-        for (ticket, why) in refused.iter().skip(self.noted) {
-            if let Some(Waiting::Write { conn, place: Some(place), .. }) = tickets.get(ticket) {
-                let order = self.orders.entry(*conn).or_insert_with(|| Order::new(window));
-                order.refused(*place, *why);
-            }
-        }
-        self.noted = refused.len();
-    }
-}
-
-impl Process {
-    /// Records the core's refusals. Call this before proposing anything else.
-    pub(super) fn note_refused(&mut self, window: u64) {
-        self.awaited.note(self.node.refused(), &self.tickets, window);
-    }
-
-    /// Records the refusals in a drain's output, which empties the core's list.
-    pub(super) fn note_drained(&mut self, refused: &[(Ticket, Refusal)], window: u64) {
-        self.awaited.note(refused, &self.tickets, window);
-        self.awaited.noted = 0;
-    }
-}
 
 impl World {
     /// Whether a write is refused because an earlier one must be retried first.

@@ -9,7 +9,7 @@ use quorate_core::wire::client::Failure;
 use quorate_core::wire::forward::Request;
 
 use super::World;
-use super::machine::{Question, Waiting};
+use super::process::{Question, Waiting};
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;

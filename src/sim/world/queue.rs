@@ -7,11 +7,10 @@ use std::collections::BinaryHeap;
 
 use bytes::Bytes;
 use quorate_core::raft::{Fetch, Message};
-use quorate_core::types::NodeId;
+use quorate_core::types::{NodeId, Position, Term};
+use quorate_core::wire::forward::{Answer, Request};
 
-use super::faults::Lift;
-use super::lanes::Hop;
-use super::snapshots::Parcel;
+use crate::plan::Power;
 
 /// Something that will happen.
 #[derive(Clone, Debug)]
@@ -84,6 +83,53 @@ pub(super) struct Packet {
     pub(super) message: Message,
     /// Only some bytes of the message arrive now.
     pub(super) is_part: bool,
+}
+
+/// The end of a temporary fault.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Lift {
+    /// These cut links are restored.
+    Cuts(Vec<(NodeId, NodeId)>),
+    /// A clogged link is released.
+    Clog(NodeId, NodeId),
+    /// These percentages of loss and duplication are removed.
+    Storm(u64, u64),
+    /// A slow node returns to normal speed.
+    Slow(NodeId),
+    /// There is room on a disk again.
+    Full(NodeId),
+    /// The next crash of a restart loop.
+    Crash(NodeId, Power),
+}
+
+/// A message on a lane.
+#[derive(Clone, Debug)]
+pub(super) enum Hop {
+    Request { conn: u64, tag: u64, request: Request },
+    Answer(Term, Answer),
+}
+
+/// A message of a snapshot transfer.
+#[derive(Clone, Debug)]
+pub(super) enum Piece {
+    /// The records that follow the name `after`.
+    Records { position: Position, number: u64, after: Bytes, bytes: Bytes, done: bool },
+    /// Answers the piece `number`: the receiver has all records up to `last`.
+    Has { number: u64, last: Bytes },
+    /// The receiver has the whole snapshot, or a newer state.
+    Holds { number: u64 },
+    /// The receiver needs a newer snapshot.
+    TooOld { number: u64 },
+}
+
+/// A piece between two nodes.
+#[derive(Clone, Debug)]
+pub(super) struct Parcel {
+    pub(super) from: NodeId,
+    pub(super) to: NodeId,
+    pub(super) connection: u64,
+    pub(super) disks: (u64, u64),
+    pub(super) piece: Piece,
 }
 
 struct Scheduled {

@@ -14,7 +14,7 @@ use quorate_core::wire::forward;
 
 use super::World;
 use super::connections::{Conn, Standing, of_connection};
-use super::machine::{Question, Waiting};
+use super::process::{Question, Waiting};
 use super::queue::Event;
 use crate::chance::Chance;
 use crate::facts::{Fact, Lease};

@@ -4,7 +4,7 @@ use quorate_core::raft::Input;
 use quorate_core::types::NodeId;
 
 use super::World;
-use super::machine::Waiting;
+use super::process::Waiting;
 use crate::facts::Fact;
 
 impl World {

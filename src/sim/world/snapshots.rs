@@ -8,7 +8,7 @@ use quorate_core::raft::{Follower, Input, ProgressState};
 use quorate_core::types::{Index, NodeId, Position};
 
 use super::World;
-use super::queue::Event;
+use super::queue::{Event, Parcel, Piece};
 use crate::coverage::Sometimes;
 
 /// A snapshot on its way out.
@@ -28,29 +28,6 @@ pub(super) struct Incoming {
     position: Position,
     builder: Builder,
     from: NodeId,
-}
-
-/// A message of a snapshot transfer.
-#[derive(Clone, Debug)]
-pub(super) enum Piece {
-    /// The records that follow the name `after`.
-    Records { position: Position, number: u64, after: Bytes, bytes: Bytes, done: bool },
-    /// Answers the piece `number`: the receiver has all records up to `last`.
-    Has { number: u64, last: Bytes },
-    /// The receiver has the whole snapshot, or a newer state.
-    Holds { number: u64 },
-    /// The receiver needs a newer snapshot.
-    TooOld { number: u64 },
-}
-
-/// A piece between two nodes.
-#[derive(Clone, Debug)]
-pub(super) struct Parcel {
-    pub(super) from: NodeId,
-    pub(super) to: NodeId,
-    connection: u64,
-    disks: (u64, u64),
-    piece: Piece,
 }
 
 impl World {

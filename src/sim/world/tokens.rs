@@ -5,7 +5,7 @@ use quorate_core::types::NodeId;
 use quorate_core::wire::client::{ErrorCode, Failure, Op, OpResult, Success, Token};
 
 use super::World;
-use super::machine::Question;
+use super::process::Question;
 use super::queue::Event;
 use crate::coverage::Sometimes;
 use crate::warden::hash;
@@ -80,7 +80,7 @@ impl World {
     pub(super) fn is_turned_out(&mut self, conn: u64, node: NodeId) -> bool {
         let token = self.conns.get(&conn).map_or(0, |known| known.token);
         let process = self.machine(node).process.as_ref();
-        let has = |process: &super::machine::Process| {
+        let has = |process: &super::process::Process| {
             process.state.access().tokens().any(|(number, _)| number == token)
         };
         if token == 0 || process.is_none_or(has) {

@@ -10,7 +10,8 @@ use quorate_core::types::{Index, NodeId};
 
 use super::World;
 use super::checkpoint::Checkpoint;
-use super::machine::{Storing, Work, fingerprint};
+use super::machine::fingerprint;
+use super::process::{Storing, Work};
 use super::queue::Event;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;

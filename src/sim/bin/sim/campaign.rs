@@ -1,5 +1,6 @@
 //! Runs a campaign: the canary, then many seeds on all cores, then the coverage check.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
@@ -10,6 +11,7 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_sim::coverage::{Coverage, Sometimes};
 use quorate_sim::invariants::Violation;
+use quorate_sim::ledger::{Campaign, Seen};
 use quorate_sim::observer::Tally;
 use quorate_sim::plan::{Plan, Theme};
 use quorate_sim::world::{self, Run};
@@ -25,15 +27,15 @@ const SEES_EVERYTHING: u64 = 4_000;
 
 /// What a campaign found.
 #[derive(Default)]
-pub(crate) struct Findings {
-    pub(crate) runs: u64,
-    pub(crate) twice: u64,
-    pub(crate) virtual_us: u64,
-    pub(crate) tally: Tally,
-    pub(crate) coverage: Coverage,
-    pub(crate) failures: Vec<(u64, String)>,
+struct Findings {
+    runs: u64,
+    twice: u64,
+    virtual_us: u64,
+    tally: Tally,
+    coverage: Coverage,
+    failures: Vec<(u64, String)>,
     /// Seeds whose two runs differed.
-    pub(crate) nondeterministic: Vec<u64>,
+    nondeterministic: Vec<u64>,
 }
 
 impl Findings {
@@ -62,7 +64,7 @@ pub(crate) fn campaign(args: &Args) -> ExitCode {
     let cpu = cpu_time().saturating_sub(cpu);
     report(&findings, started.elapsed(), cpu);
     if args.ledger {
-        ledger::append(args, &findings, cpu, commit);
+        append(args, &findings, cpu, commit);
     }
     if let Some((seed, _)) = findings.failures.first() {
         replay::shrunk(&Plan::of_seed(*seed, args.wish()), args);
@@ -215,4 +217,41 @@ fn report(findings: &Findings, took: Duration, cpu_us: u64) {
     for (seed, what) in &findings.failures {
         println!("seed {seed}: {what}");
     }
+}
+
+/// Adds a campaign to the ledger.
+fn append(args: &Args, findings: &Findings, cpu_us: u64, commit: String) {
+    let tally = &findings.tally;
+    let mut faults = BTreeMap::new();
+    for ((kind, _), count) in &tally.faults {
+        *faults.entry((*kind).to_owned()).or_default() += count;
+    }
+    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    let mut ledger = ledger::read();
+    ledger.campaigns.push(Campaign {
+        commit,
+        unix_time: since.map_or(0, |since| since.as_secs()),
+        first_seed: args.from,
+        runs: findings.runs,
+        twice: findings.twice,
+        virtual_ms: findings.virtual_us / 1_000,
+        cpu_ms: cpu_us / 1_000,
+        calls: tally.done,
+        entries: tally.committed,
+        messages: tally.messages,
+        messages_lost: tally.lost,
+        messages_doubled: tally.doubled,
+        messages_replayed: tally.replayed,
+        starts: tally.starts,
+        facts: tally.facts,
+        violations: findings.failures.len() as u64,
+        faults,
+    });
+    let seen = |what: &Sometimes| Seen {
+        what: what.words().to_owned(),
+        times: findings.coverage.count(*what),
+    };
+    ledger.seen = Sometimes::ALL.iter().map(seen).collect();
+    ledger::write(&ledger);
+    println!("added to docs/reliability.json; `sim --page` writes the pages from it");
 }

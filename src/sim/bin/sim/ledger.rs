@@ -1,14 +1,9 @@
 //! Reads and writes the ledger, `docs/reliability.json`, which records the results of campaigns.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
 
-use quorate_sim::coverage::Sometimes;
-pub(crate) use quorate_sim::ledger::{Campaign, Ledger, Seen};
-
-use crate::Args;
-use crate::campaign::Findings;
+pub(crate) use quorate_sim::ledger::{Campaign, Ledger};
 
 /// Resolves a path relative to the repository root.
 pub(crate) fn project(path: &str) -> PathBuf {
@@ -44,41 +39,4 @@ pub(crate) fn commit() -> String {
     let hash = git(&["rev-parse", "--short", "HEAD"]).unwrap_or_default();
     let changed = git(&["status", "--porcelain", "--", "src/core"]).unwrap_or_default();
     if changed.is_empty() { hash } else { format!("{hash}+") }
-}
-
-/// Adds a campaign.
-pub(crate) fn append(args: &Args, findings: &Findings, cpu_us: u64, commit: String) {
-    let tally = &findings.tally;
-    let mut faults = BTreeMap::new();
-    for ((kind, _), count) in &tally.faults {
-        *faults.entry((*kind).to_owned()).or_default() += count;
-    }
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    let mut ledger = read();
-    ledger.campaigns.push(Campaign {
-        commit,
-        unix_time: since.map_or(0, |since| since.as_secs()),
-        first_seed: args.from,
-        runs: findings.runs,
-        twice: findings.twice,
-        virtual_ms: findings.virtual_us / 1_000,
-        cpu_ms: cpu_us / 1_000,
-        calls: tally.done,
-        entries: tally.committed,
-        messages: tally.messages,
-        messages_lost: tally.lost,
-        messages_doubled: tally.doubled,
-        messages_replayed: tally.replayed,
-        starts: tally.starts,
-        facts: tally.facts,
-        violations: findings.failures.len() as u64,
-        faults,
-    });
-    let seen = |what: &Sometimes| Seen {
-        what: what.words().to_owned(),
-        times: findings.coverage.count(*what),
-    };
-    ledger.seen = Sometimes::ALL.iter().map(seen).collect();
-    write(&ledger);
-    println!("added to docs/reliability.json; `sim --page` writes the pages from it");
 }

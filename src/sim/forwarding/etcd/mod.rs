@@ -21,8 +21,7 @@ use quorate_core::wire::client::{Consistency, Get, Limits, OpResult, Success};
 use quorate_etcd::{Error, Store};
 
 use super::replica::Replica;
-use super::server::Waiter;
-use super::{Checked, Scene, violated};
+use super::{Checked, Scene, Waiter, violated};
 use requests::{Request, Response};
 use stream::Stream;
 pub(super) use timeline::Timeline;

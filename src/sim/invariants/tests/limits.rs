@@ -5,8 +5,7 @@ use quorate_core::types::StoreId;
 use quorate_core::wire::client::{AccessOp, Get, Op, Put, Success, Token, Transaction};
 
 use super::*;
-use crate::explorer::grant_of;
-use crate::warden::{WARDEN, hash};
+use crate::warden::{WARDEN, grant_of, hash};
 
 fn on_failure(op: Op) -> Op {
     Op::Transaction(Transaction { failure: vec![op], ..Transaction::default() })
