@@ -1,5 +1,7 @@
-//! A deterministic simulator that runs a whole Quorate cluster in one thread, injects faults and
-//! checks the result. `docs/reliability.md` explains how to run it.
+//! Internal to Quorate, with no stable interface: the deterministic simulator.
+//!
+//! It runs a whole cluster in one thread, injects faults and checks the result.
+//! `docs/reliability.md` explains how to run it.
 //!
 //! ```text
 //! seed ──► plan ──► world ──► facts ──► observer ──► invariants, coverage, story

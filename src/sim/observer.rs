@@ -189,34 +189,7 @@ impl Observer {
             Fact::Refused { why: Refusal::Change(_), .. } => {
                 self.sometimes(Sometimes::ChangeRefused);
             }
-            Fact::Started { .. }
-            | Fact::StoreRecreated
-            | Fact::OnlyNarrow { .. }
-            | Fact::PowerFailed { .. }
-            | Fact::Served { .. }
-            | Fact::Ticked { .. }
-            | Fact::Version { .. }
-            | Fact::TooNew { .. }
-            | Fact::Clock { .. }
-            | Fact::Asked { .. }
-            | Fact::Ordered { .. }
-            | Fact::Members { .. }
-            | Fact::Captured { .. }
-            | Fact::Trimmed { .. }
-            | Fact::Installed { .. }
-            | Fact::Staged { .. }
-            | Fact::Durable { .. }
-            | Fact::Released { .. }
-            | Fact::Refused { .. }
-            | Fact::Invoked { .. }
-            | Fact::Posted { .. }
-            | Fact::AskedAgain { .. }
-            | Fact::Completed { .. }
-            | Fact::Noticed { .. }
-            | Fact::Watched { .. }
-            | Fact::WatchBegan { .. }
-            | Fact::WatchDelivered { .. }
-            | Fact::WatchEnded { .. } => {}
+            _ => {}
         }
     }
 
@@ -290,22 +263,7 @@ impl Observer {
             Message::AppendEntriesReply { outcome: AppendOutcome::Rejected(_), .. } => {
                 self.sometimes(Sometimes::AppendRejected);
             }
-            Message::PreVote { .. }
-            | Message::PreVoteReply { .. }
-            | Message::RequestVote { .. }
-            | Message::RequestVoteReply { .. }
-            | Message::AppendEntries { .. }
-            | Message::AppendEntriesReply { .. }
-            | Message::Heartbeat { .. }
-            | Message::HeartbeatReply { .. }
-            | Message::TimeoutNow { .. }
-            | Message::Priority { .. }
-            | Message::ReadIndex { .. }
-            | Message::ReadIndexReply { .. }
-            | Message::Shortcut { .. }
-            | Message::FastHeartbeat { .. }
-            | Message::FastHeartbeatReply { .. }
-            | Message::WantSnapshot { .. } => {}
+            _ => {}
         }
     }
 

@@ -158,21 +158,7 @@ pub(super) fn step(op: &Op, told: &Success, before: &State, revision: Span) -> O
             if *swapped != kept && is_entry(op, entry.as_ref(), &after)),
         Op::Increment(_) => matches!(told, Success::Increment { number, .. }
             if after.as_ref().is_some_and(|entry| parsed(&entry.value) == Some(*number))),
-        Op::Hello(_)
-        | Op::Ping
-        | Op::Bye
-        | Op::Status
-        | Op::Members
-        | Op::Tokens
-        | Op::Access(_)
-        | Op::Admin(_)
-        | Op::Range(_)
-        | Op::DeleteRange(_)
-        | Op::Transaction(_)
-        | Op::Lease(_)
-        | Op::Resolve { .. }
-        | Op::Compact { .. }
-        | Op::Watch(_) => true,
+        _ => true,
     };
     fits.then_some(after)
 }
@@ -197,22 +183,7 @@ pub(super) fn has_written(op: &Op, told: &Success) -> bool {
             matches!(told, Success::CompareAndSwap { swapped: true, .. })
                 && (found || swap.value.is_some())
         }
-        Op::Get(_)
-        | Op::Hello(_)
-        | Op::Ping
-        | Op::Bye
-        | Op::Status
-        | Op::Members
-        | Op::Tokens
-        | Op::Access(_)
-        | Op::Admin(_)
-        | Op::Range(_)
-        | Op::DeleteRange(_)
-        | Op::Transaction(_)
-        | Op::Lease(_)
-        | Op::Resolve { .. }
-        | Op::Compact { .. }
-        | Op::Watch(_) => false,
+        _ => false,
     }
 }
 
@@ -236,22 +207,7 @@ fn shown_before(told: &Success) -> Option<Option<&KeyValue>> {
         Success::Get { entry, .. } | Success::CompareAndSwap { swapped: false, entry, .. } => {
             Some(entry.as_ref())
         }
-        Success::CompareAndSwap { swapped: true, .. }
-        | Success::Append { .. }
-        | Success::Increment { .. }
-        | Success::Hello(_)
-        | Success::Empty
-        | Success::Status(_)
-        | Success::Members(_)
-        | Success::Tokens(_)
-        | Success::Range { .. }
-        | Success::DeleteRange { .. }
-        | Success::Transaction { .. }
-        | Success::Lease(_)
-        | Success::Leases(_)
-        | Success::Resolved(_)
-        | Success::Compact { .. }
-        | Success::Watch { .. } => None,
+        _ => None,
     }
 }
 
@@ -260,25 +216,7 @@ pub(super) fn may_remove(op: &Op) -> bool {
     match op {
         Op::Delete(_) => true,
         Op::CompareAndSwap(swap) => swap.value.is_none(),
-        Op::Put(_)
-        | Op::Append(_)
-        | Op::Increment(_)
-        | Op::Get(_)
-        | Op::Hello(_)
-        | Op::Ping
-        | Op::Bye
-        | Op::Status
-        | Op::Members
-        | Op::Tokens
-        | Op::Access(_)
-        | Op::Admin(_)
-        | Op::Range(_)
-        | Op::DeleteRange(_)
-        | Op::Transaction(_)
-        | Op::Lease(_)
-        | Op::Resolve { .. }
-        | Op::Compact { .. }
-        | Op::Watch(_) => false,
+        _ => false,
     }
 }
 

@@ -138,23 +138,7 @@ fn asked(op: &Op) -> String {
             format!("compare_and_swap {expect} by {value}")
         }
         Op::Increment(increment) => format!("increment by {}", increment.by),
-        Op::Get(_)
-        | Op::Delete(_)
-        | Op::Hello(_)
-        | Op::Ping
-        | Op::Bye
-        | Op::Status
-        | Op::Members
-        | Op::Tokens
-        | Op::Access(_)
-        | Op::Admin(_)
-        | Op::Range(_)
-        | Op::DeleteRange(_)
-        | Op::Transaction(_)
-        | Op::Lease(_)
-        | Op::Resolve { .. }
-        | Op::Compact { .. }
-        | Op::Watch(_) => op.name().to_owned(),
+        _ => op.name().to_owned(),
     }
 }
 

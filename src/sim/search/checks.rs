@@ -60,21 +60,7 @@ impl Happened<'_> {
         self.outcome.left.iter().filter_map(|(to, message)| match message {
             Message::RequestVoteReply { term, granted: true } => Some((*term, *to)),
             Message::RequestVote { term, .. } => Some((*term, self.after.id)),
-            Message::RequestVoteReply { .. }
-            | Message::PreVote { .. }
-            | Message::PreVoteReply { .. }
-            | Message::AppendEntries { .. }
-            | Message::AppendEntriesReply { .. }
-            | Message::Heartbeat { .. }
-            | Message::HeartbeatReply { .. }
-            | Message::TimeoutNow { .. }
-            | Message::Priority { .. }
-            | Message::ReadIndex { .. }
-            | Message::ReadIndexReply { .. }
-            | Message::Shortcut { .. }
-            | Message::FastHeartbeat { .. }
-            | Message::FastHeartbeatReply { .. }
-            | Message::WantSnapshot { .. } => None,
+            _ => None,
         })
     }
 

@@ -46,19 +46,7 @@ fn is_moot(packet: &Packet, sender: &Machine, receiver: &Machine) -> bool {
         Message::RequestVoteReply { .. } | Message::AppendEntriesReply { .. } => {
             is_refusal(&packet.message) && packet.message.term() > receiver.term
         }
-        Message::AppendEntries { .. } | Message::Heartbeat { .. } | Message::Shortcut { .. } => {
-            false
-        }
-        Message::PreVote { .. }
-        | Message::PreVoteReply { .. }
-        | Message::HeartbeatReply { .. }
-        | Message::TimeoutNow { .. }
-        | Message::Priority { .. }
-        | Message::ReadIndex { .. }
-        | Message::ReadIndexReply { .. }
-        | Message::FastHeartbeat { .. }
-        | Message::FastHeartbeatReply { .. }
-        | Message::WantSnapshot { .. } => true,
+        _ => false,
     }
 }
 
@@ -75,16 +63,7 @@ fn is_idle(packet: &Packet, receiver: &Machine) -> bool {
         | Message::Shortcut { term, .. } => *term < disk_term,
         Message::RequestVoteReply { term, .. } => has_left(receiver, *term, RoleKind::Candidate),
         Message::AppendEntriesReply { term, .. } => has_left(receiver, *term, RoleKind::Leader),
-        Message::PreVote { .. }
-        | Message::PreVoteReply { .. }
-        | Message::HeartbeatReply { .. }
-        | Message::TimeoutNow { .. }
-        | Message::Priority { .. }
-        | Message::ReadIndex { .. }
-        | Message::ReadIndexReply { .. }
-        | Message::FastHeartbeat { .. }
-        | Message::FastHeartbeatReply { .. }
-        | Message::WantSnapshot { .. } => true,
+        _ => false,
     }
 }
 
@@ -94,20 +73,7 @@ pub(super) fn is_refusal(message: &Message) -> bool {
         Message::AppendEntriesReply { outcome, .. } => {
             matches!(outcome, AppendOutcome::Rejected(_))
         }
-        Message::RequestVote { .. }
-        | Message::AppendEntries { .. }
-        | Message::Heartbeat { .. }
-        | Message::PreVote { .. }
-        | Message::PreVoteReply { .. }
-        | Message::HeartbeatReply { .. }
-        | Message::TimeoutNow { .. }
-        | Message::Priority { .. }
-        | Message::ReadIndex { .. }
-        | Message::ReadIndexReply { .. }
-        | Message::Shortcut { .. }
-        | Message::FastHeartbeat { .. }
-        | Message::FastHeartbeatReply { .. }
-        | Message::WantSnapshot { .. } => false,
+        _ => false,
     }
 }
 
