@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_core::levels::V0_3;
-use quorate_core::raft::{Input, Surroundings};
-use quorate_core::types::NodeId;
+use quorate_core::raft::{Input, ProgressState, Status, Surroundings};
+use quorate_core::types::{Entry, NodeId};
 
 use super::World;
 use crate::chance::Chance;
@@ -33,8 +33,11 @@ impl World {
         }
         let timeout_us = self.plan.knobs.election_timeout_ms * 1_000;
         let mut rounds = 0..self.patience() / timeout_us;
-        while self.has_steady_links() && !self.follows_priorities(core) {
+        while self.has_steady_links() && !self.follows_priorities(core, |_, _| false) {
             if rounds.next().is_none() {
+                if self.follows_priorities(core, |leader, id| self.is_left_behind(leader, id)) {
+                    break;
+                }
                 return self.observer.violated("L6", "a voter of higher priority never takes over");
             }
             self.allow_priorities(true);
@@ -63,12 +66,27 @@ impl World {
             && plan.clock_rates.iter().all(|rate| (900_000..=1_100_000).contains(rate))
     }
 
-    /// Whether no voter outranks the leader, or the leader has announced a long wait.
-    fn follows_priorities(&self, core: &[NodeId]) -> bool {
+    /// Whether a follower of this leader needs a snapshot because it lacks more than the
+    /// configuration lets the log keep. If that much is written during each transfer, it never
+    /// catches up, and must not lead.
+    fn is_left_behind(&self, leader: &Status, id: NodeId) -> bool {
+        leader.followers.iter().filter(|it| it.id == id).any(|follower| {
+            let lacked = (leader.last_index.0 - follower.match_index.0) * Entry::OVERHEAD as u64;
+            follower.state == ProgressState::Snapshot
+                && lacked > self.plan.upkeep.catch_up_bytes as u64
+        })
+    }
+
+    /// Whether only excused voters outrank the leader, or the leader has announced a long wait.
+    fn follows_priorities(
+        &self,
+        core: &[NodeId],
+        is_excused: impl Fn(&Status, NodeId) -> bool,
+    ) -> bool {
         let Some((leader, well)) = self.common_leader(core) else { return false };
         let voters = well.into_iter().filter(|id| leader.membership.votes(*id));
         let mut voters = voters.filter_map(|id| self.machine(id).status());
-        voters.all(|voter| voter.priority <= leader.priority)
+        voters.all(|voter| voter.priority <= leader.priority || is_excused(leader, voter.id))
             || leader.successor.is_some_and(|(_, wait)| wait > leader.election_timeout * 12)
     }
 }
