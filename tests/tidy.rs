@@ -255,6 +255,7 @@ fn the_table_of_test_programs_has_one_row_for_each_program() {
     let mut programs: Vec<&str> = files
         .iter()
         .filter_map(|(name, _)| name.strip_prefix("tests/")?.strip_suffix(".rs"))
+        .map(|name| name.trim_end_matches("/main"))
         .filter(|name| !name.contains('/'))
         .collect();
     programs.sort_unstable();

@@ -4,9 +4,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use quorate_harness::json::b64;
 use serde_json::{Value, json};
-
-use crate::gateway::b64;
 
 pub(crate) struct Chunks {
     socket: BufReader<TcpStream>,

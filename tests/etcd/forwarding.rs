@@ -6,11 +6,11 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use quorate_harness::disk::Shim;
+use quorate_harness::json::{Gateway, b64};
 use quorate_harness::proxy::{Rules, Way};
 use quorate_harness::{Cluster, Setup, wait_for, wait_until};
 use serde_json::{Value, json};
 
-use crate::gateway::{Gateway, b64};
 use crate::quorate;
 
 const SOON: Duration = Duration::from_secs(30);

@@ -3,12 +3,12 @@
 
 use std::time::{Duration, Instant};
 
+use quorate_harness::json::{Gateway, b64};
 use quorate_harness::proxy::{Delay, Rules, Way};
 use quorate_harness::{Setup, wait_until};
 use serde_json::{Value, json};
 
 use crate::chunks::Chunks;
-use crate::gateway::{Gateway, b64};
 use crate::{quorate, start};
 
 fn number(text: &Value) -> u64 {

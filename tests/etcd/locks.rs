@@ -3,12 +3,12 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use quorate_harness::json::{Gateway, b64};
 use quorate_harness::proxy::Way;
 use quorate_harness::{Cluster, Setup, wait_until};
 use serde_json::{Value, json};
 
 use crate::chunks::Chunks;
-use crate::gateway::{Gateway, b64};
 use crate::quorate;
 use crate::streams::wait_for_watches;
 use crate::watches::{put, start};

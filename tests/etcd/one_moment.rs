@@ -2,9 +2,9 @@
 //! does between the read of that range and the transaction's entry in the log.
 
 use quorate_core::kv::WriteOp;
+use quorate_harness::json::b64;
 use serde_json::{Value, json};
 
-use crate::gateway::b64;
 use crate::in_memory::InMemory;
 
 /// A store at revision 3, in which another client's write follows every read.

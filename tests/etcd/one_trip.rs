@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use quorate_harness::json::{Gateway, b64};
 use quorate_harness::proxy::{Delay, Rules, Way};
 use quorate_harness::{Cluster, Setup, wait_for};
 use serde_json::json;
 
-use crate::gateway::{Gateway, b64};
 use crate::quorate;
 
 /// A cluster whose nodes have measured that they are apart.

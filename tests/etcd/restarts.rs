@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use quorate_core::wire::client::{Consistency, Get, Op, Success};
 use quorate_harness::bare::Socket;
+use quorate_harness::json::{Gateway, b64};
 use quorate_harness::proxy::{Rules, Way};
 use quorate_harness::{Cluster, Setup, wait_for, wait_until};
 use serde_json::{Value, json};
 
 use crate::chunks::Chunks;
-use crate::gateway::{Gateway, b64};
 use crate::watches::{event_revisions, put};
 use crate::{quorate, start};
 

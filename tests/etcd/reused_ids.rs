@@ -2,9 +2,9 @@
 
 use quorate_core::wire::client::{ErrorCode, Op, Put};
 use quorate_harness::bare::Socket;
+use quorate_harness::json::{Gateway, b64};
 use serde_json::{Value, json};
 
-use crate::gateway::{Gateway, b64};
 use crate::start;
 
 fn open_session(gateway: &Gateway) -> u64 {

@@ -3,12 +3,12 @@
 use std::net::TcpStream;
 use std::time::Duration;
 
+use quorate_harness::json::{Gateway, b64};
 use quorate_harness::{Cluster, wait_until};
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message, WebSocket};
 
 use crate::chunks::Chunks;
-use crate::gateway::{Gateway, b64};
 use crate::rights;
 use crate::watches::{event_revisions, put, start, stream};
 

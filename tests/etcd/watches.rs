@@ -1,10 +1,10 @@
 //! What a watch stream delivers.
 
 use quorate_harness::Cluster;
+use quorate_harness::json::{Gateway, b64};
 use serde_json::{Value, json};
 
 use crate::chunks::Chunks;
-use crate::gateway::{Gateway, b64};
 
 /// Starts a cluster, and returns it with a client of node 1.
 pub(crate) fn start(size: u64, config: &str) -> (Cluster, Gateway) {

@@ -16,6 +16,7 @@
 //! * [`browser`] drives a real browser, for the web UI.
 //! * [`workload`] runs clients, [`recorder`] keeps their answers, and [`judge`] checks them.
 //! * [`grpc`] is a client of etcd's API, and [`etcd`] makes a workload's calls with it.
+//! * [`json`] is a client of etcd's JSON API.
 //! * [`observer`] watches all keys and checks that no change is missed.
 //! * [`history`] writes the recorded calls to a file, for independent checkers.
 //!
@@ -36,6 +37,7 @@ pub mod disk;
 pub mod etcd;
 pub mod grpc;
 pub mod history;
+pub mod json;
 pub mod judge;
 pub mod ledger;
 pub mod load;

@@ -7,9 +7,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use quorate_harness::Cluster;
+use quorate_harness::json::{Gateway, b64};
 use serde_json::{Value, json};
-
-use super::gateway::{Gateway, b64};
 
 /// The pause between two writes at one node.
 const PACE: Duration = Duration::from_millis(20);

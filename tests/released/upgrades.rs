@@ -4,12 +4,12 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use quorate_harness::json::Gateway;
 use quorate_harness::load::Load;
 use quorate_harness::{Cluster, Setup, run, wait_for};
 use serde_json::{Value, json};
 
 use super::etcd_load::{EtcdLoad, lock_and_unlock};
-use super::gateway::Gateway;
 use super::path;
 
 /// The released commits. A commit's position is its level.

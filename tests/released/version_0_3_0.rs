@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use quorate_harness::json::{Gateway, b64};
 use quorate_harness::{Cluster, Setup};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::gateway::{Gateway, b64};
 use super::{move_members, on_copies, path, unpack};
 
 const VERSION: &str = "0.3.0";

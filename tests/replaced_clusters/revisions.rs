@@ -6,10 +6,10 @@ use quorate_client::{Client, Consistency, Error, Get, Op, Success, Watch, Watche
 use quorate_core::wire::client::{ErrorCode, WatchOp};
 use quorate_harness::bare::Socket;
 use quorate_harness::disk::Shim;
+use quorate_harness::json::{Gateway, b64};
 use quorate_harness::{Cluster, Finished, Setup, wait_for};
 use serde_json::json;
 
-use crate::gateway::{Gateway, b64};
 use crate::{quorate, restore, save};
 
 const INEXACT: u64 = 1 << 53;

@@ -1,10 +1,10 @@
 //! Entity tags and login tokens are valid only in the store that gave them out.
 
+use quorate_harness::json::{Gateway, b64};
 use quorate_harness::{Cluster, wait_until};
 use serde_json::json;
 use ureq::http::Request;
 
-use crate::gateway::{Gateway, b64};
 use crate::{quorate, restore, save};
 
 /// Sends a request that any node executes. Returns the status, or 0 without a response, and the tag.

@@ -43,7 +43,7 @@ impl Nemesis<'_> {
                 | Fault::Replay { .. }
                 | Fault::ClientReset { .. }
                 | Fault::ClientSilence { .. } => self.begin_link(fault),
-                // Membership changes of real processes are tested in tests/members.rs.
+                // Membership changes of real processes are tested in tests/members/.
                 Fault::Members(_) => None,
             },
             Any::Real(more) => self.begin_more(more),

@@ -10,19 +10,12 @@ use serde_json::Value;
 use ureq::http::Response;
 use ureq::{Agent, Body};
 
-#[path = "http/balancers.rs"]
 mod balancers;
-#[path = "http/conditions.rs"]
 mod conditions;
-#[path = "http/doors.rs"]
 mod doors;
-#[path = "http/goodbyes.rs"]
 mod goodbyes;
-#[path = "http/monitoring.rs"]
 mod monitoring;
-#[path = "http/plain.rs"]
 mod plain;
-#[path = "http/shortcut.rs"]
 mod shortcut;
 
 fn quorate() -> &'static Path {

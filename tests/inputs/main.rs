@@ -9,15 +9,10 @@ use std::process::{Command, Output};
 use quorate_harness::Cluster;
 use tempfile::TempDir;
 
-#[path = "inputs/certificates.rs"]
 mod certificates;
-#[path = "inputs/commands.rs"]
 mod commands;
-#[path = "inputs/etcd.rs"]
 mod etcd;
-#[path = "inputs/hints.rs"]
 mod hints;
-#[path = "inputs/secrets.rs"]
 mod secrets;
 
 const QUORATE: &str = env!("CARGO_BIN_EXE_quorate");

@@ -16,7 +16,6 @@ use quorate_harness::load::Load;
 use quorate_harness::proxy::Way;
 use quorate_harness::{Cluster, Setup};
 
-#[path = "liveness/narrow.rs"]
 mod narrow;
 
 /// The longest allowed time without an acknowledged write. It covers three election timeouts of 0.5

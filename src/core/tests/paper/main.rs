@@ -8,21 +8,12 @@
 //!
 //! The servers are real nodes, alone or a few; every message is delivered by hand.
 
-#[path = "paper/clients.rs"]
 mod clients;
-#[path = "paper/elections.rs"]
 mod elections;
-#[path = "paper/figure2.rs"]
 mod figure2;
-#[path = "paper/liveness.rs"]
 mod liveness;
-#[path = "paper/reads.rs"]
 mod reads;
-#[path = "paper/receivers.rs"]
 mod receivers;
-#[path = "paper/replication.rs"]
 mod replication;
-#[path = "paper/safety.rs"]
 mod safety;
-#[path = "paper/server.rs"]
 mod server;

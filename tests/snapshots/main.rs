@@ -14,7 +14,6 @@ use quorate_client::Client;
 use quorate_core::wire::client::Status;
 use quorate_harness::{Cluster, wait_for};
 
-#[path = "snapshots/memory.rs"]
 mod memory;
 
 /// A checkpoint every thousand entries, a short tail and small files. No entries are kept for

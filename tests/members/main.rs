@@ -11,11 +11,8 @@ use quorate_core::wire::client::{Admin, Op, Success};
 use quorate_harness::load::Load;
 use quorate_harness::{Cluster, Setup, split, wait_for};
 
-#[path = "members/founding.rs"]
 mod founding;
-#[path = "members/health.rs"]
 mod health;
-#[path = "members/priorities.rs"]
 mod priorities;
 
 fn quorate() -> &'static Path {

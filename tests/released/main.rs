@@ -12,18 +12,10 @@ use quorate_harness::{Cluster, Setup};
 use serde_json::Value;
 use tempfile::TempDir;
 
-#[path = "released/etcd_load.rs"]
 mod etcd_load;
-#[path = "etcd/gateway.rs"]
-#[expect(dead_code, reason = "shared with the tests of etcd's API")]
-mod gateway;
-#[path = "released/status.rs"]
 mod status;
-#[path = "released/upgrades.rs"]
 mod upgrades;
-#[path = "released/version_0_2_0.rs"]
 mod version_0_2_0;
-#[path = "released/version_0_3_0.rs"]
 mod version_0_3_0;
 
 /// Describes one archived cluster.

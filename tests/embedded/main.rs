@@ -14,9 +14,7 @@ use quorate_harness::{Cluster, Setup, free_addresses, run};
 use quorate_node::{Config, Ended, ErrorKind, Node};
 use tempfile::TempDir;
 
-#[path = "embedded/failures.rs"]
 mod failures;
-#[path = "embedded/process.rs"]
 mod process;
 
 const PATIENCE: Duration = Duration::from_secs(30);

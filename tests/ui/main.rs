@@ -13,21 +13,13 @@ use quorate_harness::browser::{Browser, Look};
 use quorate_harness::playground::Playground;
 use quorate_harness::{Cluster, Setup};
 
-#[path = "ui/access.rs"]
 mod access;
-#[path = "ui/doors.rs"]
 mod doors;
-#[path = "ui/keys.rs"]
 mod keys;
-#[path = "ui/origins.rs"]
 mod origins;
-#[path = "ui/playing.rs"]
 mod playing;
-#[path = "ui/serving.rs"]
 mod serving;
-#[path = "ui/story.rs"]
 mod story;
-#[path = "ui/verdicts.rs"]
 mod verdicts;
 
 fn quorate() -> &'static Path {

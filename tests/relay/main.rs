@@ -18,12 +18,8 @@ use quorate_harness::bare::{Deaf, Socket, encoded};
 use quorate_harness::proxy::{Delay, Way};
 use quorate_harness::{Cluster, Setup, wait_for};
 
-#[path = "relay/choosing.rs"]
 mod choosing;
-
-#[path = "relay/single_commands.rs"]
 mod single_commands;
-#[path = "relay/stale_reads.rs"]
 mod stale_reads;
 
 const SOON: Duration = Duration::from_secs(30);

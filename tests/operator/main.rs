@@ -14,9 +14,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::OFlags;
 use rustix::process::{Pid, Signal, kill_process};
 
-#[path = "operator/panic.rs"]
 mod panic;
-#[path = "operator/service.rs"]
 mod service;
 
 fn quorate() -> &'static Path {

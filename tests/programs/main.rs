@@ -16,9 +16,7 @@ use quorate_client::{
 };
 use quorate_harness::Cluster;
 
-#[path = "programs/version_0_2_0.rs"]
 mod version_0_2_0;
-#[path = "programs/version_0_3_0.rs"]
 mod version_0_3_0;
 
 const SOON: Duration = Duration::from_secs(20);

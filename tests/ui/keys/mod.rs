@@ -5,9 +5,7 @@ use serde_json::json;
 
 use super::*;
 
-#[path = "keys/browsing.rs"]
 mod browsing;
-#[path = "keys/changing.rs"]
 mod changing;
 
 /// An expression for the value that the page shows.

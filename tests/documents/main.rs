@@ -11,7 +11,6 @@ use clap::CommandFactory;
 use quorate::cli::args::Cli;
 use quorate_harness::Cluster;
 
-#[path = "documents/deploying.rs"]
 mod deploying;
 
 fn root() -> &'static Path {
@@ -150,7 +149,7 @@ async fn the_operators_commands_work_in_their_order() {
     let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "");
     cluster.leader().await;
     run(&cluster, "quorate put greeting hello && ln -s . data");
-    let commands = blocks(include_str!("../docs/operations.md"));
+    let commands = blocks(include_str!("../../docs/operations.md"));
     assert!(commands.len() >= 5, "{commands:?}");
     for command in commands {
         if command.contains("restore") {
@@ -167,7 +166,7 @@ async fn the_operators_commands_work_in_their_order() {
 async fn the_measurements_work_in_their_order() {
     let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, "");
     cluster.leader().await;
-    let commands = blocks(include_str!("../docs/measuring.md"));
+    let commands = blocks(include_str!("../../docs/measuring.md"));
     assert!(commands.len() >= 6, "{commands:?}");
     for command in commands {
         run(&cluster, &shortened(&command));

@@ -16,13 +16,9 @@ use quorate_harness::proxy::{Place, Way};
 use quorate_harness::{Cluster, Running, Setup, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 
-#[path = "locks/commands.rs"]
 mod commands;
-#[path = "locks/given_up.rs"]
 mod given_up;
-#[path = "locks/lines.rs"]
 mod lines;
-#[path = "locks/lists.rs"]
 mod lists;
 
 /// The shortest allowed lease, so that a dead holder's lock expires quickly.

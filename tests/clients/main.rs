@@ -13,21 +13,13 @@ use std::time::Duration;
 use quorate_harness::{Cluster, wait_for};
 use serde_json::{Value, json};
 
-#[path = "clients/driver.rs"]
 mod driver;
-#[path = "clients/features.rs"]
 mod features;
-#[path = "clients/rust.rs"]
 mod rust;
-#[path = "clients/rust_coordination.rs"]
 mod rust_coordination;
-#[path = "clients/rust_only.rs"]
 mod rust_only;
-#[path = "clients/rust_process.rs"]
 mod rust_process;
-#[path = "clients/scenarios.rs"]
 mod scenarios;
-#[path = "clients/secured.rs"]
 mod secured;
 
 use driver::Driver;

@@ -11,14 +11,10 @@ use quorate_client::{Client, Error, Watch, Watched};
 use quorate_core::wire::client::{ErrorCode, Op, Put};
 use quorate_harness::Cluster;
 use quorate_harness::bare::Socket;
+use quorate_harness::json::Gateway;
 
-#[path = "etcd/gateway.rs"]
-mod gateway;
-#[path = "replaced_clusters/revisions.rs"]
 mod revisions;
-#[path = "replaced_clusters/strangers.rs"]
 mod strangers;
-#[path = "replaced_clusters/tags.rs"]
 mod tags;
 
 fn quorate() -> &'static Path {
@@ -27,7 +23,7 @@ fn quorate() -> &'static Path {
 
 /// Saves a backup, and returns its path.
 fn save(cluster: &Cluster, name: &str) -> String {
-    gateway::Gateway::at(cluster.endpoint(1)).wait_until_healthy();
+    Gateway::at(cluster.endpoint(1)).wait_until_healthy();
     let file = format!("{}/{name}.backup", cluster.dir.path().display());
     cluster.quorate(&["backup", "save", &file]).success();
     file

@@ -2,7 +2,6 @@
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
-#[path = "backup/streaming.rs"]
 mod streaming;
 
 use std::collections::BTreeMap;
