@@ -1,12 +1,12 @@
-//! A blocking client of etcd's JSON API, and of any other path of a node.
+//! A blocking client of etcd's JSON API and a node's other paths. It follows no redirect.
 
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
-use ureq::Agent;
-use ureq::http::Request;
+use serde_json::{Deserializer, Value};
+use ureq::http::{Request, Response};
+use ureq::{Agent, Body};
 
 use crate::wait::wait_until;
 
@@ -63,8 +63,23 @@ impl Gateway {
     /// # Errors
     /// If no answer arrives.
     pub fn send(&self, method: &str, path: &str, body: &str) -> Result<(u16, Value), ureq::Error> {
+        let mut response = self.start(method, path, body)?;
+        let text = response.body_mut().with_config().read_to_string()?;
+        let body = serde_json::from_str(&text).unwrap_or(Value::String(text));
+        Ok((response.status().as_u16(), body))
+    }
+
+    /// Makes the call at a path below `/v3`. Returns the messages of its response as they arrive.
+    pub fn stream(&self, path: &str, request: &Value) -> Box<dyn Iterator<Item = Value> + Send> {
+        let response = self.start("POST", &format!("/v3{path}"), &request.to_string());
+        let body = response.expect("an answer").into_body().into_reader();
+        Box::new(Deserializer::from_reader(body).into_iter().map_while(Result::ok))
+    }
+
+    fn start(&self, method: &str, path: &str, body: &str) -> Result<Response<Body>, ureq::Error> {
         let config = Agent::config_builder()
             .http_status_as_error(false)
+            .max_redirects(0)
             .proxy(None)
             .timeout_global(Some(Duration::from_secs(30)));
         let agent = Agent::from(config.build());
@@ -73,12 +88,9 @@ impl Gateway {
         for (name, value) in &self.headers {
             request = request.header(name, value);
         }
-        let mut response = match body {
-            "" => agent.run(request.body(())?)?,
-            body => agent.run(request.body(body)?)?,
-        };
-        let text = response.body_mut().with_config().read_to_string()?;
-        let body = serde_json::from_str(&text).unwrap_or(Value::String(text));
-        Ok((response.status().as_u16(), body))
+        match body {
+            "" => agent.run(request.body(())?),
+            body => agent.run(request.body(body)?),
+        }
     }
 }

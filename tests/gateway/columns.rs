@@ -1,0 +1,47 @@
+//! The table's columns: a way in, and the node at which it is taken.
+
+use crate::Way;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum At {
+    Leader,
+    Follower,
+    /// At a follower that the client asks to serve it in the leader's place.
+    AskedFollower,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Column {
+    pub(crate) way: Way,
+    pub(crate) at: At,
+}
+
+impl Column {
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        let places = |way| match way {
+            Way::Native | Way::EtcdJson | Way::EtcdGrpc => &[At::Leader, At::Follower][..],
+            // The leader opens no tunnel: it serves such a client natively.
+            Way::Tunnel => &[At::AskedFollower],
+            Way::Http => &[At::Leader, At::Follower, At::AskedFollower],
+        };
+        Way::ALL
+            .into_iter()
+            .flat_map(move |way| places(way).iter().map(move |&at| Self { way, at }))
+    }
+
+    /// Whether the node sends a client that writes to the leader.
+    pub(crate) fn redirects_writes(self) -> bool {
+        match self.way {
+            Way::Native | Way::Http => self.at == At::Follower,
+            Way::Tunnel | Way::EtcdJson | Way::EtcdGrpc => false,
+        }
+    }
+
+    /// Whether the login of any user is accepted, and not only that of `root`.
+    pub(crate) fn has_users(self) -> bool {
+        match self.way {
+            Way::Native | Way::Tunnel | Way::Http => false,
+            Way::EtcdJson | Way::EtcdGrpc => true,
+        }
+    }
+}
