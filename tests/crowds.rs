@@ -23,16 +23,10 @@ fn put(key: &str, value: String) -> Op {
     Op::Put(Put { key: key.to_owned().into(), value: value.into(), ..Put::default() })
 }
 
-fn may_open_enough() -> bool {
-    let allowed = allow_open_files(OPEN_FILES);
-    allowed.inspect_err(|why| eprintln!("SKIPPED: {why}")).is_ok()
-}
-
 #[tokio::test]
+#[ignore = "needs a hard limit of 4,096 open files"]
 async fn two_thousand_connections_stay_open_while_some_write() {
-    if !may_open_enough() {
-        return;
-    }
+    allow_open_files(OPEN_FILES).expect("this test needs more open files");
     let more = "[limits]\nconnections_per_address = 2_000\n";
     let cluster = Cluster::start(quorate(), 1, more);
     cluster.leader().await;
@@ -71,10 +65,9 @@ async fn two_thousand_connections_stay_open_while_some_write() {
 }
 
 #[tokio::test]
+#[ignore = "needs a hard limit of 4,096 open files"]
 async fn a_thousand_sessions_that_lose_their_leader_are_all_answered_and_none_twice() {
-    if !may_open_enough() {
-        return;
-    }
+    allow_open_files(OPEN_FILES).expect("this test needs more open files");
     const SESSIONS: usize = 1_000;
     let more = "[limits]\nconnections_per_address = 2_000\n";
     let mut cluster = Cluster::start(quorate(), 3, more);

@@ -25,16 +25,13 @@ fn quorate() -> &'static Path {
 struct Small(PathBuf);
 
 impl Small {
-    /// Mounts the file system. Prints the reason and returns `None` if mounting is not allowed.
-    fn mount(at: &Path, bytes: u64) -> Option<Self> {
+    fn mount(at: &Path, bytes: u64) -> Self {
         std::fs::create_dir(at).unwrap();
         let size = format!("size={bytes},mode=700");
         let mut mount = Command::new("mount");
-        match mount.args(["-t", "tmpfs", "-o", &size, "small"]).arg(at).output() {
-            Ok(output) if output.status.success() => Some(Self(at.to_owned())),
-            Ok(output) => skipped(&String::from_utf8_lossy(&output.stderr)),
-            Err(error) => skipped(&error.to_string()),
-        }
+        let done = mount.args(["-t", "tmpfs", "-o", &size, "small"]).arg(at).status();
+        assert!(done.is_ok_and(|status| status.success()), "this test needs root, to mount");
+        Self(at.to_owned())
     }
 
     /// Fills the file system until only `leave` bytes are free.
@@ -64,18 +61,12 @@ impl Drop for Small {
     }
 }
 
-fn skipped(why: &str) -> Option<Small> {
-    eprintln!("SKIPPED: a full disk needs a small file system, and mount says: {}", why.trim());
-    None
-}
-
 /// Returns a single-node cluster and the small disk that it uses.
-fn one_on_a_small_disk(bytes: u64, more: &str) -> Option<(Cluster, Small)> {
-    let cluster = Setup::new(quorate(), 1).more(more).prepare();
-    let small = Small::mount(&cluster.data_dir(1), bytes)?;
-    let mut cluster = cluster;
+fn one_on_a_small_disk(bytes: u64, more: &str) -> (Cluster, Small) {
+    let mut cluster = Setup::new(quorate(), 1).more(more).prepare();
+    let small = Small::mount(&cluster.data_dir(1), bytes);
     cluster.start_node(1);
-    Some((cluster, small))
+    (cluster, small)
 }
 
 fn put(key: &str, bytes: usize) -> Op {
@@ -114,9 +105,10 @@ async fn lead_elsewhere(cluster: &Cluster) {
 }
 
 #[tokio::test]
+#[ignore = "needs root, to mount"]
 async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it() {
     let more = format!("min_free_bytes = {}\nsled_cache_bytes = {MIB}\n", 12 * MIB);
-    let Some((mut cluster, small)) = one_on_a_small_disk(64 * MIB, &more) else { return };
+    let (mut cluster, small) = one_on_a_small_disk(64 * MIB, &more);
     let client = cluster.client().await;
     client.put("key", "before").await.unwrap();
 
@@ -178,12 +170,13 @@ async fn a_full_disk_refuses_writes_and_serves_reads_and_a_restart_works_on_it()
 }
 
 #[tokio::test]
+#[ignore = "needs root, to mount"]
 async fn a_checkpoint_that_does_not_fit_waits_and_the_log_is_trimmed_once_it_does() {
     let more = format!(
         "min_free_bytes = {MIB}\nsled_cache_bytes = {MIB}\nsegment_bytes = {MIB}\n\
          [raft]\nsnapshot_entries = 1_000\ntrailing_entries = 0\n"
     );
-    let Some((cluster, small)) = one_on_a_small_disk(80 * MIB, &more) else { return };
+    let (cluster, small) = one_on_a_small_disk(80 * MIB, &more);
     let client = cluster.client().await;
     let write = async |from: u32, to: u32| {
         for number in from..to {
@@ -215,10 +208,11 @@ async fn a_checkpoint_that_does_not_fit_waits_and_the_log_is_trimmed_once_it_doe
 /// A follower stores its leader's entries even when low on space. Only the leader's free space
 /// decides whether writes are accepted.
 #[tokio::test]
+#[ignore = "needs root, to mount"]
 async fn a_follower_low_on_space_keeps_replicating_and_refuses_writes_as_leader() {
     let mut cluster = Setup::new(quorate(), 3).more("min_free_bytes = 0\n").prepare();
     let place = cluster.data_dir(1);
-    let Some(small) = Small::mount(&place, 48 * MIB) else { return };
+    let small = Small::mount(&place, 48 * MIB);
     let text = std::fs::read_to_string(&cluster.config).unwrap();
     let bound = format!("min_free_bytes = {}", 16 * MIB);
     std::fs::write(&cluster.config, text.replace("min_free_bytes = 0", &bound)).unwrap();
@@ -245,10 +239,11 @@ async fn a_follower_low_on_space_keeps_replicating_and_refuses_writes_as_leader(
 /// A follower with a completely full disk cannot store entries, so it exits and the others
 /// continue. It can restart on the full disk, and catches up once there is space.
 #[tokio::test]
+#[ignore = "needs root, to mount"]
 async fn a_follower_whose_disk_is_full_ends_with_74_and_comes_back() {
     let more = format!("min_free_bytes = {MIB}\nsled_cache_bytes = {MIB}\n");
     let mut cluster = Setup::new(quorate(), 3).more(&more).prepare();
-    let Some(small) = Small::mount(&cluster.data_dir(1), 64 * MIB) else { return };
+    let small = Small::mount(&cluster.data_dir(1), 64 * MIB);
     for id in 1..=3 {
         cluster.start_node(id);
     }
@@ -279,12 +274,13 @@ async fn a_follower_whose_disk_is_full_ends_with_74_and_comes_back() {
 
 /// sled writes when it opens. If that write fails, the database must still open later.
 #[tokio::test]
+#[ignore = "needs root, to mount"]
 async fn a_start_without_any_space_loses_nothing() {
     let more = format!(
         "min_free_bytes = 0\nsled_cache_bytes = {MIB}\nsegment_bytes = {MIB}\n\
          [raft]\nsnapshot_entries = 1_000\ntrailing_entries = 0\n"
     );
-    let Some((mut cluster, small)) = one_on_a_small_disk(80 * MIB, &more) else { return };
+    let (mut cluster, small) = one_on_a_small_disk(80 * MIB, &more);
     for round in 1..4 {
         // Write another checkpoint into the sled segment that the previous start completed.
         let client = cluster.client().await;

@@ -57,6 +57,7 @@ mod tests {
 
     /// The child process of the test below. It checks nothing by itself.
     #[test]
+    #[ignore = "the child process of another test"]
     fn child_that_tells_the_time() {
         println!("since boot: {}", since_boot().as_secs());
     }
@@ -64,6 +65,7 @@ mod tests {
     /// A test cannot suspend the machine. A time namespace simulates that, by advancing only the
     /// clock that includes suspended time.
     #[test]
+    #[ignore = "needs root, for a time namespace"]
     fn the_time_in_which_the_machine_was_suspended_counts() {
         const NAP: u64 = 1_000_000;
         let mut child = Command::new("unshare");
@@ -71,13 +73,10 @@ mod tests {
         child.arg(std::env::current_exe().unwrap());
         let (_, module) = module_path!().split_once("::").unwrap();
         let teller = format!("{module}::child_that_tells_the_time");
-        child.args(["--exact", "--nocapture", &teller]);
-        let output = child.output();
-        let said = output.map(|output| (output.status.success(), output.stdout, output.stderr));
-        let (true, said, _) = said.unwrap() else {
-            return eprintln!("SKIPPED: a namespace of time needs `unshare` and its rights");
-        };
-        let said = String::from_utf8(said).unwrap();
+        child.args(["--ignored", "--exact", "--nocapture", &teller]);
+        let output = child.output().expect("this test needs `unshare`");
+        assert!(output.status.success(), "this test needs root, for a time namespace: {output:?}");
+        let said = String::from_utf8(output.stdout).unwrap();
         let told = said.split_once("since boot: ").unwrap().1.lines().next().unwrap();
         let told: u64 = told.parse().unwrap();
         assert!(told >= since_boot().as_secs() + NAP - 60, "{told} s since boot");

@@ -452,21 +452,11 @@ async fn a_restore_says_what_it_did_only_when_all_is_done() {
     assert_eq!(start_all(&mut new).await, 3);
 }
 
-/// Whether this process may create a mount namespace.
-fn may_mount() -> bool {
-    let tried = Command::new("unshare").args(["-m", "true"]).output();
-    let may = tried.as_ref().is_ok_and(|output| output.status.success());
-    if !may {
-        eprintln!("SKIPPED: a mount point needs a mount namespace of its own: {tried:?}");
-    }
-    may
-}
-
 #[tokio::test]
+#[ignore = "needs root, to mount"]
 async fn restore_works_on_a_mounted_volume_when_all_else_is_read_only() {
-    if !may_mount() {
-        return;
-    }
+    let may_mount = Command::new("unshare").args(["-m", "true"]).status();
+    assert!(may_mount.is_ok_and(|status| status.success()), "this test needs root, to mount");
     let (source, name) = saved(20).await;
     let new = Setup::new(quorate(), 1).prepare();
     std::fs::create_dir(new.data_dir(1)).unwrap();

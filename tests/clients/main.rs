@@ -1,8 +1,5 @@
 //! The clients of all languages behave alike. Each passes `clients/scenarios.json` against real
 //! nodes, and executes each increment once while leaders are killed.
-//!
-//! Python needs the packages `websockets` and `msgpack`. If Python or Node.js is missing, its tests
-//! print a notice and are skipped, unless `QUORATE_PYTHON` or `QUORATE_NODE` is set.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -32,41 +29,33 @@ fn clients() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients")
 }
 
-/// The command that runs a driver. Uses the interpreter named by the variable `setting`, or else
-/// the usual one if it has the needed packages.
-fn command(setting: &str, usual: &str, check: &[&str], script: &str) -> Option<Command> {
-    let named = std::env::var_os(setting);
-    let program = named.clone().unwrap_or_else(|| usual.into());
-    let checked = Command::new(&program).args(check).output();
-    if !checked.as_ref().is_ok_and(|output| output.status.success()) {
-        assert!(named.is_none(), "{setting} does not do: {checked:?}");
-        println!(
-            "skipped: {usual} is not here, or lacks a package. {setting} names one that has all"
-        );
-        return None;
-    }
-    let mut command = Command::new(program);
+/// The command that runs a driver, once `check` has shown that the interpreter has its packages.
+fn command(interpreter: &str, check: &[&str], script: &str) -> Command {
+    let checked = Command::new(interpreter).args(check).output();
+    let works = checked.as_ref().is_ok_and(|output| output.status.success());
+    assert!(works, "this test needs {interpreter} and the client's packages: {checked:?}");
+    let mut command = Command::new(interpreter);
     command.arg(clients().join(script));
-    Some(command)
+    command
 }
 
-fn python() -> Option<Command> {
+fn python() -> Command {
     let check = ["-c", "import msgpack, websockets"];
-    let mut command = command("QUORATE_PYTHON", "python3", &check, "python/tests/driver.py")?;
+    let mut command = command("python3", &check, "python/tests/driver.py");
     command.env("PYTHONPATH", clients().join("python")).env("PYTHONDONTWRITEBYTECODE", "1");
-    Some(command)
+    command
 }
 
-fn node() -> Option<Command> {
+fn node() -> Command {
     let ws = clients().join("js/node_modules/ws");
     let check = format!("globalThis.WebSocket || require({:?})", ws.display().to_string());
-    command("QUORATE_NODE", "node", &["-e", &check], "js/test/driver.js")
+    command("node", &["-e", &check], "js/test/driver.js")
 }
 
-/// Returns the command that runs a language's driver, if the language is installed.
-type Language = fn() -> Option<Command>;
+/// Returns the command that runs a language's driver.
+type Language = fn() -> Command;
 
-const RUST: Language = || Some(rust_process::command());
+const RUST: Language = rust_process::command;
 
 #[tokio::test]
 async fn the_rust_client_passes_every_scenario() {
@@ -74,16 +63,19 @@ async fn the_rust_client_passes_every_scenario() {
 }
 
 #[tokio::test]
+#[ignore = "needs Python with msgpack and websockets"]
 async fn the_python_client_passes_every_scenario() {
     scenarios::play(python).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js"]
 async fn the_javascript_client_passes_every_scenario() {
     scenarios::play(node).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js, and Python with msgpack and websockets"]
 async fn different_languages_share_locks_elections_queues_and_claims() {
     for languages in [[RUST, python], [python, node], [node, RUST]] {
         scenarios::play_mixed(languages).await;
@@ -95,12 +87,13 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Four programs of each language count together, while the leader is killed again and again.
 #[tokio::test]
+#[ignore = "needs Node.js, and Python with msgpack and websockets"]
 async fn each_increment_of_each_language_is_counted_once() {
     let mut cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, QUICK);
     cluster.leader().await;
     let each = 1_000;
     let kills = 20;
-    let commands = (0..4).flat_map(|_| [RUST(), python(), node()]).flatten();
+    let commands = (0..4).flat_map(|_| [RUST(), python(), node()]);
     let mut drivers: Vec<Driver> =
         commands.map(|command| Driver::start(command, &cluster)).collect();
     let mut ends = Vec::new();

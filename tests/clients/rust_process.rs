@@ -30,17 +30,21 @@ impl log::Log for Recorder {
 
 pub(crate) fn command() -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--ignored", "--quiet", "--nocapture", "--exact", "rust_process::serve"]);
+    command.args([
+        "--ignored",
+        "--quiet",
+        "--nocapture",
+        "--exact",
+        "rust_process::child_that_serves",
+    ]);
     command.env(ROLE, "1");
     command
 }
 
 #[test]
-#[ignore = "the child process of other tests"]
-fn serve() {
-    if std::env::var_os(ROLE).is_none() {
-        return;
-    }
+#[ignore = "the child process of another test"]
+fn child_that_serves() {
+    std::env::var_os(ROLE).expect("only another test starts this one");
     log::set_logger(&Recorder).unwrap();
     log::set_max_level(log::LevelFilter::Info);
     let driver = Rust::new(std::env::args().next_back().unwrap());

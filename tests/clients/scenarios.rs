@@ -35,9 +35,6 @@ fn steps(scenario: &Value) -> &[Value] {
 
 /// Runs all scenarios in one language.
 pub(crate) async fn play(language: Language) {
-    if language().is_none() {
-        return;
-    }
     let (secure, plain): (Vec<_>, Vec<_>) =
         all().into_iter().partition(|scenario| scenario["secure"] == true);
     Stage::plain([language; 2]).await.play(&plain).await;
@@ -46,25 +43,23 @@ pub(crate) async fn play(language: Language) {
 
 /// Runs the scenarios for two clients, each in its own language.
 pub(crate) async fn play_mixed(languages: [Language; 2]) {
-    if languages.iter().all(|language| language().is_some()) {
-        let mut scenarios = all();
-        scenarios.retain(|scenario| steps(scenario).iter().any(|step| step["other"] == true));
-        Stage::plain(languages).await.play(&scenarios).await;
-    }
+    let mut scenarios = all();
+    scenarios.retain(|scenario| steps(scenario).iter().any(|step| step["other"] == true));
+    Stage::plain(languages).await.play(&scenarios).await;
 }
 
 impl<'a> Stage<'a> {
     async fn plain(languages: [Language; 2]) -> Self {
         let cluster = Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 3, QUICK);
         cluster.leader().await;
-        let drivers = languages.map(|language| Driver::start(language().unwrap(), &cluster));
+        let drivers = languages.map(|language| Driver::start(language(), &cluster));
         Self::open(cluster, drivers.into(), "open").await
     }
 
     /// A node with TLS and tokens, and one client that is configured by its environment.
     async fn secure(language: Language) -> Self {
         let cluster = secured::start().await;
-        let mut command = language().unwrap();
+        let mut command = language();
         command.env("QUORATE_ENDPOINTS", format!(" {}, ", cluster.endpoint(1)));
         command.env("QUORATE_CA", secured::ca(&cluster));
         command.env("QUORATE_TOKEN_FILE", secured::token_file(&cluster));

@@ -8,12 +8,8 @@ const ISOLATED: [&str; 3] = ["-nmpuf", "--mount-proc", "--kill-child"];
 fn run(script: &str) {
     let mut probe = Command::new("unshare");
     probe.args(ISOLATED).args(["sh", "-c", "ip -V && curl -V && dpkg-shlibdeps --version"]);
-    if !probe.output().is_ok_and(|output| output.status.success()) {
-        let needs = "this test needs root, iproute2, curl and dpkg-dev";
-        assert!(std::env::var_os("QUORATE_NAMESPACES").is_none(), "{needs}");
-        eprintln!("skipped: {needs}");
-        return;
-    }
+    let works = probe.output().is_ok_and(|output| output.status.success());
+    assert!(works, "this test needs root, iproute2, curl and dpkg-dev");
     let scratch = tempfile::tempdir().unwrap();
     let mut command = Command::new("timeout");
     command.args(["--signal=KILL", "400", "unshare"]).args(ISOLATED);
@@ -26,11 +22,13 @@ fn run(script: &str) {
 }
 
 #[test]
+#[ignore = "needs root, iproute2, curl and dpkg-dev"]
 fn every_command_of_the_deployment_page_works_and_no_write_is_lost() {
     run("page.sh");
 }
 
 #[test]
+#[ignore = "needs root, iproute2, curl and dpkg-dev"]
 fn a_machine_finds_its_configuration_and_its_node() {
     run("identity.sh");
 }

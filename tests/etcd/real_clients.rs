@@ -1,10 +1,9 @@
 //! etcd's own programs against three nodes: `etcdctl`, and the Go client in `go_client/`.
 //!
-//! They come from Debian's packages `etcd-client`, `golang-go` and `golang-etcd-server-dev`. Without
-//! them a test prints a notice and is skipped, unless `QUORATE_ETCDCTL` or `QUORATE_GO` is set.
+//! They come from Debian's packages `etcd-client`, `golang-go` and `golang-etcd-server-dev`.
 
 use std::io::{BufRead, BufReader, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
@@ -19,21 +18,6 @@ const GOPATH: &str = "/usr/share/gocode";
 
 /// A stall of a busy machine must not cause an election: etcd's clients do not retry every call.
 const CALM: &str = "[raft]\nelection_timeout_ms = 2_000\n";
-
-/// The program that `variable` names, or else `name` if it is installed together with `needs`.
-fn tool(variable: &str, name: &str, needs: &[&str]) -> Option<PathBuf> {
-    if let Some(required) = std::env::var_os(variable) {
-        return Some(required.into());
-    }
-    let runs = Command::new(name).arg("version").output().is_ok();
-    if runs && needs.iter().all(|path| Path::new(path).exists()) {
-        return Some(name.into());
-    }
-    // Unlike `eprintln!`, this is shown for a test that passes.
-    let notice = format!("SKIPPED: this test needs {}\n", [&[name], needs].concat().join(" and "));
-    std::io::stderr().write_all(notice.as_bytes()).unwrap();
-    None
-}
 
 /// A program that keeps running, and the lines that it prints.
 struct Printing {
@@ -72,14 +56,15 @@ fn saved_in(snapshot: &Path) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs Go and etcd's client for it"]
 async fn the_go_client_works_through_a_failover() {
     let sources = format!("{GOPATH}/src/go.etcd.io/etcd/clientv3");
-    let Some(go) = tool("QUORATE_GO", "go", &[&sources]) else { return };
+    assert!(Path::new(&sources).exists(), "this test needs etcd's Go client in {sources}");
     let program = Path::new(env!("CARGO_TARGET_TMPDIR")).join("go_client");
-    let mut build = Command::new(go);
+    let mut build = Command::new("go");
     build.args(["build", "-o"]).arg(&program).envs([("GO111MODULE", "off"), ("GOPATH", GOPATH)]);
     build.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/etcd/go_client"));
-    assert!(build.status().unwrap().success());
+    assert!(build.status().expect("this test needs go").success());
 
     let mut cluster = start(3, CALM);
     let snapshot = cluster.dir.path().join("snapshot");
@@ -96,24 +81,23 @@ async fn the_go_client_works_through_a_failover() {
 
 /// `etcdctl`, with the addresses of some nodes.
 struct Etcdctl {
-    program: PathBuf,
     endpoints: String,
 }
 
 impl Etcdctl {
-    fn start() -> Option<(Cluster, Self)> {
-        let program = tool("QUORATE_ETCDCTL", "etcdctl", &[])?;
+    fn start() -> (Cluster, Self) {
+        Command::new("etcdctl").arg("version").output().expect("this test needs etcdctl");
         let cluster = start(3, CALM);
         let endpoints = cluster.endpoints().join(",");
-        Some((cluster, Self { program, endpoints }))
+        (cluster, Self { endpoints })
     }
 
-    fn at(&self, endpoint: &str) -> Self {
-        Self { program: self.program.clone(), endpoints: endpoint.to_owned() }
+    fn at(endpoint: &str) -> Self {
+        Self { endpoints: endpoint.to_owned() }
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(&self.program);
+        let mut command = Command::new("etcdctl");
         command.env("ETCDCTL_API", "3").args(["--endpoints", &self.endpoints]);
         command.args(["--dial-timeout=30s", "--command-timeout=30s"]).args(line.split(' '));
         command
@@ -151,8 +135,9 @@ fn words(text: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs etcdctl"]
 fn etcdctl_reads_and_writes_keys_and_leases() {
-    let Some((_cluster, etcdctl)) = Etcdctl::start() else { return };
+    let (_cluster, etcdctl) = Etcdctl::start();
     assert_eq!(etcdctl.json("put kv/a 1")["header"]["revision"], 2);
     assert_eq!(etcdctl.ok("put kv/a 2 --prev-kv"), "OK kv/a 1");
     let txn = b"value(\"kv/a\") = \"2\"\n\nput kv/b 3\n\nget kv/b\n\n";
@@ -174,8 +159,9 @@ fn etcdctl_reads_and_writes_keys_and_leases() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcdctl"]
 async fn etcdctl_keeps_its_watch_lock_and_election_through_a_failover() {
-    let Some((mut cluster, etcdctl)) = Etcdctl::start() else { return };
+    let (mut cluster, etcdctl) = Etcdctl::start();
     let start = |line| Printing::start(etcdctl.command(line));
     let watch = start("watch step --rev 1");
     etcdctl.ok("put step before");
@@ -202,19 +188,20 @@ async fn etcdctl_keeps_its_watch_lock_and_election_through_a_failover() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcdctl"]
 async fn etcdctl_manages_members_snapshots_and_users() {
-    let Some((cluster, etcdctl)) = Etcdctl::start() else { return };
+    let (cluster, etcdctl) = Etcdctl::start();
     let leader = cluster.leader().await;
     let successor = leader % 3 + 1;
-    etcdctl.at(cluster.endpoint(leader)).ok(&format!("move-leader 100000000000000{successor}"));
+    Etcdctl::at(cluster.endpoint(leader)).ok(&format!("move-leader 100000000000000{successor}"));
     assert_eq!(cluster.leader().await, successor);
     etcdctl.ok("endpoint health --cluster");
     let statuses = etcdctl.json("endpoint status --cluster");
     assert_eq!(statuses.as_array().unwrap().len(), 3);
-    let status = &etcdctl.at(cluster.endpoint(successor)).json("endpoint status")[0]["Status"];
+    let status = &Etcdctl::at(cluster.endpoint(successor)).json("endpoint status")[0]["Status"];
     assert_eq!(status["leader"], status["header"]["member_id"]);
 
-    let at_leader = etcdctl.at(cluster.endpoint(successor));
+    let at_leader = Etcdctl::at(cluster.endpoint(successor));
     let members = || at_leader.json("member list")["members"].as_array().unwrap().len();
     at_leader.ok(&format!("member add n4 --learner --peer-urls http://{}", free_addresses(1)[0]));
     assert_eq!(members(), 4);
@@ -223,7 +210,7 @@ async fn etcdctl_manages_members_snapshots_and_users() {
 
     etcdctl.ok("put saved by-etcdctl");
     let snapshot = cluster.dir.path().join("snapshot");
-    etcdctl.at(cluster.endpoint(leader)).ok(&format!("snapshot save {}", snapshot.display()));
+    Etcdctl::at(cluster.endpoint(leader)).ok(&format!("snapshot save {}", snapshot.display()));
     assert_eq!(saved_in(&snapshot), "by-etcdctl");
 
     let setup = "user add root:secret, user grant-role root root, user add ann:secret, role add app, \

@@ -16,8 +16,6 @@ use tokio::process::{Child, Command};
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
-/// The variable that names the browser. If it is set, a missing browser fails the test.
-const SETTING: &str = "QUORATE_BROWSER";
 /// The variable that names a folder for screenshots.
 const PICTURES: &str = "QUORATE_PICTURES";
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -47,9 +45,6 @@ pub struct Browser {
 }
 
 fn found() -> Option<PathBuf> {
-    if let Some(named) = std::env::var_os(SETTING) {
-        return Some(named.into());
-    }
     let path = std::env::var_os("PATH")?;
     let folders: Vec<PathBuf> = std::env::split_paths(&path).collect();
     let names = ["chromium", "chromium-browser", "google-chrome", "chrome"];
@@ -58,12 +53,9 @@ fn found() -> Option<PathBuf> {
 }
 
 impl Browser {
-    /// Starts the browser. Prints a notice and returns `None` if none is installed.
-    pub async fn start() -> Option<Self> {
-        let Some(program) = found() else {
-            println!("skipped: Chromium was not found. Set {SETTING} to its path");
-            return None;
-        };
+    /// Starts the browser, which must be installed.
+    pub async fn start() -> Self {
+        let program = found().expect("this test needs Chromium or Chrome on the PATH");
         let profile = TempDir::new().expect("a temporary folder");
         let mut command = Command::new(&program);
         // The browser should contact only the nodes. By default it sends many requests to Google.
@@ -101,7 +93,7 @@ impl Browser {
         for part in ["Runtime", "Log", "Page"] {
             browser.call(&format!("{part}.enable"), json!({})).await;
         }
-        Some(browser)
+        browser
     }
 
     /// Calls a DevTools method.

@@ -37,17 +37,12 @@ fn metric_names(text: &str) -> BTreeSet<&str> {
     names.filter(|name| *name != "quorate_docs").collect()
 }
 
-/// With `QUORATE_PROMTOOL` set, a missing program fails the test.
-fn promtool(args: &str) -> Option<Command> {
-    let required = std::env::var_os("QUORATE_PROMTOOL");
-    if required.is_none() && Command::new("promtool").arg("--version").output().is_err() {
-        eprintln!("SKIPPED: `promtool {args}` needs Prometheus installed");
-        return None;
-    }
-    let mut command = Command::new(required.unwrap_or_else(|| "promtool".into()));
+fn promtool(args: &str) -> Command {
+    Command::new("promtool").arg("--version").output().expect("this test needs promtool");
+    let mut command = Command::new("promtool");
     command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/monitoring"));
     command.args(split(args));
-    Some(command)
+    command
 }
 
 #[test]
@@ -62,14 +57,18 @@ fn each_alert_has_a_paragraph_and_is_tested_firing_and_silent() {
             assert!(cases.any(|case| case.contains(expected)), "{name}: no test has {expected}");
         }
     }
-    for args in ["test rules alerts_test.yml", "check config --syntax-only prometheus.yml"] {
-        let Some(command) = promtool(args) else { return };
-        run(command).success();
-    }
 }
 
 #[tokio::test]
-async fn a_leader_exports_every_metric_of_the_alerts_and_the_dashboard() {
+#[ignore = "needs promtool"]
+async fn prometheus_accepts_the_alerts_its_configuration_and_the_metrics() {
+    run(promtool("test rules alerts_test.yml")).success();
+    run(promtool("check config --syntax-only prometheus.yml")).success();
+    run_with_input(promtool("check metrics"), metrics_of_a_leader().await.as_bytes()).success();
+}
+
+/// The metrics of a leader that has a peer and a certificate.
+async fn metrics_of_a_leader() -> String {
     let mut cluster = Setup::new(quorate(), 2).more("[tls]\nmode = \"accept\"\n").prepare();
     cluster.quorate(&split("certs init")).success();
     cluster.quorate(&split("certs node 1 2 --days 2")).success();
@@ -83,14 +82,17 @@ async fn a_leader_exports_every_metric_of_the_alerts_and_the_dashboard() {
         text = all.find(|text| text.contains("\nquorate_raft_is_leader 1")).unwrap_or_default();
         text.contains("\nquorate_peer_round_trip_seconds{")
     });
+    text
+}
+
+#[tokio::test]
+async fn a_leader_exports_every_metric_of_the_alerts_and_the_dashboard() {
+    let text = metrics_of_a_leader().await;
     let samples = text.lines().filter(|line| !line.starts_with('#'));
     let exported: BTreeSet<&str> = samples.flat_map(metric_names).collect();
     serde_json::from_str::<Value>(DASHBOARD).unwrap();
     for file in [ALERTS, DASHBOARD] {
         assert_eq!(&metric_names(file) - &exported, BTreeSet::new());
-    }
-    if let Some(command) = promtool("check metrics") {
-        run_with_input(command, text.as_bytes()).success();
     }
 }
 

@@ -59,17 +59,20 @@ async fn add_until(client: Client, end: Instant, heeds: bool) {
     }
 }
 
-/// Not a real test: the entry point of the holder processes that another test kills and pauses.
+/// The entry point of the holder processes that another test kills and pauses.
 #[tokio::test]
-async fn a_process_of_its_own() {
-    let Ok(endpoints) = std::env::var(ROLE) else { return };
+#[ignore = "the child process of another test"]
+async fn child_that_holds_a_lock() {
+    let endpoints = std::env::var(ROLE).expect("only another test starts this one");
     let client = Client::builder().endpoints(endpoints.split(',')).connect().await.unwrap();
     add_until(client, Instant::now() + Duration::from_secs(120), false).await;
 }
 
 fn holder(cluster: &Cluster) -> Running {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", "a_process_of_its_own"]).env(ROLE, cluster.endpoints().join(","));
+    command
+        .args(["--ignored", "--exact", "child_that_holds_a_lock"])
+        .env(ROLE, cluster.endpoints().join(","));
     Running::start(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()))
 }
 

@@ -32,7 +32,7 @@ fn a_panic_in_an_actor_aborts_the_process() {
             Fragile.start().do_send(Touch);
             actix_rt::time::sleep(std::time::Duration::from_secs(20)).await;
         });
-        return;
+        std::process::exit(0);
     }
     let name = "panic::a_panic_in_an_actor_aborts_the_process";
     let mut child = Command::new(std::env::current_exe().expect("a path"));

@@ -125,15 +125,13 @@ fn isolated(cluster: &Cluster, script: &str) -> Command {
 }
 
 #[test]
+#[ignore = "needs root and iproute2"]
 fn a_node_waits_for_its_name_its_address_and_its_mount() {
     let cluster = Setup::new(quorate(), 1).prepare();
     let setup = "ip link set lo up; mkdir -p n1; : >hosts; echo \"none $PWD/n1 tmpfs\" >fstab
                  mount --bind hosts /etc/hosts; mount --bind fstab /etc/fstab";
-    if !isolated(&cluster, setup).status().is_ok_and(|status| status.success()) {
-        assert!(std::env::var_os("QUORATE_NAMESPACES").is_none(), "cannot use namespaces");
-        eprintln!("skipped: needs root, unshare and ip");
-        return;
-    }
+    let works = isolated(&cluster, setup).status().is_ok_and(|status| status.success());
+    assert!(works, "this test needs root and iproute2");
     edit_config(&cluster, "127.0.0.1", "db1.test");
     let script = format!("{setup}; exec \"$0\" node --id 1");
     let node = start(&cluster, &mut isolated(&cluster, &script));

@@ -1,5 +1,4 @@
 //! Rolling upgrades and downgrades under load, with the binaries of the released versions.
-//! `QUORATE_RELEASED` names the directory that `tests/released/build` has filled.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,15 +18,12 @@ const TODAY: usize = COMMITS.len();
 const WITH_ETCD: usize = 2;
 const PATIENCE: Duration = Duration::from_secs(30);
 
-fn binary(level: usize) -> Option<PathBuf> {
-    let Some(commit) = COMMITS.get(level) else {
-        return Some(env!("CARGO_BIN_EXE_quorate").into());
-    };
-    let Some(dir) = std::env::var_os("QUORATE_RELEASED") else {
-        eprintln!("skipped: run tests/released/build, and set QUORATE_RELEASED=target/released");
-        return None;
-    };
-    Some(Path::new(&dir).join(format!("quorate-{commit}")))
+fn binary(level: usize) -> PathBuf {
+    let Some(commit) = COMMITS.get(level) else { return env!("CARGO_BIN_EXE_quorate").into() };
+    let released = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("released");
+    let file = released.join(format!("quorate-{commit}"));
+    assert!(file.exists(), "this test needs {}: run tests/released/build", file.display());
+    file
 }
 
 /// Three nodes under load.
@@ -39,15 +35,15 @@ struct Upgrade {
 }
 
 impl Upgrade {
-    async fn start(level: usize) -> Option<Self> {
-        let old = binary(level)?;
-        let mut cluster = Setup::new(&binary(TODAY)?, 3).prepare();
+    async fn start(level: usize) -> Self {
+        let old = binary(level);
+        let mut cluster = Setup::new(&binary(TODAY), 3).prepare();
         (1..=3).for_each(|id| cluster.start_node_with(id, &old));
         let load = Load::start(4, &cluster.endpoints()).await;
         let etcd_load = EtcdLoad::start(&cluster);
         let upgrade = Self { cluster, load, etcd_load, levels: [level; 3] };
         upgrade.check_level().await;
-        Some(upgrade)
+        upgrade
     }
 
     async fn some_writes(&self) {
@@ -64,7 +60,7 @@ impl Upgrade {
     }
 
     async fn resume(&mut self, id: u64, level: usize) {
-        self.cluster.start_node_with(id, &binary(level).unwrap());
+        self.cluster.start_node_with(id, &binary(level));
         self.levels[usize::try_from(id).unwrap() - 1] = level;
         wait_for("an answer", PATIENCE, async || self.cluster.status(id).await).await;
         self.check_level().await;
@@ -130,7 +126,7 @@ impl Upgrade {
 async fn upgrade_in_each_order(level: usize) {
     // 0 is the first leader.
     for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [2, 0, 1], [1, 2, 0], [2, 1, 0]] {
-        let Some(mut upgrade) = Upgrade::start(level).await else { return };
+        let mut upgrade = Upgrade::start(level).await;
         let leader = upgrade.cluster.leader().await;
         for offset in order {
             upgrade.replace((leader - 1 + offset) % 3 + 1, TODAY).await;
@@ -156,12 +152,13 @@ async fn no_write_fails_in_any_order_of_upgrading_0_3_0() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binaries that tests/released/build makes"]
 async fn three_versions_work_together_and_each_reads_the_status() {
-    let Some(mut upgrade) = Upgrade::start(0).await else { return };
+    let mut upgrade = Upgrade::start(0).await;
     upgrade.replace(2, 1).await;
     upgrade.replace(3, TODAY).await;
     for level in 0..=TODAY {
-        let mut status = std::process::Command::new(binary(level).unwrap());
+        let mut status = std::process::Command::new(binary(level));
         status.arg("--config").arg(&upgrade.cluster.config).arg("status");
         let text = run(status).text();
         assert_eq!(text.lines().filter(|line| line.starts_with('n')).count(), 3, "{text}");
@@ -177,10 +174,11 @@ async fn three_versions_work_together_and_each_reads_the_status() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binaries that tests/released/build makes"]
 async fn nodes_go_back_before_the_level_is_used() {
     // The leader uses level 1 as soon as all members have it.
     for (level, upgraded) in [(0, 1..=2), (1, 1..=3), (2, 1..=2)] {
-        let Some(mut upgrade) = Upgrade::start(level).await else { return };
+        let mut upgrade = Upgrade::start(level).await;
         for id in upgraded.clone() {
             upgrade.replace(id, TODAY).await;
         }
@@ -200,8 +198,9 @@ async fn nodes_go_back_before_the_level_is_used() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binaries that tests/released/build makes"]
 async fn old_versions_refuse_the_directory_after_the_level_is_used() {
-    let Some(mut upgrade) = Upgrade::start(1).await else { return };
+    let mut upgrade = Upgrade::start(1).await;
     for id in 1..=3 {
         upgrade.replace(id, TODAY).await;
     }
@@ -212,7 +211,7 @@ async fn old_versions_refuse_the_directory_after_the_level_is_used() {
         wait_for("the new format", PATIENCE, async || is_marked().then_some(())).await;
         upgrade.stop(id).await;
         for level in 0..2 {
-            upgrade.cluster.start_node_with(id, &binary(level).unwrap());
+            upgrade.cluster.start_node_with(id, &binary(level));
             assert_eq!(upgrade.cluster.exit_code(id, PATIENCE).await, 65);
             assert!(upgrade.cluster.last_lines(id, 1).contains("run the newer version"));
         }
@@ -222,9 +221,10 @@ async fn old_versions_refuse_the_directory_after_the_level_is_used() {
 }
 
 #[tokio::test]
+#[ignore = "needs the binaries that tests/released/build makes"]
 async fn old_versions_refuse_a_restored_directory_and_leave_it_intact() {
-    let Some(old) = (0..TODAY).map(binary).collect::<Option<Vec<_>>>() else { return };
-    let mut cluster = Cluster::start(&binary(TODAY).unwrap(), 1, "");
+    let old: Vec<_> = (0..TODAY).map(binary).collect();
+    let mut cluster = Cluster::start(&binary(TODAY), 1, "");
     cluster.client().await.put("kept", "value").await.unwrap();
     let backup = cluster.dir.path().join("all.backup");
     cluster.quorate(&["backup", "save", path(&backup)]).success();
@@ -242,15 +242,16 @@ async fn old_versions_refuse_a_restored_directory_and_leave_it_intact() {
 
 /// No format tells 0.1.0 from 0.2.0, so 0.1.0 opens the directory and stops at the entry.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binaries that tests/released/build makes"]
 async fn version_0_1_0_stops_after_a_complete_upgrade_and_loses_nothing() {
-    let Some(mut upgrade) = Upgrade::start(0).await else { return };
+    let mut upgrade = Upgrade::start(0).await;
     for id in 1..=3 {
         upgrade.replace(id, TODAY).await;
     }
     let named = async || upgrade.cluster.status(1).await.filter(|status| status.store != 0);
     wait_for("an entry of level 1", PATIENCE, named).await;
     upgrade.stop(1).await;
-    upgrade.cluster.start_node_with(1, &binary(0).unwrap());
+    upgrade.cluster.start_node_with(1, &binary(0));
     assert_ne!(upgrade.cluster.exit_code(1, PATIENCE).await, 0);
     assert!(upgrade.cluster.last_lines(1, 1_000).contains("written by a newer version"));
     upgrade.resume(1, TODAY).await;

@@ -33,8 +33,9 @@ const COVERED_LABELS: &str = "(() => {
 })()";
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn the_cluster_is_readable_on_a_phone_zoomed_aloud_and_on_paper() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let playground = Playground::start(quorate(), &["--nodes", "7"]);
     browser.open(&playground.page).await;
     browser.until("document.querySelectorAll('.trip').length === 6").await;
@@ -71,8 +72,9 @@ async fn the_cluster_is_readable_on_a_phone_zoomed_aloud_and_on_paper() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn lag_is_given_in_time_and_only_from_a_tenth_of_a_second() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let module = include_str!("../../actors/ui/page/lag.js");
     let source = module.replace("import ", "// ").replace("export ", "");
     let script = format!(

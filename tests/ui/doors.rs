@@ -5,8 +5,9 @@ use quorate_harness::bare::http;
 use super::*;
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn a_visitor_without_a_token_sees_nothing() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
     let secret = cluster.quorate(&["auth", "init"]).trimmed().success();
@@ -104,8 +105,9 @@ async fn serve_below(path: &'static str, node: String) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn a_proxy_may_serve_the_page_below_a_path() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.client().await.put("there", "it is").await.unwrap();
     let proxy = serve_below("/stores/one", cluster.endpoint(1).to_owned()).await;

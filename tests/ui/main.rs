@@ -1,8 +1,7 @@
 //! The web UI in a real browser. Tests each view with the mouse and with the keyboard alone, and
 //! when nodes are down, keys contain markup, or a token is required.
 //!
-//! If Chromium is missing, these tests print a notice and are skipped, unless `QUORATE_BROWSER` is
-//! set. `QUORATE_PICTURES` names a folder for screenshots.
+//! `QUORATE_PICTURES` names a folder for screenshots.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -35,8 +34,9 @@ const FAULTS: &str = "(() => { const wide = document.documentElement.scrollWidth
      return [wide && 'wider than the window', empty && 'empty'].filter(Boolean).join(', '); })()";
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn every_view_fits_into_every_window_and_complains_of_nothing() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let playground = Playground::start(quorate(), &["--nodes", "5"]);
     for (width, height, dark) in [(1280, 800, true), (900, 700, false)] {
         browser.look(Look { width, height, dark }).await;
@@ -61,8 +61,9 @@ async fn every_view_fits_into_every_window_and_complains_of_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn without_a_quorum_the_page_says_why_and_what_to_do() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
     browser.open(&format!("http://{}/ui/", cluster.endpoint(1))).await;
@@ -82,8 +83,9 @@ async fn without_a_quorum_the_page_says_why_and_what_to_do() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn an_isolated_node_reports_only_its_own_status() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let cluster = Setup::new(quorate(), 3).proxies(1).start();
     cluster.leader().await;
     browser.open(&format!("http://{}/ui/", cluster.endpoint(1))).await;
@@ -98,8 +100,9 @@ async fn an_isolated_node_reports_only_its_own_status() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn the_page_names_a_node_of_an_earlier_life() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let mut cluster = Setup::new(quorate(), 3).prepare();
     let text = std::fs::read_to_string(&cluster.config).unwrap();
     let text = text.replace("[cluster]", "[cluster]\nfirst_start_wait_ms = 0");
@@ -124,8 +127,9 @@ async fn the_page_names_a_node_of_an_earlier_life() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn the_page_goes_on_at_another_node_when_its_own_is_gone() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
     cluster.client().await.put("here", "before").await.unwrap();
@@ -156,8 +160,9 @@ async fn the_page_goes_on_at_another_node_when_its_own_is_gone() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn a_failover_replay_shows_what_the_nodes_did_and_reopens_from_its_file() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let mut cluster = Cluster::start(quorate(), 3, "");
     let old = cluster.leader().await;
     // A killed node's events are lost with it, unless a viewer had already collected them.

@@ -34,8 +34,9 @@ async fn fetch(browser: &mut Browser, node: &str, path: &str, options: Value) ->
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn a_foreign_page_reads_nothing_by_any_path() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let cluster = Cluster::start(quorate(), 1, "");
     cluster.client().await.put("js", "var taken = 1").await.unwrap();
     let node = cluster.endpoint(1);
@@ -73,8 +74,9 @@ async fn a_foreign_page_reads_nothing_by_any_path() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn an_allowed_page_reads_and_writes_exactly_once_at_each_node() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let origin = open_other_origin(&mut browser).await;
     let mut cluster =
         Cluster::start(quorate(), 3, &format!("[http]\nallowed_origins = [\"{origin}\"]"));
@@ -114,8 +116,9 @@ async fn an_allowed_page_reads_and_writes_exactly_once_at_each_node() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn an_open_page_reaches_a_later_member_even_after_its_own_node_is_removed() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let mut cluster = Cluster::start_one_of(quorate(), 2, "");
     browser.open(&format!("http://{}/ui/", cluster.endpoint(1))).await;
     browser.until(&format!("{HEALTH} === 'healthy'")).await;

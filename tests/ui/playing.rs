@@ -16,8 +16,9 @@ async fn type_command(browser: &mut Browser, command: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn a_cluster_is_broken_with_the_mouse_and_mended() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let playground = Playground::start(quorate(), &[]);
     browser.look(Look { width: 1280, height: 800, dark: true }).await;
     browser.open(&playground.page).await;
@@ -52,8 +53,9 @@ async fn a_cluster_is_broken_with_the_mouse_and_mended() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn the_page_shows_faults_restarts_a_dead_cluster_and_asks_before_it_quits() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let mut playground = Playground::start(quorate(), &[]);
     browser.look(Look { width: 1280, height: 800, dark: false }).await;
     browser.open(&playground.page).await;
@@ -105,8 +107,9 @@ async fn the_playgrounds_websocket_needs_the_secret_that_a_node_hands_out() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn the_keyboard_alone_suffices() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let playground = Playground::start(quorate(), &[]);
     browser.look(Look { width: 1280, height: 800, dark: true }).await;
     browser.open(&playground.page).await;

@@ -23,8 +23,9 @@ pub(super) fn get(address: &str, path: &str, headers: &str) -> String {
 /// The page is embedded in every binary and may be loaded over slow links. The budgets cover every
 /// file that the browser loads, as the browser counts them: on the wire with headers, and unpacked.
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn the_page_is_small_and_a_second_visit_transfers_no_file() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let cluster = Cluster::start(quorate(), 1, "");
     let files =
         "performance.getEntries().filter((it) => it.initiatorType && it.initiatorType !== 'fetch')";

@@ -24,8 +24,9 @@ async fn until_band_shows(browser: &mut Browser, node: u64, states: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn a_page_opened_after_a_failover_says_what_happened() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.client().await.put("key", "value").await.unwrap();
     let old = cluster.leader().await;

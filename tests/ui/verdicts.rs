@@ -28,8 +28,9 @@ async fn forbid(browser: &mut Browser, condition: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn a_page_in_the_minority_moves_to_the_majority_and_never_shows_two_crowns() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let mut cluster = Setup::new(quorate(), 5).proxies(1).start();
     let old = cluster.leader().await;
     let ids: Vec<u64> = (0..5).map(|step| 1 + (old - 1 + step) % 5).collect();
@@ -60,8 +61,9 @@ async fn a_page_in_the_minority_moves_to_the_majority_and_never_shows_two_crowns
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn the_header_shows_stopped_writes_and_the_remedy_for_a_bad_disk() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let cluster = Setup::new(quorate(), 1).disk_faults(Shim::compile().unwrap()).start();
     let client = cluster.client().await;
     open_healthy(&mut browser, &cluster, 1).await;
@@ -99,8 +101,9 @@ async fn the_header_shows_stopped_writes_and_the_remedy_for_a_bad_disk() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn a_page_continues_elsewhere_or_shows_links_if_its_node_is_crowded_or_removed() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let mut cluster = Cluster::start(quorate(), 3, "");
     cluster.leader().await;
     let mut crowd = Vec::new();

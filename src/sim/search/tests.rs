@@ -91,12 +91,9 @@ fn the_same_search_sees_the_same() {
     assert_eq!((one.states, one.transitions), (two.states, two.transitions));
 }
 
-/// Takes minutes in a release build, so it runs only with `QUORATE_SEARCH=full`.
 #[test]
-fn larger_bounds_keep_the_rules() {
-    if std::env::var("QUORATE_SEARCH").as_deref() != Ok("full") {
-        return;
-    }
+#[ignore = "takes minutes in a release build"]
+fn on_demand_larger_bounds_keep_the_rules() {
     let two = Bounds { terms: 2, ..BOUNDS };
     let fresh = Start::fresh(3);
     clean(&fresh, &Bounds { crashes: 1, ..two });

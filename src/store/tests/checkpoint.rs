@@ -306,8 +306,9 @@ const CHILD: &str = "QUORATE_CHECKPOINT_CHILD";
 
 /// Saves checkpoints until it is killed, and prints each one that is durable.
 #[test]
+#[ignore = "the child process of another test"]
 fn child_that_saves_until_it_is_killed() {
-    let Some(path) = std::env::var_os(CHILD) else { return };
+    let path = std::env::var_os(CHILD).expect("only another test starts this one");
     let (mut store, found) = open(Path::new(&path)).unwrap();
     let mut state = found.unwrap_or_default();
     loop {
@@ -327,6 +328,7 @@ fn child_that_saves_until_it_is_killed() {
 fn child(path: &Path) -> Child {
     let mut child = Process::new(std::env::current_exe().unwrap());
     child.args([
+        "--ignored",
         "--exact",
         "--nocapture",
         "tests::checkpoint::child_that_saves_until_it_is_killed",

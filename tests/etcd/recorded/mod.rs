@@ -126,6 +126,7 @@ fn digest(response: &Value) -> String {
 }
 
 fn start_etcd(dir: &std::path::Path) -> (Running, Gateway) {
+    Command::new("etcd").arg("--version").output().expect("this test needs etcd");
     let [client, peer] = free_addresses(2).try_into().unwrap();
     let mut command = Command::new("etcd");
     command.current_dir(dir).stderr(Stdio::null()).args([

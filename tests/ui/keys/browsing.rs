@@ -9,8 +9,9 @@ async fn until_rows(browser: &mut Browser, rows: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn the_list_stays_in_place_beside_writes_and_finds_text_within_names() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
     let puts = (0..1_200).map(|number| client.put(format!("many/{number:04}"), "1").into_future());
@@ -49,8 +50,9 @@ async fn the_list_stays_in_place_beside_writes_and_finds_text_within_names() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn any_key_has_an_address_and_a_name_that_hides_nothing() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
     let keys: [(&[u8], &str); 8] = [
@@ -81,8 +83,9 @@ async fn any_key_has_an_address_and_a_name_that_hides_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn a_token_is_offered_only_its_own_keys_and_actions() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
     for key in ["app/a", "queue/jobs/1", "queue/mail/1", "secret"] {

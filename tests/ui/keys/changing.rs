@@ -21,8 +21,9 @@ async fn delete(browser: &mut Browser) {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn typed_text_survives_a_click_and_a_refusal() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
     client.put("a", "1").await.unwrap();
@@ -55,8 +56,9 @@ async fn typed_text_survives_a_click_and_a_refusal() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn undo_and_restore_never_overwrite_a_later_write() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
     let stored = async || client.get("a").await.unwrap().entry.map(|entry| entry.value);

@@ -12,8 +12,9 @@ mod changing;
 const SHOWN: &str = "document.querySelector('.keypane pre')?.textContent";
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn keys_and_values_are_text_whatever_they_hold() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
     let hostile = [
@@ -98,8 +99,9 @@ async fn reload(browser: &mut Browser) {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn a_value_is_shown_and_written_as_it_is() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let cluster = Cluster::start(quorate(), 1, "");
     let client = cluster.client().await;
     client.put("a", r#"{"id":9007199254740993,"of":[1.10,{}],"text":"a,{b} \" c"}"#).await.unwrap();
@@ -122,8 +124,9 @@ async fn a_value_is_shown_and_written_as_it_is() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn a_conflicting_edit_shows_both_values_and_loses_nothing() {
-    let Some(mut browser) = Browser::start().await else { return };
+    let mut browser = Browser::start().await;
     let cluster = Cluster::start(quorate(), 3, "");
     let client = cluster.client().await;
     client.put("config/limit", "10").await.unwrap();
