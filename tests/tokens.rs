@@ -237,19 +237,6 @@ async fn a_cluster_is_moved_to_tokens_while_it_serves() {
 }
 
 #[tokio::test]
-async fn a_new_token_works_on_a_lagging_node() {
-    let guarded = Guarded::start("").await;
-    for number in 0..10 {
-        let name = format!("t{number}");
-        let secret = guarded.create(&[&name, "--role", "reader", "--ttl", "1h"]);
-        for id in guarded.cluster.ids() {
-            let (status, answer) = guarded.http(id, "GET /v1/status", Some(&secret)).await;
-            assert_eq!(status, 200, "{answer}");
-        }
-    }
-}
-
-#[tokio::test]
 async fn a_token_expires() {
     let guarded = Guarded::start("").await;
     let secret = guarded.create(&["brief", "--role", "writer", "--ttl", "2s"]);

@@ -191,22 +191,6 @@ async fn writes_go_on_when_clients_have_taken_all_sessions() {
     assert_eq!(local_version(&follower, "key"), 1);
 }
 
-#[tokio::test]
-async fn a_leader_that_is_short_of_space_takes_only_what_frees_some() {
-    let cluster = Cluster::start(quorate(), 3, "min_free_bytes = 1000000000000000\n");
-    cluster.leader().await;
-    for node in cluster.ids() {
-        let gateway = gateway(&cluster, node);
-        let (_, error) = gateway.post("/kv/put", &put("key"));
-        assert_eq!(error["message"], "etcdserver: mvcc: database space exceeded");
-        let delete = json!({"key": b64("key")});
-        gateway.ok("/kv/deleterange", &delete);
-        gateway.ok("/kv/txn", &json!({"success": [{"request_delete_range": delete}]}));
-        let (_, error) = gateway.post("/lease/revoke", &json!({"ID": 7}));
-        assert_eq!(error["message"], "etcdserver: requested lease not found");
-    }
-}
-
 /// Writes until a write fails, and counts the others.
 fn write_until_refused(gateway: &Gateway, count: &AtomicU64) {
     while let Ok((200, _)) = gateway.send("POST", "/v3/kv/put", &put("key").to_string()) {

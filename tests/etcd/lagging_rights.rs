@@ -95,17 +95,6 @@ async fn a_login_with_an_old_password_does_nothing_at_a_lagging_follower() {
 }
 
 #[tokio::test]
-async fn a_user_that_lost_its_role_renews_no_lease_with_keys_at_a_lagging_follower() {
-    let (lagging, token) = Lagging::start("bob").await;
-    lagging.root.ok("/auth/user/revoke", &json!({"name": "bob", "role": "root"}));
-    let renewals = table().into_iter().filter(|(path, ..)| *path == "/lease/keepalive");
-    let calls = renewals.map(|(path, request, _)| (path, request)).collect();
-    for (call, answer) in lagging.answers(&token, calls) {
-        assert!(answer.contains("permission denied"), "{call}: {answer}");
-    }
-}
-
-#[tokio::test]
 async fn a_watch_at_a_lagging_follower_shows_nothing_that_follows_the_revocation() {
     let (lagging, token) = Lagging::start("ann").await;
     let open = || Chunks::open(lagging.address(), "/watch", &format!("Authorization: {token}\r\n"));

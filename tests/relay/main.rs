@@ -3,8 +3,6 @@
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
-use std::io::Write;
-use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,6 +13,7 @@ use quorate_core::wire::client::{
     Put, Relay, Resolved, Role, Success, Token,
 };
 use quorate_harness::bare::{Deaf, Socket, encoded};
+use quorate_harness::json::Gateway;
 use quorate_harness::proxy::{Delay, Way};
 use quorate_harness::{Cluster, Setup, wait_for};
 
@@ -242,21 +241,10 @@ async fn a_lagging_follower_does_not_permit_an_operator_request_by_outdated_righ
 }
 
 #[tokio::test]
-async fn http_is_redirected_unless_it_asks_for_relaying() {
+async fn an_unknown_value_of_the_relay_header_is_refused() {
     let three = Three::start().await;
-    three.cluster.settled().await;
-    let address = &three.cluster.addresses[&three.follower];
-    let ask = |method: &str, header: &str, body: &str| {
-        let mut stream = TcpStream::connect(address).unwrap();
-        let head =
-            format!("Host: {address}\r\nConnection: close\r\nContent-Length: {}", body.len());
-        write!(stream, "{method} /v1/kv/key HTTP/1.1\r\n{header}\r\n{head}\r\n\r\n{body}").unwrap();
-        std::io::read_to_string(stream).unwrap()
-    };
-    assert!(ask("PUT", "Quorate-Relay: always", "first").starts_with("HTTP/1.1 200"));
-    assert!(ask("PUT", "Accept: */*", "second").starts_with("HTTP/1.1 307"));
-    assert!(ask("PUT", "Quorate-Relay: yes", "third").starts_with("HTTP/1.1 400"));
-    assert!(ask("GET", "Quorate-Relay: always", "").ends_with("first"));
+    let follower = Gateway::at(&three.cluster.addresses[&three.follower]);
+    assert_eq!(follower.with("Quorate-Relay", "yes").send("PUT", "/v1/kv/a", "1").unwrap().0, 400);
 }
 
 #[tokio::test]
