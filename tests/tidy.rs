@@ -5,29 +5,33 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Every Rust file of the project.
-fn files(dir: &Path, found: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        let name = path.file_name().unwrap().to_string_lossy().into_owned();
-        if path.is_dir() && !["target", "data", ".git"].contains(&name.as_str()) {
-            files(&path, found);
-        } else if name.ends_with(".rs") {
-            found.push(path);
-        }
-    }
-}
-
-fn all() -> Vec<(String, String)> {
+/// Every file and folder of the project, as a path from its root.
+fn tree() -> Vec<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut found = Vec::new();
-    files(root, &mut found);
+    let mut folders = vec![root.to_owned()];
+    while let Some(folder) = folders.pop() {
+        for entry in std::fs::read_dir(folder).unwrap() {
+            let entry = entry.unwrap();
+            let path = entry.path();
+            let name = path.strip_prefix(root).unwrap().to_string_lossy().into_owned();
+            let is_hidden =
+                |part: &str| part.starts_with('.') && ![".ci", ".config"].contains(&part);
+            let is_made = |part| is_hidden(part) || ["target", "node_modules"].contains(&part);
+            if name != "data" && !name.split('/').any(is_made) {
+                folders.extend(entry.file_type().unwrap().is_dir().then_some(path));
+                found.push(name);
+            }
+        }
+    }
     found.sort();
-    let named = |path: PathBuf| {
-        let name = path.strip_prefix(root).unwrap().to_string_lossy().into_owned();
-        (name, std::fs::read_to_string(path).unwrap())
-    };
-    found.into_iter().map(named).collect()
+    found
+}
+
+/// The name and text of every Rust file.
+fn all() -> Vec<(String, String)> {
+    let names = tree().into_iter().filter(|name| name.ends_with(".rs"));
+    names.map(|name| (name.clone(), read(&name))).collect()
 }
 
 /// A file's lines of code, without comments.
@@ -279,26 +283,75 @@ fn prose_ends_at_120_columns() {
     }
 }
 
-#[test]
-fn sources_that_the_pages_name_are_there() {
+/// What a file says to its readers: a whole page, or the comments of a program.
+fn prose<'a>(name: &str, text: &'a str) -> Vec<&'a str> {
+    let after = |mark| text.lines().filter_map(move |line| Some(line.split_once(mark)?.1));
+    let slashes = || after("// ").chain(after("//! "));
+    match name.rsplit_once('.').map_or("", |(_, extension)| extension) {
+        "md" => vec![text],
+        "rs" | "go" | "c" => slashes().collect(),
+        "js" | "mjs" => {
+            let blocks = text.split("/**").skip(1).filter_map(|rest| rest.split("*/").next());
+            slashes().chain(blocks).collect()
+        }
+        "py" => after("# ").chain(text.split("\"\"\"").skip(1).step_by(2)).collect(),
+        "sh" | "toml" | "yml" | "yaml" => after("# ").collect(),
+        _ if text.starts_with("#!") => after("# ").collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// The words that begin with one of the project's folders, or that end like a source file. Left out
+/// are patterns, URLs, a reader's own files, and those of other projects, written `sled:src/lru.rs`.
+fn paths(text: &str) -> impl Iterator<Item = &str> {
+    let words =
+        text.split(|letter: char| letter.is_whitespace() || "`'\"()[],;|#=".contains(letter));
+    words.map(|word| word.trim_end_matches(['.', ':'])).filter(|word| {
+        let endings = [".rs", ".py", ".js", ".mjs", ".css", ".md", ".sh", ".go", ".c", ".diff"];
+        let is_source = endings.iter().any(|end| word.ends_with(end) && word != end);
+        let is_plain = word.chars().all(|it| it.is_ascii_alphanumeric() || "/._-".contains(it));
+        let is_elsewhere = word.starts_with('/')
+            || word.starts_with("./")
+            || word.contains("NAME")
+            || *word == "Node.js";
+        (is_source || is_rooted(word)) && is_plain && !is_elsewhere
+    })
+}
+
+fn is_rooted(path: &str) -> bool {
+    let top =
+        [".ci", "actors", "benches", "clients", "docs", "examples", "packaging", "src", "tests"];
+    path.split_once('/').is_some_and(|(first, _)| top.contains(&first))
+}
+
+/// Whether a reader of the file `from` finds `path`. It may start in any folder above that file. A
+/// shortened path may also lie deeper, but a Rust file looks for other ones in its own crate only.
+fn is_found(tree: &[String], from: &str, path: &str) -> bool {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let above = || Path::new(from).ancestors().skip(1);
+    let home = above().find(|folder| root.join(folder).join("Cargo.toml").exists()).unwrap();
+    let is_near =
+        |name: &Path| !(from.ends_with(".rs") && path.ends_with(".rs")) || name.starts_with(home);
+    let mut names = tree.iter().map(Path::new);
+    above().any(|folder| root.join(folder).join(path).exists())
+        || (!is_rooted(path) && names.any(|name| name.ends_with(path) && is_near(name)))
+}
+
+#[test]
+fn every_path_that_a_page_or_a_comment_names_is_there() {
+    let tree = tree();
     let mut count = 0;
-    for (page, text) in pages() {
-        let named = text.split('`').filter(|word| {
-            let folder =
-                ["src/", "actors/", "tests/"].iter().any(|folder| word.starts_with(folder));
-            folder && !word.contains([' ', '*', '{', '\n'])
-        });
-        for name in named {
-            assert!(
-                root.join(name).exists(),
-                "{} names {name}, which is not there",
-                page.display()
-            );
+    let mut wrong = Vec::new();
+    for name in &tree {
+        // Folders and binary files have no text.
+        let text = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(name));
+        for path in prose(name, &text.unwrap_or_default()).into_iter().flat_map(paths) {
             count += 1;
+            wrong.extend((!is_found(&tree, name, path)).then(|| format!("{name} names {path}")));
         }
     }
-    assert!(count > 10, "only {count} names were found");
+    assert!(wrong.is_empty(), "these paths are not there:\n{}", wrong.join("\n"));
+    assert!(count > 500, "only {count} paths were found");
 }
 
 /// Reads a file, given its path from the project's root.

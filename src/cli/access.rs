@@ -161,7 +161,7 @@ fn of_files(ca: PathBuf, own: Option<Pair>, or_clear: bool) -> Result<Security, 
 pub(super) fn http_tls() -> TlsConfig {
     let builder = TlsConfig::builder();
     let Security::Tls { keyring, .. } = security() else { return builder.build() };
-    // ureq uses the process's default crypto provider (see its `tls/rustls.rs`).
+    // ureq uses the process's default crypto provider (`ureq:tls/rustls.rs`).
     let _ = (*tls::provider()).clone().install_default();
     let files = keyring.files();
     let roots = certificates(&files.ca);

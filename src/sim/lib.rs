@@ -29,7 +29,7 @@
 //!
 //! # To add a claim
 //!
-//! 1. Implement [`invariants::Invariant`] in a new file `invariants/iNN_name.rs`.
+//! 1. Implement [`invariants::Invariant`] in a new file `invariants/iNN_NAME.rs`.
 //!    `i01_election_safety.rs` is a short example.
 //! 2. In `invariants/mod.rs`, declare the module and add the type to [`invariants::all`].
 //! 3. If no [`facts::Fact`] has the data that you need, add one and report it from [`world`].

@@ -7,8 +7,8 @@
 //! * On Linux `flush` uses `sync_file_range`, which neither flushes the disk's cache nor writes the
 //!   file's size. [`Db::sync`] therefore also calls `fdatasync` on sled's file.
 //! * sled itself relies on `sync_file_range`. Once the last pages of a segment have been copied
-//!   elsewhere and two later segments are full, it overwrites the segment (sled-0.34.7,
-//!   `src/pagecache/segment.rs`, `stabilize`). Callers must therefore call [`Db::sync`] at least
+//!   elsewhere and two later segments are full, it overwrites the segment (`stabilize` in
+//!   `sled-0.34.7:src/pagecache/segment.rs`). Callers must therefore call [`Db::sync`] at least
 //!   once per [`SEGMENT_BYTES`] written.
 //! * Anything larger than a quarter of a segment goes into a separate file that is never synced.
 //!   The limit applies to the list of all trees and to whole tree nodes, which sled writes in one

@@ -1,14 +1,14 @@
 //! Repairs sled's directory before sled opens it. Otherwise sled would reject or destroy
-//! recoverable data in these cases (sled-0.34.7, `src/pagecache`):
+//! recoverable data in these cases (`sled-0.34.7:src/pagecache`):
 //!
 //! * At each start sled writes `snap.X.generating`, renames it to `snap.X` and removes the previous
-//!   file (`snapshot.rs`, `write_snapshot`). The next start reads the last name that begins with
+//!   file (`write_snapshot`). The next start reads the last name that begins with
 //!   `snap.`, so a partial file, left by a full disk or a kill, makes every later start fail. It is
 //!   safe to remove, because the previous file is deleted only after the rename.
 //! * `snap.X` can be rebuilt from `db`, and `conf` from the settings in [`Db`](super::sled_db::Db).
 //!   sled rejects either file if its checksum is wrong, but recreates it if it is missing.
 //! * sled treats a read error as the end of its log, and overwrites the rest with zeros
-//!   (`iterator.rs`, `snapshot.rs`). So all of `db` is read first, to report such errors.
+//!   (`LogIter`, `advance_snapshot`). So all of `db` is read first, to report such errors.
 //! * sled syncs `snap.X`, which may describe data in `db` that is only in the page cache. So `db`
 //!   is synced first, or a power loss could leave a `snap.X` that refers to lost data.
 //! * After a failed sync Linux treats the unwritten pages as written, so a later sync skips them. A

@@ -1,5 +1,5 @@
 //! Helpers for the MIT 6.5840 test scenarios. They do to real processes what the course's
-//! `config.go` does to goroutines, with the same limits.
+//! test harness does to goroutines, with the same limits.
 //!
 //! A node that is *cut* cannot reach other nodes, but clients can still reach it. This lets a
 //! client talk to a deposed leader. Each command is a `put` to a new key.

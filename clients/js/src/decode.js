@@ -1,4 +1,4 @@
-// Reads MessagePack (github.com/msgpack/msgpack/blob/master/spec.md).
+// Reads MessagePack (https://github.com/msgpack/msgpack/blob/master/spec.md).
 //
 // No package is used, because nodes serve this client to browsers without a build step.
 // An integer is decoded as a number if that is exact, and as a `bigint` otherwise.

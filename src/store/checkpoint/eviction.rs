@@ -1,7 +1,7 @@
 //! Keeps sled's cache within its configured size.
 //!
 //! The cache has 256 shards, chosen by page number. A shard evicts only once in 64 accesses, and
-//! never evicts the page that was used last (sled-0.34.7, `src/lru.rs`). A part of a checkpoint is
+//! never evicts the page that was used last (`sled-0.34.7:src/lru.rs`). A part of a checkpoint is
 //! one page of 1 MiB with few accesses, so several hundred MiB would stay in memory.
 //!
 //! A large checkpoint therefore gets empty trees, whose pages spread over the shards. Reading them

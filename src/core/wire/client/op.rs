@@ -13,20 +13,21 @@
 //! 2. **State machine.** In `kv/`, define a write in `write.rs` and `command.rs`, execute it in
 //!    `data.rs`, store its reply in `record.rs`, and hash its reply in `digest.rs`. If it can
 //!    create a key, check that key in `lines.rs`. If its reply contains keys or values, count them
-//!    in `reply_bytes` (`sessions.rs`). A read goes in `read.rs` instead.
+//!    in `reply_bytes` (`session.rs`). A read goes in `read.rs` instead.
 //! 3. **Rights.** Extend `wire/client/rights.rs`, and `kv/authorize.rs` for leases.
 //! 4. **Upgrades.** A new write raises `LEVEL` in `levels.rs`, and gets that level in
 //!    `levels/needs.rs`. Otherwise older nodes would stop at its log entry.
 //! 5. **Node.** Route the request in `actors/client_session/requests.rs`, and decide in
 //!    `actors/shared/audit.rs` whether it belongs in the audit log.
-//! 6. **Rust client and command line.** Extend `answers.rs`, `handle.rs`, `store.rs` and `txn.rs`
-//!    in `src/client`, and `args.rs`, `keys.rs` and `txn/` in `src/cli`.
-//! 7. **Python and JavaScript clients.** Extend `client.py`, `sync.py`, `txn.py`, `client.js` and
-//!    `txn.js` under `clients/`. Add a read to `READS` in `calls.py` and `call.js`. Add cases to
-//!    `clients/scenarios.json` and to `src/core/tests/vectors.rs`, which generates
-//!    `clients/vectors.json`.
-//! 8. **Simulator.** In `src/sim`, send the operation in `habits.rs`, and model it in `oracle.rs`
-//!    (from the documentation, not from the code) and in `history/`.
+//! 6. **Rust client and command line.** Extend `src/client/answers.rs`, `src/client/handle.rs`,
+//!    `src/client/store.rs` and `src/client/txn.rs`; then `src/cli/args.rs`, `src/cli/keys.rs` and
+//!    `src/cli/txn/`.
+//! 7. **Python and JavaScript clients.** Under `clients/`, extend `quorate/client.py`,
+//!    `quorate/sync/client.py`, `txn.py`, `store.js` and `txn.js`. Add a read to `READS` in
+//!    `calls.py` and `call.js`. Add cases to `clients/scenarios.json` and to
+//!    `src/core/tests/vectors.rs`, which generates `clients/vectors.json`.
+//! 8. **Simulator.** Send the operation in `src/sim/habits.rs`, and model it in `src/sim/oracle.rs`
+//!    (from the documentation, not from the code) and in `src/sim/history/`.
 //! 9. **Cluster tests.** Extend `tests/harness/history.rs` and `tests/second_opinion`.
 //! 10. **Documentation.** Describe the operation in `docs/protocol.md`; a test checks for it.
 //!
