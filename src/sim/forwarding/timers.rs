@@ -13,8 +13,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_core::raft::{Config, Effects, Message, Note, RoleKind, Status, StepDownReason};
-use quorate_core::types::{MemberRole, Moment, NodeId};
+use quorate_core::raft::{
+    AppendOutcome, Config, Effects, Message, Note, RoleKind, Status, StepDownReason,
+};
+use quorate_core::types::{Index, MemberRole, Moment, NodeId};
 
 use super::faults::Faults;
 use super::{Checked, STEP, Scene, violated};
@@ -76,7 +78,7 @@ impl Timers {
             }
             Message::FastHeartbeat { .. } => self.extend_wait(now),
             Message::AppendEntriesReply { term, .. } | Message::HeartbeatReply { term, .. }
-                if *term == own.term =>
+                if *term == own.term && !(is_blank(message) && own.membership.votes(from)) =>
             {
                 self.answered.insert(from, now);
             }
@@ -242,6 +244,18 @@ impl Leading {
             transfer: None,
             learners: BTreeMap::new(),
         }
+    }
+}
+
+/// Whether a reply reports an empty log. From a voter that means a lost disk, so a leader must not
+/// count it, even if it is only a late reply from the time when that voter joined.
+fn is_blank(reply: &Message) -> bool {
+    match reply {
+        Message::HeartbeatReply { last, .. } => *last == Index(0),
+        Message::AppendEntriesReply { prev, outcome: AppendOutcome::Rejected(hint), .. } => {
+            *prev > Index(0) && hint.index == Index(0)
+        }
+        _ => false,
     }
 }
 
