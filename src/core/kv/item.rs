@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::digest::{self, Tally};
+use super::keyed::small_bytes::Value;
 use super::record::{self, KeyRecord, RawBytes};
-use super::small_bytes::Value;
 use crate::wire::client::KeyValue;
 
 /// The estimated memory of an item apart from its key and value: its revisions, its hash and its

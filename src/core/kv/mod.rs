@@ -78,67 +78,48 @@
 //!   is included in [`Summary::state_bytes`].
 
 mod access;
-mod authorize;
-pub mod backup;
 mod budget;
-mod changed;
 mod changes;
-mod check;
-mod checkpoint;
 mod command;
-mod counts;
 mod data;
 mod digest;
 mod history;
 mod item;
-mod key_order;
 mod keyed;
-mod leases;
-mod lines;
-mod outline;
-mod overview;
 mod pacemaker;
-mod past;
 mod read;
 mod record;
-mod replies;
-mod request_hash;
-mod restored;
-mod selection;
-mod session;
 mod sessions;
-mod slots;
-mod small_bytes;
 mod snapshot;
 mod state;
-mod transaction;
 pub mod users;
-mod write;
 
 pub use access::{Access, StoredToken};
-pub use authorize::newest_access;
-pub use changed::{Change, Changed};
 pub use changes::Changes;
-pub use check::{MAX_NESTING, check_write};
-pub use checkpoint::CheckpointStore;
+pub use command::check::{MAX_NESTING, check_write};
+pub use command::lines::{is_line_key, require_leases};
+pub use command::transaction::{
+    COMPACTED_REVISION, FUTURE_REVISION, RangeCompare, Scan, Step, Transaction,
+};
+pub use command::write::WriteOp;
 pub use command::{Command, CommandError, drawn};
-pub use counts::{Counts, KnownCount};
 pub use data::multi_key::Page;
 pub use history::{History, KeyChange};
-pub use lines::{is_line_key, require_leases};
-pub use outline::Outline;
-pub use overview::Holder;
 pub use pacemaker::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed, session_lifetime_ms};
+pub use read::counts::{Counts, KnownCount};
+pub use read::overview::Holder;
+pub use read::selection::{Order, Selection};
 pub use read::{Listing, ReadOp, Summary};
 pub use record::{Record, RecordError};
 pub(crate) use record::{decode_reply, encode_reply};
-pub use request_hash::{is_reused_id, lease_of_attempt};
-pub use restored::{Jump, first_revision, longest_jump};
-pub use selection::{Order, Selection};
-pub use snapshot::{Builder, Chunk};
+pub use sessions::request_hash::{is_reused_id, lease_of_attempt};
+pub use snapshot::changed::{Change, Changed};
+pub use snapshot::checkpoint::CheckpointStore;
+pub use snapshot::outline::Outline;
+pub use snapshot::restored::{Jump, first_revision, longest_jump};
+pub use snapshot::{Builder, Chunk, backup};
 pub use state::StateMachine;
-pub use transaction::{COMPACTED_REVISION, FUTURE_REVISION, RangeCompare, Scan, Step, Transaction};
-pub use write::WriteOp;
+pub use state::authorize::newest_access;
 
 /// The former name of [`StoredToken`].
 #[deprecated(note = "renamed to `StoredToken`")]

@@ -19,7 +19,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::access::Access;
-use super::write::is_zero;
+use super::command::write::is_zero;
 use crate::types::{Membership, NodeId, Position, StoreId};
 use crate::wire::client::{ErrorCode, Failure, KeyValue, Leader, Lease, OpResult, Success};
 use crate::wire::pack;

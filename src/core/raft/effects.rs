@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::election::priority::Surroundings;
+use super::leader::repeats::Proposal;
 use super::message::Message;
 use super::notes::Note;
-use super::priority::Surroundings;
-use super::repeats::Proposal;
 use crate::store::{Fetched, LogStore, StoreError};
 use crate::types::{
     Change, ChangeRefusal, Entry, HardState, Index, Membership, NodeId, Position, Ticket,

@@ -10,8 +10,8 @@
 use std::hash::{Hash, Hasher};
 
 use super::leader::Leader;
+use super::leader::progress::Progress;
 use super::node::{Applying, Disk, Node, Role};
-use super::progress::Progress;
 use crate::types::Moment;
 
 impl Node {

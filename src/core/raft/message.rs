@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::priority::PriorityStep;
+use super::election::priority::PriorityStep;
 use super::shortcut::Shortcut;
 use crate::types::{Entry, Index, Position, Term};
 

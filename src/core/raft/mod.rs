@@ -134,51 +134,37 @@
 //! | follower reads | dissertation §6.4 | the follower asks for the index | one more message each way |
 //! | counting a majority | only the leader | distant followers too (`docs/one-round-trip.md`) | saves a round trip; reads must cover what a follower may have committed |
 
-mod announce;
 mod caught_up;
-mod compaction;
 mod config;
-mod direct_reads;
-mod early_commit;
 mod effects;
 mod election;
-mod failures;
 #[cfg(feature = "search")]
 mod fingerprint;
 mod follower;
-mod keeping_up;
-mod lagging;
 mod leader;
-mod loading;
 mod log;
 mod members;
 mod message;
-mod narrow;
 mod node;
 mod notes;
-mod priority;
-mod progress;
 mod quorum;
 mod random;
 mod reads;
-mod repeats;
 mod rest;
 mod shortcut;
 mod status;
-mod succession;
 #[cfg(test)]
 mod tests;
-mod transfer;
 
 pub use config::{Boot, Config};
 pub use effects::{Apply, Effects, Fetch, Input, Install, Persist, Refusal};
+pub use election::priority::{Bid, PriorityStep, Surroundings};
+pub use leader::progress::ProgressState;
+pub use leader::repeats::{Proposal, WriteId};
 pub use message::{AppendOutcome, Message};
 pub use node::Node;
 pub use notes::{NoVote, Note, StepDownReason};
-pub use priority::{Bid, PriorityStep, Surroundings};
-pub use progress::ProgressState;
 pub(crate) use quorum::reached;
 pub use random::Random;
-pub use repeats::{Proposal, WriteId};
 pub use shortcut::{Offer, Shortcut};
 pub use status::{Follower, RoleKind, Status};

@@ -5,21 +5,21 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::caught_up::CaughtUp;
-use super::compaction::Compaction;
 use super::config::{Boot, Config};
-use super::early_commit::Reports;
 use super::effects::{Apply, Effects, Fetch, Input, Install, Persist, Refusal};
+use super::election::priority::Priorities;
+use super::election::transfer::Transfer;
 use super::leader::Leader;
-use super::loading::Loading;
+use super::leader::narrow::Congestion;
 use super::log::Log;
+use super::log::compaction::Compaction;
+use super::log::loading::Loading;
 use super::message::Message;
-use super::narrow::Congestion;
 use super::notes::Note;
-use super::priority::Priorities;
 use super::random::Random;
 use super::reads::Asking;
+use super::shortcut::early_commit::Reports;
 use super::status::Status;
-use super::transfer::Transfer;
 use crate::types::{HardState, Index, Membership, Moment, NodeId, Position, Term, Ticket};
 
 /// One member of a Raft group.

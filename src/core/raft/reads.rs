@@ -17,10 +17,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::direct_reads::Replies;
 use super::effects::Refusal;
 use super::message::Message;
 use super::node::{Node, Role};
+use super::shortcut::direct_reads::Replies;
 use crate::types::{Index, Moment, NodeId, Position, Term, Ticket};
 
 /// The origin of a read that the leader must confirm.

@@ -1,8 +1,8 @@
 //! How long an idle node can go without a tick.
 
 use super::leader::Leader;
+use super::leader::progress::{Progress, ProgressState};
 use super::node::{Node, Role};
-use super::progress::{Progress, ProgressState};
 use crate::types::{Index, MemberRole, Moment};
 
 impl Node {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use super::leader::progress::ProgressState;
 use super::node::{Node, Role};
-use super::progress::ProgressState;
 use crate::types::{Index, Membership, Moment, NodeId, Term};
 
 /// A node's state, for people, metrics and tests.

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use super::Data;
+use crate::kv::command::transaction::{RangeCompare, Step, Transaction};
+use crate::kv::command::write::WriteOp;
 use crate::kv::item::Item;
-use crate::kv::transaction::{RangeCompare, Step, Transaction};
-use crate::kv::write::WriteOp;
 use crate::wire::client::{Compare, Relation, Target};
 
 /// The outcomes of nested transactions that were judged in advance, in the order in which they run.

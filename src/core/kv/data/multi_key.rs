@@ -18,12 +18,14 @@ use bytes::Bytes;
 use super::Data;
 use super::conditions::Verdicts;
 use crate::kv::changes::Changes;
+use crate::kv::command::transaction::{
+    COMPACTED_REVISION, FUTURE_REVISION, Scan, Step, Transaction,
+};
+use crate::kv::command::write::WriteOp;
 use crate::kv::digest::Tally;
 use crate::kv::item::Item;
 use crate::kv::keyed::PREFETCH_MIN_KEYS;
-use crate::kv::small_bytes::SmallBytes;
-use crate::kv::transaction::{COMPACTED_REVISION, FUTURE_REVISION, Scan, Step, Transaction};
-use crate::kv::write::WriteOp;
+use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::types::Index;
 use crate::wire::client::{ErrorCode, Failure, KeyRange, KeyValue, OpResult, Success};
 

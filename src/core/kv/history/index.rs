@@ -14,7 +14,7 @@ use imbl::OrdMap;
 use super::{History, KeyChange};
 use crate::kv::budget::Budget;
 use crate::kv::item::Item;
-use crate::kv::small_bytes::SmallBytes;
+use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::wire::client::EventKind;
 
 /// One in this many overwrites is indexed, on average.

@@ -7,7 +7,7 @@ use super::{Chunk, History, KeyChange};
 use crate::kv::budget::Budget;
 use crate::kv::item::Item;
 use crate::kv::keyed::Keyed;
-use crate::kv::small_bytes::SmallBytes;
+use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::wire::client::EventKind;
 
 /// Items that later changes replaced, by the revision that wrote them and their key.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::StateMachine;
 use crate::kv::Command;
-use crate::kv::request_hash::RequestHash;
+use crate::kv::sessions::request_hash::RequestHash;
 use crate::wire::client::{ErrorCode, Failure, OpResult};
 
 impl StateMachine {

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::hash::any_log;
 use super::*;
 use crate::kv::Jump;
-use crate::kv::backup::{Reader, Writer};
+use crate::kv::snapshot::backup::{Reader, Writer};
 use crate::kv::{Builder, Change, Changes, Record, drawn};
 use crate::types::{ClusterId, Member, Membership, NodeId, StoreId};
 

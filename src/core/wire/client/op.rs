@@ -13,8 +13,8 @@
 //! 2. **State machine.** In `kv/`, define a write in `write.rs` and `command.rs`, execute it in
 //!    `data.rs`, store its reply in `record.rs`, and hash its reply in `digest.rs`. If it can
 //!    create a key, check that key in `lines.rs`. If its reply contains keys or values, count them
-//!    in `reply_bytes` (`session.rs`). A read goes in `read.rs` instead.
-//! 3. **Rights.** Extend `wire/client/rights.rs`, and `kv/authorize.rs` for leases.
+//!    in `reply_bytes` (`sessions.rs`). A read goes in `read.rs` instead.
+//! 3. **Rights.** Extend `wire/client/rights.rs`, and `kv/state/authorize.rs` for leases.
 //! 4. **Upgrades.** A new write raises `LEVEL` in `levels.rs`, and gets that level in
 //!    `levels/needs.rs`. Otherwise older nodes would stop at its log entry.
 //! 5. **Node.** Route the request in `actors/client_session/requests.rs`, and decide in

@@ -1,7 +1,7 @@
 //! Adds the planted bugs to a copy of the sources.
 //!
 //! Each `.diff` in `bugs/` adds switchable bugs to one source file. For example,
-//! `bugs/core/raft/leader.diff` changes `src/core/raft/leader.rs`. The format is a diff without
+//! `bugs/core/raft/leader/mod.diff` changes `src/core/raft/leader/mod.rs`. The format is a diff without
 //! line numbers:
 //!
 //! ```text

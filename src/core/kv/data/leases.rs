@@ -1,0 +1,344 @@
+//! Client leases and the keys attached to them. (The leader's read lease is in `raft/reads.rs`.)
+//!
+//! A lease expires when the cluster clock has advanced by its time to live since its last renewal.
+//! The clock never runs ahead of real time (see [`Pacemaker`](crate::kv::Pacemaker)), and a renewal
+//! counts from the clock's next advance. So no lease expires early, whatever happens to leaders and
+//! their clocks. A lease may expire late, by about one advance.
+//!
+//! A renewal updates only the lease itself. Its position in the expiry queue is corrected when its
+//! old deadline is reached.
+//!
+//! # How a lease expires
+//!
+//! 1. The leader proposes a `Clock` command (`pacemaker.rs`).
+//! 2. Every replica applies the command in `StateMachine::advance` (`state.rs`).
+//! 3. [`Leases::advance`] returns the expired leases.
+//! 4. `Data::end_lease` (`data.rs`) removes each of them and deletes its keys.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use imbl::{OrdMap, OrdSet};
+
+use crate::kv::changes::Changes;
+use crate::kv::digest::{self, Tally};
+use crate::kv::record::{self, LeaseRecord, Record};
+use crate::wire::client::{ErrorCode, Failure, Grant, Lease};
+
+/// The estimated memory of a lease, including its share of the maps.
+const OVERHEAD_BYTES: u64 = 192;
+
+/// The most keys that one lease may have. They are deleted at one revision, while nothing else is
+/// applied. Replicas must agree on this constant and the next, so they must never change.
+const MOST_KEYS: u64 = 10_000;
+
+/// Once this many keys have expired in one log entry, further leases wait for the next advance.
+const ENDED_KEYS: u64 = 10_000;
+
+/// The most leases in one page of the lease list.
+const PAGE: usize = 10_000;
+
+/// The most keys that are listed for one lease.
+const LISTED_KEYS: usize = 10_000;
+
+/// The deadline of a lease that was just granted or renewed: the next clock advance sets the real
+/// one. This value is stored and hashed.
+const DEADLINE_PENDING: u64 = 0;
+
+/// The `queued_ms` of a lease that is not in the expiry queue.
+const NOT_QUEUED: u64 = 0;
+
+/// All leases.
+#[derive(Clone, Debug, Default)]
+pub(in crate::kv) struct Leases {
+    map: OrdMap<u64, LeaseState>,
+    /// The expiry queue, as (time to check, lease number). The time may be before the deadline.
+    queue: OrdSet<(u64, u64)>,
+    /// The leases that get their deadline at the next clock advance.
+    renewed: Vec<u64>,
+    /// All attached keys, as (lease number, key).
+    keys: OrdSet<(u64, Bytes)>,
+    tally: Tally,
+    /// How many leases were granted since the state was loaded.
+    grants: u64,
+}
+
+#[derive(Clone, Debug)]
+struct LeaseState {
+    ttl_ms: u64,
+    /// The expiry time on the cluster clock, or [`DEADLINE_PENDING`].
+    deadline_ms: u64,
+    /// The lease's time in the expiry queue, or [`NOT_QUEUED`].
+    queued_ms: u64,
+    keys: u64,
+    /// The period of the lease's last change; see [`Changes`].
+    period: u64,
+    /// Its place among the grants; 0 if it was loaded. It is not stored, and only orders a list.
+    serial: u64,
+}
+
+impl LeaseState {
+    fn tally(&self, number: u64) -> Tally {
+        let hash = digest::lease([number, self.ttl_ms, self.deadline_ms]);
+        Tally { hash, bytes: OVERHEAD_BYTES }
+    }
+
+    /// Sets the deadline, and updates the tally of all leases, whose hash covers it.
+    fn set_deadline(&mut self, number: u64, deadline_ms: u64, total: &mut Tally) {
+        total.remove(self.tally(number));
+        self.deadline_ms = deadline_ms;
+        total.add(self.tally(number));
+    }
+
+    fn encode(&self) -> Bytes {
+        record::encode(&LeaseRecord { ttl_ms: self.ttl_ms, deadline_ms: self.deadline_ms })
+    }
+}
+
+impl Leases {
+    pub(in crate::kv) fn len(&self) -> u64 {
+        self.map.len() as u64
+    }
+
+    pub(in crate::kv) fn tally(&self) -> Tally {
+        self.tally
+    }
+
+    /// Recomputes the tally from every lease.
+    pub(in crate::kv) fn recount(&self) -> Tally {
+        let mut tally = Tally::default();
+        self.map.iter().for_each(|(number, lease)| tally.add(lease.tally(*number)));
+        tally
+    }
+
+    /// Iterates over the leases' encoded records in order, starting at `from`.
+    pub(in crate::kv) fn records(&self, from: Bound<u64>) -> impl Iterator<Item = Record> + '_ {
+        self.map.range((from, Bound::Unbounded)).map(|(number, lease)| Record {
+            name: record::lease_name(*number),
+            value: lease.encode(),
+        })
+    }
+
+    /// The encoded record of a lease, if the lease exists.
+    pub(in crate::kv) fn record(&self, number: u64) -> Option<Bytes> {
+        self.map.get(&number).map(LeaseState::encode)
+    }
+
+    /// Loads a lease from its stored record. Its keys must already be loaded.
+    pub(in crate::kv) fn insert(&mut self, number: u64, record: &LeaseRecord) {
+        let LeaseRecord { ttl_ms, deadline_ms } = *record;
+        let keys = self.keys_of(number).count() as u64;
+        let lease =
+            LeaseState { ttl_ms, deadline_ms, queued_ms: deadline_ms, keys, period: 0, serial: 0 };
+        self.tally.add(lease.tally(number));
+        if deadline_ms == DEADLINE_PENDING {
+            self.renewed.push(number);
+        } else {
+            self.queue.insert((deadline_ms, number));
+        }
+        self.map.insert(number, lease);
+    }
+
+    /// Creates a lease. Fails if the number is in use.
+    pub(in crate::kv) fn grant(
+        &mut self,
+        number: u64,
+        ttl_ms: u64,
+        changes: &mut Changes,
+    ) -> Result<Lease, Failure> {
+        if self.map.contains_key(&number) {
+            let message =
+                format!("lease {number} is there already: leave `lease` out to get a new one");
+            return Err(Failure::new(ErrorCode::BadRequest, message));
+        }
+        let period = changes.lease(number, 0);
+        self.grants += 1;
+        let lease = LeaseState {
+            serial: self.grants,
+            ttl_ms,
+            deadline_ms: DEADLINE_PENDING,
+            queued_ms: NOT_QUEUED,
+            keys: 0,
+            period,
+        };
+        self.tally.add(lease.tally(number));
+        self.map.insert(number, lease);
+        self.renewed.push(number);
+        Ok(Lease { lease: number, ttl_ms, ..Lease::default() })
+    }
+
+    /// Gives every lease its full time to live again. A restore needs this, because it resets the
+    /// clock.
+    pub(in crate::kv) fn restart_all(&mut self) {
+        let numbers: Vec<u64> = self.map.keys().copied().collect();
+        self.queue.clear();
+        self.renewed.clone_from(&numbers);
+        for number in numbers {
+            let Some(lease) = self.map.get_mut(&number) else { continue };
+            lease.set_deadline(number, DEADLINE_PENDING, &mut self.tally);
+            lease.queued_ms = NOT_QUEUED;
+        }
+    }
+
+    /// Restarts the time to live of these leases at the next clock advance. Leases that no longer
+    /// exist are skipped; the node reports that to the renewing client.
+    pub(in crate::kv) fn renew(&mut self, numbers: &[u64], changes: &mut Changes) {
+        for number in numbers {
+            let Some(lease) = self.map.get_mut(number) else { continue };
+            if lease.deadline_ms != DEADLINE_PENDING {
+                lease.set_deadline(*number, DEADLINE_PENDING, &mut self.tally);
+                lease.period = changes.lease(*number, lease.period);
+                self.renewed.push(*number);
+            }
+        }
+    }
+
+    /// Sets the pending deadlines from `clock_ms`, and returns the expired leases in order.
+    pub(in crate::kv) fn advance(&mut self, clock_ms: u64, changes: &mut Changes) -> Vec<u64> {
+        for number in std::mem::take(&mut self.renewed) {
+            let Some(lease) =
+                self.map.get_mut(&number).filter(|lease| lease.deadline_ms == DEADLINE_PENDING)
+            else {
+                continue;
+            };
+            lease.set_deadline(number, clock_ms.saturating_add(lease.ttl_ms), &mut self.tally);
+            lease.period = changes.lease(number, lease.period);
+            if lease.queued_ms == NOT_QUEUED {
+                lease.queued_ms = lease.deadline_ms;
+                self.queue.insert((lease.deadline_ms, number));
+            }
+        }
+        let mut ended = Vec::new();
+        let mut keys = 0;
+        while let Some((at, number)) = self.queue.get_min().copied()
+            && at <= clock_ms
+            && keys < ENDED_KEYS
+        {
+            self.queue.remove(&(at, number));
+            let lease = self.map.get_mut(&number).expect("a queued lease exists");
+            lease.queued_ms = lease.deadline_ms;
+            if lease.deadline_ms > at {
+                self.queue.insert((lease.deadline_ms, number));
+            } else {
+                keys += lease.keys;
+                ended.push(number);
+            }
+        }
+        ended
+    }
+
+    /// Removes a lease and returns its keys, which the caller must delete. Returns `None` if the
+    /// lease does not exist.
+    pub(in crate::kv) fn end(&mut self, number: u64, changes: &mut Changes) -> Option<Vec<Bytes>> {
+        let lease = self.map.remove(&number)?;
+        self.tally.remove(lease.tally(number));
+        self.queue.remove(&(lease.queued_ms, number));
+        changes.lease(number, lease.period);
+        Some(self.keys_of(number).cloned().collect())
+    }
+
+    /// The cluster-clock time until the next lease might expire; 0 if one waits for its deadline.
+    pub(in crate::kv) fn next_end_ms(&self, clock_ms: u64) -> Option<u64> {
+        let granted = self.renewed.first().map(|_| 0);
+        granted.or_else(|| self.queue.get_min().map(|(at, _)| at.saturating_sub(clock_ms)))
+    }
+
+    /// Checks that the lease exists and has room for a key. A key that `is_attached` already needs
+    /// no room.
+    pub(super) fn check_attach(&self, number: u64, is_attached: bool) -> Result<(), Failure> {
+        let Some(lease) = self.map.get(&number) else { return Err(no_lease(number)) };
+        if lease.keys < MOST_KEYS || is_attached {
+            return Ok(());
+        }
+        let message = format!("lease {number} has its {MOST_KEYS} keys already: grant another one");
+        Err(Failure::new(ErrorCode::TooLarge, message))
+    }
+
+    /// Detaches `key` from lease `from` and attaches it to lease `to`. A lease of 0 means none.
+    pub(super) fn reattach(&mut self, key: &[u8], from: u64, to: u64) {
+        if from == to {
+            return;
+        }
+        for (number, is_new) in [(from, false), (to, true)] {
+            if number == 0 {
+                continue;
+            }
+            // Copy the key, because a slice would keep its whole batch of entries in memory.
+            let place = (number, Bytes::copy_from_slice(key));
+            let changed = match is_new {
+                true => self.keys.insert(place).is_none(),
+                false => self.keys.remove(&place).is_some(),
+            };
+            if let Some(lease) = self.map.get_mut(&number).filter(|_| changed) {
+                lease.keys = if is_new { lease.keys + 1 } else { lease.keys - 1 };
+            }
+        }
+    }
+
+    /// Whether `grant` covers all keys of a lease. The keys are sorted, so if the first and the
+    /// last have a prefix, all of them do.
+    pub(in crate::kv) fn grant_covers_keys(&self, number: u64, grant: &Grant) -> bool {
+        let end = (number.saturating_add(1), Bytes::new());
+        let mut keys = self.keys.range((number, Bytes::new())..end).map(|(_, key)| key);
+        let first = keys.next();
+        let last = keys.next_back();
+        let begin =
+            |prefix: &Bytes| [first, last].into_iter().flatten().all(|key| key.starts_with(prefix));
+        grant.is_for_all_keys()
+            || grant.prefixes.iter().any(begin)
+            || self.keys_of(number).all(|key| grant.has_key(key))
+    }
+
+    pub(in crate::kv) fn keys_of(&self, number: u64) -> impl DoubleEndedIterator<Item = &Bytes> {
+        let next = number.checked_add(1);
+        let end = next.map_or(Bound::Unbounded, |next| Bound::Excluded((next, Bytes::new())));
+        self.keys.range((Bound::Included((number, Bytes::new())), end)).map(|(_, key)| key)
+    }
+
+    /// Describes a lease for a reply. `with_keys` adds its keys and its remaining time.
+    pub(in crate::kv) fn info(
+        &self,
+        number: u64,
+        clock_ms: u64,
+        with_keys: bool,
+    ) -> Result<Lease, Failure> {
+        let lease = self.map.get(&number).ok_or_else(|| no_lease(number))?;
+        let (left_ms, keys) = if with_keys {
+            let keys = self.keys_of(number).take(LISTED_KEYS).cloned().collect();
+            (Some(time_left_ms(lease, clock_ms)), Some(keys))
+        } else {
+            (None, None)
+        };
+        Ok(Lease { lease: number, ttl_ms: lease.ttl_ms, left_ms, keys })
+    }
+
+    /// See [`StateMachine::leases_by_expiry`](crate::kv::StateMachine::leases_by_expiry).
+    pub(in crate::kv) fn by_expiry(&self, clock_ms: u64) -> Vec<u64> {
+        let mut all: Vec<_> = self.map.iter().collect();
+        all.sort_by_cached_key(|(_, lease)| (time_left_ms(lease, clock_ms), lease.serial));
+        all.into_iter().map(|(number, _)| *number).collect()
+    }
+
+    /// Lists one page of the leases whose numbers are greater than `after`.
+    pub(in crate::kv) fn list(&self, after: u64, clock_ms: u64) -> Vec<Lease> {
+        let page = self.map.range((Bound::Excluded(after), Bound::Unbounded)).take(PAGE);
+        let info = page.map(|(number, lease)| {
+            let left_ms = Some(time_left_ms(lease, clock_ms));
+            Lease { lease: *number, ttl_ms: lease.ttl_ms, left_ms, keys: None }
+        });
+        info.collect()
+    }
+}
+
+fn time_left_ms(lease: &LeaseState, clock_ms: u64) -> u64 {
+    if lease.deadline_ms == DEADLINE_PENDING {
+        lease.ttl_ms
+    } else {
+        lease.deadline_ms.saturating_sub(clock_ms)
+    }
+}
+
+pub(super) fn no_lease(number: u64) -> Failure {
+    let message = format!("lease {number} does not exist, or has ended: grant a new one");
+    Failure::new(ErrorCode::NotFound, message)
+}

@@ -1,0 +1,419 @@
+//! The keys and their values, and the writes that change them.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+
+use super::changes::Changes;
+use super::command::write::WriteOp;
+use super::digest::Tally;
+use super::item::{FIRST_REVISION, Item};
+use super::keyed::Keyed;
+use super::keyed::small_bytes::{SmallBytes, Value};
+use super::record::{self, KeyRecord};
+use crate::types::Index;
+use crate::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpResult, Success};
+use leases::{Leases, no_lease};
+
+mod conditions;
+mod leases;
+pub(super) mod multi_key;
+mod visits;
+
+/// The most keys to reserve memory for in advance, because a header's key count may be wrong.
+const ROOM_AT_MOST: u64 = 1 << 20;
+
+/// How many bytes of a value are prefetched before it is encoded. The processor prefetches the rest
+/// of a longer value by itself.
+const FETCHED: usize = 1 << 10;
+
+/// The size of a processor cache line, in bytes.
+const LINE: usize = 64;
+
+/// All keys, all leases, and the store's revision.
+#[derive(Clone, Debug)]
+pub(super) struct Data {
+    map: Keyed<Item>,
+    pub(super) leases: Leases,
+    revision: u64,
+    tally: Tally,
+}
+
+impl Default for Data {
+    fn default() -> Self {
+        let map = Keyed::default();
+        let leases = Leases::default();
+        let tally = Tally::default();
+        Self { map, leases, revision: FIRST_REVISION, tally }
+    }
+}
+
+/// A key's metadata after a write.
+struct WriteOutcome {
+    create_revision: u64,
+    version: u64,
+    lease: u64,
+}
+
+impl Data {
+    pub(super) fn map(&self) -> &Keyed<Item> {
+        &self.map
+    }
+
+    pub(super) fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    pub(super) fn tally(&self) -> Tally {
+        self.tally
+    }
+
+    /// Recomputes the tally from every item.
+    pub(super) fn recount(&self) -> Tally {
+        let mut tally = Tally::default();
+        for (key, item) in self.map.iter() {
+            tally.add(item.clone().hashed(key).tally(key));
+        }
+        tally
+    }
+
+    /// Iterates over the keys and items in order, starting at `from`.
+    pub(super) fn from<'a>(
+        &'a self,
+        from: Bound<&[u8]>,
+    ) -> impl Iterator<Item = (&'a SmallBytes, &'a Item)> + use<'a> {
+        // Values are not prefetched: the caller may share a long value without reading it.
+        self.map.from(from, |item| item.hash)
+    }
+
+    /// Iterates over the keys' encoded records in order, starting at `from`.
+    pub(super) fn records<'a>(
+        &'a self,
+        from: Bound<&[u8]>,
+    ) -> impl Iterator<Item = record::Record> + use<'a> {
+        let lines =
+            |value: &Value| value.iter().take(FETCHED).step_by(LINE).fold(0, |sum, at| sum ^ at);
+        let records = self.map.from(from, move |item| u64::from(lines(&item.value)));
+        records
+            .map(|(key, item)| record::Record { name: record::key_name(key), value: item.encode() })
+    }
+
+    /// The encoded record of `key`, if the key exists.
+    pub(super) fn record(&self, key: &[u8]) -> Option<Bytes> {
+        self.map.get(key).map(Item::encode)
+    }
+
+    /// Loads a key from its stored record.
+    pub(super) fn insert(&mut self, key: &[u8], record: &KeyRecord<&[u8]>) {
+        let item = Item::of_stored(key, record);
+        self.tally.add(item.tally(key));
+        self.leases.reattach(key, 0, item.lease);
+        self.map.insert(key, item);
+    }
+
+    /// Adds a stored key to the tally without keeping it; see [`Outline`](super::Outline).
+    pub(super) fn tally_only(&mut self, key: &[u8], record: &KeyRecord<&[u8]>) {
+        self.tally.add(Item::of_stored(key, record).tally(key));
+    }
+
+    /// Reserves memory for `keys` keys before a state is loaded.
+    pub(super) fn reserve(&mut self, keys: u64) {
+        self.map.reserve(usize::try_from(keys.min(ROOM_AT_MOST)).unwrap_or(0));
+    }
+
+    /// Sets the store's revision when a state is loaded or restored.
+    pub(super) fn set_revision(&mut self, revision: u64) {
+        self.revision = revision;
+    }
+
+    /// Prefetches the items of `keys` into the processor's cache.
+    pub(super) fn fetch<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) {
+        self.map.fetch(keys.map(|key| &key[..]), |item| item.hash ^ item.mod_revision);
+    }
+
+    /// Executes one write.
+    pub(super) fn execute(
+        &mut self,
+        op: WriteOp,
+        value_bytes: u64,
+        index: Index,
+        changes: &mut Changes,
+    ) -> OpResult {
+        match op {
+            WriteOp::Put { key, value, return_previous, lease } => {
+                self.check_attach(&key, lease)?;
+                Ok(self.put(&key, &value, lease, return_previous, index, changes))
+            }
+            WriteOp::Update { key, value, lease, return_previous } => {
+                self.check_attach(&key, lease.unwrap_or(0))?;
+                let item = self.existing(&key)?;
+                let value = value.unwrap_or_else(|| item.value.bytes());
+                let lease = lease.unwrap_or(item.lease);
+                Ok(self.put(&key, &value, lease, return_previous, index, changes))
+            }
+            WriteOp::Append { key, value } => {
+                self.append(&key, &value, value_bytes, index, changes)
+            }
+            WriteOp::Delete { key, return_previous } => {
+                Ok(self.delete(&key, return_previous, index, changes))
+            }
+            WriteOp::CompareAndSwap { key, expect, value } => {
+                Ok(self.compare_and_swap(key, &expect, value, index, changes))
+            }
+            WriteOp::Increment { key, by } => self.increment(&key, by, index, changes),
+            WriteOp::DeleteRange { keys, return_previous } => {
+                let room = multi_key::answer_bytes(value_bytes);
+                let found = self.keys_of(&keys, multi_key::REMOVED, 0)?;
+                self.delete_keys(&found, return_previous, room, index, changes)
+            }
+            WriteOp::Transaction(transaction) => {
+                self.transact(*transaction, value_bytes, index, changes)
+            }
+            WriteOp::GrantLease { lease, ttl_ms } => {
+                self.leases.grant(lease, ttl_ms, changes).map(Success::Lease)
+            }
+            WriteOp::RevokeLease { lease } => {
+                let deleted = self.end_lease(lease, changes).ok_or_else(|| no_lease(lease))?;
+                let revision = self.revision;
+                let index = index.0;
+                let previous = None;
+                Ok(Success::Delete { revision, index, deleted, previous })
+            }
+            WriteOp::Access(_) | WriteOp::Users(_) => {
+                Err(Failure::new(ErrorCode::Internal, "a token operation is not a data write"))
+            }
+            WriteOp::Compact { revision } => {
+                let oldest = changes.history.compact(revision, self.revision)?;
+                Ok(Success::Compact { revision: self.revision, index: index.0, oldest })
+            }
+        }
+    }
+
+    /// The item of a key that must exist.
+    fn existing(&self, key: &[u8]) -> Result<&Item, Failure> {
+        let message = "the key does not exist, so it has no value or lease to keep";
+        self.map.get(key).ok_or_else(|| Failure::new(ErrorCode::BadRequest, message))
+    }
+
+    /// Checks that `key` can be attached to `lease`. A lease of 0 means none.
+    fn check_attach(&self, key: &[u8], lease: u64) -> Result<(), Failure> {
+        if lease == 0 {
+            return Ok(());
+        }
+        let is_attached = self.map.get(key).is_some_and(|item| item.lease == lease);
+        self.leases.check_attach(lease, is_attached)
+    }
+
+    /// Ends a lease and deletes all its keys at one revision. Returns the number of deleted keys,
+    /// or `None` if the lease does not exist.
+    pub(super) fn end_lease(&mut self, lease: u64, changes: &mut Changes) -> Option<u64> {
+        let keys = self.leases.end(lease, changes)?;
+        let revision = self.revision;
+        for key in &keys {
+            self.revision = revision;
+            self.remove_with(key, lease, changes);
+        }
+        self.revision = revision + u64::from(!keys.is_empty());
+        Some(keys.len() as u64)
+    }
+
+    fn put(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        lease: u64,
+        return_previous: bool,
+        index: Index,
+        changes: &mut Changes,
+    ) -> Success {
+        let mut previous = None;
+        let Ok(_) = self.write(key, Some(lease), changes, |item| {
+            // Copy the key: the session caches the reply, and a slice would keep the whole batch in
+            // memory.
+            let asked = return_previous.then(|| Bytes::copy_from_slice(key));
+            previous = asked.map(|key| item.map(|item| item.entry(key)));
+            Ok::<_, std::convert::Infallible>(Value::copied(value))
+        });
+        Success::Put { revision: self.revision, index: index.0, previous }
+    }
+
+    fn append(
+        &mut self,
+        key: &[u8],
+        tail: &[u8],
+        limit: u64,
+        index: Index,
+        changes: &mut Changes,
+    ) -> OpResult {
+        let mut length = 0;
+        self.write(key, None, changes, |item| {
+            let head = item.map_or(&[][..], |item| &item.value);
+            length = head.len() as u64 + tail.len() as u64;
+            if length > limit {
+                return Err(too_large(length, limit));
+            }
+            Ok(Value::joined(head, tail))
+        })?;
+        Ok(Success::Append { revision: self.revision, index: index.0, length })
+    }
+
+    fn delete(
+        &mut self,
+        key: &Bytes,
+        return_previous: bool,
+        index: Index,
+        changes: &mut Changes,
+    ) -> Success {
+        let removed = self.remove(key, changes);
+        let deleted = u64::from(removed.is_some());
+        let previous = return_previous.then(|| removed.map(|item| item.entry(key.clone())));
+        Success::Delete { revision: self.revision, index: index.0, deleted, previous }
+    }
+
+    fn compare_and_swap(
+        &mut self,
+        key: Bytes,
+        expect: &Expect,
+        value: Option<Bytes>,
+        index: Index,
+        changes: &mut Changes,
+    ) -> Success {
+        let (swapped, entry) = match value {
+            Some(value) => match self.swap(key.clone(), expect, &value, changes) {
+                Ok(entry) => (true, Some(entry)),
+                Err(found) => (false, found.map(|item| item.entry(key))),
+            },
+            None => match self.map.get(&key) {
+                found if !is_expected(expect, found) => (false, found.map(|item| item.entry(key))),
+                _ => {
+                    self.remove(&key, changes);
+                    (true, None)
+                }
+            },
+        };
+        Success::CompareAndSwap { revision: self.revision, index: index.0, swapped, entry }
+    }
+
+    /// Writes `key` if it matches `expect`, and returns the new entry. Otherwise returns the
+    /// current item as the error.
+    fn swap(
+        &mut self,
+        key: Bytes,
+        expect: &Expect,
+        value: &[u8],
+        changes: &mut Changes,
+    ) -> Result<KeyValue, Option<Item>> {
+        let held = Value::copied(value);
+        // The session caches the reply, which should not hold a second copy of the value.
+        let value = held.bytes();
+        let written = self.write(&key, None, changes, |item| {
+            if is_expected(expect, item) { Ok(held) } else { Err(item.cloned()) }
+        })?;
+        Ok(KeyValue {
+            key,
+            value,
+            create_revision: written.create_revision,
+            mod_revision: self.revision,
+            version: written.version,
+            lease: written.lease,
+        })
+    }
+
+    fn increment(&mut self, key: &[u8], by: i64, index: Index, changes: &mut Changes) -> OpResult {
+        let mut number = 0;
+        self.write(key, None, changes, |item| {
+            let found = item.map_or(Some(0), |item| parse_number(&item.value));
+            let found = found.ok_or_else(not_a_number)?;
+            number = found.checked_add(by).ok_or_else(|| overflow(found, by))?;
+            Ok(Value::copied(number.to_string().as_bytes()))
+        })?;
+        Ok(Success::Increment { revision: self.revision, index: index.0, number })
+    }
+
+    /// Sets `key` to the value that `decide` computes from the current item, and raises the
+    /// revision. Nothing changes if `decide` fails. An existing key is looked up only once. The key
+    /// is attached to `lease`; with `None` it keeps its current lease.
+    fn write<E>(
+        &mut self,
+        key: &[u8],
+        lease: Option<u64>,
+        changes: &mut Changes,
+        decide: impl FnOnce(Option<&Item>) -> Result<Value, E>,
+    ) -> Result<WriteOutcome, E> {
+        let revision = self.revision + 1;
+        let written = if let Some((slot, item)) = self.map.get_mut(key) {
+            let new_lease = lease.unwrap_or(item.lease);
+            let next = item.rewritten(key, decide(Some(item))?, revision, new_lease);
+            self.leases.reattach(key, item.lease, new_lease);
+            changes.written(slot, item.mod_revision);
+            self.tally.add(next.tally(key));
+            self.tally.remove(item.tally(key));
+            let create_revision = next.create_revision;
+            let version = next.version;
+            let previous = std::mem::replace(item, next);
+            changes.history.written(key, item, Some(previous));
+            WriteOutcome { create_revision, version, lease: new_lease }
+        } else {
+            let new_lease = lease.unwrap_or(0);
+            let item = Item::created(key, decide(None)?, revision, new_lease);
+            self.leases.reattach(key, 0, new_lease);
+            self.tally.add(item.tally(key));
+            changes.history.written(key, &item, None);
+            changes.written(self.map.insert(key, item), 0);
+            WriteOutcome { create_revision: revision, version: 1, lease: new_lease }
+        };
+        self.revision = revision;
+        Ok(written)
+    }
+
+    /// Removes `key`, and raises the revision if it was there.
+    fn remove(&mut self, key: &Bytes, changes: &mut Changes) -> Option<Item> {
+        self.remove_with(key, 0, changes)
+    }
+
+    /// Like [`remove`](Self::remove). `ended` is the lease whose end caused the removal, or 0.
+    fn remove_with(&mut self, key: &Bytes, ended: u64, changes: &mut Changes) -> Option<Item> {
+        let item = self.map.remove(key)?;
+        self.leases.reattach(key, item.lease, 0);
+        changes.removed(key, item.create_revision);
+        self.tally.remove(item.tally(key));
+        self.revision += 1;
+        changes.history.removed(key, self.revision, &item, ended);
+        Some(item)
+    }
+}
+
+fn is_expected(expect: &Expect, found: Option<&Item>) -> bool {
+    match expect {
+        Expect::Absent | Expect::ModRevision(0) => found.is_none(),
+        Expect::Value(value) => found.is_some_and(|item| *item.value == **value),
+        Expect::ModRevision(revision) => found.is_some_and(|item| item.mod_revision == *revision),
+    }
+}
+
+/// Parses an `i64` written as ASCII digits with an optional leading `-`. Rejects a `+`, spaces and
+/// an empty value. Accepts leading zeros and `-0`, although an increment never writes them.
+fn parse_number(value: &[u8]) -> Option<i64> {
+    if value.first() == Some(&b'+') {
+        return None;
+    }
+    std::str::from_utf8(value).ok()?.parse().ok()
+}
+
+fn not_a_number() -> Failure {
+    let message = "the value is not a decimal integer of 64 bits, so nothing can be added to \
+                   it: put a number first";
+    Failure::new(ErrorCode::BadRequest, message)
+}
+
+fn overflow(found: i64, by: i64) -> Failure {
+    let message =
+        format!("{found} and {by} overflow an integer of 64 bits: increment by less in `by`");
+    Failure::new(ErrorCode::BadRequest, message)
+}
+
+fn too_large(size: u64, limit: u64) -> Failure {
+    let message =
+        format!("the value would be {size} bytes long, the limit is {limit}: append less");
+    Failure::new(ErrorCode::TooLarge, message)
+}

@@ -1,0 +1,110 @@
+//! An array of numbered slots. A clone costs one reference count per thousand slots.
+//!
+//! Slots are stored in pages, and pages in groups. A page that is shared with a clone is copied
+//! when it is first modified.
+
+use std::sync::Arc;
+
+/// The number of slots in a page. It is small, because a write to a shared page copies all of it.
+const PAGE: usize = 16;
+
+/// The number of pages in a group.
+const GROUP: usize = 64;
+
+type Page<T> = [Option<T>; PAGE];
+type Group<T> = [Option<Arc<Page<T>>>; GROUP];
+
+/// Slots numbered from 0, each of which may be empty.
+#[derive(Debug)]
+pub(in crate::kv) struct Slots<T> {
+    groups: Vec<Arc<Group<T>>>,
+    len: usize,
+}
+
+impl<T> Clone for Slots<T> {
+    /// Makes a cheap copy-on-write clone.
+    fn clone(&self) -> Self {
+        Self { groups: self.groups.clone(), len: self.len }
+    }
+}
+
+impl<T> Default for Slots<T> {
+    fn default() -> Self {
+        Self { groups: Vec::new(), len: 0 }
+    }
+}
+
+impl<T> Slots<T> {
+    /// The number of slots, including empty ones.
+    pub(in crate::kv) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(in crate::kv) fn get(&self, place: usize) -> Option<&T> {
+        let group = self.groups.get(place / PAGE / GROUP)?;
+        let page = group.get(place / PAGE % GROUP)?.as_deref()?;
+        page.get(place % PAGE)?.as_ref()
+    }
+
+    /// Iterates over all slots in order.
+    pub(in crate::kv) fn iter(&self) -> impl Iterator<Item = Option<&T>> {
+        (0..self.len).map(|place| self.get(place))
+    }
+}
+
+impl<T: Clone> Slots<T> {
+    pub(in crate::kv) fn get_mut(&mut self, place: usize) -> Option<&mut T> {
+        let group = Arc::make_mut(self.groups.get_mut(place / PAGE / GROUP)?);
+        let page = Arc::make_mut(group.get_mut(place / PAGE % GROUP)?.as_mut()?);
+        page.get_mut(place % PAGE)?.as_mut()
+    }
+
+    /// Fills or clears a slot, and returns its old value. Grows the array if needed.
+    pub(in crate::kv) fn set(&mut self, place: usize, value: Option<T>) -> Option<T> {
+        self.len = self.len.max(place + 1);
+        while self.groups.len() <= place / PAGE / GROUP {
+            self.groups.push(Arc::new([const { None }; GROUP]));
+        }
+        let group = Arc::make_mut(self.groups.get_mut(place / PAGE / GROUP)?);
+        let page = group.get_mut(place / PAGE % GROUP)?;
+        let page = page.get_or_insert_with(|| Arc::new([const { None }; PAGE]));
+        std::mem::replace(Arc::make_mut(page).get_mut(place % PAGE)?, value)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn behave_as_a_vector_and_so_do_their_points_in_time(
+            ops in prop::collection::vec((0..4u8, 0..3 * PAGE * GROUP), 0..100),
+        ) {
+            let mut slots = Slots::default();
+            let mut model = Vec::new();
+            let mut before = (slots.clone(), model.clone());
+            for (step, (what, place)) in ops.into_iter().enumerate() {
+                match what {
+                    0 => before = (slots.clone(), model.clone()),
+                    1 => {
+                        let there = model.get_mut(place).and_then(Option::as_mut);
+                        prop_assert_eq!(slots.get_mut(place).map(|value| *value = step), there.map(|value| *value = step));
+                    }
+                    _ => {
+                        let value = (what == 2).then_some(step);
+                        model.resize(model.len().max(place + 1), None);
+                        prop_assert_eq!(slots.set(place, value), std::mem::replace(&mut model[place], value));
+                    }
+                }
+                prop_assert_eq!(slots.get(place), model.get(place).and_then(Option::as_ref));
+            }
+            for (slots, model) in [before, (slots, model)] {
+                prop_assert_eq!(slots.len(), model.len());
+                prop_assert!(slots.iter().eq(model.iter().map(Option::as_ref)));
+            }
+        }
+    }
+}

@@ -1,0 +1,335 @@
+//! Reads from the applied state. The caller must make sure that the state is fresh enough.
+
+pub(super) mod counts;
+pub(super) mod overview;
+mod past;
+pub(super) mod selection;
+
+use std::ops::Bound;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::command::transaction::Scan;
+use super::data::multi_key::{COUNTED, Page, Scanned};
+use super::keyed::PREFETCH_MIN_KEYS;
+use super::pacemaker::Timed;
+use super::state::StateMachine;
+use crate::types::Index;
+use crate::wire::client::{
+    Consistency, ErrorCode, Failure, Get, KeyRange, KeyValue, OpResult, Range, Success,
+};
+use counts::KnownCount;
+use past::Past;
+use selection::Selection;
+
+/// A client's read. Reads do not go through the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReadOp {
+    /// Reads one key.
+    Get(Get),
+    /// Reads one page of a range. It is boxed to keep this enum small.
+    Range(Box<Range>, Page),
+    /// Reads a complete range, and counts its keys exactly.
+    Select(Box<Selection>),
+    /// Reads one lease. The flag adds its keys and its remaining time.
+    Lease(u64, bool),
+    /// Lists one page of the leases with numbers greater than this one.
+    Leases(u64),
+    /// Lists the tokens.
+    Tokens,
+}
+
+impl ReadOp {
+    /// The key, if this reads a single key.
+    #[must_use]
+    pub fn key(&self) -> Option<&Bytes> {
+        match self {
+            Self::Get(get) => Some(&get.key),
+            Self::Range(..)
+            | Self::Select(_)
+            | Self::Lease(..)
+            | Self::Leases(_)
+            | Self::Tokens => None,
+        }
+    }
+
+    /// How fresh the read must be.
+    #[must_use]
+    pub fn consistency(&self) -> Consistency {
+        match self {
+            Self::Get(get) => get.consistency,
+            Self::Range(range, _) => range.consistency,
+            Self::Select(selection) => selection.range.consistency,
+            Self::Lease(..) | Self::Leases(_) | Self::Tokens => Consistency::default(),
+        }
+    }
+
+    /// For a `stale` read: the lowest acceptable revision.
+    #[must_use]
+    pub fn min_revision(&self) -> u64 {
+        match self {
+            Self::Get(get) => get.min_revision,
+            Self::Range(range, _) => range.min_revision,
+            Self::Select(selection) => selection.range.min_revision,
+            Self::Lease(..) | Self::Leases(_) | Self::Tokens => 0,
+        }
+    }
+
+    /// For a `stale` read: the maximum age of the node's state, in milliseconds.
+    #[must_use]
+    pub fn max_age_ms(&self) -> Option<u64> {
+        match self {
+            Self::Get(get) => get.max_age_ms,
+            Self::Range(range, _) => range.max_age_ms,
+            Self::Select(selection) => selection.range.max_age_ms,
+            Self::Lease(..) | Self::Leases(_) | Self::Tokens => None,
+        }
+    }
+}
+
+/// A page of the keys of a prefix, in order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listing {
+    /// The revision at which the entries were read.
+    pub revision: u64,
+    /// The applied index at the read.
+    pub index: Index,
+    /// The entries, ascending by key.
+    pub entries: Vec<KeyValue>,
+    /// Whether further keys of the prefix follow the last entry.
+    pub more: bool,
+}
+
+/// Statistics about the state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Summary {
+    /// The index of the last entry applied.
+    pub applied: Index,
+    /// The store's revision.
+    pub revision: u64,
+    /// How many keys there are.
+    pub keys: u64,
+    /// How many sessions there are.
+    pub sessions: u64,
+    /// How many leases there are.
+    pub leases: u64,
+    /// About how many bytes of memory the state takes: keys, values, cached replies, and a
+    /// fixed overhead for each item.
+    pub state_bytes: u64,
+    /// The hash of the state at `applied`.
+    pub hash: u64,
+    /// The cluster clock, in milliseconds since the log began.
+    pub clock_ms: u64,
+}
+
+impl StateMachine {
+    /// The numbers of all leases, in the order in which they would expire. Those that expire at the
+    /// same advance of the clock are in the order of their grants, if this node has applied them.
+    #[must_use]
+    pub fn leases_by_expiry(&self) -> Vec<u64> {
+        self.data.leases.by_expiry(self.sessions.clock_ms())
+    }
+
+    /// The index of the last entry applied; 0 before the first.
+    #[must_use]
+    pub fn applied(&self) -> Index {
+        self.applied.index
+    }
+
+    /// The store's revision.
+    #[must_use]
+    pub fn revision(&self) -> u64 {
+        self.data.revision()
+    }
+
+    /// Whether the session is open: neither closed nor expired.
+    #[must_use]
+    pub fn session_exists(&self, session: u64) -> bool {
+        self.sessions.contains(session)
+    }
+
+    /// Prefetches keys that are about to be read, which is faster than looking them up one by one.
+    pub fn fetch<'a>(&self, keys: impl Iterator<Item = &'a Bytes>) {
+        if self.data.map().len() >= PREFETCH_MIN_KEYS {
+            self.data.fetch(keys);
+        }
+    }
+
+    /// Executes a read on the applied state.
+    ///
+    /// # Errors
+    /// See [`get`](Self::get).
+    pub fn read(&self, op: &ReadOp) -> OpResult {
+        match op {
+            ReadOp::Get(get) => self.get(get),
+            ReadOp::Range(range, page) => self.range(range, *page),
+            ReadOp::Select(selection) => self.select(selection, None),
+            ReadOp::Tokens => Ok(Success::Tokens(self.access.told())),
+            ReadOp::Lease(lease, with_keys) => {
+                let clock_ms = self.sessions.clock_ms();
+                self.data.leases.info(*lease, clock_ms, *with_keys).map(Success::Lease)
+            }
+            ReadOp::Leases(after) => {
+                Ok(Success::Leases(self.data.leases.list(*after, self.sessions.clock_ms())))
+            }
+        }
+    }
+
+    /// Reads a page of a range.
+    ///
+    /// # Errors
+    /// See [`get`](Self::get).
+    pub fn range(&self, range: &Range, page: Page) -> OpResult {
+        let counted = if range.count_only { usize::MAX } else { COUNTED };
+        let past = self.past(range.revision)?;
+        let Scanned { entries, count, more } = match past {
+            None => self.data.scan(&Scan::from(range), page, counted),
+            Some(past) => past.scan(&Scan::from(range), page, counted),
+        };
+        let revision = self.revision();
+        let index = self.applied.index.0;
+        Ok(Success::Range { revision, index, entries, count, more })
+    }
+
+    /// Reads a selection, however long that takes. `known` is an earlier count of this store.
+    ///
+    /// # Errors
+    /// See [`get`](Self::get).
+    #[expect(clippy::missing_panics_doc, reason = "no read takes 2^64 steps")]
+    pub fn select(&self, selection: &Selection, known: Option<&KnownCount>) -> OpResult {
+        self.select_within(selection, known, u64::MAX).expect("the steps are not limited")
+    }
+
+    /// Like [`select`](Self::select), but gives up if reading or counting would visit more than
+    /// `steps` keys and changes.
+    #[must_use]
+    pub fn select_within(
+        &self,
+        selection: &Selection,
+        known: Option<&KnownCount>,
+        steps: u64,
+    ) -> Option<OpResult> {
+        let revision = self.revision();
+        let past = match self.past(selection.range.revision) {
+            Ok(past) => past.unwrap_or_else(|| Past::new(&self.data, self.history(), revision)),
+            Err(failure) => return Some(Err(failure)),
+        };
+        let Scanned { entries, count, more } = selection.read(&past, known, steps)?;
+        Some(Ok(Success::Range { revision, index: self.applied.index.0, entries, count, more }))
+    }
+
+    /// The hash of all keys at `revision`; 0 means the current one. Unlike [`hash`](Self::hash), it
+    /// is equal on replicas at different indexes. An old revision takes linear time.
+    ///
+    /// # Errors
+    /// See [`get`](Self::get).
+    pub fn keys_hash(&self, revision: u64) -> Result<u64, Failure> {
+        Ok(self.past(revision)?.map_or(self.data.tally(), |past| past.tally()).hash)
+    }
+
+    /// A view of the data at `revision`, or `None` if `revision` is 0 or the current one.
+    fn past(&self, revision: u64) -> Result<Option<Past<'_>>, Failure> {
+        let now = self.revision();
+        let oldest = self.history().oldest();
+        if revision == 0 || revision == now {
+            return Ok(None);
+        }
+        if revision > now {
+            let message = format!("revision {revision} does not exist yet: the store is at {now}");
+            return Err(Failure::new(ErrorCode::BadRequest, message));
+        }
+        if revision < oldest || !self.history().is_kept() {
+            return Err(compacted(revision, oldest.min(now)));
+        }
+        Ok(Some(Past::new(&self.data, self.history(), revision)))
+    }
+
+    /// Reads one key. Ignores `consistency`, `min_revision` and `max_age_ms`.
+    ///
+    /// # Errors
+    /// If the requested revision does not exist yet, or was compacted.
+    pub fn get(&self, get: &Get) -> OpResult {
+        let found = match self.past(get.revision)? {
+            None => self.data.map().get(&get.key),
+            Some(past) => past.get(&get.key),
+        };
+        let entry = found.map(|item| item.entry(get.key.clone()));
+        Ok(Success::Get { revision: self.revision(), index: self.applied.index.0, entry })
+    }
+
+    /// Lists one page of the entries whose keys start with `prefix`. If `after` is given, lists
+    /// only greater keys.
+    #[must_use]
+    pub fn list(&self, prefix: &[u8], after: Option<&[u8]>, page: Page) -> Listing {
+        let start = match after {
+            Some(after) if after >= prefix => Bound::Excluded(after),
+            Some(_) | None => Bound::Included(prefix),
+        };
+        let found = self.data.from(start).take_while(|(key, _)| key.starts_with(prefix));
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        let mut more = false;
+        for (key, item) in found {
+            let entry = item.entry(key.bytes());
+            bytes += entry.key.len() + entry.value.len();
+            // The first entry always fits, so that paging makes progress.
+            if entries.len() == page.entries || bytes > page.bytes && !entries.is_empty() {
+                more = true;
+                break;
+            }
+            entries.push(entry);
+        }
+        Listing { revision: self.revision(), index: self.applied.index, entries, more }
+    }
+
+    /// Like [`list`](Self::list), but reads at `revision`; 0 means the current revision.
+    ///
+    /// # Errors
+    /// See [`get`](Self::get).
+    pub fn list_at(
+        &self,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        page: Page,
+        revision: u64,
+    ) -> Result<Listing, Failure> {
+        let Some(past) = self.past(revision)? else { return Ok(self.list(prefix, after, page)) };
+        let keys = KeyRange::from(prefix);
+        let keys = match after {
+            Some(after) if after >= prefix => keys.behind(after),
+            Some(_) | None => keys,
+        };
+        let Scanned { entries, more, .. } = past.scan(&Scan::from(&Range::of(keys)), page, 0);
+        Ok(Listing { revision, index: self.applied.index, entries, more })
+    }
+
+    /// What the sessions and leases need of the cluster clock.
+    #[must_use]
+    pub fn timed(&self) -> Timed {
+        let lease = self.data.leases.next_end_ms(self.sessions.clock_ms());
+        let next_end = lease.into_iter().chain(self.sessions.next_end_ms()).min();
+        Timed { next_end: next_end.map(Duration::from_millis) }
+    }
+
+    /// Returns statistics about the state, in constant time.
+    #[must_use]
+    pub fn summary(&self) -> Summary {
+        Summary {
+            applied: self.applied.index,
+            revision: self.revision(),
+            keys: self.data.map().len() as u64,
+            sessions: self.sessions.len(),
+            leases: self.data.leases.len(),
+            state_bytes: self.tally().bytes,
+            hash: self.hash(),
+            clock_ms: self.sessions.clock_ms(),
+        }
+    }
+}
+
+fn compacted(revision: u64, oldest: u64) -> Failure {
+    let message = format!("revision {revision} is not kept any more: the oldest one is {oldest}");
+    let revision = Some(oldest);
+    Failure { revision, ..Failure::new(ErrorCode::Compacted, message) }
+}

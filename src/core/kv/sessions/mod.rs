@@ -1,0 +1,327 @@
+//! All sessions, and the cluster clock that expires them (dissertation §6.3).
+
+pub(super) mod replies;
+pub(super) mod request_hash;
+pub(super) mod session;
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use imbl::{OrdMap, OrdSet};
+
+use super::changes::Changes;
+use super::digest::Tally;
+use super::record::{self, Record, RecordError, SessionRecord};
+use crate::wire::client::{ErrorCode, Failure, OpResult, Resolved, Success};
+use replies::Reply;
+use request_hash::RequestHash;
+use session::{BARRED, Request, Session, reply_tally};
+
+/// All sessions, and the cluster clock that expires them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Sessions {
+    clock_ms: u64,
+    map: OrdMap<u64, Session>,
+    /// Every session as (deadline, id): the order of expiry.
+    deadlines: OrdSet<(u64, u64)>,
+    /// How many replies are kept in all.
+    replies: u64,
+    tally: Tally,
+}
+
+impl Sessions {
+    pub(super) fn clock_ms(&self) -> u64 {
+        self.clock_ms
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.map.len() as u64
+    }
+
+    /// Lists each session as `[id, token, left_ms, ttl_ms]`.
+    pub(super) fn list(&self) -> impl Iterator<Item = [u64; 4]> + '_ {
+        self.map.values().map(|session| {
+            let left = session.deadline_ms.saturating_sub(self.clock_ms);
+            [session.id, session.token, left, session.ttl_ms]
+        })
+    }
+
+    pub(super) fn contains(&self, session: u64) -> bool {
+        self.map.contains_key(&session)
+    }
+
+    pub(super) fn tally(&self) -> Tally {
+        self.tally
+    }
+
+    /// Recomputes the tally from every session and reply.
+    pub(super) fn recount(&self) -> Tally {
+        let mut tally = Tally::default();
+        for (id, session) in &self.map {
+            tally.add(session.own_tally());
+            for reply in session.replies.iter() {
+                tally.add(reply_tally(*id, reply.id, &reply.result));
+            }
+        }
+        tally
+    }
+
+    pub(super) fn replies_len(&self) -> u64 {
+        self.replies
+    }
+
+    /// Iterates over the sessions' encoded records in order, starting at `from`.
+    pub(super) fn records(&self, from: Bound<u64>) -> impl Iterator<Item = Record> + '_ {
+        self.map.range((from, Bound::Unbounded)).map(|(id, session)| Record {
+            name: record::session_name(*id),
+            value: session.encode(),
+        })
+    }
+
+    /// Iterates over the replies' encoded records in order, after the given (session, id).
+    pub(super) fn replies(&self, after: (u64, u64)) -> impl Iterator<Item = Record> + '_ {
+        let (session, id) = after;
+        self.map.range(session..).flat_map(move |(of, session)| {
+            let replies = session.replies.after(if *of == after.0 { id } else { 0 });
+            replies.map(|reply| Record {
+                name: record::reply_name(*of, reply.id),
+                value: reply.encode(),
+            })
+        })
+    }
+
+    /// The encoded record of a session, if the session exists.
+    pub(super) fn record(&self, session: u64) -> Option<Bytes> {
+        self.map.get(&session).map(Session::encode)
+    }
+
+    /// The reply to a request, if it is cached.
+    pub(super) fn reply(&self, session: u64, id: u64) -> Option<&Reply> {
+        self.map.get(&session)?.replies.get(id)
+    }
+
+    /// The answer to the repeat of an executed write, unless the repeat has to extend the session's
+    /// deadline.
+    pub(super) fn recall(&self, session: u64, id: u64, request: RequestHash) -> Option<OpResult> {
+        let known = self.map.get(&session)?;
+        let left_ms = known.deadline_ms.saturating_sub(self.clock_ms);
+        let is_fresh = left_ms >= known.ttl_ms - known.ttl_ms / 4;
+        let reply = known.replies.get(id).filter(|reply| is_fresh && reply.result != Ok(BARRED))?;
+        Some(known.repeat(reply, request))
+    }
+
+    /// The cluster-clock time until the next session expires.
+    pub(super) fn next_end_ms(&self) -> Option<u64> {
+        self.deadlines.get_min().map(|(deadline_ms, _)| deadline_ms.saturating_sub(self.clock_ms))
+    }
+
+    /// Whether a write with this id would be new to a session that exists.
+    pub(super) fn would_execute(&self, session: u64, id: u64) -> bool {
+        self.map.get(&session).is_some_and(|it| id > it.forgotten && it.replies.get(id).is_none())
+    }
+
+    /// Returns a request id above all ids that the session has executed or blocked.
+    pub(super) fn next_id(&self, session: u64) -> Result<u64, Failure> {
+        let known = self.map.get(&session).ok_or_else(|| session_expired(session))?;
+        let newest = known.replies.last().map_or(0, |reply| reply.id);
+        Ok(known.forgotten.max(newest).saturating_add(1))
+    }
+
+    /// Lists a session's replies that were cached in `period`, as (session, id).
+    pub(super) fn replies_of_period(
+        &self,
+        session: u64,
+        period: u64,
+    ) -> impl Iterator<Item = (u64, u64)> + '_ {
+        let replies = self.map.get(&session).into_iter().flat_map(|of| of.replies.iter());
+        let kept = replies.filter(move |reply| reply.period == period);
+        kept.map(move |reply| (session, reply.id))
+    }
+
+    /// Sets the cluster clock when a state is loaded.
+    pub(super) fn set_clock(&mut self, clock_ms: u64) {
+        self.clock_ms = clock_ms;
+    }
+
+    /// Loads a session from its stored record.
+    pub(super) fn insert(&mut self, id: u64, record: &SessionRecord) {
+        let SessionRecord { ttl_ms, window, deadline_ms, forgotten, token } = *record;
+        let mut session = Session::new(id, ttl_ms, window, deadline_ms);
+        session.forgotten = forgotten;
+        session.token = token;
+        session.own = session.own_tally();
+        self.tally.add(session.tally());
+        self.deadlines.insert((deadline_ms, id));
+        self.map.insert(id, session);
+    }
+
+    /// Loads a cached reply. Its session must already be loaded.
+    pub(super) fn insert_reply(
+        &mut self,
+        session: u64,
+        id: u64,
+        stored: &[u8],
+    ) -> Result<(), RecordError> {
+        let (request, result) = record::decode_cached_reply(stored)?;
+        let missing = || RecordError(format!("a reply of session {session}, which is not there"));
+        let of = self.map.get_mut(&session).ok_or_else(missing)?;
+        self.tally.remove(of.tally());
+        of.cache(id, RequestHash(request), result, 0);
+        self.tally.add(of.tally());
+        self.replies += 1;
+        Ok(())
+    }
+
+    /// Opens a session with the given id.
+    pub(super) fn open(
+        &mut self,
+        id: u64,
+        ttl_ms: u64,
+        window: u64,
+        max_sessions: u64,
+        changes: &mut Changes,
+    ) -> OpResult {
+        if self.len() >= max_sessions {
+            return Err(too_many_sessions(max_sessions));
+        }
+        if self.contains(id) {
+            return Err(taken());
+        }
+        let deadline_ms = self.clock_ms.saturating_add(ttl_ms);
+        let mut session = Session::new(id, ttl_ms, window.max(1), deadline_ms);
+        session.period = changes.session(session.id, session.period);
+        self.tally.add(session.tally());
+        self.deadlines.insert((deadline_ms, session.id));
+        self.map.insert(session.id, session);
+        Ok(Success::Empty)
+    }
+
+    /// Makes `token` the owner of a newly opened session. A token of 0 means no owner.
+    pub(super) fn set_owner(&mut self, session: u64, token: u64) {
+        let Some(session) = self.map.get_mut(&session).filter(|_| token != 0) else { return };
+        self.tally.remove(session.tally());
+        session.token = token;
+        session.own = session.own_tally();
+        self.tally.add(session.tally());
+    }
+
+    /// The token that opened the session (0 for none), if the session exists.
+    pub(super) fn token_of(&self, session: u64) -> Option<u64> {
+        self.map.get(&session).map(|session| session.token)
+    }
+
+    /// Extends a session's deadline.
+    pub(super) fn keep_alive(&mut self, session: u64, changes: &mut Changes) -> OpResult {
+        let touched = self.with(session, changes, |_, _| Success::Empty);
+        touched.ok_or_else(|| session_expired(session))
+    }
+
+    /// Closes a session. Does nothing if the session no longer exists.
+    pub(super) fn close(&mut self, session: u64, changes: &mut Changes) {
+        if let Some(session) = self.map.remove(&session) {
+            self.deadlines.remove(&(session.deadline_ms, session.id));
+            self.gone(&session, changes);
+        }
+    }
+
+    fn gone(&mut self, session: &Session, changes: &mut Changes) {
+        self.tally.remove(session.tally());
+        self.replies -= session.replies.len();
+        changes.session(session.id, session.period);
+        for reply in session.replies.iter() {
+            changes.reply_gone(session.id, reply.id, reply.period);
+        }
+    }
+
+    /// Advances the clock and ends the sessions whose deadline it reaches, in order of
+    /// (deadline, id).
+    pub(super) fn advance(&mut self, advance_ms: u64, changes: &mut Changes) {
+        self.clock_ms = self.clock_ms.saturating_add(advance_ms);
+        while let Some((deadline_ms, id)) = self.deadlines.get_min().copied()
+            && deadline_ms <= self.clock_ms
+        {
+            self.deadlines.remove(&(deadline_ms, id));
+            let session = self.map.remove(&id).expect("every deadline has its session");
+            self.gone(&session, changes);
+        }
+    }
+
+    /// Executes a write at most once. Calls `execute` if request `id` is new in this session, and
+    /// otherwise returns the cached reply.
+    pub(super) fn once(
+        &mut self,
+        session: u64,
+        request: Request,
+        changes: &mut Changes,
+        execute: impl FnOnce(&mut Changes) -> OpResult,
+    ) -> OpResult {
+        let answered =
+            self.with(session, changes, |session, changes| session.once(request, changes, execute));
+        answered.unwrap_or_else(|| Err(session_expired(session)))
+    }
+
+    /// Returns the outcome of a write. If the write has not been executed, its id is blocked, so
+    /// that it never will be.
+    pub(super) fn resolve(&mut self, session: u64, id: u64, changes: &mut Changes) -> Resolved {
+        let resolved = self.with(session, changes, |session, changes| {
+            if id <= session.forgotten {
+                return Resolved::Forgotten;
+            }
+            match session.replies.get(id) {
+                Some(reply) if reply.result == Ok(BARRED) => Resolved::NotExecuted,
+                Some(reply) => Resolved::Executed(reply.result.clone()),
+                None => {
+                    session.cache(id, RequestHash::UNKNOWN, Ok(BARRED), changes.reply());
+                    session.keep_to_window(changes);
+                    Resolved::NotExecuted
+                }
+            }
+        });
+        resolved.unwrap_or(Resolved::Forgotten)
+    }
+
+    /// Extends a session's deadline, runs `act` on it, and updates the tally.
+    fn with<R>(
+        &mut self,
+        id: u64,
+        changes: &mut Changes,
+        act: impl FnOnce(&mut Session, &mut Changes) -> R,
+    ) -> Option<R> {
+        let session = self.map.get_mut(&id)?;
+        session.period = changes.session(id, session.period);
+        self.tally.remove(session.tally());
+        let replies = session.replies.len();
+        let deadline_ms = self.clock_ms.saturating_add(session.ttl_ms);
+        if deadline_ms != session.deadline_ms {
+            self.deadlines.remove(&(session.deadline_ms, id));
+            self.deadlines.insert((deadline_ms, id));
+            session.deadline_ms = deadline_ms;
+        }
+        let result = act(session, changes);
+        session.own = session.own_tally();
+        self.tally.add(session.tally());
+        self.replies = self.replies + session.replies.len() - replies;
+        Some(result)
+    }
+}
+
+fn session_expired(session: u64) -> Failure {
+    let message = format!(
+        "session {session} does not exist or has expired: open a new one, and take what was in \
+         flight as unknown"
+    );
+    Failure::new(ErrorCode::SessionExpired, message)
+}
+
+fn taken() -> Failure {
+    let message = "the random number chosen for the session is taken: retry to get another";
+    Failure::new(ErrorCode::Overloaded, message)
+}
+
+fn too_many_sessions(max_sessions: u64) -> Failure {
+    let message = format!(
+        "the cluster has its {max_sessions} sessions already: retry when some have ended or \
+         expired"
+    );
+    Failure::new(ErrorCode::Overloaded, message)
+}

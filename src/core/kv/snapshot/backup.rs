@@ -1,0 +1,249 @@
+//! The backup file format: a state with a header and a checksum.
+//!
+//! ```text
+//!   "QRTE-BKP" │ length 4 │ head (MessagePack) │ length 4 │ chunk │ ... │ 0 │ checksum 8
+//! ```
+//!
+//! The chunks have the same format as a snapshot's. The final checksum covers every byte before the
+//! zero length, so a truncated file is detected.
+
+use bytes::{BufMut, Bytes, BytesMut};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::Xxh3Default;
+
+use super::read_chunk;
+use crate::kv::record::KEY;
+use crate::kv::{Builder, Outline, Record, RecordError, StateMachine};
+use crate::types::{ClusterId, Position};
+
+/// The first bytes of a backup.
+pub const MAGIC: &[u8; 8] = b"QRTE-BKP";
+/// The format that this version writes, and the only one that it reads.
+const FORMAT: u64 = 1;
+/// The target size of a chunk. A chunk exceeds it by one record at most.
+const CHUNK_BYTES: usize = 256 << 10;
+/// The longest chunk that the reader accepts.
+const LONGEST: u32 = 256 << 20;
+
+/// The header of a backup, which describes its contents.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Head {
+    /// The format of the file.
+    pub format: u64,
+    /// The cluster's name.
+    pub cluster: String,
+    /// The cluster's id.
+    pub cluster_id: ClusterId,
+    /// The version of Quorate that wrote the backup.
+    pub version: String,
+    /// The last log entry that the backup includes.
+    pub position: Position,
+    /// The store's revision.
+    pub revision: u64,
+    /// How many keys there are.
+    pub keys: u64,
+    /// How many records there are in all.
+    pub records: u64,
+    /// The hash of the state.
+    pub hash: u64,
+}
+
+/// An iterator that produces the bytes of a backup file.
+pub struct Writer {
+    state: StateMachine,
+    hash: Xxh3Default,
+    after: Bytes,
+    head: Option<Bytes>,
+    stage: NextPart,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NextPart {
+    Chunks,
+    End,
+    Done,
+}
+
+impl Writer {
+    /// Starts a backup of `state`. The store's number is left out, because a restored cluster is a
+    /// different store.
+    ///
+    /// # Panics
+    /// Never: writing into memory cannot fail.
+    #[must_use]
+    pub fn new(state: StateMachine, cluster: &str, cluster_id: ClusterId, version: &str) -> Self {
+        let state = state.nameless();
+        let summary = state.summary();
+        let head = Head {
+            format: FORMAT,
+            cluster: cluster.to_owned(),
+            cluster_id,
+            version: version.to_owned(),
+            position: state.position(),
+            revision: summary.revision,
+            keys: summary.keys,
+            records: state.record_count(),
+            hash: summary.hash,
+        };
+        let head = rmp_serde::to_vec_named(&head).expect("writes into memory cannot fail");
+        let mut out = BytesMut::with_capacity(head.len() + 12);
+        out.extend_from_slice(MAGIC);
+        out.put_u32_le(u32::try_from(head.len()).unwrap_or(u32::MAX));
+        out.extend_from_slice(&head);
+        let hash = Xxh3Default::new();
+        let after = Bytes::new();
+        let stage = NextPart::Chunks;
+        Self { state, hash, after, head: Some(out.freeze()), stage }
+    }
+}
+
+impl Iterator for Writer {
+    type Item = Bytes;
+
+    /// The next bytes of the file.
+    fn next(&mut self) -> Option<Bytes> {
+        let piece = match (self.head.take(), self.stage) {
+            (Some(head), _) => head,
+            (None, NextPart::Chunks) => {
+                let chunk = self.state.chunk(&self.after, CHUNK_BYTES);
+                self.after = chunk.last;
+                if chunk.done {
+                    self.stage = NextPart::End;
+                }
+                let mut out = BytesMut::with_capacity(chunk.bytes.len() + 4);
+                out.put_u32_le(u32::try_from(chunk.bytes.len()).unwrap_or(u32::MAX));
+                out.extend_from_slice(&chunk.bytes);
+                out.freeze()
+            }
+            (None, NextPart::End) => {
+                self.stage = NextPart::Done;
+                let mut out = BytesMut::with_capacity(12);
+                out.put_u32_le(0);
+                out.put_u64_le(self.hash.digest());
+                return Some(out.freeze());
+            }
+            (None, NextPart::Done) => return None,
+        };
+        self.hash.update(&piece);
+        Some(piece)
+    }
+}
+
+/// Reads a backup from any source of bytes.
+pub struct Reader<R> {
+    from: R,
+    hash: Xxh3Default,
+    /// The backup's header.
+    pub head: Head,
+}
+
+impl<R: FnMut(&mut [u8]) -> Result<(), String>> Reader<R> {
+    /// Reads the header. `from` must fill the whole buffer or return an error.
+    ///
+    /// # Errors
+    /// If the input is not a backup, has another format, or cannot be read.
+    pub fn new(mut from: R) -> Result<Self, String> {
+        let mut hash = Xxh3Default::new();
+        let mut start = [0; 12];
+        from(&mut start)?;
+        hash.update(&start);
+        let (magic, length) = start.split_at(8);
+        if magic != MAGIC {
+            return Err("it is not a backup of Quorate".to_owned());
+        }
+        let length = u32::from_le_bytes(length.try_into().unwrap_or_default());
+        if length > 1 << 16 {
+            return Err("its head is damaged".to_owned());
+        }
+        let mut head = vec![0; length as usize];
+        from(&mut head)?;
+        hash.update(&head);
+        let head: Head = rmp_serde::from_slice(&head)
+            .map_err(|error| format!("its head is damaged: {error}"))?;
+        if head.format != FORMAT {
+            let format = head.format;
+            return Err(format!("it is of format {format}, this version reads {FORMAT}"));
+        }
+        Ok(Self { from, hash, head })
+    }
+
+    /// Reads and verifies the state. Calls `progress` with the number of records read so far.
+    ///
+    /// # Errors
+    /// If the backup is damaged, truncated or cannot be read.
+    pub fn state(mut self, progress: impl FnMut(u64)) -> Result<StateMachine, String> {
+        let builder = self.fill(Builder::new(), progress)?;
+        self.finish(builder)
+    }
+
+    /// Makes all the checks of [`state`](Self::state), but keeps no key in memory.
+    ///
+    /// # Errors
+    /// If the backup is damaged, truncated or cannot be read.
+    pub fn outline(mut self, progress: impl FnMut(u64)) -> Result<Outline, String> {
+        let builder = self.fill(Builder::skipping_keys(), progress)?;
+        let keys = builder.keys();
+        Ok(Outline { state: self.finish(builder)?, keys })
+    }
+
+    /// Reads the records of the keys, one chunk at a time. Verifies the checksums, but not the
+    /// state's hash. The caller must stop at the first error.
+    pub fn keys(mut self) -> impl Iterator<Item = Result<Vec<Record>, String>> {
+        let chunks = std::iter::from_fn(move || self.next_chunk().transpose()).fuse();
+        chunks.map(|chunk| keys_in(&chunk?).map_err(|RecordError(what)| what))
+    }
+
+    fn fill(
+        &mut self,
+        mut builder: Builder,
+        mut progress: impl FnMut(u64),
+    ) -> Result<Builder, String> {
+        while let Some(chunk) = self.next_chunk()? {
+            builder.add_chunk(&chunk).map_err(|RecordError(what)| what)?;
+            progress(builder.count());
+        }
+        Ok(builder)
+    }
+
+    /// Reads a chunk. After the last one, verifies the file's checksum and returns `None`.
+    fn next_chunk(&mut self) -> Result<Option<Bytes>, String> {
+        let mut length = [0; 4];
+        (self.from)(&mut length)?;
+        let bytes = u32::from_le_bytes(length);
+        if bytes == 0 {
+            let mut checksum = [0; 8];
+            (self.from)(&mut checksum)?;
+            if u64::from_le_bytes(checksum) != self.hash.digest() {
+                return Err("its checksum is wrong".to_owned());
+            }
+            return Ok(None);
+        }
+        if bytes > LONGEST {
+            return Err("a length in it is damaged".to_owned());
+        }
+        let mut chunk = vec![0; bytes as usize];
+        (self.from)(&mut chunk)?;
+        self.hash.update(&length);
+        self.hash.update(&chunk);
+        Ok(Some(chunk.into()))
+    }
+
+    fn finish(&self, builder: Builder) -> Result<StateMachine, String> {
+        let state = builder.finish().map_err(|RecordError(what)| what)?;
+        if state.position() != self.head.position || state.hash() != self.head.hash {
+            return Err("the state in it does not match its header".to_owned());
+        }
+        Ok(state)
+    }
+}
+
+fn keys_in(chunk: &Bytes) -> Result<Vec<Record>, RecordError> {
+    let mut keys = Vec::new();
+    read_chunk(chunk, |name, value| {
+        if name.first() == Some(&KEY) {
+            keys.push(Record { name: chunk.slice_ref(name), value: chunk.slice_ref(value) });
+        }
+        Ok(())
+    })?;
+    Ok(keys)
+}

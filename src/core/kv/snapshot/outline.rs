@@ -1,0 +1,53 @@
+//! A verified state whose keys are not in memory, for backups of any size.
+
+use super::restored::Jump;
+use crate::kv::record::{self, Record};
+use crate::kv::state::StateMachine;
+use crate::types::{Membership, Position};
+
+/// Everything of a state except its keys, of which it has only the number, size and hash.
+#[derive(Debug)]
+pub struct Outline {
+    /// Its map of keys is empty, but its tally includes them. It must never apply an entry.
+    pub(in crate::kv) state: StateMachine,
+    pub(in crate::kv) keys: u64,
+}
+
+impl Outline {
+    /// See [`StateMachine::restored`].
+    #[must_use]
+    pub fn restored(self, membership: Membership, jump: Jump) -> Self {
+        Self { state: self.state.restored(membership, jump), ..self }
+    }
+
+    /// See [`StateMachine::without_tokens`].
+    #[must_use]
+    pub fn without_tokens(self) -> Self {
+        Self { state: self.state.without_tokens(), ..self }
+    }
+
+    /// See [`StateMachine::awaits_revision`].
+    #[must_use]
+    pub fn awaits_revision(&self) -> bool {
+        self.state.awaits_revision()
+    }
+
+    /// The last entry applied, and its term.
+    #[must_use]
+    pub fn position(&self) -> Position {
+        self.state.position()
+    }
+
+    /// The summary of the whole state, including its keys.
+    #[must_use]
+    pub fn summary(&self) -> crate::kv::Summary {
+        crate::kv::Summary { keys: self.keys, ..self.state.summary() }
+    }
+
+    /// All records of the state in order, given those of its keys.
+    pub fn records(&self, keys: impl Iterator<Item = Record>) -> impl Iterator<Item = Record> {
+        static HEADER: bytes::Bytes = record::header_name();
+        let header = std::iter::once(self.state.header_with(self.keys));
+        header.chain(keys).chain(self.state.records(&HEADER))
+    }
+}

@@ -1,0 +1,140 @@
+//! Checks a client's rights when its command is applied.
+//!
+//! The node that received the request has already checked the token, but a log entry may have
+//! revoked the token, or changed a user's rights, since then.
+
+use super::StateMachine;
+use crate::kv::command::Command;
+use crate::kv::command::write::WriteOp;
+use crate::levels::{V0_3, of_write};
+use crate::types::{Entry, Index, Payload, Position};
+use crate::wire::client::rights::{Need, Rights};
+use crate::wire::client::{ErrorCode, Failure, Grant, Mode, OpResult, Role};
+
+impl StateMachine {
+    /// Checks that the token still exists, and may use the command's session and leases.
+    pub(in crate::kv) fn authorize(&self, token: u64, command: &Command) -> Result<(), Failure> {
+        let Some(rights) = self.access.rights(token) else { return Err(invalid_token(command)) };
+        if let Some(session) = command.session() {
+            let owner = self.sessions.token_of(session).unwrap_or(token);
+            may_use(rights, (session, owner), token, command)?;
+        }
+        let Command::Write { op, .. } = command else { return Ok(()) };
+        // Older versions do not repeat this check, so it covers only what they cannot read.
+        if of_write(op) >= V0_3 || !self.access.is_token(token) {
+            rights.check(&format!("#{token}"), || op.needs())?;
+        }
+        if rights.is_for_all_keys() { Ok(()) } else { self.owns_leases(rights, op) }
+    }
+
+    /// Checks that `rights` cover all keys of the leases that `op` uses. Otherwise a client could
+    /// delete another client's keys by revoking their lease, or keep the owner from revoking it by
+    /// attaching a key.
+    fn owns_leases(&self, rights: &Rights, op: &WriteOp) -> Result<(), Failure> {
+        match op {
+            WriteOp::Put { lease: 0, .. } | WriteOp::Update { lease: None | Some(0), .. } => Ok(()),
+            WriteOp::Put { lease, .. }
+            | WriteOp::Update { lease: Some(lease), .. }
+            | WriteOp::RevokeLease { lease } => {
+                let is_own = match rights {
+                    Rights::Grant(grant) => self.data.leases.grant_covers_keys(*lease, grant),
+                    Rights::Roles(_) => rights.may_write_all(self.data.leases.keys_of(*lease)),
+                };
+                if is_own {
+                    return Ok(());
+                }
+                let text = format!("lease {lease} has keys that are not your token's");
+                Err(Failure::new(ErrorCode::PermissionDenied, text))
+            }
+            WriteOp::Transaction(transaction) => {
+                transaction.writes().try_for_each(|op| self.owns_leases(rights, op))
+            }
+            WriteOp::Append { .. }
+            | WriteOp::Delete { .. }
+            | WriteOp::CompareAndSwap { .. }
+            | WriteOp::Increment { .. }
+            | WriteOp::DeleteRange { .. }
+            | WriteOp::GrantLease { .. }
+            | WriteOp::Access(_)
+            | WriteOp::Users(_)
+            | WriteOp::Compact { .. } => Ok(()),
+        }
+    }
+
+    /// Checks that a client without a token may run the command.
+    pub(super) fn authorize_anonymous(&self, command: &Command) -> Result<(), Failure> {
+        let is_clients = match command {
+            Command::OpenSession { .. } | Command::Resolve { .. } | Command::Write { .. } => true,
+            // These commands come from the node itself, or are harmless.
+            Command::KeepAlive { .. }
+            | Command::CloseSession { .. }
+            | Command::NameStore { .. }
+            | Command::Clock { .. }
+            | Command::KeepHistory { .. }
+            | Command::By { .. } => false,
+        };
+        if is_clients && self.access.mode() == Mode::Require {
+            Err(invalid_token(command))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Authorizes and executes a command that was sent with a token.
+    pub(super) fn execute_by(&mut self, index: Index, token: u64, command: Command) -> OpResult {
+        self.authorize(token, &command)?;
+        self.run(index, token, command)
+    }
+
+    /// What `token` may manage, or an anonymous client if there is no such token.
+    pub(super) fn grant_of(&self, token: u64) -> Grant {
+        match self.access.rights(token) {
+            Some(Rights::Grant(grant)) => grant.clone(),
+            Some(Rights::Roles(_)) => Grant::of(Role::Reader),
+            None => self.access.of_anybody().unwrap_or_else(|| Grant::of(Role::Reader)),
+        }
+    }
+}
+
+/// Finds the newest entry after `applied` that changes tokens or the access mode. The state's token
+/// table may be out of date until that entry is applied or overwritten.
+#[must_use]
+pub fn newest_access(entries: &[Entry], applied: Index) -> Option<Position> {
+    let is_access = |entry: &&Entry| match &entry.payload {
+        Payload::Command(bytes) => Command::decode(bytes).is_ok_and(|it| it.changes_access()),
+        Payload::Noop | Payload::Membership(_) => false,
+    };
+    let unapplied = entries.iter().rev().take_while(|entry| entry.index > applied);
+    unapplied.into_iter().find(is_access).map(Entry::position)
+}
+
+/// The failure for a missing or revoked token. Within a session an earlier attempt may have been
+/// executed; `session_expired` lets the client report that as unknown.
+fn invalid_token(command: &Command) -> Failure {
+    let code = match command.session() {
+        Some(_) => ErrorCode::SessionExpired,
+        None => ErrorCode::Unauthenticated,
+    };
+    Failure::new(code, "the cluster asks for a token, and yours is not valid any more")
+}
+
+/// Checks that `token` may use a session. A session belongs to the token that opened it, and any
+/// token may write in a session that was opened without one. A token that may write all keys may
+/// resolve the writes of any session.
+fn may_use(
+    rights: &Rights,
+    (session, owner): (u64, u64),
+    token: u64,
+    command: &Command,
+) -> Result<(), Failure> {
+    let asks = matches!(command, Command::Resolve { .. });
+    let is_for_all = rights.is_for_all_keys() && rights.meets(&Need::Role(Role::Writer));
+    if owner == token || if asks { is_for_all } else { owner == 0 } {
+        return Ok(());
+    }
+    let (code, hint) = match asks {
+        true => (ErrorCode::PermissionDenied, "ask with that token"),
+        false => (ErrorCode::SessionExpired, "open a new one"),
+    };
+    Err(Failure::new(code, format!("session {session} was made with another token: {hint}")))
+}

@@ -1,0 +1,314 @@
+//! The state machine: applies the log's entries, in order.
+
+use std::sync::Arc;
+
+use super::access::Access;
+use super::changes::Changes;
+use super::command::write::WriteOp;
+use super::command::{Command, CommandError};
+use super::data::Data;
+use super::digest::{self, Tally};
+use super::keyed::PREFETCH_MIN_KEYS_FOR_WRITES;
+use super::sessions::Sessions;
+use super::sessions::request_hash::RequestHash;
+use super::sessions::session::Request;
+use crate::levels::of_command;
+use crate::types::{Entry, Index, Membership, Payload, Position, StoreId};
+use crate::wire::client::{ErrorCode, Failure, OpResult, Success};
+
+pub(super) mod authorize;
+mod recall;
+
+/// How many entries are decoded and prefetched together. It is small enough that their keys stay in
+/// the processor's first-level cache until they are applied.
+pub(super) const AHEAD: usize = 64;
+
+/// The state that results from applying the log. A clone is a point-in-time copy, and costs one
+/// reference count per thousand keys. Only the original remembers what changed since the last
+/// checkpoint.
+#[derive(Debug)]
+pub struct StateMachine {
+    pub(super) applied: Position,
+    pub(super) store: StoreId,
+    /// See [`StateMachine::awaits_revision`].
+    pub(super) awaits_revision: bool,
+    /// The newest membership applied.
+    pub(super) membership: Option<Membership>,
+    pub(super) data: Data,
+    pub(super) sessions: Sessions,
+    pub(super) access: Arc<Access>,
+    /// What changed since the last checkpoint.
+    pub(super) changes: Changes,
+    /// See [`StateMachine::used_level`].
+    pub(super) used_level: u64,
+}
+
+impl Clone for StateMachine {
+    fn clone(&self) -> Self {
+        self.point_in_time()
+    }
+}
+
+impl Default for StateMachine {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+/// Decodes the entry's command, if it has one.
+fn read(entry: &Entry) -> Option<Result<Command, CommandError>> {
+    match &entry.payload {
+        Payload::Command(bytes) => Some(Command::decode(bytes)),
+        Payload::Noop | Payload::Membership(_) => None,
+    }
+}
+
+/// The result of a change to tokens or users. It makes no new revision.
+fn access_changed(data: &Data, index: Index) -> Success {
+    Success::Put { revision: data.revision(), index: index.0, previous: None }
+}
+
+impl StateMachine {
+    /// The state before the log's first entry: no keys, no sessions, revision 1.
+    #[must_use]
+    pub fn new() -> Self {
+        Self {
+            applied: Position::default(),
+            store: StoreId::UNKNOWN,
+            awaits_revision: false,
+            membership: None,
+            data: Data::default(),
+            sessions: Sessions::default(),
+            access: Arc::default(),
+            changes: Changes::since(Data::default().revision()),
+            used_level: 0,
+        }
+    }
+
+    /// Makes a cheap copy of the current state. The copy does not inherit the changes tracked for
+    /// the next checkpoint; it tracks only its own.
+    #[must_use]
+    pub fn point_in_time(&self) -> Self {
+        Self {
+            applied: self.applied,
+            store: self.store,
+            awaits_revision: self.awaits_revision,
+            membership: self.membership.clone(),
+            data: self.data.clone(),
+            sessions: self.sessions.clone(),
+            access: Arc::clone(&self.access),
+            changes: self.changes.of_copy(self.data.revision()),
+            used_level: self.used_level,
+        }
+    }
+
+    /// The highest level among the commands applied since the state was loaded. It is local to
+    /// this node, and neither stored nor hashed.
+    #[must_use]
+    pub fn used_level(&self) -> u64 {
+        self.used_level
+    }
+
+    /// Applies the next entry. Returns its command's result, or `None` if it has no command.
+    ///
+    /// # Panics
+    /// When the entry does not follow the applied one, and when the command cannot be read: a
+    /// replica that does not understand a committed entry must stop, or it would diverge.
+    pub fn apply(&mut self, entry: &Entry) -> Option<OpResult> {
+        self.apply_read(entry, read(entry))
+    }
+
+    /// Applies a batch of entries. This is faster than applying them one by one, because their keys
+    /// are prefetched together. Calls `done` with each result before applying the next entry.
+    ///
+    /// # Panics
+    /// See [`apply`](Self::apply).
+    pub fn apply_all(&mut self, entries: &[Entry], mut done: impl FnMut(&Entry, Option<OpResult>)) {
+        if self.data.map().len() < PREFETCH_MIN_KEYS_FOR_WRITES {
+            return entries.iter().for_each(|entry| done(entry, self.apply(entry)));
+        }
+        let mut commands = Vec::with_capacity(AHEAD.min(entries.len()));
+        for entries in entries.chunks(AHEAD) {
+            commands.extend(entries.iter().map(read));
+            let read = commands.iter().filter_map(|read| read.as_ref()?.as_ref().ok());
+            self.data.fetch(read.filter_map(Command::key));
+            for (entry, command) in entries.iter().zip(commands.drain(..)) {
+                done(entry, self.apply_read(entry, command));
+            }
+        }
+    }
+
+    fn apply_read(
+        &mut self,
+        entry: &Entry,
+        command: Option<Result<Command, CommandError>>,
+    ) -> Option<OpResult> {
+        let index = entry.index;
+        let applied = self.applied.index;
+        assert!(index == applied.next(), "entry {index} is applied after entry {applied}");
+        assert!(entry.term >= self.applied.term, "the terms of applied entries fall");
+        self.applied = entry.position();
+        if let Payload::Membership(membership) = &entry.payload {
+            self.membership = Some(membership.clone());
+        }
+        match command? {
+            Ok(command) => {
+                self.used_level = self.used_level.max(of_command(&command));
+                Some(self.execute(index, command))
+            }
+            Err(error) => panic!(
+                "committed entry {index} cannot be applied, so this node must stop: {error} \
+                 (was the entry written by a newer version?)"
+            ),
+        }
+    }
+
+    fn execute(&mut self, index: Index, command: Command) -> OpResult {
+        self.require_revision(&command)?;
+        if let Command::By { token, command } = command {
+            return self.execute_by(index, token, *command);
+        }
+        self.authorize_anonymous(&command)?;
+        self.run(index, 0, command)
+    }
+
+    /// Executes an authorized command on behalf of `token`; 0 means no token.
+    pub(super) fn run(&mut self, index: Index, token: u64, command: Command) -> OpResult {
+        match command {
+            Command::By { .. } => {
+                Err(Failure::new(ErrorCode::BadRequest, "the command has two tokens"))
+            }
+            Command::OpenSession { ttl_ms, window, max_sessions, number } => {
+                let id = if number == 0 { index.0 } else { number };
+                let opened =
+                    self.sessions.open(id, ttl_ms, window, max_sessions, &mut self.changes);
+                if opened.is_ok() {
+                    self.sessions.set_owner(id, token);
+                }
+                opened
+            }
+            Command::KeepAlive { session } => self.sessions.keep_alive(session, &mut self.changes),
+            Command::CloseSession { session } => {
+                self.sessions.close(session, &mut self.changes);
+                Ok(Success::Empty)
+            }
+            Command::NameStore { number, revision } => {
+                self.name_store(number, revision);
+                Ok(Success::Empty)
+            }
+            Command::Clock { advance_ms, renewed } => {
+                self.advance(advance_ms, &renewed);
+                Ok(Success::Empty)
+            }
+            Command::KeepHistory { bytes } => {
+                self.changes.history.share(bytes, self.data.revision());
+                Ok(Success::Empty)
+            }
+            Command::Resolve { session, id } => {
+                let resolved = self.sessions.resolve(session, id, &mut self.changes);
+                Ok(Success::Resolved(Box::new(resolved)))
+            }
+            Command::Write { session, id, acked, value_bytes, op } => {
+                let by = op.changes_access().then(|| self.grant_of(token));
+                let request =
+                    (session != 0).then(|| Request { id, acked, hash: RequestHash::of(&op) });
+                let Self { data, sessions, access, changes, .. } = self;
+                let execute = |changes: &mut Changes| match (op, &by) {
+                    (WriteOp::Access(op), Some(by)) => {
+                        Arc::make_mut(access).change(index.0, by, *op)?;
+                        Ok(access_changed(data, index))
+                    }
+                    (WriteOp::Users(op), Some(by)) => {
+                        Arc::make_mut(access).change_users(index.0, by, *op)?;
+                        Ok(access_changed(data, index))
+                    }
+                    (op, _) => data.execute(op, value_bytes, index, changes),
+                };
+                // Without a session, retries cannot be detected.
+                let Some(request) = request else { return execute(changes) };
+                sessions.once(session, request, changes, execute)
+            }
+        }
+    }
+
+    /// Advances the cluster clock, and expires sessions and leases. The `renewed` leases count
+    /// their time to live from the new time.
+    fn advance(&mut self, advance_ms: u64, renewed: &[u64]) {
+        self.data.leases.renew(renewed, &mut self.changes);
+        self.sessions.advance(advance_ms, &mut self.changes);
+        for lease in self.data.leases.advance(self.sessions.clock_ms(), &mut self.changes) {
+            self.data.end_lease(lease, &mut self.changes);
+        }
+    }
+
+    /// The store's unique number, once it has one. A store that is recreated or restored at
+    /// the same addresses gets a different number.
+    #[must_use]
+    pub fn store(&self) -> StoreId {
+        self.store
+    }
+
+    /// The access mode and all tokens.
+    #[must_use]
+    pub fn access(&self) -> &Arc<Access> {
+        &self.access
+    }
+
+    /// Returns the commands still needed to initialize a new store: one that gives it `number`, and
+    /// one that sets its history size to `history_bytes`.
+    #[must_use]
+    pub fn lacks(&self, number: StoreId, history_bytes: u64) -> Vec<Command> {
+        let named = (!self.store.is_known()).then_some(Command::NameStore { number, revision: 0 });
+        let is_kept = self.changes.history.shared_bound() == Some(history_bytes);
+        let kept = (!is_kept).then_some(Command::KeepHistory { bytes: history_bytes });
+        named.into_iter().chain(kept).collect()
+    }
+
+    /// Returns a request id above all ids executed in a session. A client that takes over the
+    /// session from another program continues with this id.
+    ///
+    /// # Errors
+    /// When there is no such session: it may have expired right after it was kept alive.
+    pub fn next_id(&self, session: u64) -> Result<u64, Failure> {
+        self.sessions.next_id(session)
+    }
+
+    /// The hash of the state: equal on replicas at equal applied index.
+    #[must_use]
+    pub fn hash(&self) -> u64 {
+        self.mixed(self.tally())
+    }
+
+    /// Recomputes the state hash from scratch, in linear time. The result equals
+    /// [`hash`](Self::hash) unless memory is corrupt or this code has a bug.
+    #[must_use]
+    pub fn recompute_hash(&self) -> u64 {
+        self.mixed(self.recount())
+    }
+
+    fn mixed(&self, tally: Tally) -> u64 {
+        let revision = self.data.revision();
+        let clock_ms = self.sessions.clock_ms();
+        let Position { term, index } = self.applied;
+        let members = digest::membership(self.membership.as_ref());
+        let items = tally.hash.wrapping_add(digest::store(self.store, self.awaits_revision));
+        let items = items.wrapping_add(self.access.digest());
+        digest::state([items, index.0, term.0, members, revision, clock_ms])
+    }
+
+    /// The incrementally maintained hash and size of all items.
+    pub(super) fn tally(&self) -> Tally {
+        let mut tally = self.data.tally();
+        tally.add(self.data.leases.tally());
+        tally.add(self.sessions.tally());
+        tally
+    }
+
+    /// Recomputes the hash and size of all items.
+    pub(super) fn recount(&self) -> Tally {
+        let mut tally = self.data.recount();
+        tally.add(self.data.leases.recount());
+        tally.add(self.sessions.recount());
+        tally
+    }
+}
