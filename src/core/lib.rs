@@ -1,4 +1,4 @@
-//! The deterministic core of Quorate. It makes all decisions and performs no I/O.
+//! Internal to Quorate: its deterministic core, which makes all decisions and performs no I/O.
 //!
 //! **Call [`step`](raft::Node::step) with any number of inputs, then call
 //! [`drain`](raft::Node::drain) and perform all the effects that it returns, in order.**

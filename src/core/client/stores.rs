@@ -55,7 +55,7 @@ impl Session {
 
     /// Returns an error if the reply's revision shows that it comes from a different store.
     pub(super) fn foreign(&mut self, id: u64, success: &Success) -> Option<Failure> {
-        let revision = revision_of(success)?;
+        let (revision, _) = success.place()?;
         let (first, least) = self.store.floor;
         let session = self.session.filter(|session| *session != 0)?;
         if !self.store.number.is_known() && id >= first && revision < least {
@@ -67,30 +67,5 @@ impl Session {
         }
         self.store.revision = self.store.revision.max(revision);
         None
-    }
-}
-
-/// The store's revision in a reply, if the reply has one.
-fn revision_of(success: &Success) -> Option<u64> {
-    match success {
-        Success::Put { revision, .. }
-        | Success::Append { revision, .. }
-        | Success::Get { revision, .. }
-        | Success::Delete { revision, .. }
-        | Success::CompareAndSwap { revision, .. }
-        | Success::Increment { revision, .. }
-        | Success::Range { revision, .. }
-        | Success::DeleteRange { revision, .. }
-        | Success::Transaction { revision, .. }
-        | Success::Compact { revision, .. } => Some(*revision),
-        Success::Hello(_)
-        | Success::Empty
-        | Success::Lease(_)
-        | Success::Leases(_)
-        | Success::Resolved(_)
-        | Success::Status(_)
-        | Success::Members(_)
-        | Success::Tokens(_)
-        | Success::Watch { .. } => None,
     }
 }

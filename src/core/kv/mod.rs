@@ -14,32 +14,23 @@
 //!
 //! # Files
 //!
-//! Each file imports only from its own row and the rows below it. Start reading at `state.rs`.
+//! Each row imports only from itself and the rows below it. Start reading at `state/mod.rs`.
 //!
-//! | file | contents |
+//! | file or folder | contents |
 //! |---|---|
-//! | `backup.rs`, `outline.rs`, `checkpoint.rs` | the backup file format; the interface to checkpoint storage |
-//! | `changed.rs` | copies the changed records for an incremental checkpoint |
-//! | `snapshot.rs` | converts a state to records and back |
-//! | `read.rs`, `overview.rs` | reads for clients; lists of sessions and leases for operators |
-//! | `state.rs`, `authorize.rs` | applies entries; checks each command's token |
-//! | `sessions.rs`, `session.rs` | the cluster clock and session expiry; at-most-once execution |
-//! | `selection.rs`, `counts.rs` | complete ranges, filtered and sorted; their exact counts |
-//! | `past.rs` | reads at an old revision |
-//! | `data.rs`, `data/` | executes writes, ranges and transactions on the keys |
-//! | `leases.rs` | leases, their keys and their expiry |
+//! | `snapshot/` | converts a state to records and back: snapshots, checkpoints and backups |
+//! | `read/` | reads for clients, also at an old revision; lists for operators |
+//! | `state/` | applies entries; checks each command's token |
+//! | `sessions/` | the cluster clock and session expiry; at-most-once execution |
+//! | `data/` | keys and leases; executes writes, ranges and transactions |
 //! | `changes.rs` | tracks which records changed since the last checkpoint |
-//! | `history.rs`, `history/` | recent changes to keys, for watches and old revisions |
-//! | `item.rs`, `replies.rs` | one key's value and revisions; one session's cached replies |
-//! | `digest.rs`, `request_hash.rs` | the state hash; the hash that recognizes a repeated write |
+//! | `history/` | recent changes to keys, for watches and old revisions |
+//! | `item.rs`, `digest.rs` | one key's value and revisions; the state hash |
 //! | `record.rs` | the stored form of each part of the state |
+//! | `command/` | the commands in the log and their encoding; writes that must not enter the log |
 //! | `access.rs`, `users/` | the table of tokens; etcd's users and roles |
-//! | `check.rs` | refuses writes that must not enter the log |
-//! | `lines.rs` | requires a lease on the keys of locks, elections and queue claims |
-//! | `command.rs`, `write.rs`, `transaction.rs` | the commands in the log, and their encoding |
 //! | `pacemaker.rs` | decides when the leader advances the cluster clock |
-//! | `budget.rs` | bounds the work of a read |
-//! | `keyed.rs`, `key_order.rs`, `slots.rs`, `small_bytes.rs` | containers that are cheap to clone |
+//! | `budget.rs`, `keyed/` | bounds the work of a read; a map that is cheap to clone |
 //!
 //! # What it promises
 //!
@@ -96,14 +87,12 @@ pub mod users;
 
 pub use access::{Access, StoredToken};
 pub use changes::Changes;
-pub use command::check::{MAX_NESTING, check_write};
-pub use command::lines::{is_line_key, require_leases};
-pub use command::transaction::{
-    COMPACTED_REVISION, FUTURE_REVISION, RangeCompare, Scan, Step, Transaction,
+pub use command::check::{MAX_NESTING, check_write, is_line_key, require_leases};
+pub use command::write::{
+    COMPACTED_REVISION, FUTURE_REVISION, RangeCompare, Scan, Step, Transaction, WriteOp,
 };
-pub use command::write::WriteOp;
 pub use command::{Command, CommandError, drawn};
-pub use data::multi_key::Page;
+pub use data::ranges::Page;
 pub use history::{History, KeyChange};
 pub use pacemaker::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed, session_lifetime_ms};
 pub use read::counts::{Counts, KnownCount};
@@ -113,17 +102,12 @@ pub use read::{Listing, ReadOp, Summary};
 pub use record::{Record, RecordError};
 pub(crate) use record::{decode_reply, encode_reply};
 pub use sessions::request_hash::{is_reused_id, lease_of_attempt};
-pub use snapshot::changed::{Change, Changed};
-pub use snapshot::checkpoint::CheckpointStore;
+pub use snapshot::checkpoint::{Change, Changed, CheckpointStore};
 pub use snapshot::outline::Outline;
 pub use snapshot::restored::{Jump, first_revision, longest_jump};
 pub use snapshot::{Builder, Chunk, backup};
 pub use state::StateMachine;
 pub use state::authorize::newest_access;
-
-/// The former name of [`StoredToken`].
-#[deprecated(note = "renamed to `StoredToken`")]
-pub type Known = StoredToken;
 
 #[cfg(test)]
 mod tests;

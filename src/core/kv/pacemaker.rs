@@ -185,8 +185,8 @@ impl Pacemaker {
         let pending: Duration = self.in_flight.iter().map(|advance| advance.by).sum();
         let room = (self.interval * MAX_ADVANCE_INTERVALS).saturating_sub(pending);
         let elapsed = self.elapsed(now);
-        // Other nodes notice an advance only if the clock moves. So an empty one must follow one
-        // that they notice within a millisecond, unless there is no lease to renew.
+        // Other nodes notice an advance only if it moves the clock. So an advance may be empty only
+        // if this term's previous one is less than a millisecond old, or if no lease exists.
         let may_be_empty = self.advanced_in == Some(term) || self.timed.next_end.is_none();
         if room < MILLISECOND || (elapsed < MILLISECOND && !may_be_empty) {
             return None;

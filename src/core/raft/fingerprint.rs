@@ -11,7 +11,9 @@ use std::hash::{Hash, Hasher};
 
 use super::leader::Leader;
 use super::leader::progress::Progress;
-use super::node::{Applying, Disk, Node, Role};
+use super::log::applying::Applying;
+use super::log::disk::Disk;
+use super::node::{Node, Role};
 use crate::types::Moment;
 
 impl Node {

@@ -35,23 +35,18 @@
 //!
 //! `node.rs` defines the node, `step` and `drain`. The other files add its methods, by topic:
 //!
-//! | file | contents |
+//! | file or folder | contents |
 //! |---|---|
-//! | `effects` | inputs and outputs |
-//! | `message` | messages between nodes |
+//! | `config`, `effects`, `message` | the start; inputs and outputs; messages between nodes |
 //! | `follower` | the term check for all incoming messages; storing the leader's entries |
-//! | `election` | requesting and granting pre-votes and votes; becoming a follower |
-//! | `leader` | proposals, appends, commits, heartbeats, stepping down |
-//! | `announce` | sending the last commit to followers before the next heartbeat |
-//! | `progress` | the leader's view of one follower, and flow control |
+//! | `election/` | pre-votes and votes; leadership transfer; priorities |
+//! | `leader/` | proposals, commits and stepping down; appends; heartbeats; each follower's progress |
+//! | `log/` | the entries in memory; writing and applying them; checkpoints, trimming and snapshots |
 //! | `reads` | ReadIndex on leaders and followers; the read lease |
-//! | `shortcut`, `early_commit`, `direct_reads` | followers that count a majority themselves |
+//! | `shortcut/` | followers that count a majority themselves, for commits and for reads |
+//! | `members` | membership changes |
+//! | `status`, `notes`, `caught_up` | what a node reports about itself |
 //! | `rest` | how long an idle node can go without a tick |
-//! | `members`, `transfer` | membership changes; leadership transfer |
-//! | `compaction`, `lagging` | checkpoints, trimming, snapshots; the log kept for lagging members |
-//! | `notes` | events for logs and the web UI |
-//! | `loading` | applying the entries that stayed on disk at startup |
-//! | `log` | the entries in memory, and which of them are durable |
 //!
 //! # Roles
 //!
@@ -109,7 +104,7 @@
 //!
 //! Heartbeats are a separate message type. They carry a round number and the commit index, capped
 //! at the follower's match index. Their replies promise nothing about the disk, so neither reads
-//! nor check-quorum wait for a sync. `narrow.rs` keeps them from waiting for large appends.
+//! nor check-quorum wait for a sync. `leader/narrow.rs` lets them pass large appends.
 //!
 //! # Deviations and omissions
 //!

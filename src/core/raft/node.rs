@@ -1,18 +1,20 @@
 //! One member of the cluster, driven by `new`, `step` and `drain`. Its other public methods, such
 //! as `status` and `refused`, only read its state.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::caught_up::CaughtUp;
 use super::config::{Boot, Config};
-use super::effects::{Apply, Effects, Fetch, Input, Install, Persist, Refusal};
+use super::effects::{Effects, Fetch, Input, Install, Refusal};
 use super::election::priority::Priorities;
 use super::election::transfer::Transfer;
 use super::leader::Leader;
 use super::leader::narrow::Congestion;
 use super::log::Log;
+use super::log::applying::Applying;
 use super::log::compaction::Compaction;
+use super::log::disk::Disk;
 use super::log::loading::Loading;
 use super::message::Message;
 use super::notes::Note;
@@ -90,7 +92,7 @@ pub(super) enum Role {
 pub(super) type Votes = BTreeMap<NodeId, bool>;
 
 /// The effects that `step` collects for `drain`. Fields are named as in [`Effects`] and
-/// [`Persist`].
+/// [`Persist`](super::Persist).
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "search", derive(Clone))]
 pub(super) struct Outbox {
@@ -106,63 +108,6 @@ pub(super) struct Outbox {
     pub(super) reads: Vec<(Ticket, Index)>,
     pub(super) refused: Vec<(Ticket, Refusal)>,
     pub(super) notes: Vec<Note>,
-}
-
-/// Tracks the writes that were handed to the disk.
-#[derive(Debug)]
-#[cfg_attr(feature = "search", derive(Clone))]
-pub(super) struct Disk {
-    next_seq: u64,
-    /// The hard state that was last handed out, and the one that is known to be durable.
-    pub(super) handed: HardState,
-    pub(super) durable: HardState,
-    /// The last entry that was handed out.
-    pub(super) handed_last: Index,
-    pub(super) outstanding: VecDeque<Outstanding>,
-    /// When the disk last completed a write.
-    answered: Moment,
-}
-
-/// A `Persist` that is not durable yet.
-#[derive(Debug)]
-#[cfg_attr(feature = "search", derive(Clone))]
-pub(super) struct Outstanding {
-    seq: u64,
-    since: Moment,
-    pub(super) hard_state: HardState,
-    /// The last entry that this write makes durable. A truncation lowers it, so that a late
-    /// completion never marks the replacement entries as durable.
-    pub(super) last: Index,
-}
-
-/// Tracks the entries that were handed to the state machine.
-#[derive(Debug)]
-#[cfg_attr(feature = "search", derive(Clone))]
-pub(super) struct Applying {
-    pub(super) handed: Index,
-    pub(super) applied: Index,
-    pub(super) outstanding: VecDeque<(Index, usize)>,
-    bytes: usize,
-}
-
-impl Disk {
-    /// Restarts the log after `base`, which is durable. Outstanding writes count only up to `base`.
-    pub(super) fn reset(&mut self, base: Index) {
-        self.handed_last = base;
-        for outstanding in &mut self.outstanding {
-            outstanding.last = outstanding.last.min(base);
-        }
-    }
-}
-
-impl Applying {
-    /// Records that a snapshot has moved the state to `to`.
-    pub(super) fn jump(&mut self, to: Index) {
-        self.handed = to;
-        self.applied = to;
-        self.outstanding.clear();
-        self.bytes = 0;
-    }
 }
 
 impl Node {
@@ -199,27 +144,9 @@ impl Node {
             election_deadline: now,
             connected: BTreeMap::new(),
             out: Outbox::default(),
-            disk: Disk {
-                next_seq: 1,
-                handed: boot.hard_state,
-                durable: boot.hard_state,
-                handed_last: log.last().index,
-                outstanding: VecDeque::new(),
-                answered: now,
-            },
-            applying: Applying {
-                handed: state,
-                applied: state,
-                outstanding: VecDeque::new(),
-                bytes: 0,
-            },
-            compaction: Compaction {
-                checkpoint: state,
-                reported_snapshots: Some(vec![]),
-                // Extra entries may have been kept for a lagging member before the restart.
-                keeps_more: true,
-                ..Compaction::default()
-            },
+            disk: Disk::new(boot.hard_state, log.last().index, now),
+            applying: Applying::at(state),
+            compaction: Compaction::at(state),
             loading: Loading::until(log.before_memory().index),
             asking: Asking::default(),
             campaign_asked: false,
@@ -295,7 +222,7 @@ impl Node {
         self.commit_early();
         self.caught_up.sample(now, self.config.heartbeat, self.commit);
         self.ask_read_index(now);
-        let messages_wait = self.disk.handed != self.disk.durable || self.hard_state_changed();
+        let messages_wait = !self.disk.holds(self.hard_state);
         if messages_wait {
             // No message of a term may be sent before the term is durable.
             let messages = std::mem::take(&mut self.out.messages);
@@ -388,22 +315,6 @@ impl Node {
         self.election_deadline = now + Duration::from_micros(drawn);
     }
 
-    /// Removes a conflicting tail. Never at or below the commit index.
-    pub(super) fn truncate(&mut self, from: Index) {
-        assert!(from > self.commit, "conflict at {from}, at or below the commit {}", self.commit);
-        let count = self.log.truncate_from(from);
-        for outstanding in &mut self.disk.outstanding {
-            outstanding.last = outstanding.last.min(from.previous());
-        }
-        if from <= self.disk.handed_last {
-            self.disk.handed_last = from.previous();
-            self.out.truncate_from =
-                Some(self.out.truncate_from.map_or(from, |earlier| earlier.min(from)));
-        }
-        self.note(Note::Truncated { from, count });
-        self.adopt_membership();
-    }
-
     pub(super) fn set_commit(&mut self, commit: Index) {
         assert!(commit <= self.log.last().index, "commit {commit} is beyond the log");
         self.commit = self.commit.max(commit);
@@ -417,49 +328,6 @@ impl Node {
         if is_news && self.log.term_at(index) == Some(term) {
             self.set_commit(index);
         }
-    }
-
-    /// Since when the disk has had pending writes without completing one.
-    pub(super) fn disk_silent_since(&self) -> Option<Moment> {
-        let oldest = self.disk.outstanding.front()?;
-        Some(oldest.since.max(self.disk.answered))
-    }
-
-    /// How long the oldest pending `Persist` or `Fetch` has been waiting.
-    pub(super) fn disk_waits(&self, now: Moment) -> Duration {
-        let writes = self.disk.outstanding.front().map(|oldest| now.since(oldest.since));
-        writes.unwrap_or_default().max(self.fetches_wait(now))
-    }
-
-    fn hard_state_changed(&self) -> bool {
-        self.hard_state != self.disk.handed
-    }
-
-    /// Records that this `Persist` and all earlier ones are durable. Only now does a candidate
-    /// count its own vote, or a leader its own copy of the entries.
-    fn persisted(&mut self, now: Moment, seq: u64) {
-        self.disk.answered = now;
-        while self.disk.outstanding.front().is_some_and(|oldest| oldest.seq <= seq) {
-            let done = self.disk.outstanding.pop_front().expect("the front was just looked at");
-            self.disk.durable = done.hard_state;
-            self.log.set_durable(done.last);
-        }
-        match &self.role {
-            Role::Candidate(_) => self.own_vote_durable(now),
-            Role::Leader(_) => self.advance_commit(),
-            Role::Follower | Role::PreCandidate(_) => {}
-        }
-    }
-
-    /// Records the applied index. This makes room for more entries and frees applied ones.
-    fn applied(&mut self, index: Index) {
-        assert!(index <= self.applying.handed, "applied {index} was never handed out");
-        self.applying.applied = self.applying.applied.max(index);
-        while self.applying.outstanding.front().is_some_and(|(last, _)| *last <= index) {
-            let (_, bytes) = self.applying.outstanding.pop_front().expect("just looked at");
-            self.applying.bytes -= bytes;
-        }
-        self.forget();
     }
 
     /// Checks the timers. A long gap since the last drain means that this process was paused, so it
@@ -479,52 +347,6 @@ impl Node {
                 }
             }
         }
-    }
-
-    /// Collects the changes since the last drain, and the messages that wait for them to be
-    /// durable.
-    fn persist(&mut self, now: Moment) -> Option<Persist> {
-        let last = self.log.last().index;
-        let changed = self.hard_state_changed();
-        let nothing = self.out.then.is_empty()
-            && self.out.truncate_from.is_none()
-            && self.out.reset.is_none();
-        if nothing && !changed && last == self.disk.handed_last {
-            return None;
-        }
-        let entries = self.log.slice(self.disk.handed_last, last, usize::MAX, usize::MAX);
-        let seq = self.disk.next_seq;
-        self.disk.next_seq += 1;
-        self.disk.handed = self.hard_state;
-        self.disk.handed_last = last;
-        let hard_state = self.hard_state;
-        self.disk.outstanding.push_back(Outstanding { seq, since: now, hard_state, last });
-        Some(Persist {
-            seq,
-            hard_state: changed.then_some(hard_state),
-            reset: self.out.reset.take(),
-            truncate_from: self.out.truncate_from.take(),
-            entries,
-            then: std::mem::take(&mut self.out.then),
-        })
-    }
-
-    /// Hands out the entries that are committed and locally durable, up to `apply_bytes`.
-    fn apply(&mut self, now: Moment) -> Option<Apply> {
-        let to = self.commit.min(self.log.durable());
-        let room = self.config.apply_bytes.saturating_sub(self.applying.bytes);
-        if self.applying.handed >= to || room == 0 || self.awaits_state() || self.expects_state(now)
-        {
-            return None;
-        }
-        let entries = self.next_to_apply(now, to, room);
-        let last = entries.last()?.index;
-        let bytes = entries.iter().map(crate::types::Entry::weight).sum();
-        self.applying.handed = last;
-        self.applying.bytes += bytes;
-        self.compaction.bytes += bytes;
-        self.applying.outstanding.push_back((last, bytes));
-        Some(Apply { entries, waiting: self.take_waiting(last) })
     }
 
     /// Asserts the order of the indexes (invariant I7), in release builds too.

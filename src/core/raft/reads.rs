@@ -222,13 +222,6 @@ impl Node {
         self.has_applied_earlier_terms().then(|| self.term())
     }
 
-    /// The former name of [`Self::has_applied_earlier_terms`].
-    #[deprecated(note = "renamed to `has_applied_earlier_terms`")]
-    #[must_use]
-    pub fn has_applied_what_was_before(&self) -> bool {
-        self.has_applied_earlier_terms()
-    }
-
     /// Whether the read lease is valid. This assumes that clock drift stays within the margin.
     fn holds_lease(&self, now: Moment) -> bool {
         let Role::Leader(leader) = &self.role else { return false };

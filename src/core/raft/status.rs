@@ -160,7 +160,7 @@ impl Status {
             last_index: node.log.last().index,
             newest_terms: node.log.newest_terms(NEWEST),
             durable_index: node.log.durable(),
-            disk_silent_since: node.disk_silent_since(),
+            disk_silent_since: node.disk.silent_since(),
             membership: node.membership.clone(),
             added: node.added(),
             membership_committed: node.log.membership_index() <= node.commit,

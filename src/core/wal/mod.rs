@@ -59,6 +59,7 @@
 
 mod fetch;
 mod format;
+mod places;
 mod reader;
 mod recover;
 mod replay;

@@ -1,11 +1,11 @@
 //! Recovers the log at startup. The result depends only on the disk's contents. Every record is
 //! checked, and synced data is never dropped silently.
 
-use super::fetch::Places;
 use super::format::{
     self, BadHeader, HEADER, Header, Kind, LogRecord, RECORD, decode_entry, decode_hard_state,
     decode_index, decode_position, io,
 };
+use super::places::Places;
 use super::reader::Reader;
 use super::{Keep, Options, Recovered, Replay, Replayed, Terms, TornTail};
 use crate::fs::Fs;

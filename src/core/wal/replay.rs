@@ -121,12 +121,6 @@ impl Replay {
         *self = Self::new(base, self.keep);
     }
 
-    /// The former name of [`Self::restart_after`].
-    #[deprecated(note = "renamed to `restart_after`")]
-    pub fn begin_anew(&mut self, base: Position) {
-        self.restart_after(base);
-    }
-
     /// Returns the rebuilt log.
     #[must_use]
     pub fn finish(self) -> Replayed {

@@ -19,13 +19,6 @@ impl Terms {
         Self { begin, last: begin, runs: Vec::new() }
     }
 
-    /// The former name of [`Self::after`].
-    #[deprecated(note = "renamed to `after`")]
-    #[must_use]
-    pub fn behind(begin: Position) -> Self {
-        Self::after(begin)
-    }
-
     /// The last entry that was trimmed, or zero.
     #[must_use]
     pub fn begin(&self) -> Position {
@@ -70,12 +63,6 @@ impl Terms {
         let older = self.runs.iter().filter(|run| run.index <= begin.index).count();
         // The last of these terms may continue after `begin`.
         self.runs.drain(..older.saturating_sub(1));
-    }
-
-    /// The former name of [`Self::trim_through`].
-    #[deprecated(note = "renamed to `trim_through`")]
-    pub fn begin_behind(&mut self, begin: Position) {
-        self.trim_through(begin);
     }
 
     /// The position at `index`, which must be between `begin` and `last`.

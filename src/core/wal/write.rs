@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::fetch::Places;
 use super::format::{
     self, HEADER, Header, Kind, encode_entry, encode_hard_state, encode_position, encode_record,
     io, record_size,
 };
+use super::places::Places;
 use super::recover::{Extent, Scan, recover};
 use super::segment::{Segment, Spare};
 use super::{Keep, Options, Recovered, Terms};

@@ -8,8 +8,6 @@
 //! [`levels`](crate::levels) keeps such entries out of the log.
 
 pub(super) mod check;
-pub(super) mod lines;
-pub(super) mod transaction;
 pub(super) mod write;
 
 use std::fmt;

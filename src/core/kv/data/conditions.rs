@@ -3,8 +3,7 @@
 use std::collections::VecDeque;
 
 use super::Data;
-use crate::kv::command::transaction::{RangeCompare, Step, Transaction};
-use crate::kv::command::write::WriteOp;
+use crate::kv::command::write::{RangeCompare, Step, Transaction, WriteOp};
 use crate::kv::item::Item;
 use crate::wire::client::{Compare, Relation, Target};
 

@@ -17,7 +17,9 @@ use leases::{Leases, no_lease};
 
 mod conditions;
 mod leases;
-pub(super) mod multi_key;
+pub(super) mod ranges;
+pub(super) mod reply_size;
+mod transaction;
 mod visits;
 
 /// The most keys to reserve memory for in advance, because a header's key count may be wrong.
@@ -162,8 +164,8 @@ impl Data {
             }
             WriteOp::Increment { key, by } => self.increment(&key, by, index, changes),
             WriteOp::DeleteRange { keys, return_previous } => {
-                let room = multi_key::answer_bytes(value_bytes);
-                let found = self.keys_of(&keys, multi_key::REMOVED, 0)?;
+                let room = reply_size::answer_bytes(value_bytes);
+                let found = self.keys_of(&keys, ranges::REMOVED, 0)?;
                 self.delete_keys(&found, return_previous, room, index, changes)
             }
             WriteOp::Transaction(transaction) => {

@@ -2,8 +2,7 @@
 //! transaction on its main thread, so hundreds of passes over a large store would stall them all.
 
 use super::Data;
-use crate::kv::command::transaction::{Step, Transaction};
-use crate::kv::command::write::WriteOp;
+use crate::kv::command::write::{Step, Transaction, WriteOp};
 use crate::wire::client::{ErrorCode, Failure, KeyRange};
 
 /// How many keys the ranges may have together. Replicas must agree on this constant and the next,

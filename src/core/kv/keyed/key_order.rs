@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use super::Slot;
+use super::slots::Slot;
 use super::small_bytes::SmallBytes;
 
 /// A block is split when it reaches this many keys.

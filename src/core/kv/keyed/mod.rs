@@ -24,6 +24,7 @@ use std::ops::Bound;
 use hashbrown::HashTable;
 
 use key_order::{KeyOrder, Keys};
+pub(super) use slots::Slot;
 use slots::Slots;
 use small_bytes::SmallBytes;
 
@@ -38,9 +39,6 @@ pub(super) const PREFETCH_MIN_KEYS: usize = 1 << 15;
 
 /// The same for batches of writes. The log and the history push even a small map out of the caches.
 pub(super) const PREFETCH_MIN_KEYS_FOR_WRITES: usize = 1 << 11;
-
-/// A slot's number.
-pub(super) type Slot = u32;
 
 /// An ordered map from byte strings to values.
 #[derive(Debug)]

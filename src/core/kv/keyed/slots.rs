@@ -11,6 +11,9 @@ const PAGE: usize = 16;
 /// The number of pages in a group.
 const GROUP: usize = 64;
 
+/// A slot's number.
+pub(in crate::kv) type Slot = u32;
+
 type Page<T> = [Option<T>; PAGE];
 type Group<T> = [Option<Arc<Page<T>>>; GROUP];
 

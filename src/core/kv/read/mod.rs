@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::command::transaction::Scan;
-use super::data::multi_key::{COUNTED, Page, Scanned};
+use super::command::write::Scan;
+use super::data::ranges::{COUNTED, Page, Scanned};
 use super::keyed::PREFETCH_MIN_KEYS;
 use super::pacemaker::Timed;
 use super::state::StateMachine;

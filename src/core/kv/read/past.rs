@@ -4,9 +4,9 @@
 use std::ops::Bound;
 
 use crate::kv::budget::Budget;
-use crate::kv::command::transaction::Scan;
+use crate::kv::command::write::Scan;
 use crate::kv::data::Data;
-use crate::kv::data::multi_key::{Page, Scanned};
+use crate::kv::data::ranges::{Page, Scanned};
 use crate::kv::digest::Tally;
 use crate::kv::history::History;
 use crate::kv::item::Item;

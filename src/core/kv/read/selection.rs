@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::counts::KnownCount;
 use super::past::{Entry, Past};
 use crate::kv::budget::Budget;
-use crate::kv::data::multi_key::Scanned;
+use crate::kv::data::ranges::Scanned;
 use crate::kv::item::Item;
 use crate::wire::client::{KeyValue, Range};
 

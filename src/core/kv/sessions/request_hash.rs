@@ -7,8 +7,7 @@
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use crate::kv::command::transaction::{Step, Transaction};
-use crate::kv::command::write::WriteOp;
+use crate::kv::command::write::{Step, Transaction, WriteOp};
 use crate::kv::command::{drawn, is_drawn};
 use crate::wire::client::{ErrorCode, Failure};
 

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use super::replies::{Replies, Reply};
 use super::request_hash::{RequestHash, reused_id};
 use crate::kv::changes::Changes;
-use crate::kv::data::multi_key::success_bytes;
+use crate::kv::data::reply_size::success_bytes;
 use crate::kv::digest::{self, Tally};
 use crate::kv::record::{self, SessionRecord};
 use crate::wire::client::{ErrorCode, Failure, KeyValue, OpResult, Success};

@@ -1,6 +1,21 @@
-//! The interface to the storage that holds checkpoints.
+//! The storage that holds checkpoints, and copies of the records that an incremental one writes.
+//!
+//! While a clone of the state exists, each write copies the memory that it shares with the clone:
+//! more than a kilobyte per put with a million keys. So a checkpoint copies out the changed
+//! records, which takes milliseconds, and drops the clone before it writes to disk.
 
-use crate::kv::{Changes, StateMachine};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::kv::changes::Changes;
+use crate::kv::history::{Chunk, History};
+use crate::kv::item::Item;
+use crate::kv::keyed::Slot;
+use crate::kv::keyed::small_bytes::SmallBytes;
+use crate::kv::record::{self, Record};
+use crate::kv::sessions::replies::Reply;
+use crate::kv::state::StateMachine;
 use crate::store::StoreError;
 
 /// Stores a node's single checkpoint: its state as of one log entry.
@@ -22,4 +37,124 @@ pub trait CheckpointStore: Send {
 
     /// The checkpoint's size on disk, in bytes.
     fn bytes(&self) -> u64;
+}
+
+/// The change to one record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// The record was created or updated.
+    Now(Record),
+    /// The record with this name was deleted.
+    Gone(Bytes),
+}
+
+/// The changed records, each listed once, in no particular order.
+#[derive(Debug)]
+pub struct Changed {
+    /// Changed keys, not yet encoded. Short values all fit in this one allocation, and long values
+    /// are shared with the state.
+    keys: Vec<(SmallBytes, Item)>,
+    /// Changed replies as (session, id, reply), not yet encoded, so that long values stay shared.
+    replies: Vec<(u64, u64, Option<Reply>)>,
+    /// Changed history chunks. They are shared with the state, and encoded one at a time.
+    parts: Vec<(u64, Option<Arc<Chunk>>)>,
+    others: Vec<Change>,
+}
+
+impl Changes {
+    /// Estimates the bytes of history that the checkpoint must write in addition to other records.
+    #[must_use]
+    pub fn history_bytes(&self, state: &StateMachine) -> u64 {
+        state.history().bytes_from(self.parts.1.saturating_sub(1))
+    }
+
+    /// The numbers of the history chunks that were added or dropped. Includes the checkpoint's last
+    /// chunk, which may have grown.
+    fn changed_parts(&self, now: &History) -> Vec<u64> {
+        let (first, end) = self.parts;
+        let (now_first, now_end) = now.chunk_numbers();
+        let gone = first..now_first.min(end);
+        gone.chain(end.saturating_sub(1).max(now_first)..now_end).collect()
+    }
+
+    /// Copies the changed records, including the header. `state` must be from the moment when these
+    /// changes were taken, and can be dropped afterwards.
+    #[must_use]
+    pub fn records(mut self, state: &StateMachine) -> Changed {
+        self.slots.sort_unstable();
+        self.slots.dedup();
+        self.sessions.sort_unstable();
+        self.sessions.dedup();
+        self.leases.sort_unstable();
+        self.leases.dedup();
+        let parts = self.changed_parts(state.history());
+        let mut replies = self.gone;
+        for session in &self.sessions {
+            replies.extend(state.sessions.replies_of_period(*session, self.period));
+        }
+        replies.sort_unstable();
+        replies.dedup();
+        let named = [&self.sessions[..], &self.leases, &parts];
+        Changed::of(state, &self.slots, &self.removed, named, &replies)
+    }
+}
+
+impl Changed {
+    /// Copies the given keys, sessions, leases, history chunks and replies out of `state`.
+    fn of(
+        state: &StateMachine,
+        slots: &[Slot],
+        removed: &[Bytes],
+        [sessions, leases, parts]: [&[u64]; 3],
+        replies: &[(u64, u64)],
+    ) -> Self {
+        let mut keys = Vec::with_capacity(slots.len());
+        let map = state.data.map();
+        let there = slots.iter().filter_map(|slot| map.at(*slot));
+        keys.extend(there.map(|(key, record)| (key.clone(), record.clone())));
+        let header = std::iter::once(record::header_name());
+        // A key that was removed and created again is already listed in `slots`.
+        let removed = removed.iter().filter(|key| map.get(key).is_none());
+        let removed = removed.map(|key| record::key_name(key));
+        let sessions = sessions.iter().map(|id| record::session_name(*id));
+        let leases = leases.iter().map(|number| record::lease_name(*number));
+        let parts = parts.iter().map(|part| (*part, state.history().chunk(*part).cloned()));
+        let names = header.chain(removed).chain(sessions).chain(leases);
+        let others = names.map(|name| match state.record(&name) {
+            Some(record) => Change::Now(record),
+            None => Change::Gone(name),
+        });
+        let others = others.collect();
+        let reply = |(of, id): &(u64, u64)| (*of, *id, state.sessions.reply(*of, *id).cloned());
+        let replies = replies.iter().map(reply).collect();
+        Self { keys, replies, parts: parts.collect(), others }
+    }
+}
+
+impl IntoIterator for Changed {
+    type Item = Change;
+    type IntoIter = Box<dyn Iterator<Item = Change>>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        let keys = self.keys.into_iter().map(|(key, record)| {
+            let name = record::key_name(&key);
+            let value = record.encode();
+            Change::Now(Record { name, value })
+        });
+        let replies = self.replies.into_iter().map(|(of, id, reply)| {
+            let name = record::reply_name(of, id);
+            match reply {
+                Some(reply) => Change::Now(Record { name, value: reply.encode() }),
+                None => Change::Gone(name),
+            }
+        });
+        let parts = self.parts.into_iter().map(|(part, chunk)| {
+            let name = record::history_name(part);
+            match chunk {
+                Some(chunk) => Change::Now(Record { name, value: chunk.encode() }),
+                None => Change::Gone(name),
+            }
+        });
+        Box::new(self.others.into_iter().chain(keys).chain(replies).chain(parts))
+    }
 }

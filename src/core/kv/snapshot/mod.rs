@@ -6,7 +6,6 @@
 //! the header.
 
 pub mod backup;
-pub(super) mod changed;
 pub(super) mod checkpoint;
 pub(super) mod outline;
 pub(super) mod restored;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
+use proptest::test_runner::FileFailurePersistence::WithSource;
 
 use super::hash::any_log;
 use super::*;
@@ -51,6 +52,8 @@ fn chunks(state: &StateMachine, bytes: usize) -> Vec<Bytes> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_failure_persistence(WithSource("seeds")))]
+
     #[test]
     fn a_state_comes_back_from_its_records_and_goes_on_alike(log in any_log(), rest in any_log()) {
         let mut replica = Replica::default();

@@ -1,7 +1,8 @@
-//! Leading: appending, replicating, committing (Raft §5.3, §5.4.2), and knowing when to stop
-//! (dissertation §6.2).
+//! Leading: accepting proposals, committing (Raft §5.4.2), and knowing when to stop (dissertation
+//! §6.2).
 
-mod announce;
+mod appends;
+mod heartbeats;
 mod keeping_up;
 pub(super) mod narrow;
 pub(super) mod progress;
@@ -11,13 +12,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::effects::Refusal;
 use super::election::transfer::Transfer;
-use super::message::{AppendOutcome, Message};
 use super::node::{Node, Role};
 use super::notes::{Note, StepDownReason};
 use super::reads::Reads;
 use super::status::Follower;
 use crate::types::{Entry, Index, Moment, NodeId, Payload, Ticket};
-use progress::{Progress, ProgressState};
+use progress::Progress;
 use repeats::{Proposal, Repeats};
 
 /// The state of a leader, created afresh for each term.
@@ -51,10 +51,6 @@ pub(super) struct Leader {
     /// a leadership transfer.
     pub(super) lease_from: Moment,
 }
-
-/// The most rounds whose sending times a leader keeps. Times older than an election timeout are
-/// dropped too. A reply to a forgotten round gives no read lease.
-const ROUNDS_KNOWN: usize = 1 << 14;
 
 impl Leader {
     pub(super) fn followers(&self) -> Vec<Follower> {
@@ -181,92 +177,6 @@ impl Node {
         self.check_follower_pace(now);
     }
 
-    /// Sends heartbeats if they are due. They keep followers from campaigning, and the replies show
-    /// where each log ends, which reveals lost appends.
-    fn beat_when_due(&mut self, now: Moment) {
-        let interval = self.config.heartbeat;
-        let last = self.log.last().index;
-        if let Role::Leader(leader) = &mut self.role
-            && now >= leader.heartbeat_due
-        {
-            leader.heartbeat_due = now + interval;
-            leader.ends = [leader.ends[1], last];
-            self.beat(now);
-            self.trim_kept_entries(now);
-        }
-    }
-
-    /// Sends one round of heartbeats to all other members.
-    pub(super) fn beat(&mut self, now: Moment) {
-        let term = self.term();
-        let commit = self.commit;
-        let kept_behind = self.kept_after(now).min(self.log.last().index);
-        let Role::Leader(leader) = &mut self.role else { return };
-        leader.round += 1;
-        let round = leader.round;
-        // A read lease counts from now: no follower can have received this round earlier.
-        leader.sent.push_back((round, now));
-        let known = now - self.config.election_timeout;
-        while leader.sent.len() > ROUNDS_KNOWN
-            || leader.sent.front().is_some_and(|(_, sent)| *sent < known)
-        {
-            leader.sent.pop_front();
-        }
-        for (peer, progress) in &leader.progress {
-            // A heartbeat has no `prev` to check, so it may commit only entries that are known to
-            // match. The follower's later entries may differ from the leader's.
-            let commit = commit.min(progress.match_index);
-            self.out
-                .messages
-                .push((*peer, Message::Heartbeat { term, commit, round, kept_behind }));
-        }
-        self.send_fast_heartbeats(now);
-    }
-
-    /// Sends as many appends as the follower's in-flight limits allow.
-    fn replicate_to(&mut self, now: Moment, peer: NodeId) {
-        let term = self.term();
-        let last = self.log.last().index;
-        let Role::Leader(leader) = &mut self.role else { return };
-        let round = leader.round;
-        let Some(progress) = leader.progress.get_mut(&peer) else { return };
-        let config = &self.config;
-        // No commit waits for a non-voter, and fewer, larger appends put less load on the voters.
-        let hurries = self.membership.votes(peer);
-        let pause = config.learner_pause;
-        if !hurries && progress.may_wait(now, pause, last, config.batch_entries) {
-            return;
-        }
-        while progress.may_send(config.inflight_batches, config.inflight_bytes) {
-            let behind = progress.next_index <= last;
-            // Send nothing to an up-to-date follower.
-            if !behind
-                && (progress.state == ProgressState::Replicate || progress.match_index == last)
-            {
-                break;
-            }
-            let prev_index = progress.next_index.previous();
-            // Never send a member the entries from before it was added. An earlier node with the
-            // same id may be a voter there, and the member would mistake itself for that node.
-            let added = self.membership.member(peer).map_or(Index(0), |member| member.added);
-            let known = self.log.term_at(prev_index).filter(|_| prev_index >= added);
-            let in_memory = prev_index >= self.log.before_memory().index;
-            let Some(prev_term) = known.filter(|_| in_memory) else {
-                self.fetch_for(now, peer, prev_index, added);
-                break;
-            };
-            let prev = crate::types::Position { term: prev_term, index: prev_index };
-            let most = config.batch_entries;
-            let most_bytes = config.batch_bytes;
-            let entries = self.log.slice(prev_index, last, most, most_bytes);
-            let sent_last = entries.last().map_or(prev_index, |entry| entry.index);
-            let bytes = entries.iter().map(Entry::weight).sum();
-            progress.sent(sent_last, bytes, round, now);
-            let commit = self.commit;
-            self.out.messages.push((peer, Message::AppendEntries { term, prev, commit, entries }));
-        }
-    }
-
     /// Whether a voter reports an empty log, which means that it has lost its disk (see
     /// [`Node::is_blank`]). Its replies are ignored, even for check-quorum: this leader's
     /// membership may be out of date.
@@ -284,110 +194,6 @@ impl Node {
         let progress = leader.progress.get_mut(&from)?;
         progress.last_contact = now;
         Some(progress)
-    }
-
-    /// Handles the reply to an append. Accepted entries are durable on the follower and may now be
-    /// committed (Raft §5.3, §5.4.2). After a rejection the leader probes further back, guided by
-    /// the follower's hint. If the hint is before the start of the log, the follower needs a
-    /// snapshot (Raft §7). Stale rejections are ignored.
-    pub(super) fn append_answered(
-        &mut self,
-        now: Moment,
-        from: NodeId,
-        prev: Index,
-        outcome: AppendOutcome,
-    ) {
-        let last = self.log.last().index;
-        let begin = self.log.begin();
-        if let AppendOutcome::Rejected(hint) = outcome
-            && prev > Index(0)
-            && self.lost_its_log(from, hint.index)
-        {
-            return;
-        }
-        let Some(progress) = self.contacted(now, from) else { return };
-        match outcome {
-            AppendOutcome::Accepted(index) => {
-                assert!(
-                    index <= last,
-                    "node {from} acknowledges {index}, beyond this log's {last}"
-                );
-                progress.accepted(index);
-                // The log has all remaining entries, so the follower no longer needs a snapshot.
-                if progress.state == ProgressState::Snapshot && progress.match_index >= begin {
-                    progress.snapshot_installed(index);
-                }
-                self.advance_commit();
-            }
-            AppendOutcome::Rejected(hint) => {
-                if !progress.is_current_rejection(prev) {
-                    return;
-                }
-                let base = self.log.base().index;
-                // The terms of entries that are only on disk are unknown here. Probe the hint
-                // first. If that fails, go halfway to the log's start: each probe costs a disk
-                // read.
-                let known = match hint.index {
-                    index if index >= base => self.log.last_at_or_below(hint).index,
-                    index if prev >= base => index,
-                    index => Index(u64::midpoint(begin.0, index.0.max(begin.0))),
-                };
-                let compacted = hint.index < begin;
-                let Some(progress) = self.contacted(now, from) else { return };
-                progress.probe_from(known.max(begin).next());
-                if compacted {
-                    progress.state = ProgressState::Snapshot;
-                    self.note(Note::NeedsSnapshot { peer: from });
-                }
-            }
-        }
-    }
-
-    /// Handles the reply to a heartbeat: the follower knew no newer leader when the round began. A
-    /// majority of such replies confirms the reads that arrived before the round (dissertation
-    /// §6.4). The read lease counts from when the round was sent, not from now.
-    pub(super) fn heartbeat_answered(
-        &mut self,
-        now: Moment,
-        from: NodeId,
-        round: u64,
-        last: Index,
-    ) {
-        if !self.lost_its_log(from, last) {
-            self.round_answered(now, from, round, Some(last));
-        }
-        if round == 0 {
-            self.bytes_reported(now, from);
-        }
-    }
-
-    /// Counts a reply to a round. `last` is where the follower's log ended after the appends that
-    /// were sent before the round, if the reply shows that.
-    pub(super) fn round_answered(
-        &mut self,
-        now: Moment,
-        from: NodeId,
-        round: u64,
-        last: Option<Index>,
-    ) {
-        let timeout = self.config.election_timeout;
-        let Role::Leader(leader) = &self.role else { return };
-        let newest = leader.round;
-        // A round that is too old to be found gives no read lease.
-        let place = leader.sent.binary_search_by_key(&round, |(number, _)| *number);
-        let sent = place.ok().and_then(|place| leader.sent.get(place)).map(|(_, sent)| *sent);
-        if let Some(progress) = self.contacted(now, from) {
-            if round > newest {
-                self.note(Note::Dropped { from, what: "an answer to a round that has not begun" });
-                return;
-            }
-            progress.acked_sent = progress.acked_sent.max(sent.unwrap_or_default());
-            progress.acked_round = progress.acked_round.max(round);
-            if let Some(last) = last {
-                progress.detect_loss(round, last, now, timeout);
-            }
-            self.confirm_reads(now);
-        }
     }
 
     /// Commits the entries that are durable on a quorum, counting only entries of this term. An
@@ -489,45 +295,6 @@ impl Node {
         self.out.refused.extend(leader.change.map(|ticket| (ticket, Refusal::Unknown)));
         if let Some(transfer) = leader.transfer {
             self.await_successor(transfer, why);
-        }
-    }
-
-    /// Handles a new connection to a peer. Messages on the old one may be lost, so a leader probes
-    /// the peer and a candidate repeats its unanswered vote request.
-    pub(super) fn peer_connected(&mut self, peer: NodeId) {
-        self.connected.insert(peer, true);
-        if let Role::Leader(leader) = &mut self.role
-            && let Some(progress) = leader.progress.get_mut(&peer)
-        {
-            progress.connected = true;
-            progress.reconnected = true;
-            if progress.state != ProgressState::Snapshot {
-                progress.probe_from(progress.next_index);
-            }
-        }
-        self.ask_for_vote(peer);
-    }
-
-    /// Handles a broken connection. The peer gets no appends until it reconnects.
-    pub(super) fn peer_disconnected(&mut self, peer: NodeId) {
-        self.connected.insert(peer, false);
-        let base = self.log.base().index;
-        if let Role::Leader(leader) = &mut self.role
-            && let Some(progress) = leader.progress.get_mut(&peer)
-        {
-            progress.connected = false;
-            let next = progress.match_index.next();
-            let unknown = progress.match_index == Index(0);
-            match progress.state {
-                // The match index may still be unknown. Probing from there would send a needless
-                // snapshot, or entries from before the member was added.
-                ProgressState::Probe if unknown || next <= base => {
-                    progress.probe_from(progress.next_index);
-                }
-                // The appends in flight may be lost.
-                ProgressState::Probe | ProgressState::Replicate => progress.probe_from(next),
-                ProgressState::Snapshot => {}
-            }
         }
     }
 }

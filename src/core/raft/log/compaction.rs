@@ -19,6 +19,7 @@
 
 use std::time::Duration;
 
+use super::applying::Applying;
 use crate::raft::config::Config;
 use crate::raft::effects::Install;
 use crate::raft::leader::progress::ProgressState;
@@ -58,6 +59,14 @@ pub(in crate::raft) struct Compaction {
     pub(in crate::raft) short_of_space: bool,
     /// The followers last reported as needing a snapshot. `None` forces a new report.
     pub(in crate::raft) reported_snapshots: Option<Vec<NodeId>>,
+}
+
+impl Compaction {
+    /// For a node that starts from the checkpoint of this index.
+    pub(in crate::raft) fn at(checkpoint: Index) -> Self {
+        // Extra entries may have been kept for a lagging member before the restart.
+        Self { checkpoint, reported_snapshots: Some(vec![]), keeps_more: true, ..Self::default() }
+    }
 }
 
 /// The rest after a checkpoint ends early when the new entries or bytes reach a percentage of their
@@ -279,7 +288,7 @@ impl Node {
         }
         self.log.set_base_membership(membership);
         self.commit = self.commit.max(position.index);
-        self.applying.jump(position.index);
+        self.applying = Applying::at(position.index);
         self.loading.piece.clear();
         self.compaction.checkpoint = self.compaction.checkpoint.max(position.index);
         self.compaction.bytes = 0;

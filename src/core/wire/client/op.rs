@@ -8,12 +8,12 @@
 //!
 //! 1. **Protocol.** Add variants to `Op` and `Success` in `wire/client.rs`. In `wire/client/`,
 //!    extend this file, `encode.rs`, `decode/arguments.rs` and `replies.rs`. A new result of a
-//!    write also needs a case in `any_success` (`replies/multi_key.rs`), which `resolve` uses.
+//!    write also needs a case in `any_success` (`replies/resolve.rs`), which `resolve` uses.
 //!    To allow the operation in transactions, extend `names.rs` and `decode/multi_key.rs`.
-//! 2. **State machine.** In `kv/`, define a write in `write.rs` and `command.rs`, execute it in
-//!    `data.rs`, store its reply in `record.rs`, and hash its reply in `digest.rs`. If it can
-//!    create a key, check that key in `lines.rs`. If its reply contains keys or values, count them
-//!    in `reply_bytes` (`sessions.rs`). A read goes in `read.rs` instead.
+//! 2. **State machine.** In `kv/`, define a write in `command/`, execute it in `data/`, store its
+//!    reply in `record.rs`, and hash its reply in `digest.rs`. If it can create a key, check that
+//!    key in `command/check.rs`. If its reply contains keys or values, count them in `reply_bytes`
+//!    (`sessions/session.rs`). A read goes in `read/` instead.
 //! 3. **Rights.** Extend `wire/client/rights.rs`, and `kv/state/authorize.rs` for leases.
 //! 4. **Upgrades.** A new write raises `LEVEL` in `levels.rs`, and gets that level in
 //!    `levels/needs.rs`. Otherwise older nodes would stop at its log entry.
@@ -33,7 +33,8 @@
 //!
 //! An operation on several keys, such as a rename, should follow `delete_range` instead.
 //! [`Op::key`] and `WriteOp::key` return `None` for it. Name all its keys in `rights.rs`, and save
-//! them in `write_within` (`kv/data/multi_key.rs`), or a failed transaction will not restore them.
+//! them in `write_within` (`kv/data/transaction.rs`), or a failed transaction will not restore
+//! them.
 
 use bytes::Bytes;
 

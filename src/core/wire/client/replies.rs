@@ -17,6 +17,7 @@ mod access;
 mod introduction;
 mod lease;
 mod multi_key;
+mod resolve;
 
 pub use introduction::Introduction;
 
@@ -147,7 +148,7 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
         }
         Op::Lease(LeaseOp::List(_)) => lease::leases(ok),
         Op::Lease(_) => lease::lease(ok).map(Success::Lease),
-        Op::Resolve { .. } => lease::resolved(ok),
+        Op::Resolve { .. } => resolve::resolved(ok),
         Op::Compact { .. } => {
             let [revision, index, oldest] = ok.pick(["revision", "index", "oldest"])?;
             let revision = uint(revision)?;

@@ -179,22 +179,6 @@ impl Grant {
         self.check(name, || needs(op))
     }
 
-    /// Checks that this grant allows a write.
-    ///
-    /// # Errors
-    /// See [`permits`](Self::permits).
-    pub fn permits_write(&self, name: &str, op: &WriteOp) -> Result<(), Failure> {
-        self.check(name, || op.needs())
-    }
-
-    /// Checks that this grant allows a read.
-    ///
-    /// # Errors
-    /// See [`permits`](Self::permits).
-    pub fn permits_read(&self, name: &str, op: &ReadOp) -> Result<(), Failure> {
-        self.check(name, || op.needs())
-    }
-
     fn check(&self, name: &str, needs: impl FnOnce() -> Vec<Need>) -> Result<(), Failure> {
         if *self == Self::all() {
             return Ok(());

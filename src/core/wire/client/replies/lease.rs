@@ -1,10 +1,10 @@
-//! Decodes the replies to lease operations and to `resolve`.
+//! Decodes the replies to lease operations.
 
 use bytes::Bytes;
 
-use super::multi_key::{any_success, elements};
-use super::{Map, failure, text, uint};
-use crate::wire::client::{Lease, Resolved, Success};
+use super::multi_key::elements;
+use super::{Map, uint};
+use crate::wire::client::{Lease, Success};
 use crate::wire::scan::Reader;
 
 pub(super) fn lease(ok: Map<'_>) -> Result<Lease, String> {
@@ -26,21 +26,4 @@ pub(super) fn leases(ok: Map<'_>) -> Result<Success, String> {
     let [leases] = ok.pick(["leases"])?;
     let found = elements(leases)?.into_iter().map(|raw| lease(Map(raw)));
     found.collect::<Result<_, _>>().map(Success::Leases)
-}
-
-pub(super) fn resolved(ok: Map<'_>) -> Result<Success, String> {
-    let [state, reply] = ok.pick(["state", "reply"])?;
-    let resolved = match text(state)?.as_str() {
-        "executed" => {
-            let [ok, error] = Map(reply.present()?).pick(["ok", "error"])?;
-            Resolved::Executed(match error.raw {
-                Some(error) => Err(failure(error)?),
-                None => Ok(any_success(Map(ok.present()?))?),
-            })
-        }
-        "not_executed" => Resolved::NotExecuted,
-        "forgotten" => Resolved::Forgotten,
-        _ => return Err(state.must_be("a known state")),
-    };
-    Ok(Success::Resolved(Box::new(resolved)))
 }

@@ -1,0 +1,206 @@
+//! Reads and removes ranges of keys.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+
+use super::Data;
+use super::reply_size::{ENTRY_BYTES, answer_too_large, entry_bytes};
+use crate::kv::changes::Changes;
+use crate::kv::command::write::Scan;
+use crate::kv::item::Item;
+use crate::kv::keyed::small_bytes::SmallBytes;
+use crate::types::Index;
+use crate::wire::client::{ErrorCode, Failure, KeyRange, KeyValue, OpResult, Success};
+
+/// The most keys that are counted beyond the returned entries. This bounds the work for a page, and
+/// for a range within a transaction. Replicas must agree on it, so it must never change.
+pub(in crate::kv) const COUNTED: usize = 10_000;
+
+/// The most keys that one range delete, or one whole transaction, may remove. Nodes apply nothing
+/// else in the meantime. It must never change.
+pub(super) const REMOVED: usize = 10_000;
+
+/// The size limits of one page of results.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Page {
+    /// The maximum number of entries.
+    pub entries: usize,
+    /// The maximum size of keys and values, in bytes. A page with a single entry may exceed it.
+    pub bytes: usize,
+}
+
+/// The result of reading a range.
+#[derive(Debug, Default)]
+pub(in crate::kv) struct Scanned {
+    pub(in crate::kv) entries: Vec<KeyValue>,
+    pub(in crate::kv) count: u64,
+    pub(in crate::kv) more: bool,
+}
+
+impl Scanned {
+    /// Fills a page from `found`, which must be in the requested order. Also counts up to `counted`
+    /// entries beyond the page.
+    pub(in crate::kv) fn of<'a>(
+        mut found: impl Iterator<Item = (&'a [u8], &'a Item)>,
+        scan: &Scan,
+        page: Page,
+        counted: usize,
+    ) -> Self {
+        if scan.count_only {
+            return Self {
+                count: found.take(counted).fold(0, |sum, _| sum + 1),
+                ..Self::default()
+            };
+        }
+        let mut builder = PageBuilder::new(scan, page);
+        let more = found.any(|(key, item)| !builder.try_push(key, item));
+        let count = builder.entries.len() as u64;
+        let beyond = if more { 1 + found.take(counted).fold(0, |sum, _| sum + 1) } else { 0 };
+        Self { entries: builder.entries, count: count + beyond, more }
+    }
+}
+
+/// Collects entries until a page is full.
+struct PageBuilder {
+    entries: Vec<KeyValue>,
+    bytes: usize,
+    limit: usize,
+    most_bytes: usize,
+    keys_only: bool,
+}
+
+impl PageBuilder {
+    fn new(scan: &Scan, page: Page) -> Self {
+        let limit = match usize::try_from(scan.limit) {
+            Ok(0) | Err(_) => page.entries,
+            Ok(limit) => limit.min(page.entries),
+        };
+        let entries = Vec::new();
+        let bytes = 0;
+        Self { entries, bytes, limit, most_bytes: page.bytes, keys_only: scan.keys_only }
+    }
+
+    /// Adds an entry if it fits, and returns whether it did. The first entry always fits, so that
+    /// paging makes progress.
+    fn try_push(&mut self, key: &[u8], item: &Item) -> bool {
+        let value = if self.keys_only { 0 } else { item.value.len() };
+        self.bytes += key.len() + value + ENTRY_BYTES;
+        let is_full = self.bytes > self.most_bytes && !self.entries.is_empty();
+        if self.entries.len() == self.limit || is_full {
+            return false;
+        }
+        let entry = item.entry(Bytes::copy_from_slice(key));
+        let value = if self.keys_only { Bytes::new() } else { entry.value };
+        self.entries.push(KeyValue { value, ..entry });
+        true
+    }
+}
+
+impl Data {
+    /// Reads a page of a range, and counts up to `counted` keys beyond it.
+    pub(in crate::kv) fn scan(&self, scan: &Scan, page: Page, counted: usize) -> Scanned {
+        let start = &scan.keys.start()[..];
+        let end = scan.keys.end();
+        let end = end.as_deref();
+        let count =
+            |most: usize| self.map.slots_between(start, end).take(most).fold(0, |sum, _| sum + 1);
+        if scan.count_only {
+            return Scanned { count: count(counted), ..Scanned::default() };
+        }
+        let mut builder = PageBuilder::new(scan, page);
+        let more =
+            self.between(start, end, scan.reverse).any(|(key, item)| !builder.try_push(key, item));
+        let found = builder.entries.len();
+        let count = if more { count(found.saturating_add(counted)) } else { found as u64 };
+        Scanned { entries: builder.entries, count, more }
+    }
+
+    /// Reads a range up to its limit, with an exact count. Fails if `room` bytes end it earlier.
+    pub(super) fn whole_scan(&self, scan: &Scan, room: u64) -> Result<Scanned, Failure> {
+        let bytes = usize::try_from(room).unwrap_or(usize::MAX);
+        let found = self.scan(scan, Page { entries: usize::MAX, bytes }, usize::MAX);
+        if !found.more || found.entries.len() as u64 == scan.limit {
+            return Ok(found);
+        }
+        let message = format!(
+            "the range has {} keys, but the answer has room for {room} bytes: set a lower limit, \
+             or read it outside of a transaction",
+            found.count
+        );
+        Err(Failure::new(ErrorCode::TooLarge, message))
+    }
+
+    /// The keys of `[start, end)`, in order or backwards.
+    pub(super) fn between<'a>(
+        &'a self,
+        start: &'a [u8],
+        end: Option<&'a [u8]>,
+        reverse: bool,
+    ) -> Box<dyn Iterator<Item = (&'a SmallBytes, &'a Item)> + 'a> {
+        if reverse {
+            return Box::new(self.map.backwards(start, end));
+        }
+        let is_before_end = move |key: &SmallBytes| end.is_none_or(|end| **key < *end);
+        let found = self.from(Bound::Included(start));
+        Box::new(found.take_while(move |(key, _)| is_before_end(key)))
+    }
+
+    /// Removes the keys that were found in a range, as one change.
+    pub(super) fn delete_keys(
+        &mut self,
+        found: &[Bytes],
+        return_previous: bool,
+        room: u64,
+        index: Index,
+        changes: &mut Changes,
+    ) -> OpResult {
+        let previous = if return_previous { Some(self.entries(found, room)?) } else { None };
+        let revision = self.revision;
+        for key in found {
+            // Reset the revision, so that all keys are removed at the same one.
+            self.revision = revision;
+            self.remove(key, changes);
+        }
+        let deleted = found.len() as u64;
+        self.revision = revision + u64::from(deleted > 0);
+        Ok(Success::DeleteRange { revision: self.revision, index: index.0, deleted, previous })
+    }
+
+    /// Collects the keys of a range for removal. Fails if they and `used` others exceed `limit`.
+    pub(super) fn keys_of(
+        &self,
+        keys: &KeyRange,
+        limit: usize,
+        used: usize,
+    ) -> Result<Vec<Bytes>, Failure> {
+        let most = limit.saturating_sub(used);
+        let end = keys.end();
+        let found = self.map.keys_between(keys.start(), end.as_deref());
+        let found: Vec<Bytes> = found.take(most + 1).map(SmallBytes::bytes).collect();
+        if found.len() <= most {
+            return Ok(found);
+        }
+        let message = format!(
+            "the range has more than {most} keys, and at most {limit} are removed at once: remove a \
+             part at a time"
+        );
+        Err(Failure::new(ErrorCode::TooLarge, message))
+    }
+
+    /// Collects the entries of `keys`. Fails if they exceed `room` bytes.
+    fn entries(&self, keys: &[Bytes], room: u64) -> Result<Vec<KeyValue>, Failure> {
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        for key in keys {
+            let Some(item) = self.map.get(key) else { continue };
+            let entry = item.entry(key.clone());
+            bytes += entry_bytes(&entry);
+            if bytes > room {
+                return Err(answer_too_large(bytes, room));
+            }
+            entries.push(entry);
+        }
+        Ok(entries)
+    }
+}

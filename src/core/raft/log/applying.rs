@@ -1,0 +1,55 @@
+//! Hands committed entries to the state machine, and bounds how many bytes wait there.
+
+use std::collections::VecDeque;
+
+use crate::raft::effects::Apply;
+use crate::raft::node::Node;
+use crate::types::{Entry, Index, Moment};
+
+/// Tracks the entries that were handed to the state machine.
+#[derive(Debug)]
+#[cfg_attr(feature = "search", derive(Clone))]
+pub(in crate::raft) struct Applying {
+    pub(in crate::raft) handed: Index,
+    pub(in crate::raft) applied: Index,
+    pub(in crate::raft) outstanding: VecDeque<(Index, usize)>,
+    bytes: usize,
+}
+
+impl Applying {
+    /// For a state that has applied everything up to `index`, from a checkpoint or a snapshot.
+    pub(in crate::raft) fn at(index: Index) -> Self {
+        Self { handed: index, applied: index, outstanding: VecDeque::new(), bytes: 0 }
+    }
+}
+
+impl Node {
+    /// Hands out the entries that are committed and locally durable, up to `apply_bytes`.
+    pub(in crate::raft) fn apply(&mut self, now: Moment) -> Option<Apply> {
+        let to = self.commit.min(self.log.durable());
+        let room = self.config.apply_bytes.saturating_sub(self.applying.bytes);
+        if self.applying.handed >= to || room == 0 || self.awaits_state() || self.expects_state(now)
+        {
+            return None;
+        }
+        let entries = self.next_to_apply(now, to, room);
+        let last = entries.last()?.index;
+        let bytes = entries.iter().map(Entry::weight).sum();
+        self.applying.handed = last;
+        self.applying.bytes += bytes;
+        self.compaction.bytes += bytes;
+        self.applying.outstanding.push_back((last, bytes));
+        Some(Apply { entries, waiting: self.take_waiting(last) })
+    }
+
+    /// Records the applied index. This makes room for more entries and frees applied ones.
+    pub(in crate::raft) fn applied(&mut self, index: Index) {
+        assert!(index <= self.applying.handed, "applied {index} was never handed out");
+        self.applying.applied = self.applying.applied.max(index);
+        while self.applying.outstanding.front().is_some_and(|(last, _)| *last <= index) {
+            let (_, bytes) = self.applying.outstanding.pop_front().expect("just looked at");
+            self.applying.bytes -= bytes;
+        }
+        self.forget();
+    }
+}
