@@ -1,6 +1,6 @@
-//! Quorate: a fault-tolerant key-value store on Raft.
+//! Internal to Quorate: the library behind its binary.
 //!
-//! This package holds the command line ([`cli`]), and everything else that belongs to a process:
+//! This package holds the command line ([`cli`]), with everything that belongs to a process:
 //! signals, the logger and exit codes. It starts a node with `quorate-node`, from a [`config`] and
 //! the files of a [`store`]. Raft and the state machine are in `quorate-core`, and the actors that
 //! run them are in `quorate-actors`. Applications use `quorate-client` or `quorate-node`.
@@ -11,9 +11,6 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod cli;
-pub mod panics;
-pub mod signals;
-pub mod unfinished;
 
 pub use quorate_config as config;
 pub use quorate_node::process;

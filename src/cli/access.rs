@@ -12,8 +12,7 @@ use quorate_net::tls::{self, Files, Keyring, Pair, Role};
 use ureq::tls::{ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig, parse_pem};
 
 use super::args::{Command, Common, Trust};
-use super::connect::found_config;
-use super::connect::refusal::Refusal;
+use super::config_file::found_config;
 use super::output::{Failed, exit};
 use crate::config::Config;
 
@@ -195,31 +194,4 @@ pub(super) fn scheme(address: &str) -> &'static str {
         }
     };
     if encrypted { "https" } else { "http" }
-}
-
-/// Converts HTTP 401 and 403 to a failure. Retrying these, even on another node, cannot help.
-pub(super) fn refused(error: &ureq::Error) -> Option<Failed> {
-    let text = match error {
-        ureq::Error::StatusCode(401) => {
-            "the cluster asks for a token: --token-file FILE, or QUORATE_TOKEN_FILE"
-        }
-        ureq::Error::StatusCode(403) => {
-            "refused with HTTP 403 and no reason: is a proxy in the way?"
-        }
-        _ => &Refusal::of(error).filter(|refusal| refusal.status == 403)?.to_string(),
-    };
-    Some(Failed::new(exit::NOT_PERMITTED, "permission_denied", text))
-}
-
-/// Why a request over HTTP failed.
-pub(super) fn plain(error: &ureq::Error) -> String {
-    match error {
-        ureq::Error::Other(error) => error.to_string(),
-        ureq::Error::Io(error) => tls::plain(error),
-        ureq::Error::Rustls(error) => tls::plain(&std::io::Error::other(error.clone())),
-        ureq::Error::StatusCode(426) => {
-            "it takes encrypted connections only: name its CA with --ca or QUORATE_CA".to_owned()
-        }
-        _ => error.to_string(),
-    }
 }

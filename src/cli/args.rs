@@ -1,6 +1,6 @@
 //! The commands and their arguments. clap turns the doc comments into the help text.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
@@ -82,12 +82,6 @@ pub enum Format {
 }
 
 impl Common {
-    /// The file given with `--config`, or else the default one, which may not exist.
-    #[must_use]
-    pub fn config_file(&self) -> &Path {
-        self.config.as_deref().unwrap_or_else(|| super::connect::default_config())
-    }
-
     /// The name given with `--cluster`. An empty variable counts as unset.
     #[must_use]
     pub fn named_cluster(&self) -> Option<&str> {

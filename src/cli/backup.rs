@@ -17,9 +17,9 @@ use quorate_core::kv::{Outline, StateMachine};
 use serde_json::json;
 
 use self::spool::Spool;
-use super::access::{plain, refused};
 use super::args::{BackupCommand, Common};
 use super::connect::http_get;
+use super::connect::refusal::{plain, refused};
 use super::connect::sieve::Sieve;
 use super::out_file::OutFile;
 use super::output::{Failed, exit, print_line};

@@ -15,7 +15,7 @@ use rcgen::{
 };
 
 use super::args::{CertsCommand, Common, Validity};
-use super::connect::load;
+use super::config_file::load;
 use super::output::{Failed, exit, print_line};
 use crate::config::{Config, Node, host_fault};
 

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use super::access;
 use super::args::Common;
-use super::connect::{BUILT_IN_DATA, LOCAL_CONFIG, is_built_in, load};
+use super::config_file::{BUILT_IN_DATA, LOCAL_CONFIG, is_built_in, load};
 use super::output::{Failed, exit, print_line};
 use super::say::{Lines, say};
 use super::status::{admitted, ask_all, leader};
@@ -30,7 +30,7 @@ const STOP_TIME: Duration = Duration::from_secs(10);
 /// # Errors
 /// If a node cannot be started. If a node exits during startup, its exit code is passed on.
 pub async fn cluster(common: &Common) -> Result<(), Failed> {
-    let stop_requested = crate::signals::stop();
+    let stop_requested = super::signals::stop();
     let config = configuration(common)?;
     let mut ended = JoinSet::new();
     let mut pids = BTreeMap::new();

@@ -9,7 +9,7 @@ use quorate_node::tls::check_certificates;
 use serde_json::json;
 
 use super::args::{Common, ConfigCommand, InitArgs};
-use super::connect::{self, BUILT_IN_DATA, LOCAL_CONFIG};
+use super::config_file::{BUILT_IN_DATA, LOCAL_CONFIG, load_for};
 use super::output::{Failed, exit, print_line};
 use super::say::say;
 use crate::config::machines::{for_machines, is_local, normal_host};
@@ -36,7 +36,7 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
             }
         },
         ConfigCommand::Check => {
-            let (config, warnings) = connect::load_for(common, None)?;
+            let (config, warnings) = load_for(common, None)?;
             if common.json() {
                 let warnings: Vec<_> = warnings.iter().map(|it| redact(&it.to_string())).collect();
                 return print_line(json!({
@@ -55,7 +55,7 @@ pub fn config(common: &Common, command: &ConfigCommand) -> Result<(), Failed> {
             certificates.iter().try_for_each(print_line)
         }
         ConfigCommand::Print { origin } => {
-            let (config, warnings) = connect::load_for(common, None)?;
+            let (config, warnings) = load_for(common, None)?;
             warn(&warnings);
             let text = redact(&crate::config::print(&config, *origin));
             if !common.json() {

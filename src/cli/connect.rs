@@ -1,19 +1,18 @@
-//! Turns command-line arguments into endpoints, a configuration, clients, keys and values.
+//! Turns command-line arguments into endpoints, clients, keys and values.
 
-use std::io::{self, ErrorKind, Read};
-use std::path::Path;
+use std::io::{self, Read};
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_client::{Builder, Client, Security};
-use quorate_core::types::NodeId;
 use ureq::typestate::WithoutBody;
 use ureq::{Agent, RequestBuilder};
 
 use super::access;
 use super::args::{Common, Escapes};
+use super::config_file::{is_there, load};
 use super::output::{Failed, exit, unescape};
-use crate::config::{Config, Warning, address_of, shipped};
+use crate::config::address_of;
 
 pub(super) mod refusal;
 pub(super) mod short;
@@ -24,12 +23,6 @@ const DEFAULT_NAME: &str = "demo";
 
 /// The client addresses of the built-in configuration.
 const DEFAULT_ENDPOINTS: [&str; 3] = ["127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103"];
-/// The data directory of the built-in configuration, relative to the current directory.
-pub const BUILT_IN_DATA: &str = "quorate-data";
-/// The configuration file in the current directory.
-pub(super) const LOCAL_CONFIG: &str = "config.toml";
-/// The configuration file of an installed node.
-const SYSTEM_CONFIG: &str = "/etc/quorate/config.toml";
 /// The most that `limits.value_bytes` can be set to.
 const LONGEST_VALUE_BYTES: u64 = 64 << 20;
 
@@ -138,67 +131,6 @@ pub fn addresses(place: &str, written: &[String]) -> Result<Vec<String>, Failed>
 fn bare(address: &str) -> (bool, &str) {
     let found = ["https://", "wss://"].iter().find_map(|scheme| address.strip_prefix(scheme));
     (found.is_some(), found.map_or(address, |address| address.trim_end_matches('/')))
-}
-
-/// Checks that the file given with `--config` exists. Otherwise a client would fall back to the
-/// default addresses, which may belong to another cluster. With `--endpoints` no file is needed.
-///
-/// # Errors
-/// Exit code 78 if the file is missing.
-pub fn require_named_config(common: &Common) -> Result<(), Failed> {
-    match &common.config {
-        Some(file) if common.endpoints.is_empty() && !file.exists() => load(common).map(drop),
-        Some(_) | None => Ok(()),
-    }
-}
-
-/// The configuration, if it exists and is valid.
-pub fn found_config(common: &Common) -> Option<Config> {
-    (is_built_in(common) || is_there(common.config_file())).then(|| load(common).ok())?
-}
-
-/// The file to read if none is named. A cluster in the current directory comes first, so that
-/// commands meant for a demo never reach the installed cluster.
-pub(super) fn default_config() -> &'static Path {
-    let local = Path::new(LOCAL_CONFIG);
-    let system = Path::new(SYSTEM_CONFIG);
-    let has_local_cluster = is_there(local) || Path::new(BUILT_IN_DATA).is_dir();
-    if !has_local_cluster && is_there(system) { system } else { local }
-}
-
-/// Whether the path exists. Inaccessible paths and dangling links count as existing.
-fn is_there(file: &Path) -> bool {
-    !file.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound)
-}
-
-/// Loads the configuration for a client. Warnings are dropped, since they only concern nodes.
-///
-/// # Errors
-/// If the configuration is invalid. The message lists every problem.
-pub fn load(common: &Common) -> Result<Config, Failed> {
-    load_for(common, None).map(|(config, _)| config)
-}
-
-/// Loads the configuration and its warnings. `node` is the node this process runs, if any.
-///
-/// # Errors
-/// The same as [`load`].
-pub fn load_for(common: &Common, node: Option<NodeId>) -> Result<(Config, Vec<Warning>), Failed> {
-    let loaded = crate::config::environment().and_then(|env| {
-        if is_built_in(common) {
-            let name = "the built-in configuration";
-            let text = shipped(BUILT_IN_DATA);
-            return Config::parse(name, &text, Path::new(""), &env, &common.set, node);
-        }
-        Config::load(common.config_file(), &env, &common.set, node)
-    });
-    loaded.map_err(|errors| Failed::new(exit::CONFIG, "config", errors.to_string()))
-}
-
-/// Whether the built-in configuration applies: there is no file, and its data directory exists.
-#[must_use]
-pub fn is_built_in(common: &Common) -> bool {
-    common.config.is_none() && !is_there(common.config_file()) && Path::new(BUILT_IN_DATA).is_dir()
 }
 
 /// A client builder with this process's TLS settings and token.

@@ -8,7 +8,7 @@ use quorate_core::kv::StateMachine;
 use quorate_core::raft::Boot;
 use quorate_core::store::StoreError;
 use quorate_core::types::{Index, Position};
-use quorate_core::wal::{Identity, Options, Recovered};
+use quorate_core::wal::{Identity, Recovered};
 use quorate_node::boot::is_lost;
 use serde_json::json;
 
@@ -45,11 +45,9 @@ pub fn directory(common: &Common, path: &Path) -> Result<(), Failed> {
         data.cluster(),
         data.cluster_id()
     ))?;
-    let identity = Identity { cluster: data.cluster_id(), node, incarnation };
-    let options = Options { segment_bytes: 64 << 20, preallocate_bytes: 1 << 20, identity };
     let had_log = logs::kept_in(path).is_some();
     let mut boot = Boot::default();
-    match inspect_log(path, options)? {
+    match inspect_log(path, data.log_owner())? {
         Ok(found) => {
             let torn = found.torn.map_or(String::new(), |torn| {
                 format!(
@@ -127,15 +125,15 @@ fn disk_error(error: &dyn std::fmt::Display) -> Failed {
 }
 
 /// Reads the log; the inner error describes damage. A sled log is copied before it is opened.
-fn inspect_log(path: &Path, options: Options) -> Result<Result<Recovered, StoreError>, Failed> {
+fn inspect_log(path: &Path, owner: Identity) -> Result<Result<Recovered, StoreError>, Failed> {
     let home = logs::kept_in(path);
     let found = match home {
         None => Ok(Recovered::default()),
         Some("sled") => {
             let copied = Copied::of(path, "log").map_err(|error| disk_error(&error))?;
-            logs::inspect(copied.path(), options)
+            logs::inspect(copied.path(), owner)
         }
-        Some(_) => logs::inspect(path, options),
+        Some(_) => logs::inspect(path, owner),
     };
     match found {
         Err(error @ StoreError::Io { .. }) => Err(disk_error(&error)),

@@ -14,11 +14,12 @@ use quorate_core::wire::client::{Admin, MemberInfo, Op, Success};
 use serde_json::json;
 
 use super::args::{AddArgs, Common, LeaderCommand, MemberCommand, ReplaceArgs};
+use super::config_file::load;
 use super::connect::sieve::Sieve;
-use super::connect::{client, load, short};
+use super::connect::{client, short};
 use super::output::{Failed, exit, print_line};
 use super::say::{ask, say};
-use super::status::{Answer, Survey, ask_all, leader};
+use super::status::{Answer, Survey, ask_all, leader, sift};
 
 /// Runs `quorate members`.
 ///
@@ -307,7 +308,7 @@ pub async fn leadership(common: &Common, command: Option<&LeaderCommand>) -> Res
         let started = Instant::now();
         while started.elapsed() < timeout {
             let mut answers = ask_all(&sieve.endpoints, timeout).await;
-            sieve.sift(&mut answers)?;
+            sift(&mut sieve, &mut answers)?;
             if leader(&answers).is_some_and(|status| to.0 == 0 || status.node == to.0) {
                 return print_leader(common, &answers);
             }
@@ -315,7 +316,7 @@ pub async fn leadership(common: &Common, command: Option<&LeaderCommand>) -> Res
         }
     }
     let mut answers = ask_all(&sieve.endpoints, timeout).await;
-    sieve.sift(&mut answers)?;
+    sift(&mut sieve, &mut answers)?;
     print_leader(common, &answers)
 }
 

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::{Builder, NamedTempFile};
 
-use crate::unfinished::Unfinished;
+use super::unfinished::Unfinished;
 
 /// The most symbolic links that Linux follows in one path (path_resolution(7)).
 const LINKS: usize = 40;

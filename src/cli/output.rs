@@ -5,8 +5,8 @@ use std::io::{self, IsTerminal, Write};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use quorate_core::wire::client::Success;
-use quorate_core::wire::client::{ErrorCode, KeyValue, Leader};
+use comfy_table::{Table, presets::NOTHING};
+use quorate_core::wire::client::{ErrorCode, KeyValue, Leader, Success};
 use quorate_net::secrets::redact;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::{Map, Value, json};
@@ -286,7 +286,7 @@ pub fn print_list<T>(
     in_words: impl Fn(&T) -> String,
 ) -> Result<(), Failed> {
     if !common.json() && common.output == Format::Table {
-        return super::table::print(&all.iter().map(as_json).collect::<Vec<_>>());
+        return print_table(&all.iter().map(as_json).collect::<Vec<_>>());
     }
     if !common.json() {
         return all.iter().try_for_each(|one| print_line(in_words(one)));
@@ -342,6 +342,40 @@ pub fn entry_json(entry: &KeyValue) -> Map<String, Value> {
     let lease = if entry.lease == 0 { Value::Null } else { entry.lease.into() };
     map.insert("lease".into(), lease);
     map
+}
+
+/// The columns of a table that come first, in this order.
+const FIRST_COLUMNS: [&str; 7] =
+    ["step", "name", "kind", "key", "key_base64", "value", "value_base64"];
+
+/// `-o table`: prints a row for each object, under a heading; nothing for an empty list.
+pub(super) fn print_table(rows: &[Value]) -> Result<(), Failed> {
+    let names = rows.iter().filter_map(Value::as_object).flat_map(|row| row.keys());
+    let mut columns: Vec<&str> = names.map(String::as_str).collect();
+    let rank = |name: &str| {
+        FIRST_COLUMNS.iter().position(|first| *first == name).unwrap_or(FIRST_COLUMNS.len())
+    };
+    columns.sort_by_key(|name| (rank(name), *name));
+    columns.dedup();
+    if columns.is_empty() {
+        return Ok(());
+    }
+    let mut table = Table::new();
+    table.load_preset(NOTHING).set_header(columns.iter().map(|name| name.to_uppercase()));
+    for row in rows {
+        table.add_row(columns.iter().map(|name| cell(&row[*name])));
+    }
+    print_line(table.trim_fmt())
+}
+
+fn cell(value: &Value) -> String {
+    match value {
+        Value::Null => "-".to_owned(),
+        Value::String(text) => escape(text.as_bytes()),
+        Value::Array(items) => items.iter().map(cell).collect::<Vec<_>>().join(" "),
+        Value::Object(fields) if fields.len() == 1 => fields.values().map(cell).collect(),
+        other => escape(other.to_string().as_bytes()),
+    }
 }
 
 #[cfg(test)]

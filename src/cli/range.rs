@@ -12,7 +12,8 @@ use super::args::{Common, DelArgs, Format, Freshness, ListArgs, RangeArgs};
 use super::connect::{key, short};
 use super::members::confirm;
 use super::output::{
-    Failed, entry_json, escape, exit, insert_bytes, is_read, print_line, unread_is_fine,
+    Failed, entry_json, escape, exit, insert_bytes, is_read, print_line, print_table,
+    unread_is_fine,
 };
 use super::say::say;
 
@@ -173,7 +174,7 @@ fn print_entries(common: &Common, args: &RangeArgs, entries: &[KeyValue]) -> Res
     }
     if common.output == Format::Table {
         let rows: Vec<Value> = entries.iter().map(|entry| entry_value(entry, args.keys)).collect();
-        return super::table::print(&rows);
+        return print_table(&rows);
     }
     print_lines(entries, args.keys, common.output == Format::Raw)
 }

@@ -4,7 +4,7 @@ use quorate_core::kv::StateMachine;
 use quorate_core::kv::backup::Head;
 use quorate_core::raft::Boot;
 use quorate_core::types::{Index, Position};
-use quorate_core::wal::{Identity, Options, Recovered};
+use quorate_core::wal::Recovered;
 
 use super::args::{Common, RecoverArgs};
 use super::backup::{begin, line, write};
@@ -22,16 +22,7 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     let data = DataDir::look(&args.from)
         .map_err(|error| Failed::new(error.exit_code(), "data_directory", error.to_string()))?;
     let out = begin(&args.out)?;
-    let options = Options {
-        segment_bytes: 64 << 20,
-        preallocate_bytes: 1 << 20,
-        identity: Identity {
-            cluster: data.cluster_id(),
-            node: data.node(),
-            incarnation: data.incarnation(),
-        },
-    };
-    let found = logs::inspect(&args.from, options);
+    let found = logs::inspect(&args.from, data.log_owner());
     let found = found.map_err(|error| {
         Failed::new(exit::DAMAGED, "damaged", format!("damaged data: {error}. Nothing was written"))
     })?;

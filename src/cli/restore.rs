@@ -8,13 +8,13 @@ use quorate_core::kv::{Jump, Outline, first_revision, longest_jump};
 use quorate_core::levels::V0_4;
 use quorate_core::store::StoreError;
 use quorate_core::types::{ClusterId, HardState, NodeId};
-use quorate_core::wal::{Identity, Keep, Options};
+use quorate_core::wal::Keep;
 use quorate_node::founding::lock_if_unused;
 use quorate_node::settings::{cluster_id, membership};
 
 use super::args::{Common, RestoreArgs};
 use super::backup::verified::Verified;
-use super::connect::load;
+use super::config_file::load;
 use super::output::{Failed, exit, print_line, warn};
 use crate::config::{Config, Node};
 use crate::store::checkpoint::SledCheckpoints;
@@ -34,7 +34,7 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
     let mut nodes = targets(&config, args.id)?;
     let again = nodes.iter().any(|node| restoring::is_marked(&node.data_dir));
     if !again {
-        nodes.iter().try_for_each(|node| must_be_free(&config, node))?;
+        nodes.iter().try_for_each(|node| must_be_free(node))?;
     }
     let first_dir = nodes.first().map_or(Path::new("."), |node| &node.data_dir);
     let (backup, state) = Verified::read(common, &args.file, first_dir)?;
@@ -51,7 +51,7 @@ pub fn restore(common: &Common, args: &RestoreArgs) -> Result<(), Failed> {
             let is_free = restoring::is_free(&node.data_dir).unwrap_or(false);
             is_free || !DataDir::is_of(&node.data_dir, &wanted(&config, node, cluster))
         });
-        nodes.iter().try_for_each(|node| must_be_free(&config, node))?;
+        nodes.iter().try_for_each(|node| must_be_free(node))?;
     }
     if !nodes.is_empty() {
         fill_all(&config, &nodes, cluster, backup, &state)?;
@@ -104,11 +104,11 @@ fn targets(config: &Config, id: Option<u64>) -> Result<Vec<&Node>, Failed> {
     Ok(vec![node.map_err(|text| Failed::new(exit::USAGE, "no_such_node", text))?])
 }
 
-fn must_be_free(config: &Config, node: &Node) -> Result<(), Failed> {
+fn must_be_free(node: &Node) -> Result<(), Failed> {
     let dir = &node.data_dir;
     match restoring::is_free(dir) {
         Ok(true) => Ok(()),
-        Ok(false) if lock_if_unused(config, node).is_some() => Ok(()),
+        Ok(false) if lock_if_unused(node).is_some() => Ok(()),
         Ok(false) => Err(refused(&DataDirError::NotEmpty { path: dir.display().to_string() })),
         Err(error) => Err(Failed::file(&dir.to_string_lossy(), &error)),
     }
@@ -141,14 +141,14 @@ fn fill_all(
     state: &Outline,
 ) -> Result<(), Failed> {
     for node in nodes {
-        if let Some(_lock) = lock_if_unused(config, node) {
+        if let Some(_lock) = lock_if_unused(node) {
             restoring::mark_as_free(&node.data_dir).map_err(|error| nothing_restored(&error))?;
         }
     }
     let dirs: Vec<&Path> = nodes.iter().map(|node| node.data_dir.as_path()).collect();
     let restoring = Restoring::begin(&dirs).map_err(|error| refused(&error))?;
     for node in nodes {
-        let data = restoring.open(&node.data_dir, &wanted(config, node, cluster));
+        let data = DataDir::open_for(&restoring, &node.data_dir, &wanted(config, node, cluster));
         fill(config, node, data.map_err(|error| refused(&error))?, &backup, state)?;
     }
     // Freeing a large spool is slow. Do it first, so that the command exits right after it finishes
@@ -175,15 +175,7 @@ fn fill(
         .map_err(|error| nothing_restored(&error))?;
     let state_bytes = state.summary().state_bytes;
     backup.with_keys(|keys| checkpoints.fill(state.records(keys), state_bytes).map_err(disk))?;
-    let options = Options {
-        segment_bytes: config.storage.segment_bytes,
-        preallocate_bytes: config.storage.preallocate_bytes,
-        identity: Identity {
-            cluster: data.cluster_id(),
-            node: node.id,
-            incarnation: data.incarnation(),
-        },
-    };
+    let options = config.storage.log_options(data.log_owner());
     let begin = || {
         let (mut log, _) = logs::open(dir, &config.storage.log, options, Keep::ALL)?;
         log.reset(state.position())?;

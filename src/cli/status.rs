@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::args::Common;
 use super::connect::client;
+use super::connect::sieve::Sieve;
 use super::output::{Failed, exit, is_read, print_line};
 
 mod distance;
@@ -56,6 +57,21 @@ pub fn admitted(answers: &[Answer]) -> Result<(), Failed> {
     }
     let text = "the nodes run, and ask for a token: --token-file FILE, or QUORATE_TOKEN_FILE";
     Err(Failed::new(exit::NOT_PERMITTED, ErrorCode::Unauthenticated.as_str(), text))
+}
+
+/// Replaces the reports of other clusters' nodes with the reason.
+pub(in crate::cli) fn sift(sieve: &mut Sieve, answers: &mut [Answer]) -> Result<(), Failed> {
+    for Answer { address, status, .. } in answers.iter() {
+        status.iter().for_each(|status| sieve.hear(address, &status.cluster));
+    }
+    for answer in answers {
+        if let Ok(status) = &answer.status
+            && let Err(reason) = sieve.admit(&answer.address, &status.cluster)?
+        {
+            answer.status = Err(reason);
+        }
+    }
+    Ok(())
 }
 
 /// Requests the status from all addresses concurrently.

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::args::{Common, Format, TxnArgs};
 use super::connect::{read_bounded, short};
-use super::output::{Failed, entry_json, exit, print_bytes, print_line};
+use super::output::{Failed, entry_json, exit, print_bytes, print_line, print_table};
 use super::records::without_at;
 
 /// The most input to read. This exceeds any transaction that a node accepts.
@@ -46,7 +46,7 @@ pub async fn txn(common: &Common, args: &TxnArgs) -> Result<(), Failed> {
             "results": result.results.iter().map(result_json).collect::<Vec<_>>(),
         }))?;
     } else if common.output == Format::Table {
-        super::table::print(&rows("", &result.results))?;
+        print_table(&rows("", &result.results))?;
     } else {
         result.results.iter().try_for_each(print_result)?;
     }

@@ -138,3 +138,8 @@ reading! {
     tokens: Success::Tokens(tokens) => tokens, quorate_core::wire::client::Tokens;
     members: Success::Members(members) => members, Vec<quorate_core::wire::client::MemberInfo>;
 }
+
+/// Estimates an entry's memory, including its share of the reply buffer that it points into.
+pub(crate) fn memory_of(entry: &KeyValue) -> usize {
+    2 * size_of::<KeyValue>() + entry.key.len() + entry.value.len()
+}

@@ -293,7 +293,8 @@ impl Builder {
     /// Starts the client's task and returns at once. Calls wait until the client is connected.
     ///
     /// # Errors
-    /// If there is no valid endpoint, the cluster's name is invalid, or a certificate or token file cannot be used.
+    /// If there is no valid endpoint, the cluster's name is invalid, or a certificate or token file
+    /// cannot be used.
     ///
     /// # Panics
     /// See [`Builder::connect`].

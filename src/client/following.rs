@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_core::wire::client::{Event, EventKind, Events, KeyRange, KeyValue, Watch};
 
-use crate::store::watched;
-use crate::watching::Watching;
+use crate::watching::{Watching, watched};
 use crate::{Client, Error};
 
 pub(crate) type Entries = BTreeMap<Bytes, KeyValue>;

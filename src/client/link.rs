@@ -7,15 +7,14 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use quorate_core::client::{Dial, Verdict};
 use quorate_core::wire::client::{
-    Decoded, Hello, Introduction, Limits, Op, Replies, Request, Requests, Success, decode_success,
-    encode_answer, encode_request,
+    Hello, Introduction, Op, Replies, Success, decode_success, encode_answer, encode_request,
 };
 use quorate_net::tls::Security;
 
 use crate::admission::Admission;
 use crate::early_hello::EarlyHello;
 use crate::socket::{Event, Socket};
-use crate::token_file::TokenFile;
+use crate::token_file::{TokenFile, hello_in};
 
 /// What a client needs to be accepted by a node, and to accept the node.
 #[derive(Clone, Debug)]
@@ -198,13 +197,6 @@ impl Link {
     pub(crate) async fn close(self) {
         self.socket.close().await;
     }
-}
-
-/// The `hello` that a message begins with.
-pub(crate) fn hello_in(message: &Bytes) -> Option<Hello> {
-    let first = Requests::new(message, &Limits::default()).next()?.ok()?;
-    let Decoded::Request(Request { op: Op::Hello(hello), .. }) = first else { return None };
-    Some(hello)
 }
 
 /// Explains why the core leaves a node: because of the message just received, or else a timer.

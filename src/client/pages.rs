@@ -6,7 +6,8 @@ use bytes::Bytes;
 use quorate_core::types::StoreId;
 use quorate_core::wire::client::{Consistency, ErrorCode, KeyValue, Range, Watch};
 
-use crate::store::watched;
+use crate::answers::memory_of;
+use crate::watching::watched;
 use crate::{Client, Error, Found};
 
 /// How many bytes [`Client::pages`] reads before it hands out the first page.
@@ -198,11 +199,6 @@ pub(crate) fn not_before(mut range: Range, revision: u64) -> Range {
         range.min_revision = range.min_revision.max(revision);
     }
     range
-}
-
-/// Estimates an entry's memory, including its share of the reply buffer that it points into.
-pub(crate) fn memory_of(entry: &KeyValue) -> usize {
-    2 * size_of::<KeyValue>() + entry.key.len() + entry.value.len()
 }
 
 /// Whether the revision is not kept, or the node keeps no history at all.

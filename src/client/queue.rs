@@ -8,8 +8,8 @@ use quorate_core::wire::client::{KeyRange, KeyValue, Range, Watch};
 use crate::held::{Held, LockError};
 use crate::pages::Pages;
 use crate::runtime::sleep;
-use crate::store::watched;
 use crate::waiting::{Limit, PAUSE, is_temporary};
+use crate::watching::watched;
 use crate::{Client, Committed, Error, Event, EventKind, Lease, Txn};
 
 /// The number of digits of an item's number in its key, enough for any `i64`.

@@ -10,12 +10,12 @@ use bytes::Bytes;
 use futures_util::Stream;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt, try_unfold};
 use quorate_core::wire::client::{
-    Delete, Expect, Get, KeyRange, KeyValue, LeaseOp, Op, Put, Range, Transaction, Watch, Watched,
+    Delete, Expect, Get, KeyRange, KeyValue, LeaseOp, Op, Put, Range, Transaction, Watch,
 };
 
 use crate::following::Following;
 use crate::pages::Pages;
-use crate::watching::Watching;
+use crate::watching::{Watching, watched};
 use crate::{Client, Committed, Error, Swapped, answers};
 
 /// The key-value interface that suits most programs. Get one from [`Client::store`]; it shares the
@@ -262,14 +262,6 @@ impl Store {
     /// See [`Client::call`].
     pub async fn follow(&self, keys: impl Into<KeyRange>) -> Result<Following, Error> {
         Following::begin(self.client.clone(), keys.into()).await
-    }
-}
-
-/// Converts a range to the form that a watch takes.
-pub(crate) fn watched(keys: KeyRange) -> Watched {
-    match keys {
-        KeyRange::Prefix(prefix) => Watched::Prefix(prefix),
-        KeyRange::Between { start, end } => Watched::Range { start, end },
     }
 }
 

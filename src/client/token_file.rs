@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::wire::client::{
-    ErrorCode, Failure, Hello, MAX_DEPTH, Op, RawReply, Replies, encode_answer, encode_request,
+    Decoded, ErrorCode, Failure, Hello, Limits, MAX_DEPTH, Op, RawReply, Replies, Request,
+    Requests, encode_answer, encode_request,
 };
 use quorate_core::wire::scan::value_len;
 use quorate_net::secrets;
 
 use crate::Error;
-use crate::link::hello_in;
 
 /// The most bytes to read, far more than any token needs.
 const LONGEST_BYTES: u64 = 64 << 10;
@@ -121,4 +121,11 @@ fn read(path: &Path) -> Result<String, String> {
         .and_then(|file| file.take(LONGEST_BYTES).read_to_string(&mut text))
         .map_err(|error| unusable(&error.to_string()))?;
     secrets::token_of_file(&text).map(str::to_owned).map_err(unusable)
+}
+
+/// The `hello` that a message begins with.
+pub(crate) fn hello_in(message: &Bytes) -> Option<Hello> {
+    let first = Requests::new(message, &Limits::default()).next()?.ok()?;
+    let Decoded::Request(Request { op: Op::Hello(hello), .. }) = first else { return None };
+    Some(hello)
 }

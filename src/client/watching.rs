@@ -13,15 +13,15 @@ use futures_util::Stream;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use quorate_core::client::{Config, Watcher, WatcherAction};
 use quorate_core::types::Moment;
-use quorate_core::wire::client::{Begin, Events};
+use quorate_core::wire::client::{Begin, Events, KeyRange, Watched};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::Error;
+use crate::answers::memory_of;
 use crate::driver::sleep_until;
 use crate::error::stopped;
 use crate::link::{Credentials, Link, reason_to_leave};
-use crate::pages::memory_of;
 use crate::runtime::{self, timeout};
 use crate::socket::Event;
 
@@ -329,5 +329,13 @@ impl Driver {
             Some(to) => drop(to.send(Err(error))),
             None => drop(runtime::spawn(async move { listener.events.send(Err(error)).await })),
         }
+    }
+}
+
+/// Converts a range to the form that a watch takes.
+pub(crate) fn watched(keys: KeyRange) -> Watched {
+    match keys {
+        KeyRange::Prefix(prefix) => Watched::Prefix(prefix),
+        KeyRange::Between { start, end } => Watched::Range { start, end },
     }
 }

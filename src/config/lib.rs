@@ -1,4 +1,5 @@
-//! The configuration. Flags override the environment, which overrides the file and the defaults.
+//! Internal to Quorate: its configuration. Flags override the environment, which overrides the file
+//! and the defaults.
 //!
 //! All nodes use the same file, and `--id` selects one of its nodes. All errors are reported
 //! together, each with its location, its cause and a fix. One table ([`keys`]) lists every key with
@@ -17,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use quorate_core::types::NodeId;
+use quorate_core::wal;
 
 mod check;
 mod defaults;
@@ -197,6 +199,15 @@ impl std::fmt::Debug for Config {
     }
 }
 
+impl Storage {
+    /// The options with which the log of `owner` is opened for writing.
+    #[must_use]
+    pub fn log_options(&self, owner: wal::Identity) -> wal::Options {
+        let Self { segment_bytes, preallocate_bytes, .. } = *self;
+        wal::Options { segment_bytes, preallocate_bytes, identity: owner }
+    }
+}
+
 impl Config {
     /// Reads a file, then the environment (`QUORATE__SECTION__KEY`, and `QUORATE_NODE_*` for
     /// the node that runs), then flags.
@@ -228,7 +239,7 @@ impl Config {
         node: Option<NodeId>,
     ) -> Result<(Self, Vec<Warning>), ConfigErrors> {
         let source = Source { name, text };
-        if let Some(problem) = secrets::unquotable(&source) {
+        if let Some(problem) = source.unquotable() {
             return Err(ConfigErrors { file: name.to_owned(), problems: vec![problem] });
         }
         let mut read = RawConfig::default();

@@ -93,6 +93,27 @@ impl Source<'_> {
             help: Some(help),
         }
     }
+
+    /// The only problem to report if the file may hold a secret, so that its lines must not be quoted.
+    pub(super) fn unquotable(&self) -> Option<Problem> {
+        let text = self.text;
+        let is_comment =
+            |at: &usize| text[..*at].rsplit('\n').next().is_some_and(|it| it.contains('#'));
+        let mut keys = text.match_indices("PRIVATE KEY").map(|(at, _)| at);
+        if let Some(at) = keys.find(|at| !is_comment(at)) {
+            let help = "keep the key in a file of its own, and name that file in the configuration";
+            return Some(self.with_help(
+                &(at..at),
+                "holds a private key".to_owned(),
+                help.to_owned(),
+            ));
+        }
+        let has_sections = text.contains('[') || text.contains("cluster");
+        (!has_sections && text.parse::<toml::Table>().is_err()).then(|| {
+            let help = "is it the right file? `quorate config init` writes one";
+            self.with_help(&(0..0), "not TOML, and without [cluster]".to_owned(), help.to_owned())
+        })
+    }
 }
 
 impl fmt::Display for Problem {

@@ -5,8 +5,6 @@ use std::path::Path;
 
 use quorate_net::secrets::is_base64;
 
-use super::report::{Problem, Source};
-
 const SHORTEST_BYTES: usize = 32;
 pub(super) const HIDDEN: &str = "<not shown>";
 
@@ -51,25 +49,4 @@ pub(super) fn quotable(line: &str) -> String {
     let words = line.split(|letter| !u8::try_from(letter).is_ok_and(is_base64));
     let random = words.filter(|word| word.len() >= SHORTEST_BYTES);
     random.fold(line.clone(), |line, word| line.replace(word, HIDDEN))
-}
-
-/// The only problem to report if the file may hold a secret, so that its lines must not be quoted.
-pub(super) fn unquotable(source: &Source<'_>) -> Option<Problem> {
-    let text = source.text;
-    let is_comment =
-        |at: &usize| text[..*at].rsplit('\n').next().is_some_and(|it| it.contains('#'));
-    let mut keys = text.match_indices("PRIVATE KEY").map(|(at, _)| at);
-    if let Some(at) = keys.find(|at| !is_comment(at)) {
-        let help = "keep the key in a file of its own, and name that file in the configuration";
-        return Some(source.with_help(
-            &(at..at),
-            "holds a private key".to_owned(),
-            help.to_owned(),
-        ));
-    }
-    let has_sections = text.contains('[') || text.contains("cluster");
-    (!has_sections && text.parse::<toml::Table>().is_err()).then(|| {
-        let help = "is it the right file? `quorate config init` writes one";
-        source.with_help(&(0..0), "not TOML, and without [cluster]".to_owned(), help.to_owned())
-    })
 }

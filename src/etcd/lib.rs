@@ -1,4 +1,4 @@
-//! Translates etcd's version 3 API into Quorate's commands and reads, and their results back.
+//! Internal to Quorate: translates etcd's version 3 API into commands and reads, and results back.
 //!
 //! The crate does no I/O and knows no transport. A call is an `async fn` over a [`Store`], because
 //! some requests take several reads. It needs no runtime: with a store that answers at once, it

@@ -1,4 +1,4 @@
-//! Connections to nodes, used by other nodes and by `quorate-client`.
+//! Internal to Quorate: connections to nodes, used by other nodes and by `quorate-client`.
 //!
 //! A host name may have several addresses of which only one works: the others may be firewalled, or
 //! belong to machines that are gone. tokio tries the next address only after the previous one has

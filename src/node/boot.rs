@@ -10,7 +10,7 @@ use quorate_core::kv::StateMachine;
 use quorate_core::raft::Boot;
 use quorate_core::store::{LogStore, StoreError};
 use quorate_core::types::{ClusterId, Index, Membership, NodeId};
-use quorate_core::wal::{Identity, Keep, Options, Recovered};
+use quorate_core::wal::{Identity, Keep, Recovered};
 use quorate_store::aside::{self, Opened};
 use quorate_store::checkpoint::{CheckpointError, SledCheckpoints};
 use quorate_store::data_dir::{DataDir, Wanted, refuse_unfinished};
@@ -119,8 +119,7 @@ fn recover(
     keep: Keep,
 ) -> Result<(Box<dyn LogStore>, Boot), Error> {
     let started = Instant::now();
-    let identity =
-        Identity { cluster: data.cluster_id(), node: node.id, incarnation: data.incarnation() };
+    let identity = data.log_owner();
     // A joining node may have an empty log, but a missing log means that data was lost.
     let had_log = logs::kept_in(&node.data_dir).is_some();
     if is_lost(data, had_log, false) {
@@ -184,11 +183,7 @@ fn open_log(
         );
         return Err(Error::config(text));
     }
-    let options = Options {
-        segment_bytes: config.storage.segment_bytes,
-        preallocate_bytes: config.storage.preallocate_bytes,
-        identity,
-    };
+    let options = config.storage.log_options(identity);
     logs::open(&node.data_dir, wanted, options, keep).map_err(|error| damaged(node, &error))
 }
 

@@ -10,7 +10,6 @@ use quorate_actors::shared::first_start::FirstStart;
 use quorate_config::{Config, Node};
 use quorate_core::founding::{FIRST_TERM, Founding, founders};
 use quorate_core::types::Index;
-use quorate_core::wal::{Identity, Options};
 use quorate_store::data_dir::DataDir;
 use quorate_store::first_start::FirstStartFile;
 use quorate_store::logs;
@@ -44,7 +43,7 @@ pub fn discard_unused(config: &Config, node: &Node, join: &[String]) -> Result<(
     let Ok(data) = DataDir::look(&node.data_dir) else { return Ok(()) };
     let joins = !join.is_empty() || !config.cluster.join.is_empty();
     let differs = data.cluster_id() != cluster_id(&config.cluster.name, &membership(config));
-    if (joins || differs) && data.node() == node.id && is_unused(config, node, &data) {
+    if (joins || differs) && data.node() == node.id && is_unused(node, &data) {
         log::info!("node: the earlier first start stored no data; this one starts afresh");
         data.discard().map_err(|error| failed(node, &error))?;
     }
@@ -53,32 +52,23 @@ pub fn discard_unused(config: &Config, node: &Node, join: &[String]) -> Result<(
 
 /// Locks the node's directory if it holds nothing but the files of an unfinished first start.
 #[must_use]
-pub fn lock_if_unused(config: &Config, node: &Node) -> Option<DataDir> {
+pub fn lock_if_unused(node: &Node) -> Option<DataDir> {
     if !FirstStartFile::of(&node.data_dir).exists() {
         return None;
     }
     let data = DataDir::look(&node.data_dir).ok()?;
     let is_ours = |entry: DirEntry| OWN_FILES.iter().any(|name| entry.file_name() == *name);
     let has_only_ours = node.data_dir.read_dir().ok()?.all(|entry| entry.is_ok_and(is_ours));
-    (has_only_ours && data.node() == node.id && is_unused(config, node, &data)).then_some(data)
+    (has_only_ours && data.node() == node.id && is_unused(node, &data)).then_some(data)
 }
 
 /// Checks in the log that the node never took part in a cluster. The first-start file does not
 /// prove that, because an older version may have run here since it was written.
-fn is_unused(config: &Config, node: &Node, data: &DataDir) -> bool {
+fn is_unused(node: &Node, data: &DataDir) -> bool {
     if !data.initialized() {
         return true;
     }
-    let options = Options {
-        segment_bytes: config.storage.segment_bytes,
-        preallocate_bytes: config.storage.preallocate_bytes,
-        identity: Identity {
-            cluster: data.cluster_id(),
-            node: node.id,
-            incarnation: data.incarnation(),
-        },
-    };
-    logs::inspect(&node.data_dir, options)
+    logs::inspect(&node.data_dir, data.log_owner())
         .is_ok_and(|log| log.hard_state.term == FIRST_TERM && log.base.index == Index(0))
 }
 

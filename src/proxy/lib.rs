@@ -1,4 +1,4 @@
-//! A network of fault-injecting proxies, with one listener per link and rules per direction.
+//! Internal to Quorate: fault-injecting proxies, with a listener per link and rules per direction.
 //!
 //! ```text
 //!   node 1 ──dials──► listener (1→2) ──dials──► node 2

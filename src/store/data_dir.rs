@@ -12,15 +12,19 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use quorate_core::types::{ClusterId, Index, NodeId};
+use quorate_core::wal;
 use serde::{Deserialize, Serialize};
 
-use super::restoring;
+pub use super::dir_error::DataDirError;
+use super::dir_error::failed;
+use super::locks::{self, lock, take};
+use super::restoring::{self, Restoring};
 
 /// The format of a new directory, which every version reads.
 const FIRST_FORMAT: u64 = 1;
@@ -66,104 +70,6 @@ struct Identity {
     joined: bool,
 }
 
-/// Why a data directory cannot be opened.
-#[derive(Debug, thiserror::Error)]
-pub enum DataDirError {
-    /// Another process is using the directory.
-    #[error(
-        "data directory {path} is in use by process {holder}: a node is already running on it. \
-         Stop that process, or give this node a `data_dir` of its own"
-    )]
-    InUse {
-        /// The directory.
-        path: String,
-        /// The other process's id, if known.
-        holder: String,
-    },
-    /// The directory belongs to another node or cluster.
-    #[error(
-        "data directory {path} belongs to node {node} of cluster \"{cluster}\", not to {wanted}: \
-         check `data_dir` in the configuration, or --id"
-    )]
-    Foreign {
-        /// The directory.
-        path: String,
-        /// The node that owns it.
-        node: u64,
-        /// The owner's cluster.
-        cluster: String,
-        /// The node and cluster that tried to open it.
-        wanted: String,
-    },
-    /// A restore into the directory was interrupted.
-    #[error(
-        "data directory {path} is incomplete: a restore was interrupted. Run the same restore again, or \
-         remove {leftover} to begin without its state"
-    )]
-    Restoring {
-        /// The directory.
-        path: String,
-        /// The files that the restore left.
-        leftover: String,
-    },
-    /// The target directory of a restore is not empty.
-    #[error(
-        "data directory {path} is not empty: a backup is restored into new directories only. Nothing \
-         was changed"
-    )]
-    NotEmpty {
-        /// The directory.
-        path: String,
-    },
-    /// The directory was written by a newer version.
-    #[error(
-        "data directory {path} has format {format}, this version reads {FORMAT}: run the newer version"
-    )]
-    Newer {
-        /// The directory.
-        path: String,
-        /// Its format.
-        format: u64,
-    },
-    /// The directory's contents are inconsistent.
-    #[error(
-        "data directory {path} is damaged: {what}. The other nodes have this node's data: keep the \
-         directory for inspection and replace the node"
-    )]
-    Damaged {
-        /// The directory.
-        path: String,
-        /// What is wrong.
-        what: String,
-    },
-    /// An I/O operation failed.
-    #[error("disk error: cannot {action} {path}: {error}")]
-    Io {
-        /// The operation.
-        action: &'static str,
-        /// The file or directory.
-        path: String,
-        /// The operating system's error.
-        error: io::Error,
-    },
-}
-
-impl DataDirError {
-    /// The exit code for this error.
-    #[must_use]
-    pub fn exit_code(&self) -> i32 {
-        match self {
-            DataDirError::InUse { .. } => 73,
-            DataDirError::Foreign { .. }
-            | DataDirError::Newer { .. }
-            | DataDirError::Restoring { .. }
-            | DataDirError::NotEmpty { .. } => 65,
-            DataDirError::Damaged { .. } => 76,
-            DataDirError::Io { .. } => 74,
-        }
-    }
-}
-
 impl DataDir {
     /// Opens a node's directory, creating it if needed.
     ///
@@ -177,8 +83,19 @@ impl DataDir {
         Self::of(path, wanted, lock)
     }
 
-    /// Opens a directory that the caller has already locked.
-    pub(super) fn of(path: &Path, wanted: &Wanted, lock: File) -> Result<Self, DataDirError> {
+    /// Opens one of the directories of a restore as a new data directory.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub fn open_for(
+        restore: &Restoring,
+        path: &Path,
+        wanted: &Wanted,
+    ) -> Result<Self, DataDirError> {
+        Self::of(path, wanted, restore.lock_of(path).map_err(|error| failed("lock", path, error))?)
+    }
+
+    fn of(path: &Path, wanted: &Wanted, lock: File) -> Result<Self, DataDirError> {
         let identity = match read(&path.join("identity.toml"))? {
             Some(text) => parse(path, "identity.toml", &text)?,
             None => first_identity(path, wanted)?,
@@ -201,6 +118,13 @@ impl DataDir {
     #[must_use]
     pub fn incarnation(&self) -> u64 {
         self.identity.incarnation
+    }
+
+    /// The owner that this directory's log must name.
+    #[must_use]
+    pub fn log_owner(&self) -> wal::Identity {
+        let Identity { cluster_id: cluster, incarnation, .. } = self.identity;
+        wal::Identity { cluster, node: self.node(), incarnation }
     }
 
     /// Whether the log has ever had an entry. If so, an empty log means that data was lost.
@@ -340,7 +264,7 @@ impl DataDir {
     /// Whether a directory does not belong to any node yet.
     #[must_use]
     pub fn is_new(path: &Path) -> bool {
-        !path.join("identity.toml").exists()
+        locks::is_new(path)
     }
 }
 
@@ -359,60 +283,9 @@ pub fn refuse_unfinished(path: &Path) -> Result<(), DataDirError> {
     }
 }
 
-/// Creates a directory if needed, and locks it.
-pub(super) fn take(path: &Path) -> Result<File, DataDirError> {
-    if DataDir::is_new(path) {
-        make(path).map_err(|error| failed("create", path, error))?;
-    }
-    lock(path)
-}
-
 /// The key in `peers.toml`. A member that was removed and added again gets a new key.
 fn peer_key(node: NodeId, added: Index) -> String {
     if added == Index(0) { node.to_string() } else { format!("{node}@{added}") }
-}
-
-pub(super) fn failed(action: &'static str, path: &Path, error: io::Error) -> DataDirError {
-    let error = super::owner::explained(path, error);
-    DataDirError::Io { action, path: path.display().to_string(), error }
-}
-
-/// Creates a directory and its ancestors, and makes each name durable by syncing its parent
-/// (fsync(2)). Existing ancestors are synced too: an interrupted start may have created them.
-fn make(path: &Path) -> io::Result<()> {
-    let missing = path.ancestors().take_while(|dir| !dir.exists()).count();
-    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-    for (place, above) in path.ancestors().skip(1).enumerate() {
-        let above = if above.as_os_str().is_empty() { Path::new(".") } else { above };
-        let synced = File::open(above).and_then(|directory| directory.sync_all());
-        // Existing ancestors may be unreadable or not support syncing, as on a network mount.
-        if place < missing {
-            synced?;
-        }
-    }
-    Ok(())
-}
-
-fn lock(dir: &Path) -> Result<File, DataDirError> {
-    let path = dir.join("LOCK");
-    let mut options = OpenOptions::new();
-    let opened =
-        options.read(true).write(true).create(true).truncate(false).mode(0o600).open(&path);
-    let mut file = opened.map_err(|error| failed("open", &path, error))?;
-    match file.try_lock() {
-        Ok(()) => {}
-        Err(TryLockError::WouldBlock) => {
-            let mut holder = String::new();
-            let _ = file.read_to_string(&mut holder);
-            let holder = holder.trim();
-            let holder = if holder.is_empty() { "(unknown)" } else { holder }.to_owned();
-            return Err(DataDirError::InUse { path: dir.display().to_string(), holder });
-        }
-        Err(TryLockError::Error(error)) => return Err(failed("lock", &path, error)),
-    }
-    let written = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
-    written.map_err(|error| failed("write", &path, error))?;
-    Ok(file)
 }
 
 fn first_identity(path: &Path, wanted: &Wanted) -> Result<Identity, DataDirError> {

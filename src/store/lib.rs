@@ -1,4 +1,4 @@
-//! Storage: the only crate that accesses a node's files.
+//! Internal to Quorate: the only crate that accesses a node's files.
 //!
 //! [`logs`] opens the log, which is kept either in segment files ([`quorate_core::wal`] on top of
 //! [`disk`]) or in sled ([`sled_log`]). [`checkpoint`] stores the state.
@@ -8,12 +8,12 @@
 pub mod aside;
 pub mod checkpoint;
 pub mod data_dir;
+mod dir_error;
 pub mod disk;
 pub mod first_start;
 pub mod floor;
 pub mod locks;
 pub mod logs;
-mod owner;
 pub mod restoring;
 mod sled_db;
 mod sled_files;

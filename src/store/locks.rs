@@ -1,7 +1,62 @@
-//! Checks whether a node that has stopped has released its data directory.
+//! Creates and locks a data directory, so that one process at a time uses it.
 
-use std::fs::{File, TryLockError};
+use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
+
+use super::dir_error::{DataDirError, failed};
+
+/// Whether no node has taken a directory yet.
+pub(super) fn is_new(path: &Path) -> bool {
+    !path.join("identity.toml").exists()
+}
+
+/// Creates a directory if needed, and locks it.
+pub(super) fn take(path: &Path) -> Result<File, DataDirError> {
+    if is_new(path) {
+        make(path).map_err(|error| failed("create", path, error))?;
+    }
+    lock(path)
+}
+
+/// Creates a directory and its ancestors, and makes each name durable by syncing its parent
+/// (fsync(2)). Existing ancestors are synced too: an interrupted start may have created them.
+fn make(path: &Path) -> io::Result<()> {
+    let missing = path.ancestors().take_while(|dir| !dir.exists()).count();
+    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+    for (place, above) in path.ancestors().skip(1).enumerate() {
+        let above = if above.as_os_str().is_empty() { Path::new(".") } else { above };
+        let synced = File::open(above).and_then(|directory| directory.sync_all());
+        // Existing ancestors may be unreadable or not support syncing, as on a network mount.
+        if place < missing {
+            synced?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn lock(dir: &Path) -> Result<File, DataDirError> {
+    let path = dir.join("LOCK");
+    let mut options = OpenOptions::new();
+    let opened =
+        options.read(true).write(true).create(true).truncate(false).mode(0o600).open(&path);
+    let mut file = opened.map_err(|error| failed("open", &path, error))?;
+    match file.try_lock() {
+        Ok(()) => {}
+        Err(TryLockError::WouldBlock) => {
+            let mut holder = String::new();
+            let _ = file.read_to_string(&mut holder);
+            let holder = holder.trim();
+            let holder = if holder.is_empty() { "(unknown)" } else { holder }.to_owned();
+            return Err(DataDirError::InUse { path: dir.display().to_string(), holder });
+        }
+        Err(TryLockError::Error(error)) => return Err(failed("lock", &path, error)),
+    }
+    let written = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
+    written.map_err(|error| failed("write", &path, error))?;
+    Ok(file)
+}
 
 /// Whether any lock in a data directory is held. The locks of a node that has stopped can outlive
 /// it for a moment: in sled's threads, or in a child process that has not called `exec` yet.

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_core::store::{LogStore, StoreError};
-use quorate_core::wal::{self, Keep, Options, Recovered, Wal};
+use quorate_core::wal::{self, Identity, Keep, Options, Recovered, Wal};
 
 use super::disk::Disk;
 use super::sled_log::SledLog;
@@ -43,7 +43,9 @@ pub fn open(
 ///
 /// # Errors
 /// The same as for [`open`].
-pub fn inspect(data_dir: &Path, options: Options) -> Result<Recovered, StoreError> {
+pub fn inspect(data_dir: &Path, identity: Identity) -> Result<Recovered, StoreError> {
+    // The sizes matter only for writing.
+    let options = Options { segment_bytes: u64::MAX, preallocate_bytes: 0, identity };
     if kept_in(data_dir) == Some("sled") {
         return open(data_dir, "sled", options, Keep::ALL).map(|(_, found)| found);
     }

@@ -18,7 +18,8 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use super::data_dir::{DataDir, DataDirError, Wanted, failed, take};
+use super::dir_error::{DataDirError, failed};
+use super::locks::{is_new, take};
 
 /// The marker file of a directory that is being restored.
 const MARKER: &str = "restoring";
@@ -66,14 +67,10 @@ impl Restoring {
         Ok(restoring)
     }
 
-    /// Opens one of the directories as a new data directory.
-    ///
-    /// # Errors
-    /// Any I/O error.
-    pub fn open(&self, dir: &Path, wanted: &Wanted) -> Result<DataDir, DataDirError> {
-        let lock = self.places.iter().find(|(path, _)| path == dir).map(|(_, lock)| lock);
-        let lock = lock.ok_or_else(|| ErrorKind::NotFound.into()).and_then(File::try_clone);
-        DataDir::of(dir, wanted, lock.map_err(|error| failed("lock", dir, error))?)
+    /// Another handle to the lock of one of the directories.
+    pub(super) fn lock_of(&self, dir: &Path) -> io::Result<File> {
+        let place = self.places.iter().find(|(path, _)| path == dir);
+        place.ok_or(ErrorKind::NotFound)?.1.try_clone()
     }
 
     /// Syncs all the directories, and then marks them as complete in one atomic step.
@@ -110,7 +107,7 @@ impl Drop for Restoring {
 /// # Errors
 /// Any I/O error.
 pub fn is_unfinished(dir: &Path) -> io::Result<bool> {
-    Ok(has_unfinished_marker(dir)? || DataDir::is_new(dir) && beside(dir).exists())
+    Ok(has_unfinished_marker(dir)? || is_new(dir) && beside(dir).exists())
 }
 
 /// Whether a directory has the marker of an unfinished restore.

@@ -1,9 +1,12 @@
-//! Preserves the reason that a node gives for refusing an HTTP request. ureq's own error contains
-//! only the status code.
+//! Explains why an HTTP request failed. This preserves the reason that a node gives for a refusal,
+//! because ureq's own error contains only the status code.
 
+use quorate_net::tls;
 use ureq::http::{Request, Response};
 use ureq::middleware::MiddlewareNext;
 use ureq::{Body, Error, SendBody};
+
+use crate::cli::output::{Failed, exit};
 
 /// The most bytes to read from an error response.
 const BODY_BYTES: u64 = 16 << 10;
@@ -46,4 +49,29 @@ fn message_of(body: &mut Body) -> Option<String> {
     let bytes = body.with_config().limit(BODY_BYTES).read_to_vec().ok()?;
     let json: serde_json::Value = serde_json::from_slice(&bytes).ok()?;
     Some(json.get("message")?.as_str()?.to_owned())
+}
+
+/// Converts HTTP 401 and 403 to a failure. Retrying these, even on another node, cannot help.
+pub(in crate::cli) fn refused(error: &Error) -> Option<Failed> {
+    let text = match error {
+        Error::StatusCode(401) => {
+            "the cluster asks for a token: --token-file FILE, or QUORATE_TOKEN_FILE"
+        }
+        Error::StatusCode(403) => "refused with HTTP 403 and no reason: is a proxy in the way?",
+        _ => &Refusal::of(error).filter(|refusal| refusal.status == 403)?.to_string(),
+    };
+    Some(Failed::new(exit::NOT_PERMITTED, "permission_denied", text))
+}
+
+/// Why a request over HTTP failed.
+pub(in crate::cli) fn plain(error: &Error) -> String {
+    match error {
+        Error::Other(error) => error.to_string(),
+        Error::Io(error) => tls::plain(error),
+        Error::Rustls(error) => tls::plain(&std::io::Error::other(error.clone())),
+        Error::StatusCode(426) => {
+            "it takes encrypted connections only: name its CA with --ca or QUORATE_CA".to_owned()
+        }
+        _ => error.to_string(),
+    }
 }

@@ -7,12 +7,10 @@ use quorate_core::client::{Home, Verdict};
 use quorate_core::wire::client::{ErrorCode, Introduction};
 use serde_json::Value;
 
-use super::refusal::Refusal;
+use super::refusal::{Refusal, plain};
 use super::{http_get, target};
-use crate::cli::access::plain;
 use crate::cli::args::Common;
 use crate::cli::output::{Failed, warn};
-use crate::cli::status::Answer;
 
 /// The most bytes to read of a node's status.
 const STATUS_BYTES: u64 = 1 << 20;
@@ -53,21 +51,6 @@ impl Sieve {
     ) -> Result<Admitted, Failed> {
         let verdict = self.home.conclude(address, &naming(cluster));
         self.follow(verdict)
-    }
-
-    /// Replaces the reports of other clusters' nodes with the reason.
-    pub(in crate::cli) fn sift(&mut self, answers: &mut [Answer]) -> Result<(), Failed> {
-        for Answer { address, status, .. } in answers.iter() {
-            status.iter().for_each(|status| self.hear(address, &status.cluster));
-        }
-        for answer in answers {
-            if let Ok(status) = &answer.status
-                && let Err(reason) = self.admit(&answer.address, &status.cluster)?
-            {
-                answer.status = Err(reason);
-            }
-        }
-        Ok(())
     }
 
     /// Like [`Self::admit`], but asks the other endpoints for their names over HTTP.

@@ -7,7 +7,8 @@ use super::findings::Findings;
 use super::metrics::Scrapes;
 use super::moved;
 use crate::cli::args::Common;
-use crate::cli::connect::{endpoints, found_config};
+use crate::cli::config_file::found_config;
+use crate::cli::connect::endpoints;
 use crate::cli::output::{Failed, exit};
 use crate::cli::status::{Answer, Survey, admitted, as_json, role};
 

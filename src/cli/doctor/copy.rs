@@ -7,7 +7,7 @@ use std::path::Path;
 
 use tempfile::{Builder, TempDir};
 
-use crate::unfinished::Unfinished;
+use crate::cli::unfinished::Unfinished;
 
 /// A copy that is removed when it is dropped.
 #[derive(Debug)]

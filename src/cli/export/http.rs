@@ -11,6 +11,7 @@ use ureq::http::Uri;
 use super::print_entry;
 use crate::cli::access;
 use crate::cli::args::Common;
+use crate::cli::connect::refusal::{plain, refused};
 use crate::cli::connect::sieve::Sieve;
 use crate::cli::connect::{http_agent, shows_token};
 use crate::cli::output::{Failed, exit, is_read, warn};
@@ -87,8 +88,8 @@ impl Nodes {
                 Ok(Err(error)) => format!("{endpoint}: {error}"),
                 Err(error) => {
                     // Such a node does not name its cluster, so the others are asked too.
-                    refusal = refusal.or_else(|| access::refused(&error));
-                    format!("{endpoint}: {}", access::plain(&error))
+                    refusal = refusal.or_else(|| refused(&error));
+                    format!("{endpoint}: {}", plain(&error))
                 }
             };
         }

@@ -13,11 +13,12 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::cli::access;
 use crate::cli::args::{Common, NodeArgs};
-use crate::cli::connect::{self, addresses, load_for};
+use crate::cli::config_file::load_for;
+use crate::cli::connect::{self, addresses};
 use crate::cli::output::{Failed, exit};
+use crate::cli::signals::Stop;
 use crate::cli::this_machine;
 use crate::config::{Config, Node};
-use crate::signals::Stop;
 use crate::store::data_dir::DataDir;
 use logging::NodeLog;
 use reload::Reloads;
@@ -68,7 +69,7 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
         start = staged::attach_to_playground(start, folder)?;
     }
     let listeners = Listeners::bind(&node.client, &node.peer).map_err(quorate_node::Error::from)?;
-    crate::panics::abort_on_panic();
+    crate::cli::panics::abort_on_panic();
     let _fate = Fate::begin(|halted| {
         log::logger().flush();
         std::process::exit(halted.code)

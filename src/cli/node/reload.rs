@@ -9,7 +9,7 @@ use signal_hook::iterator::Signals;
 
 use super::logging::NodeLog;
 use crate::cli::args::Common;
-use crate::cli::connect::load_for;
+use crate::cli::config_file::load_for;
 
 /// The signals that ask for a reload. Some log rotators send SIGUSR1 instead of SIGHUP.
 pub(super) struct Reloads(Signals);

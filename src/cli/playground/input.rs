@@ -12,9 +12,9 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 
 use super::faults::Faults;
+use super::lock;
 use super::proof::Proof;
 use super::words::{Action, parse};
-use super::{lock, remote};
 use crate::cli::output::Failed;
 
 /// The page's request for the URL of the playground's own websocket.
@@ -80,10 +80,12 @@ impl Controls {
     }
 }
 
-/// Accepts the page's commands, both through the nodes and directly.
-pub(super) async fn listen_to_pages(folder: &Path, controls: Controls) -> Result<(), Failed> {
-    let url = remote::listen(controls.clone()).await;
-    let url = url.map_err(|error| Failed::file("the playground's websocket", &error))?;
+/// Accepts the page's commands through the nodes, and tells it the `url` of the direct way.
+pub(super) fn listen_to_pages(
+    folder: &Path,
+    controls: Controls,
+    url: String,
+) -> Result<(), Failed> {
     let path = folder.join(SOCKET);
     let listener = UnixListener::bind(&path)
         .map_err(|error| Failed::file(&path.display().to_string(), &error))?;

@@ -36,7 +36,7 @@ mod words;
 /// # Errors
 /// If a node cannot be started or the script has a wrong command. Exits with 70 if data was lost.
 pub async fn playground(args: &PlaygroundArgs) -> Result<(), Failed> {
-    let stop = crate::signals::stop();
+    let stop = super::signals::stop();
     let script = args.script.as_deref().map(read_script).transpose()?;
     let started = tokio::select! {
         () = stop => return Ok(()),
@@ -50,7 +50,9 @@ pub async fn playground(args: &PlaygroundArgs) -> Result<(), Failed> {
         faults: Arc::clone(&play.cluster.faults),
         sender: sender.clone(),
     };
-    listen_to_pages(play.cluster.folder(), controls).await?;
+    let url = remote::listen(controls.clone()).await;
+    let url = url.map_err(|error| Failed::file("the playground's websocket", &error))?;
+    listen_to_pages(play.cluster.folder(), controls, url)?;
     if script.is_none() {
         listen_to_stdin(sender);
     }
@@ -119,7 +121,7 @@ async fn run(
     script: Option<VecDeque<Action>>,
     mut requests: mpsc::UnboundedReceiver<Request>,
 ) -> Result<(), Failed> {
-    let stop = crate::signals::stop();
+    let stop = super::signals::stop();
     tokio::pin!(stop);
     let mut random = Random::new(RandomState::new().hash_one(0));
     let has_script = script.is_some();

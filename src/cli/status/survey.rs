@@ -7,7 +7,7 @@ use quorate_core::health::{Condition, Health, Verdict, assess, election_timeout,
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::Status;
 
-use super::{Answer, ClosedPort, ask_each, leader};
+use super::{Answer, ClosedPort, ask_each, leader, sift};
 use crate::cli::args::Common;
 use crate::cli::connect::sieve::Sieve;
 use crate::cli::output::{Failed, exit};
@@ -45,7 +45,7 @@ impl Survey {
         let mut sieve = Sieve::new(common)?;
         let mut answers = ask_each(&sieve.endpoints, timeout, closed).await;
         let mut sieve = sifts(common, &sieve, &answers).then_some(&mut sieve);
-        sift(&mut sieve, &mut answers)?;
+        sift_if_any(&mut sieve, &mut answers)?;
         let mut survey = Self { answers, health: assess(&[]) };
         survey.ask(survey.not_asked(), timeout, closed, &mut sieve).await?;
         let started = Instant::now();
@@ -128,7 +128,7 @@ impl Survey {
     ) -> Result<(), Failed> {
         while !addresses.is_empty() {
             let mut new = ask_each(&addresses, timeout, closed).await;
-            sift(sieve, &mut new)?;
+            sift_if_any(sieve, &mut new)?;
             // A load balancer may pick a different node each time. Keep the earlier report, which
             // may be the leader's.
             let is_balanced = |old: &Answer| {
@@ -188,8 +188,8 @@ impl Survey {
     }
 }
 
-fn sift(sieve: &mut Option<&mut Sieve>, answers: &mut [Answer]) -> Result<(), Failed> {
-    sieve.as_mut().map_or(Ok(()), |sieve| sieve.sift(answers))
+fn sift_if_any(sieve: &mut Option<&mut Sieve>, answers: &mut [Answer]) -> Result<(), Failed> {
+    sieve.as_mut().map_or(Ok(()), |sieve| sift(sieve, answers))
 }
 
 /// Whether to leave out the nodes of other clusters. Otherwise the report says that the endpoints

@@ -25,14 +25,16 @@ struct Registry {
 /// Registers a path for removal if a signal terminates the process. Dropping this guard only
 /// unregisters the path.
 #[derive(Debug)]
-pub struct Unfinished(PathBuf);
+pub(super) struct Unfinished(PathBuf);
 
 impl Unfinished {
     /// Calls `make` to create a file or directory, and registers its path.
     ///
     /// # Errors
     /// If `make` fails, or the signal handlers cannot be installed.
-    pub fn make<T: AsRef<Path>>(make: impl FnOnce() -> io::Result<T>) -> io::Result<(T, Self)> {
+    pub(super) fn make<T: AsRef<Path>>(
+        make: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<(T, Self)> {
         // Hold the lock so that no signal is handled between creation and registration.
         let mut registry = registry();
         if !registry.listens {
@@ -70,7 +72,7 @@ fn listen() -> io::Result<()> {
 }
 
 /// Removes all registered paths, then terminates the process as the signal would by default.
-pub fn end_by(signal: i32) -> ! {
+pub(super) fn end_by(signal: i32) -> ! {
     // Keep the lock until exit, so that no new file is created.
     let registry = registry();
     registry.paths.iter().for_each(|path| remove(path));

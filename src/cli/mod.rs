@@ -12,6 +12,7 @@ pub mod bulk;
 pub mod certs;
 mod client_log;
 pub mod cluster;
+mod config_file;
 pub mod configuration;
 pub mod connect;
 pub mod doctor;
@@ -26,6 +27,7 @@ pub mod members;
 pub mod node;
 mod out_file;
 pub mod output;
+pub mod panics;
 pub mod parsing;
 pub mod past;
 pub mod playground;
@@ -36,12 +38,13 @@ pub mod recover;
 mod released;
 pub mod restore;
 pub mod say;
+mod signals;
 pub mod status;
-mod table;
 mod this_machine;
 mod token_file;
 pub mod tokens;
 pub mod txn;
+mod unfinished;
 pub mod watch;
 pub mod words;
 
@@ -60,7 +63,7 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
     if !matches!(command, Command::Node(_)) {
         client_log::start(&common);
     }
-    crate::panics::hide_expected_panics();
+    panics::hide_expected_panics();
     let handles_signals = matches!(
         command,
         Command::Node(_)
@@ -70,11 +73,11 @@ pub fn run(cli: Cli) -> Result<(), Failed> {
             | Command::Elect(_)
     );
     if !handles_signals {
-        crate::signals::end_as_first_process();
+        signals::end_as_first_process();
     }
     let writes_config = matches!(command, Command::Config { command: ConfigCommand::Init(_) });
     if !writes_config {
-        connect::require_named_config(&common)?;
+        config_file::require_named_config(&common)?;
     }
     if access::is_needed(&command) {
         access::prepare(&common)?;

@@ -37,7 +37,7 @@ impl Signals {
 ///
 /// # Panics
 /// Outside a tokio runtime, or if the signal handlers cannot be installed.
-pub fn stop() -> impl Future<Output = ()> {
+pub(super) fn stop() -> impl Future<Output = ()> {
     let signals = Signals::new().expect("signals can be listened to");
     async {
         signals.first().await;
@@ -56,16 +56,16 @@ fn on_first(act: impl FnOnce(i32) + Send + 'static) -> io::Result<()> {
 }
 
 /// If this process is PID 1, makes it exit on SIGTERM and SIGINT like any other process.
-pub fn end_as_first_process() {
+pub(super) fn end_as_first_process() {
     if std::process::id() == 1 {
-        let ended = on_first(|number| crate::unfinished::end_by(number));
+        let ended = on_first(|number| super::unfinished::end_by(number));
         ended.unwrap_or_else(|error| log::warn!("cannot install signal handlers: {error}"));
     }
 }
 
 /// A node's stop signal. During startup a signal exits the process immediately. That is safe: the
 /// disk looks as it would after a crash, and no request has been answered yet.
-pub struct Stop {
+pub(super) struct Stop {
     is_starting: Arc<Mutex<bool>>,
     stop_requested: oneshot::Receiver<()>,
 }
@@ -75,7 +75,7 @@ impl Stop {
     ///
     /// # Errors
     /// If the handlers or their thread cannot be set up.
-    pub fn listen() -> io::Result<Self> {
+    pub(super) fn listen() -> io::Result<Self> {
         let is_starting = Arc::new(Mutex::new(true));
         let (request_stop, stop_requested) = oneshot::channel();
         let state = Arc::clone(&is_starting);
@@ -91,7 +91,7 @@ impl Stop {
     }
 
     /// Marks startup as finished. The returned future completes when the node should shut down.
-    pub fn started(self) -> impl Future<Output = ()> {
+    pub(super) fn started(self) -> impl Future<Output = ()> {
         *self.is_starting.lock().unwrap_or_else(PoisonError::into_inner) = false;
         async { drop(self.stop_requested.await) }
     }
