@@ -44,18 +44,7 @@ pub fn recover(common: &Common, args: &RecoverArgs) -> Result<(), Failed> {
     }
     let state = state.nameless();
     let entries = state.applied().0 - from.0;
-    let summary = state.summary();
-    let head = Head {
-        format: 1,
-        cluster: data.cluster().to_owned(),
-        cluster_id: data.cluster_id(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        position: state.position(),
-        revision: summary.revision,
-        keys: summary.keys,
-        records: state.record_count(),
-        hash: summary.hash,
-    };
+    let head = Head::of(&state, data.cluster(), data.cluster_id(), env!("CARGO_PKG_VERSION"));
     let to_stderr = out.is_stdout();
     write(common, (&args.out, out), state, &head)?;
     let from = format!(

@@ -15,9 +15,8 @@ use super::connect::client;
 use super::connect::sieve::Sieve;
 use super::output::{Failed, exit, is_read, print_line};
 
-mod distance;
 mod level;
-mod priorities;
+mod placement;
 mod stopping;
 mod survey;
 
@@ -241,7 +240,7 @@ fn print_table(survey: &Survey) -> Result<(), Failed> {
     }
     // Scripts read the lines above by position, so new lines go last.
     print_line(Level::of(survey).line())?;
-    let placement = distance::line(survey).into_iter().chain(priorities::line(survey));
+    let placement = placement::round_trips(survey).into_iter().chain(placement::priorities(survey));
     placement.chain(stopping::lines(survey)).try_for_each(print_line)
 }
 

@@ -38,14 +38,7 @@ impl Check<'_> {
             None => {
                 let place =
                     set.map_or_else(|| self.source.name.to_owned(), |set| set.origin.clone());
-                Problem {
-                    warning: false,
-                    offset: usize::MAX,
-                    place,
-                    what,
-                    excerpt: None,
-                    help: Some(help),
-                }
+                Problem::new(place, &what, Some(&help))
             }
         };
         self.problems.push(problem);
@@ -65,16 +58,8 @@ impl Check<'_> {
         self.problems.push(problem);
     }
 
-    fn warn(&mut self, place: String, what: String, help: &str) {
-        let help = Some(help.to_owned());
-        self.problems.push(Problem {
-            warning: true,
-            offset: usize::MAX,
-            place,
-            what,
-            excerpt: None,
-            help,
-        });
+    fn warn(&mut self, place: String, what: &str, help: &str) {
+        self.problems.push(Problem { warning: true, ..Problem::new(place, what, Some(help)) });
     }
 
     /// Checks all keys outside `[[node]]`.
@@ -123,7 +108,7 @@ impl Check<'_> {
                  their leader, not raft.election_timeout_ms = {election}"
             );
             let help = "a dead leader is detected later; lower the limit, or raise the election timeout to match";
-            self.warn(self.source.name.to_owned(), what, help);
+            self.warn(self.source.name.to_owned(), &what, help);
         }
         if self.number("storage.preallocate_bytes") > self.number("storage.segment_bytes") {
             let what = "storage.preallocate_bytes is more than storage.segment_bytes".to_owned();
@@ -147,7 +132,7 @@ impl Check<'_> {
         let Value::List(entries) = &set.value else { return };
         for (entry, fault) in entries.iter().filter_map(|entry| Some((entry, fault(entry)?))) {
             let what = format!("{name}: \"{entry}\" {fault}, and is compared literally");
-            self.warn(set.origin.clone(), what, help);
+            self.warn(set.origin.clone(), &what, help);
         }
     }
 
@@ -163,7 +148,7 @@ impl Check<'_> {
             let bare = bare.strip_prefix("https://").unwrap_or(bare);
             if let Err(why) = address_of(bare) {
                 let what = format!("cluster.join has \"{address}\", which {why}");
-                self.warn(self.source.name.to_owned(), what, "write host:port");
+                self.warn(self.source.name.to_owned(), &what, "write host:port");
             }
         }
     }
@@ -181,27 +166,16 @@ impl Check<'_> {
                 "the disk could be full before accepted writes are stored; use at least {}",
                 2 * waits
             );
-            self.warn(self.source.name.to_owned(), what, &help);
+            self.warn(self.source.name.to_owned(), &what, &help);
         }
     }
 
     fn name(&mut self) {
         let Some(Value::Text(name)) = self.read.values.get("cluster.name").map(|set| &set.value)
         else {
-            let what = "cluster.name is missing".to_owned();
             let place = format!("{}:1", self.source.name);
-            let help = Some(
-                "write [cluster] and name = \"...\", so that clusters tell each other apart"
-                    .to_owned(),
-            );
-            self.problems.push(Problem {
-                warning: false,
-                offset: usize::MAX,
-                place,
-                what,
-                excerpt: None,
-                help,
-            });
+            let help = "write [cluster] and name = \"...\", so that clusters tell each other apart";
+            self.problems.push(Problem::new(place, "cluster.name is missing", Some(help)));
             return;
         };
         let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
@@ -238,19 +212,9 @@ impl Check<'_> {
     pub(super) fn nodes(&mut self) -> Vec<Node> {
         let raws = &self.read.nodes;
         if raws.is_empty() {
-            let what = "there is no [[node]]".to_owned();
             let place = format!("{}:1", self.source.name);
-            let help = Some(
-                "write one [[node]] with id, client, peer and data_dir for each node".to_owned(),
-            );
-            self.problems.push(Problem {
-                warning: false,
-                offset: usize::MAX,
-                place,
-                what,
-                excerpt: None,
-                help,
-            });
+            let help = "write one [[node]] with id, client, peer and data_dir for each node";
+            self.problems.push(Problem::new(place, "there is no [[node]]", Some(help)));
         }
         let ids: Vec<i64> = raws.iter().filter_map(|raw| raw.id.as_ref().map(|id| id.0)).collect();
         let nodes: Vec<Node> = raws.iter().filter_map(|raw| self.node(raw, &ids)).collect();
@@ -259,7 +223,7 @@ impl Check<'_> {
             let all = nodes.len();
             let spare = (nodes.len() - 1) / 2;
             let what = format!("{all} voters may lose {spare}, the same as {}", all - 1);
-            self.warn(self.source.name.to_owned(), what, "use an odd number of voters");
+            self.warn(self.source.name.to_owned(), &what, "use an odd number of voters");
         }
         nodes
     }
@@ -379,7 +343,7 @@ impl Check<'_> {
         } else if field == "client" && !values.bool("tls.client_certificates") {
             let what = format!("{listens}, where only tokens keep strangers out");
             let help = "run `quorate auth init`, unless tokens are on already";
-            self.warn(self.source.name.to_owned(), what, help);
+            self.warn(self.source.name.to_owned(), &what, help);
         }
     }
 
@@ -391,7 +355,7 @@ impl Check<'_> {
         }
         if is_wildcard(address) {
             let what = format!("{name} = \"{address}\" makes every caller connect to itself");
-            self.warn(self.source.place(span), what, "write the address that others reach");
+            self.warn(self.source.place(span), &what, "write the address that others reach");
         }
         Some(address.clone())
     }

@@ -22,14 +22,9 @@ pub fn environment() -> Result<BTreeMap<String, String>, ConfigErrors> {
         match value.into_string() {
             Ok(value) => drop(ours.insert(name, value)),
             Err(_) if !is_read(&name) => {}
-            Err(_) => problems.push(Problem {
-                warning: false,
-                offset: usize::MAX,
-                place: format!("environment {name}"),
-                what: "is not UTF-8".to_owned(),
-                excerpt: None,
-                help: None,
-            }),
+            Err(_) => {
+                problems.push(Problem::new(format!("environment {name}"), "is not UTF-8", None));
+            }
         }
     }
     if problems.is_empty() {

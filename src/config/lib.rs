@@ -379,25 +379,15 @@ fn default_integer(name: &str) -> u64 {
 fn not_utf8(name: &str, error: &std::string::FromUtf8Error) -> ConfigErrors {
     let before = error.as_bytes().get(..error.utf8_error().valid_up_to()).unwrap_or_default();
     let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
-    let problem = report::Problem {
-        warning: false,
-        offset: 0,
-        place: format!("{name}:{line}"),
-        what: "is not UTF-8".to_owned(),
-        excerpt: None,
-        help: Some("save the file as UTF-8".to_owned()),
-    };
+    let help = "save the file as UTF-8";
+    let problem = report::Problem::new(format!("{name}:{line}"), "is not UTF-8", Some(help));
     ConfigErrors { file: name.to_owned(), problems: vec![problem] }
 }
 
 fn unreadable(name: &str, error: &std::io::Error) -> ConfigErrors {
-    let problem = report::Problem {
-        warning: false,
-        offset: 0,
-        place: name.to_owned(),
-        what: format!("cannot be read: {error}"),
-        excerpt: None,
-        help: Some("run where config.toml is, put it in /etc/quorate, or name another file with --config FILE".to_owned()),
-    };
+    let what = format!("cannot be read: {error}");
+    let help =
+        "run where config.toml is, put it in /etc/quorate, or name another file with --config FILE";
+    let problem = report::Problem::new(name.to_owned(), &what, Some(help));
     ConfigErrors { file: name.to_owned(), problems: vec![problem] }
 }

@@ -204,14 +204,7 @@ impl RawConfig {
     }
 
     fn word(&mut self, full: &str, text: &str, place: &str, origin: String) {
-        let problem = |what: String| Problem {
-            offset: usize::MAX,
-            warning: false,
-            place: place.to_owned(),
-            what,
-            excerpt: None,
-            help: None,
-        };
+        let problem = |what: String| Problem::new(place.to_owned(), &what, None);
         let Some(key) = find(full) else {
             let near = nearest(full, KEYS.iter().map(|key| key.name));
             let near = near.map(|near| format!(": did you mean `{near}`?")).unwrap_or_default();
@@ -269,14 +262,9 @@ pub(super) fn nearly_a_key(name: &str) -> Option<String> {
 }
 
 fn not_read(name: &str, right: &str) -> Problem {
-    Problem {
-        warning: true,
-        offset: usize::MAX,
-        place: format!("environment {name}"),
-        what: "is not read".to_owned(),
-        excerpt: None,
-        help: Some(format!("did you mean {right}?")),
-    }
+    let help = format!("did you mean {right}?");
+    let problem = Problem::new(format!("environment {name}"), "is not read", Some(&help));
+    Problem { warning: true, ..problem }
 }
 
 /// Warns about a misspelled `QUORATE_NODE_*` variable. Ignores names that mention ports or

@@ -31,6 +31,15 @@ pub(super) struct Problem {
     pub(super) help: Option<String>,
 }
 
+impl Problem {
+    /// An error that belongs to no line of the file.
+    pub(super) fn new(place: String, what: &str, help: Option<&str>) -> Self {
+        let what = what.to_owned();
+        let help = help.map(str::to_owned);
+        Self { warning: false, offset: usize::MAX, place, what, excerpt: None, help }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Excerpt {
     number: usize,

@@ -117,8 +117,6 @@ impl Error {
     pub const BAD_TRANSFEREE: Self =
         Self::fixed(Code::FailedPrecondition, "etcdserver: bad leader transferee");
     pub const NO_LEADER: Self = Self::fixed(Code::Unavailable, "etcdserver: no leader");
-    pub const NOT_LEADER: Self = Self::fixed(Code::FailedPrecondition, "etcdserver: not leader");
-    pub const LEADER_CHANGED: Self = Self::fixed(Code::Unavailable, "etcdserver: leader changed");
     pub const TIMEOUT: Self = Self::fixed(Code::Unavailable, "etcdserver: request timed out");
     pub const STOPPED: Self = Self::fixed(Code::Unavailable, "etcdserver: server stopped");
     pub const ELECTION_NO_LEADER: Self = Self::fixed(Code::Unknown, "election: no leader");

@@ -87,6 +87,17 @@ pub struct Identity {
     pub incarnation: u64,
 }
 
+impl Identity {
+    /// Explains to this node that a log belongs to `owner`.
+    #[must_use]
+    pub fn mismatch(&self, owner: &Self) -> String {
+        let words = |Self { cluster, node, incarnation }: &Self| {
+            format!("node {node} in cluster {cluster:016x}, incarnation {incarnation:x}")
+        };
+        format!("it belongs to {}; this is {}", words(owner), words(self))
+    }
+}
+
 /// The log's settings.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {

@@ -234,17 +234,7 @@ impl Segment {
             Err(BadHeader::Damaged) => return Err(self.damaged(0, "its header is damaged")),
         };
         if header.identity != options.identity {
-            let ours = options.identity;
-            let theirs = header.identity;
-            let what = format!(
-                "it belongs to node {} in cluster {:016x}, incarnation {:x}; this is node {} in cluster {:016x}, incarnation {:x}",
-                theirs.node,
-                theirs.cluster,
-                theirs.incarnation,
-                ours.node,
-                ours.cluster,
-                ours.incarnation
-            );
+            let what = options.identity.mismatch(&header.identity);
             return Err(StoreError::Foreign { path: self.path.clone(), what });
         }
         if header.sequence != self.sequence {

@@ -97,14 +97,6 @@ enumeration! {
 }
 
 enumeration! {
-    /// A step of a downgrade.
-    DowngradeAction = "etcdserverpb.DowngradeRequest_DowngradeAction";
-    Validate = 0 "VALIDATE",
-    Enable = 1 "ENABLE",
-    Cancel = 2 "CANCEL"
-}
-
-enumeration! {
     /// What a permission allows.
     PermissionType = "authpb.Permission_Type";
     Read = 0 "READ",

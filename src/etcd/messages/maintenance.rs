@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-use super::enums::{AlarmAction, AlarmType, DowngradeAction};
+use super::enums::{AlarmAction, AlarmType};
 use super::header::{ResponseHeader, responses};
 use crate::json::fields::{is_default, list, scalar};
 
@@ -184,30 +184,6 @@ pub struct MoveLeaderResponse {
     pub header: Option<ResponseHeader>,
 }
 
-/// Prepares the cluster for an older version.
-#[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
-#[serde(default)]
-pub struct DowngradeRequest {
-    #[prost(enumeration = "DowngradeAction", tag = "1")]
-    #[serde(with = "DowngradeAction", skip_serializing_if = "is_default")]
-    pub action: i32,
-    #[prost(string, tag = "2")]
-    #[serde(with = "scalar", skip_serializing_if = "is_default")]
-    pub version: String,
-}
-
-/// The response to [`DowngradeRequest`].
-#[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
-#[serde(default)]
-pub struct DowngradeResponse {
-    #[prost(message, optional, tag = "1")]
-    #[serde(skip_serializing_if = "is_default")]
-    pub header: Option<ResponseHeader>,
-    #[prost(string, tag = "2")]
-    #[serde(with = "scalar", skip_serializing_if = "is_default")]
-    pub version: String,
-}
-
 responses!(
     StatusResponse,
     AlarmResponse,
@@ -215,6 +191,5 @@ responses!(
     HashResponse,
     HashKvResponse,
     SnapshotResponse,
-    MoveLeaderResponse,
-    DowngradeResponse
+    MoveLeaderResponse
 );

@@ -81,15 +81,7 @@ fn check_identity(path: &Path, whose: &[u8], ours: &Identity) -> Result<(), Stor
         Some(Err(format)) => {
             foreign(format!("it has format {format}, which this version does not read"))
         }
-        Some(Ok(theirs)) if theirs != *ours => foreign(format!(
-            "it belongs to node {} in cluster {:016x}, incarnation {:x}; this is node {} in cluster {:016x}, incarnation {:x}",
-            theirs.node,
-            theirs.cluster,
-            theirs.incarnation,
-            ours.node,
-            ours.cluster,
-            ours.incarnation
-        )),
+        Some(Ok(theirs)) if theirs != *ours => foreign(ours.mismatch(&theirs)),
         Some(Ok(_)) => Ok(()),
     }
 }

@@ -48,6 +48,25 @@ pub struct Head {
     pub hash: u64,
 }
 
+impl Head {
+    /// Describes a state that is already [nameless](StateMachine::nameless).
+    #[must_use]
+    pub fn of(state: &StateMachine, cluster: &str, cluster_id: ClusterId, version: &str) -> Self {
+        let summary = state.summary();
+        Self {
+            format: FORMAT,
+            cluster: cluster.to_owned(),
+            cluster_id,
+            version: version.to_owned(),
+            position: state.position(),
+            revision: summary.revision,
+            keys: summary.keys,
+            records: state.record_count(),
+            hash: summary.hash,
+        }
+    }
+}
+
 /// An iterator that produces the bytes of a backup file.
 pub struct Writer {
     state: StateMachine,
@@ -73,18 +92,7 @@ impl Writer {
     #[must_use]
     pub fn new(state: StateMachine, cluster: &str, cluster_id: ClusterId, version: &str) -> Self {
         let state = state.nameless();
-        let summary = state.summary();
-        let head = Head {
-            format: FORMAT,
-            cluster: cluster.to_owned(),
-            cluster_id,
-            version: version.to_owned(),
-            position: state.position(),
-            revision: summary.revision,
-            keys: summary.keys,
-            records: state.record_count(),
-            hash: summary.hash,
-        };
+        let head = Head::of(&state, cluster, cluster_id, version);
         let head = rmp_serde::to_vec_named(&head).expect("writes into memory cannot fail");
         let mut out = BytesMut::with_capacity(head.len() + 12);
         out.extend_from_slice(MAGIC);

@@ -7,15 +7,13 @@ use bytes::Bytes;
 
 use super::decode::Malformed;
 use super::{
-    Admin, ErrorCode, Event, EventKind, Events, Failure, KeyValue, Leader, LeaseOp, Limits,
-    MAX_DEPTH, MemberInfo, Op, Status, Success, WatchOp, Welcome,
+    Admin, ErrorCode, Event, EventKind, Events, Failure, Grant, KeyValue, Leader, Lease, LeaseOp,
+    Limits, MAX_DEPTH, MemberInfo, Mode, Op, Role, Status, Success, Tokens, WatchOp, Welcome,
 };
 use crate::types::{NodeId, StoreId};
 use crate::wire::scan::{Reader, Token, value_len};
 
-mod access;
 mod introduction;
-mod lease;
 mod multi_key;
 mod resolve;
 
@@ -146,8 +144,8 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
             let deleted = uint(deleted)?;
             Ok(Success::Delete { revision, index, deleted, previous: None })
         }
-        Op::Lease(LeaseOp::List(_)) => lease::leases(ok),
-        Op::Lease(_) => lease::lease(ok).map(Success::Lease),
+        Op::Lease(LeaseOp::List(_)) => leases(ok),
+        Op::Lease(_) => lease(ok).map(Success::Lease),
         Op::Resolve { .. } => resolve::resolved(ok),
         Op::Compact { .. } => {
             let [revision, index, oldest] = ok.pick(["revision", "index", "oldest"])?;
@@ -155,7 +153,7 @@ pub fn decode_success(op: &Op, ok: &[u8]) -> Result<Success, String> {
             let index = uint(index)?;
             Ok(Success::Compact { revision, index, oldest: uint(oldest)? })
         }
-        Op::Tokens => access::tokens(ok),
+        Op::Tokens => tokens(ok),
         Op::Access(_) => {
             let [revision, index] = ok.pick(["revision", "index"])?;
             let revision = uint(revision)?;
@@ -358,4 +356,56 @@ fn failure(raw: &[u8]) -> Result<Failure, String> {
     let revision =
         if revision.raw.is_none() || revision.is_nil() { None } else { Some(uint(revision)?) };
     Ok(Failure { code, message, leader: leader_of(leader)?, revision })
+}
+
+fn lease(ok: Map<'_>) -> Result<Lease, String> {
+    let [lease, ttl_ms, left_ms, keys] = ok.pick(["lease", "ttl_ms", "left_ms", "keys"])?;
+    let left_ms = left_ms.raw.is_some().then(|| uint(left_ms)).transpose()?;
+    let keys = byte_strings(keys)?;
+    Ok(Lease { lease: uint(lease)?, ttl_ms: uint(ttl_ms)?, left_ms, keys })
+}
+
+fn leases(ok: Map<'_>) -> Result<Success, String> {
+    let [leases] = ok.pick(["leases"])?;
+    let found = elements(leases)?.into_iter().map(|raw| lease(Map(raw)));
+    found.collect::<Result<_, _>>().map(Success::Leases)
+}
+
+fn tokens(ok: Map<'_>) -> Result<Success, String> {
+    let [mode, tokens] = ok.pick(["mode", "tokens"])?;
+    let received = Mode::parse(&text(mode)?).ok_or_else(|| mode.must_be("a known mode"))?;
+    let tokens = elements(tokens)?.into_iter().map(|raw| token(Map(raw)));
+    let tokens = tokens.collect::<Result<_, _>>()?;
+    Ok(Success::Tokens(Tokens { mode: received, tokens }))
+}
+
+fn token(received: Map<'_>) -> Result<super::Token, String> {
+    let [name, role, prefixes, ends_at] = received.pick(["name", "role", "prefixes", "ends_at"])?;
+    let prefixes = byte_strings(prefixes)?.unwrap_or_default();
+    let role = Role::parse(&text(role)?).ok_or_else(|| role.must_be("a known role"))?;
+    let grant = Grant { role, prefixes };
+    Ok(super::Token { name: text(name)?, grant, ends_at: uint_or(ends_at, 0)? })
+}
+
+/// An array of byte strings, if the field is there.
+fn byte_strings(field: Field<'_>) -> Result<Option<Vec<Bytes>>, String> {
+    let string = |raw: &[u8]| {
+        let token = Reader::new(raw).token().map_err(|error| error.to_string())?;
+        let bytes = token.bytes().ok_or_else(|| format!("`{}` must have bytes", field.name))?;
+        Ok(Bytes::copy_from_slice(bytes))
+    };
+    field.raw.map(|_| elements(field)?.into_iter().map(string).collect()).transpose()
+}
+
+/// The bytes of each element of an array.
+fn elements(field: Field<'_>) -> Result<Vec<&[u8]>, String> {
+    let mut reader = Reader::new(field.present()?);
+    let Ok(Token::Array(count)) = reader.token() else { return Err(field.must_be("an array")) };
+    let element = |_| reader.raw(MAX_DEPTH).map_err(|error| error.to_string());
+    (0..count).map(element).collect()
+}
+
+fn truth(field: Field<'_>) -> Result<bool, String> {
+    let Token::Bool(truth) = field.token()? else { return Err(field.must_be("a boolean")) };
+    Ok(truth)
 }

@@ -1,8 +1,7 @@
 //! Decodes the replies to ranges and transactions.
 
-use super::{Field, Map, decode_success, key_value, uint};
-use crate::wire::client::{KeyValue, MAX_DEPTH, Success, Transaction};
-use crate::wire::scan::{Reader, Token};
+use super::{Field, Map, decode_success, elements, key_value, truth, uint};
+use crate::wire::client::{KeyValue, Success, Transaction};
 
 pub(super) fn range(ok: Map<'_>) -> Result<Success, String> {
     let [revision, index, entries, count, more] =
@@ -48,17 +47,4 @@ pub(super) fn transaction(asked: &Transaction, ok: Map<'_>) -> Result<Success, S
 
 fn key_values(field: Field<'_>) -> Result<Vec<KeyValue>, String> {
     elements(field)?.into_iter().map(|raw| key_value(Map(raw))).collect()
-}
-
-pub(super) fn truth(field: Field<'_>) -> Result<bool, String> {
-    let Token::Bool(truth) = field.token()? else { return Err(field.must_be("a boolean")) };
-    Ok(truth)
-}
-
-/// The bytes of each element of an array.
-pub(super) fn elements(field: Field<'_>) -> Result<Vec<&[u8]>, String> {
-    let mut reader = Reader::new(field.present()?);
-    let Ok(Token::Array(count)) = reader.token() else { return Err(field.must_be("an array")) };
-    let element = |_| reader.raw(MAX_DEPTH).map_err(|error| error.to_string());
-    (0..count).map(element).collect()
 }

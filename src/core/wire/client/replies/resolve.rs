@@ -1,7 +1,7 @@
 //! Decodes the reply to `resolve`, which can hold the result of any write.
 
-use super::multi_key::{delete_range, elements, range, truth};
-use super::{Map, entry, failure, previous_entry, text, uint};
+use super::multi_key::{delete_range, range};
+use super::{Map, elements, entry, failure, previous_entry, text, truth, uint};
 use crate::wire::client::{Resolved, Success};
 use crate::wire::scan::Token;
 
@@ -31,7 +31,7 @@ fn any_success(ok: Map<'_>) -> Result<Success, String> {
     let [deleted, previous, value, entries, results] =
         ok.pick(["deleted", "previous", "entry", "entries", "results"])?;
     if lease.raw.is_some() {
-        return super::lease::lease(ok).map(Success::Lease);
+        return super::lease(ok).map(Success::Lease);
     }
     if revision.raw.is_none() {
         return Ok(Success::Empty);
