@@ -73,16 +73,10 @@ impl StateMachineActor {
         passed
     }
 
-    /// The highest index whose questions can be answered. The backup's revision is below those of
-    /// the lost store, so a restored state answers only stale reads until it has its own.
-    pub(super) fn answerable(&self) -> Index {
-        if self.state.awaits_revision() { Index(0) } else { self.state.applied() }
-    }
-
     /// A new member is about to get all earlier writes, which a watch would take for new ones. A
     /// restored store is about to skip revisions, which it would take for a gap.
     fn admits_watches(&self) -> bool {
-        self.gate.is_open && self.answerable() > Index(0)
+        self.gate.is_open && self.state.answerable() > Index(0)
     }
 
     /// Keeps a message about watches if it must wait.

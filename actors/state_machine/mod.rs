@@ -141,7 +141,7 @@ impl StateMachineActor {
         for (index, question) in questions.by_ref() {
             let may_be_long = question.key().is_none();
             let index = index.max(self.index_for_min_revision(&question));
-            if index <= self.answerable() {
+            if index <= self.state.answerable() {
                 self.answer(question, &mut answers);
             } else {
                 self.waiting.entry(index).or_default().push(question);
@@ -183,7 +183,7 @@ impl StateMachineActor {
     fn publish(&mut self, mut answers: Answers, ctx: &mut Context<Self>) {
         self.gate.advance(self.state.position());
         self.show();
-        let later = self.waiting.split_off(&self.answerable().next());
+        let later = self.waiting.split_off(&self.state.answerable().next());
         for question in std::mem::replace(&mut self.waiting, later).into_values().flatten() {
             self.answer(question, &mut answers);
         }

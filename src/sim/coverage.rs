@@ -285,6 +285,8 @@ sometimes! {
     IdleClientStayed,
     /// the store was recreated while its clients kept running
     StoreRecreated,
+    /// the first leader of a restored store crashed before the revision was raised
+    RestoreLostItsLeader,
     /// a client passed over a node of another cluster
     OtherClusterPassedOver,
     /// a watch ended because the store had been recreated

@@ -239,6 +239,11 @@ pub enum Fact<'a> {
     },
     /// All nodes restart with empty disks at the same addresses. Clients keep running.
     StoreRecreated,
+    /// The store that was just recreated begins with a backup.
+    StoreRestored {
+        /// The last entry that the backup covers.
+        index: Index,
+    },
     /// A client starts a call.
     Invoked {
         /// The client.

@@ -327,6 +327,7 @@ impl Known {
                 self.node_mut(*node).applied = position.index;
             }
             Fact::StoreRecreated
+            | Fact::StoreRestored { .. }
             | Fact::Version { .. }
             | Fact::TooNew { .. }
             | Fact::Clock { .. }

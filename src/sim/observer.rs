@@ -108,6 +108,12 @@ impl Observer {
         self.campaigned.clear();
     }
 
+    /// Records that the recreated store begins with a backup up to `index`.
+    pub fn store_restored(&mut self, now: u64, index: Index) {
+        self.invariants.keep_those_for_restored_stores();
+        self.tell(now, &Fact::StoreRestored { index });
+    }
+
     /// What the invariants know.
     #[must_use]
     pub fn known(&self) -> &crate::known::Known {
@@ -381,6 +387,7 @@ fn mark(fact: &Fact<'_>) -> u64 {
         Fact::Version { node, level } => join(32, node.0, *level),
         Fact::TooNew { session, id } => join(33, 0, session ^ id),
         Fact::StoreRecreated => join(25, 0, 0),
+        Fact::StoreRestored { index } => join(73, 0, index.0),
         Fact::Clock { node, rate, jumped_us } => join(26, node.0, rate ^ (jumped_us << 24)),
         Fact::Ordered { node, ticket, .. } => join(18, node.0, ticket.0),
         Fact::Recalled { node, ticket } => join(60, node.0, ticket.0),

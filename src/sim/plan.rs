@@ -45,7 +45,7 @@ pub struct Plan {
     /// Each node's clock, in parts per million of true time; nodes without one keep true time.
     pub clock_rates: Vec<u64>,
     /// Whether the store is recreated at the same addresses after healing, while clients keep
-    /// running.
+    /// running. The seed decides whether a backup is restored after that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub made_anew: bool,
     /// When each initial member is upgraded. Empty if all start with the current version.

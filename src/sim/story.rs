@@ -98,7 +98,10 @@ fn subject(fact: &Fact<'_>) -> String {
         | Fact::WatchBegan { client, .. }
         | Fact::WatchDelivered { client, .. }
         | Fact::WatchEnded { client, .. } => format!("client {client}    "),
-        Fact::TooNew { .. } | Fact::OnlyNarrow { .. } | Fact::StoreRecreated => String::new(),
+        Fact::TooNew { .. }
+        | Fact::OnlyNarrow { .. }
+        | Fact::StoreRecreated
+        | Fact::StoreRestored { .. } => String::new(),
     }
 }
 
@@ -120,6 +123,7 @@ fn fact_words(fact: &Fact<'_>) -> String {
         Fact::StoreRecreated => {
             "== the store is recreated, and its clients keep running".to_owned()
         }
+        Fact::StoreRestored { index } => format!("== it begins with a backup of index {index}"),
         Fact::Clock { rate, jumped_us, .. } => format!("clock: rate {rate}, jumped {jumped_us} us"),
         Fact::PowerFailed { .. } => "loses power".to_owned(),
         Fact::Served { index, .. } => format!("serves its state at index {index}"),

@@ -12,7 +12,9 @@ use crate::known::Known;
 /// The state is a function of the log.
 #[derive(Debug, Default)]
 pub(super) struct EqualReplicas {
-    /// The first node's hash at each index.
+    /// The index of the backup that the store began with; 0 if it began empty.
+    base: u64,
+    /// The first node's hash at each later index.
     hashes: Vec<(u64, NodeId)>,
 }
 
@@ -29,9 +31,13 @@ impl Invariant for EqualReplicas {
         let (node, index, hash) = match fact {
             Fact::Applied { node, entry, hash, .. } => (node, entry.index.0, hash),
             Fact::Installed { node, position, hash } => (node, position.index.0, hash),
+            Fact::StoreRestored { index } => {
+                self.base = index.0;
+                return Ok(());
+            }
             _ => return Ok(()),
         };
-        let place = usize::try_from(index - 1).unwrap_or(usize::MAX);
+        let place = usize::try_from(index - self.base - 1).unwrap_or(usize::MAX);
         let Some((first, by)) = self.hashes.get(place) else {
             if place != self.hashes.len() {
                 return Err(format!("node {node} has the state at {index}, which nobody applied"));

@@ -50,6 +50,7 @@ mod i41_nothing_ends_late;
 mod i42_no_going_back;
 mod i43_no_session_ends_early;
 mod i44_transfers_wait;
+mod i45_no_revision_twice;
 mod renewals;
 mod rounds;
 #[cfg(test)]
@@ -157,6 +158,11 @@ impl Invariants {
         *self = Self { known: Known::default(), list: new.chain(outlives).collect() };
     }
 
+    /// Drops the invariants that rely on a log from index 1, or on the oracle that executes it.
+    pub fn keep_those_for_restored_stores(&mut self) {
+        self.list.retain(|it| it.outlives_stores() || ["I1", "I9", "I10"].contains(&it.id()));
+    }
+
     /// What is known of the run.
     #[must_use]
     pub fn known(&self) -> &Known {
@@ -216,5 +222,6 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i42_no_going_back::NoGoingBack::default()),
         Box::new(i43_no_session_ends_early::NoSessionEndsEarly::default()),
         Box::new(i44_transfers_wait::TransfersWait::default()),
+        Box::new(i45_no_revision_twice::NoRevisionTwice::default()),
     ]
 }

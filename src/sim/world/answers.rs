@@ -15,7 +15,7 @@ impl World {
     pub(super) fn read_at(&mut self, node: NodeId, ticket: Ticket, index: Index) {
         let Some(process) = &mut self.machine_mut(node).process else { return };
         let Some(Waiting::Read(question)) = process.tickets.remove(&ticket) else { return };
-        if index <= process.state.applied() {
+        if index <= process.state.answerable() {
             self.answer_read(node, &question);
         } else {
             process.reads.entry(index).or_default().push(question);

@@ -370,7 +370,7 @@ impl World {
     /// Answers the reads whose index has now been applied.
     pub(super) fn answer_reads(&mut self, id: NodeId) {
         let Some(process) = &mut self.machine_mut(id).process else { return };
-        let later = process.reads.split_off(&process.state.applied().next());
+        let later = process.reads.split_off(&process.state.answerable().next());
         let ready = std::mem::replace(&mut process.reads, later);
         for question in ready.into_values().flatten() {
             self.answer_read(id, &question);

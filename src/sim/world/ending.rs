@@ -87,7 +87,7 @@ impl World {
         let mut core: Vec<NodeId> = there.map(|machine| machine.id).collect();
         // A node without its checkpoint cannot lead, so heal every node that can.
         let lacks = self.machines.values().any(super::machine::Machine::lacks_state);
-        if lacks || self.plan.ending == Ending::All {
+        if lacks || self.is_restored || self.plan.ending == Ending::All {
             return core;
         }
         let memberships = self.memberships();
@@ -367,7 +367,9 @@ impl World {
         self.check_logs(core);
         self.observer.tally.committed = self.observer.known().committed.last().index.0;
         self.observer.end(core);
-        self.check_history();
+        if !self.is_restored {
+            self.check_history();
+        }
     }
 
     /// Checks that nodes at the same applied index have identical histories.

@@ -20,7 +20,7 @@
 //! | `watchers.rs` | clients that watch |
 //! | `faults.rs`, `operator.rs`, `versions.rs` | faults, membership changes, upgrades |
 //! | `ending.rs`, `idle.rs`, `health.rs` | healing and the final checks |
-//! | `recreate.rs` | replaces the store while clients keep running |
+//! | `recreate.rs` | recreates or restores the store while clients keep running |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -145,6 +145,8 @@ pub(crate) struct World {
     calm: bool,
     /// Whether clients have stopped sending and the cluster's clock has stopped advancing.
     silent: bool,
+    /// Whether the store began with a backup, so that the observer lacks the start of its log.
+    is_restored: bool,
 }
 
 impl World {
@@ -172,6 +174,7 @@ impl World {
             observer: Observer::new(story),
             calm: false,
             silent: false,
+            is_restored: false,
             plan,
         };
         world.tell_clocks();
@@ -198,7 +201,6 @@ impl World {
         self.end();
         if self.plan.made_anew && self.observer.violation.is_none() {
             self.make_anew();
-            self.end();
         }
         if self.plan.seed % FORWARDING_EVERY == 1
             && let Err(violation) = forwarding::run(self.plan.seed, &mut self.observer.coverage)

@@ -10,6 +10,7 @@ use quorate_core::wire::forward::Request;
 
 use super::World;
 use super::process::{Question, Waiting};
+use super::recreate::founding;
 use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
@@ -25,7 +26,7 @@ impl World {
         let epoch = machine.epoch;
         let number = StoreId(drawn(Chance::stream(self.plan.seed, "store", id.0, epoch).draw()));
         let Some(process) = &mut self.machine_mut(id).process else { return };
-        let mut lacks = process.state.lacks(number, history_bytes);
+        let mut lacks = founding(&process.state, number, history_bytes, now);
         lacks.retain(|command| self.may_found_with(id, command));
         let Some(process) = &mut self.machine_mut(id).process else { return };
         if !process.pacemaker.founds_store(local, leads, !lacks.is_empty()) {

@@ -17,7 +17,7 @@ use crate::facts::Fact;
 impl World {
     /// A connection asks for a watch, or ends one.
     pub(super) fn watch_asked(&mut self, conn: u64, node: NodeId, id: u64, op: &WatchOp) {
-        if !self.serves(node) {
+        if !self.serves(node) || self.holds_watches(node) {
             return self.answer(conn, id, &Err(below_floor(node)));
         }
         let now = self.now;

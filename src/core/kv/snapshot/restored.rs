@@ -13,7 +13,7 @@ use crate::kv::changes::Changes;
 use crate::kv::command::Command;
 use crate::kv::sessions::Sessions;
 use crate::kv::state::StateMachine;
-use crate::types::{Membership, StoreId};
+use crate::types::{Index, Membership, StoreId};
 use crate::wire::client::{ErrorCode, Failure};
 
 /// The first integer that JavaScript cannot tell from the next one.
@@ -82,6 +82,13 @@ impl StateMachine {
     #[must_use]
     pub fn awaits_revision(&self) -> bool {
         self.awaits_revision
+    }
+
+    /// The highest index whose questions can be answered. The backup's revision is below those of
+    /// the lost store, so a restored state answers only stale reads until it has its own.
+    #[must_use]
+    pub fn answerable(&self) -> Index {
+        if self.awaits_revision { Index(0) } else { self.applied.index }
     }
 
     /// Refuses a command that would run at the backup's revision.

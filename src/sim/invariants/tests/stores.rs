@@ -1,7 +1,7 @@
-//! Sessions and watches of a store that was replaced: I24.
+//! A store that was replaced: I24 and I45.
 
 use super::*;
-use quorate_core::wire::client::{ErrorCode, Events, Failure};
+use quorate_core::wire::client::{ErrorCode, Events, Failure, Success};
 
 /// A client has a session and a watch, and then the store is recreated.
 fn store_recreated() -> Feed {
@@ -49,4 +49,38 @@ fn i24_a_request_in_a_session_of_the_old_store_is_noticed() {
 fn i24_a_watch_that_goes_on_or_waits_for_ever_is_noticed() {
     deliver(&mut store_recreated(), 3).unwrap_err();
     end(&mut store_recreated()).unwrap_err();
+}
+
+/// A store reaches revision 9, and is then replaced with a backup.
+fn store_restored() -> Feed {
+    let mut feed = Feed::of("I45");
+    put_at(&mut feed, 9).unwrap();
+    restore(&mut feed);
+    feed
+}
+
+fn restore(feed: &mut Feed) {
+    feed.tell(&Fact::StoreRecreated).unwrap();
+    feed.tell(&Fact::StoreRestored { index: Index(1) }).unwrap();
+}
+
+fn put_at(feed: &mut Feed, revision: u64) -> Result<(), String> {
+    let result = Ok(Success::Put { revision, index: 1, previous: None });
+    feed.apply(1, &first()[0], None, Some(&result), 0)
+}
+
+#[test]
+fn i45_a_revision_of_the_lost_store_or_an_inexact_one_is_noticed() {
+    put_at(&mut store_restored(), 10).unwrap();
+    assert!(put_at(&mut store_restored(), 9).unwrap_err().contains("gives revision 9"));
+    assert!(put_at(&mut store_restored(), 1 << 53).unwrap_err().contains("gives revision 900"));
+    assert!(deliver(&mut store_restored(), 3).unwrap_err().contains("gives revision 6"));
+}
+
+#[test]
+fn i45_a_revision_of_an_earlier_restore_is_noticed() {
+    let mut feed = store_restored();
+    put_at(&mut feed, 100).unwrap();
+    restore(&mut feed);
+    assert!(put_at(&mut feed, 100).unwrap_err().contains("others reached 100"));
 }
