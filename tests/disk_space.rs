@@ -213,9 +213,7 @@ async fn a_follower_low_on_space_keeps_replicating_and_refuses_writes_as_leader(
     let mut cluster = Setup::new(quorate(), 3).more("min_free_bytes = 0\n").prepare();
     let place = cluster.data_dir(1);
     let small = Small::mount(&place, 48 * MIB);
-    let text = std::fs::read_to_string(&cluster.config).unwrap();
-    let bound = format!("min_free_bytes = {}", 16 * MIB);
-    std::fs::write(&cluster.config, text.replace("min_free_bytes = 0", &bound)).unwrap();
+    cluster.edit_config("min_free_bytes = 0", &format!("min_free_bytes = {}", 16 * MIB));
     small.fill(12 * MIB);
     for id in 1..=3 {
         cluster.start_node(id);

@@ -236,9 +236,7 @@ async fn a_full_disk_may_stop_a_follower_but_never_the_cluster() {
 async fn the_names_of_all_directories_survive_a_loss_of_power() {
     for log in ["segments", "sled"] {
         let mut cluster = setup(1).more(&format!("log = \"{log}\"\n")).prepare();
-        let config = std::fs::read_to_string(&cluster.config).unwrap();
-        let below = config.replace("data_dir = \"n1\"", "data_dir = \"some/where/n1\"");
-        std::fs::write(&cluster.config, below).unwrap();
+        cluster.edit_config("data_dir = \"n1\"", "data_dir = \"some/where/n1\"");
         cluster.start_node(1);
         cluster.client().await.put("key", "value").await.unwrap();
         assert!(cluster.dir.path().join("some/where/n1/state").exists());

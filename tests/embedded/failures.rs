@@ -188,8 +188,7 @@ async fn the_client_of_a_leader_that_fails_goes_on_with_the_other_members() {
         return assert!(matches!(nodes[0].ended().await, Ended::Disk(_)));
     };
     let cluster = Setup::new(quorate(), 3).prepare();
-    let text = std::fs::read_to_string(&cluster.config).unwrap();
-    std::fs::write(&cluster.config, text.replace("id = 1\n", "id = 1\npriority = 1\n")).unwrap();
+    cluster.edit_config("id = 1\n", "id = 1\npriority = 1\n");
     std::fs::create_dir_all(cluster.data_dir(1)).unwrap();
     let shim = Shim::compile().unwrap();
     let disk = Disk::new(&cluster.dir.path().join("faults"), &cluster.data_dir(1));

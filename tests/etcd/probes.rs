@@ -31,9 +31,7 @@ fn a_follower_is_not_healthy_while_its_leader_is_short_of_space() {
     let key = json!({"key": b64("a")});
     node.ok("/kv/put", &key);
     cluster.kill(1);
-    let config = std::fs::read_to_string(&cluster.config).unwrap();
-    let config = config.replace("min_free_bytes = 0", "min_free_bytes = 1_000_000_000_000_000");
-    std::fs::write(&cluster.config, config).unwrap();
+    cluster.edit_config("min_free_bytes = 0", "min_free_bytes = 1_000_000_000_000_000");
     cluster.start_node(1);
     wait_until("a refused write", || {
         cluster.quorate(&["leader", "transfer", "--to", "1"]);

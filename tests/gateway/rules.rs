@@ -156,6 +156,7 @@ fn level() -> Stage {
     }
     (1..=3).for_each(|id| cluster.kill(id));
     cluster.net().heal();
+    cluster.edit_config("[cluster]\n", "[cluster]\nfirst_start_wait_ms = 1_000\n");
     let mut stage = Stage::of(cluster, &[1, 2]);
     stage.has_leases = false;
     let obstacle = |column: Column| {
@@ -188,10 +189,8 @@ fn size() -> Stage {
 fn space() -> Stage {
     let mut stage = Stage::start();
     let low = stage.follower;
-    let config = std::fs::read_to_string(&stage.cluster.config).unwrap();
-    let config = config.replace("min_free_bytes = 0", "min_free_bytes = 1_000_000_000_000_000");
     stage.cluster.kill(low);
-    std::fs::write(&stage.cluster.config, config).unwrap();
+    stage.cluster.edit_config("min_free_bytes = 0", "min_free_bytes = 1_000_000_000_000_000");
     stage.cluster.start_node(low);
     let status = || stage.admin_at(low).send("GET", "/v1/status", "");
     wait_until("an alarm", || status().is_ok_and(|(_, status)| status["alarms"][0] == "low_space"));

@@ -106,6 +106,13 @@ impl Cluster {
         command
     }
 
+    /// Replaces a text in the configuration, wherever it occurs. Running nodes are not affected.
+    pub fn edit_config(&self, old: &str, new: &str) {
+        let text = std::fs::read_to_string(&self.config).expect("the configuration is there");
+        assert!(text.contains(old), "the configuration lacks {old}");
+        std::fs::write(&self.config, text.replace(old, new)).expect("it can be written");
+    }
+
     /// The IDs of all nodes, running or not.
     #[must_use]
     pub fn ids(&self) -> Vec<u64> {

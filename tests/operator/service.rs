@@ -16,11 +16,6 @@ fn wait_for_line(cluster: &Cluster, text: &str) {
     wait_until(text, || cluster.last_lines(1, usize::MAX).contains(text));
 }
 
-fn edit_config(cluster: &Cluster, old: &str, new: &str) {
-    let text = fs::read_to_string(&cluster.config).unwrap();
-    fs::write(&cluster.config, text.replace(old, new)).unwrap();
-}
-
 fn start(cluster: &Cluster, command: &mut Command) -> Running {
     Running::start(command.stderr(File::create(cluster.log_of(1)).unwrap()))
 }
@@ -73,10 +68,10 @@ fn the_first_of_three_nodes_finishes_its_start_and_feeds_the_watchdog_without_a_
 async fn sighup_changes_the_log_level_and_a_broken_file_ends_nothing() {
     let mut cluster = Cluster::start(quorate(), 1, "[log]\nlevel = 'warn'\n");
     cluster.leader().await;
-    edit_config(&cluster, "'warn'", "'info'");
+    cluster.edit_config("'warn'", "'info'");
     cluster.signal(1, Signal::HUP);
     wait_for_line(&cluster, "reload: the log level is info");
-    edit_config(&cluster, "'info'", "'loud'");
+    cluster.edit_config("'info'", "'loud'");
     cluster.signal(1, Signal::USR1);
     wait_for_line(&cluster, "reload: the log level is unchanged");
     cluster.client().await.put("a", "1").await.unwrap();
@@ -132,7 +127,7 @@ fn a_node_waits_for_its_name_its_address_and_its_mount() {
                  mount --bind hosts /etc/hosts; mount --bind fstab /etc/fstab";
     let works = isolated(&cluster, setup).status().is_ok_and(|status| status.success());
     assert!(works, "this test needs root and iproute2");
-    edit_config(&cluster, "127.0.0.1", "db1.test");
+    cluster.edit_config("127.0.0.1", "db1.test");
     let script = format!("{setup}; exec \"$0\" node --id 1");
     let node = start(&cluster, &mut isolated(&cluster, &script));
     let inside = |script: &str| {

@@ -135,9 +135,7 @@ async fn log_after_an_absence(home: &str, keys: u32, min_free_bytes: u64) -> Str
         kept.first_index < 4_100,
         "the checkpoint holds it, and node {away} lacks it: {kept:?}"
     );
-    let text = std::fs::read_to_string(&cluster.config).unwrap();
-    let bound = format!("min_free_bytes = {min_free_bytes}");
-    std::fs::write(&cluster.config, text.replace("min_free_bytes = 0", &bound)).unwrap();
+    cluster.edit_config("min_free_bytes = 0", &format!("min_free_bytes = {min_free_bytes}"));
     cluster.start_node(away);
     cluster.settled().await;
     if min_free_bytes == 0 {

@@ -104,9 +104,7 @@ async fn an_isolated_node_reports_only_its_own_status() {
 async fn the_page_names_a_node_of_an_earlier_life() {
     let mut browser = Browser::start().await;
     let mut cluster = Setup::new(quorate(), 3).prepare();
-    let text = std::fs::read_to_string(&cluster.config).unwrap();
-    let text = text.replace("[cluster]", "[cluster]\nfirst_start_wait_ms = 0");
-    std::fs::write(&cluster.config, text).unwrap();
+    cluster.edit_config("[cluster]", "[cluster]\nfirst_start_wait_ms = 0");
     (1..=3).for_each(|id| cluster.start_node(id));
     cluster.leader().await;
     browser.open(&format!("http://{}/ui/", cluster.endpoint(1))).await;
