@@ -7,7 +7,7 @@ import contextlib
 import sys
 import threading
 import weakref
-from collections.abc import Iterator
+from collections.abc import Coroutine, Iterator
 from dataclasses import dataclass
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
@@ -17,6 +17,7 @@ from .errors import Lost, NotExecuted, is_temporary
 from .lease import Lease
 from .line import Place
 from .route import Backoff
+from .tasks import coroutine_function
 from .transport import log
 from .txn import Committed, Txn
 from .wire import Data, as_bytes
@@ -37,6 +38,8 @@ class Hold:
     place: Place
     owner: object = None
     """The task or thread that took it."""
+    caller: object = None
+    """The task or thread that asked for it. `wait_for` and `create_task` make another the owner."""
     has_block: bool = False
     is_released: bool = False
     guard: asyncio.Task[None] | None = None
@@ -102,7 +105,7 @@ class Lock:
         self._nothing = Hold(self._new_place(), is_released=True)
         self._latest = self._nothing
         self._gave_up: weakref.WeakSet[object] = weakref.WeakSet()
-        """The tasks and threads whose latest attempt to take or release it did not finish."""
+        """The tasks and threads whose latest attempt to take or release it has not finished."""
 
     @property
     def fence(self) -> int:
@@ -124,51 +127,76 @@ class Lock:
         """Whether it is no longer held, or may be lost at any moment. This sends no request."""
         return self._hold_of(_current_task()).place.is_lost
 
-    async def transaction(self, txn: Txn) -> Committed:
+    # These methods are not `async def`, which would not see its caller from inside another task.
+
+    @coroutine_function
+    def transaction(self, txn: Txn) -> Coroutine[Any, Any, Committed]:
         """Execute a transaction only if the lock is held when it arrives. Else raise `Lost`."""
-        return await self._hold_of(_current_task()).place.transaction(txn)
+        return self._transaction(_current_task(), txn)
 
-    async def acquire(self) -> None:
+    @coroutine_function
+    def acquire(self) -> Coroutine[Any, Any, None]:
         """Wait for the lock. Unlike `async with`, this cancels nothing if the lock is lost."""
-        await self._take(_current_task(), None, has_block=False)
+        return self._acquire(self._begin_attempt())
 
-    async def try_acquire(self) -> bool:
+    @coroutine_function
+    def try_acquire(self) -> Coroutine[Any, Any, bool]:
         """Take the lock only if it is free. Return whether it was taken."""
-        try:
-            await self._take(_current_task(), None, has_block=False, only_if_free=True)
-        except asyncio.TimeoutError:
-            return False
-        return True
+        return self._try_acquire(self._begin_attempt())
 
-    async def lost(self) -> None:
+    @coroutine_function
+    def lost(self) -> Coroutine[Any, Any, None]:
         """Wait until the lock is lost or released."""
-        await self._hold_of(_current_task()).lost()
+        return self._lost(_current_task())
 
-    async def release(self) -> None:
+    @coroutine_function
+    def release(self) -> Coroutine[Any, Any, None]:
         """Pass the lock on to the next waiter."""
-        await self._release(self._hold_of(_current_task()))
+        return self._release(_current_task())
 
-    async def _release(self, hold: Hold) -> None:
+    def _begin_attempt(self) -> object:
+        """Return the caller. It may give up and clean up before its coroutine has even started."""
+        if caller := _current_task():
+            self._gave_up.add(caller)
+        return caller
+
+    async def _transaction(self, caller: object, txn: Txn) -> Committed:
+        return await self._hold_of(caller).place.transaction(txn)
+
+    async def _acquire(self, caller: object) -> None:
+        await self._take(_current_task(), None, has_block=False, caller=caller)
+
+    async def _try_acquire(self, caller: object) -> bool:
+        owner = _current_task()
+        hold = await self._take(owner, None, has_block=False, only_if_free=True, caller=caller)
+        return hold is not None
+
+    async def _lost(self, caller: object) -> None:
+        await self._hold_of(caller).lost()
+
+    async def _release(self, caller: object) -> None:
+        hold = self._hold_of(caller)
         if hold is self._nothing and not self._latest.is_released:
             log.info("%s is not released: the caller gave up, and another holds it", self._name)
         if not hold.has_block:
             self._forget(hold)
-        with self._noting_failure(hold.owner):
+        with self._noting_failure(caller):
             await hold.release()
 
     @contextlib.contextmanager
-    def _noting_failure(self, owner: object) -> Iterator[None]:
+    def _noting_failure(self, caller: object) -> Iterator[None]:
         try:
             yield
         except BaseException:
-            if owner:
-                self._gave_up.add(owner)
+            if caller:
+                self._gave_up.add(caller)
             raise
 
-    async def _undo(self, hold: Hold) -> None:
+    async def _undo(self, hold: Hold | None) -> None:
         """Release a hold that its owner has stopped waiting for."""
-        self._gave_up.add(hold.owner)
-        await self._finish(hold)
+        if hold:
+            self._gave_up.add(hold.owner)
+            await self._finish(hold)
 
     async def open(self, task: asyncio.Task[Any] | None) -> None:
         """Deprecated: use `async with`, or `acquire`."""
@@ -189,15 +217,17 @@ class Lock:
             raise Lost(f"{self._name} was lost while it was held") from error
 
     def _hold_of(self, caller: object) -> Hold:
-        if hold := self._holds.get(caller):
+        holds = list(self._holds.values())
+        asked_for = (hold for hold in reversed(holds) if hold.caller is caller)
+        if hold := self._holds.get(caller) or next(asked_for, None):
             return hold
         # A helper task may work for any open block. It gets the oldest one, so that work
         # which has lost the lock never writes with the fence of the next holder.
-        holds = list(self._holds.values())
         blocks = (hold for hold in holds if hold.has_block and not hold.is_released)
         hold = next(blocks, self._latest)
         # Clean-up after a call that was given up must not end what somebody else has taken since.
-        is_foreign = caller in self._gave_up and hold.owner is not caller and _runs(hold.owner)
+        takers = (hold.owner, hold.caller)
+        is_foreign = caller in self._gave_up and caller not in takers and any(map(_runs, takers))
         return self._nothing if is_foreign else hold
 
     def _forget(self, hold: Hold) -> None:
@@ -218,16 +248,20 @@ class Lock:
         task: asyncio.Task[Any] | None,
         has_block: bool,
         only_if_free: bool = False,
-    ) -> Hold:
+        caller: object = None,
+    ) -> Hold | None:
+        caller = caller or owner
         if earlier := self._holds.get(owner):
             if not earlier.is_released and (earlier.has_block or not earlier.place.is_lost):
                 raise RuntimeError(f"{self._name} is not reentrant: the caller already holds it")
             await earlier.release()
-        with self._noting_failure(owner):
+        with self._noting_failure(caller):
             place = await (self._take_if_free() if only_if_free else self._wait_within_limit())
-        if owner:
-            self._gave_up.discard(owner)
-        hold = Hold(place, owner, has_block)
+        if caller:
+            self._gave_up.discard(caller)
+        if not place:
+            return None
+        hold = Hold(place, owner, caller, has_block)
         if task and sys.version_info >= (3, 11):
             hold.earlier_cancellations = task.cancelling()
         hold.guard = self._client._resources.spawn(hold.cancel_when_lost(task), "quorate lock")
@@ -235,15 +269,15 @@ class Lock:
         self._latest = hold
         return hold
 
-    async def _take_if_free(self) -> Place:
-        """Raise `TimeoutError` only if the lock is held, so that an outage does not look so."""
+    async def _take_if_free(self) -> Place | None:
+        """Return `None` only if the lock is held, so that an outage does not look so."""
         try:
             async with timeout(self._client._deadline):
                 with contextlib.suppress(asyncio.TimeoutError):
                     return await self._wait_in_line(now())
         except asyncio.TimeoutError:
             raise NotExecuted("unreachable", self._client._session.trouble) from None
-        raise asyncio.TimeoutError
+        return None
 
     async def _wait_within_limit(self) -> Place:
         if self._wait is None:

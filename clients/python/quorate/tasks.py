@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine
-from typing import Any, Protocol, TypeVar
+import functools
+import inspect
+import sys
+from collections.abc import Callable, Coroutine
+from types import FunctionType, MethodType
+from typing import Any, Protocol, TypeVar, cast
 
 from .errors import closed
 
 T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
 
 CLEANUP_SECONDS = 2.0
 """How long a shutdown waits for leases that are being revoked."""
@@ -77,3 +82,28 @@ async def race(*work: Coroutine[Any, Any, object]) -> None:
             task.result()
     finally:
         await cancel(*tasks)
+
+
+def coroutine_function(method: F) -> F:
+    """Let `inspect` and `unittest.mock` take a method that returns a coroutine for `async def`."""
+    if sys.version_info >= (3, 12):
+        return inspect.markcoroutinefunction(method)
+    return cast("F", _MarkedFunction(method))
+
+
+class _MarkedFunction:
+    """Before Python 3.12, only a flag in a function's code makes it a coroutine function."""
+
+    __class__ = FunctionType  # type: ignore[assignment]
+
+    def __init__(self, method: Callable[..., object]) -> None:
+        functools.update_wrapper(self, method)
+        self.__wrapped__ = method
+        flags = method.__code__.co_flags | inspect.CO_COROUTINE
+        self.__code__ = method.__code__.replace(co_flags=flags)
+
+    def __get__(self, instance: object, _: type | None = None) -> object:
+        return self if instance is None else MethodType(self, instance)
+
+    def __call__(self, *arguments: object, **named: object) -> object:
+        return self.__wrapped__(*arguments, **named)

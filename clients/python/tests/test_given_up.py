@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import msgpack
 import pytest
@@ -12,6 +13,7 @@ from websockets.exceptions import ConnectionClosed
 
 import quorate
 from quorate import sync
+from quorate.clock import timeout
 
 TTL = 600
 RECIPES = ["lock", "election", "queue"]
@@ -131,12 +133,29 @@ async def test_a_write_that_arrived_first_is_undone_alone(endpoints, recipe):
         assert await leased(db, recipe, "first", 1) == written
 
 
+async def directly(work, seconds):
+    async with timeout(seconds):
+        return await work
+
+
+async def in_a_task(work, seconds):
+    """Like `asyncio.wait_for` before Python 3.12, but it does not wait for the cancelled task."""
+    task = asyncio.create_task(work)
+    await asyncio.wait({task}, timeout=seconds)
+    if task.cancel():
+        raise asyncio.TimeoutError
+    return task.result()
+
+
+WAYS = [directly, asyncio.wait_for, in_a_task]
+
+
 @contextlib.asynccontextmanager
-async def held_by_another_task(lock):
+async def held_by_another_task(lock, waits=directly):
     has_it = asyncio.Event()
 
     async def hold():
-        await lock.acquire()
+        await waits(lock.acquire(), 30)
         has_it.set()
         await lock.lost()
 
@@ -196,3 +215,65 @@ def test_a_thread_that_gave_up_does_not_release_the_lock_of_another(endpoints):
         thread.join()
         assert not lock.is_lost
         assert not db.lock("threads").try_acquire()
+
+
+@pytest.mark.parametrize("holder_waits", WAYS)
+@pytest.mark.parametrize("waits", WAYS)
+@pytest.mark.parametrize("seconds", [0, 0.1])
+async def test_any_time_limit_on_acquire_spares_the_holder(endpoints, holder_waits, waits, seconds):
+    async with quorate.connect(endpoints) as db:
+        lock = db.lock("limit", ttl=TTL)
+        async with held_by_another_task(lock, holder_waits):
+            with pytest.raises(asyncio.TimeoutError):
+                await waits(lock.acquire(), seconds)
+            with pytest.raises(quorate.Lost):
+                await waits(lock.transaction(quorate.Txn().put("stolen", "1")), 30)
+            await waits(lock.lost(), 30)
+            await waits(lock.release(), 30)
+            assert not await db.lock("limit").try_acquire()
+
+
+async def test_a_release_that_timed_out_in_a_task_spares_the_next_holder(endpoints):
+    async with through_detour(endpoints, b"lease_revoke") as (db, detour):
+        lock = db.lock("slow", ttl=TTL)
+        await asyncio.create_task(lock.acquire())
+        releasing = asyncio.create_task(lock.release())
+        await detour.is_holding.wait()
+        releasing.cancel()
+        await detour.deliver()
+        async with held_by_another_task(lock):
+            await lock.release()
+            assert not await db.lock("slow").try_acquire()
+
+
+async def test_a_lock_that_was_taken_in_a_task_and_lost_spares_the_next_holder(endpoints):
+    async with quorate.connect(endpoints) as db:
+        lock = db.lock("lost", ttl=TTL)
+        await asyncio.create_task(lock.acquire())
+        await db.delete(lock.key)
+        async with held_by_another_task(lock):
+            await lock.release()
+            assert not await db.lock("lost").try_acquire()
+
+
+async def test_a_task_that_found_the_lock_taken_still_acts_for_a_later_holder(endpoints):
+    async with quorate.connect(endpoints) as db:
+        lock = db.lock("supervised", ttl=TTL)
+        async with db.lock("supervised"):
+            assert not await lock.try_acquire()
+        async with held_by_another_task(lock):
+            assert not lock.is_lost
+            assert lock.fence == (await db.get(lock.key)).create_revision
+            await lock.release()
+            assert await db.lock("supervised").try_acquire()
+
+
+def test_a_thread_that_found_the_lock_taken_still_acts_for_a_later_holder(endpoints):
+    with sync.connect(endpoints) as db, ThreadPoolExecutor(1) as worker:
+        lock = db.lock("pooled", ttl=TTL)
+        with db.lock("pooled"):
+            assert not lock.try_acquire()
+        worker.submit(lock.acquire).result()
+        assert not lock.is_lost
+        lock.release()
+        assert db.lock("pooled").try_acquire()

@@ -2,8 +2,10 @@
 
 import asyncio
 import dataclasses
+import inspect
 import time
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import pytest
 from support import SMALL_FILES, line, line_reaches
@@ -201,3 +203,29 @@ async def test_a_lease_is_lost_after_the_machine_was_suspended(endpoints, monkey
         slept = {time.CLOCK_BOOTTIME: LONG}
         monkeypatch.setattr(time, "clock_gettime", lambda clock: read(clock) + slept.get(clock, 0))
         assert lease.is_lost
+
+
+@pytest.mark.parametrize("name", ["acquire", "try_acquire", "release", "lost"])
+async def test_the_methods_of_a_lock_are_coroutine_functions(endpoints, name):
+    async with quorate.connect(endpoints) as db:
+        method = getattr(db.lock("methods"), name)
+        assert inspect.iscoroutinefunction(method)
+        assert not inspect.signature(method).parameters
+        await asyncio.create_task(method())
+    stand_in = getattr(mock.create_autospec(quorate.Lock, instance=True), name)
+    await stand_in()
+    stand_in.assert_awaited_once_with()
+
+
+async def test_a_holder_may_wait_for_its_next_turn_in_a_task(endpoints):
+    async with quorate.connect(endpoints) as db:
+        lock = db.lock("turns")
+        await lock.acquire()
+        first = lock.fence
+        waiting = asyncio.create_task(lock.acquire())
+        await line_reaches(db, "turns", 2)
+        await lock.release()
+        await waiting
+        assert lock.fence > first
+        await lock.release()
+        await line_reaches(db, "turns", 0)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import threading
 from collections.abc import Callable, Generator
@@ -146,11 +145,7 @@ class Lock:
 
     def try_acquire(self) -> bool:
         """Take the lock only if it is free. Return whether it was taken."""
-        try:
-            self._take(has_block=False, only_if_free=True)
-        except asyncio.TimeoutError:
-            return False
-        return True
+        return self._take(has_block=False, only_if_free=True)
 
     def lost(self) -> None:
         """Wait until the lock is lost or released."""
@@ -163,12 +158,12 @@ class Lock:
         if not self._locks.is_inherited:
             # A client that was closed has released it already.
             with contextlib.suppress(NotExecuted):
-                self._client._run(self._lock._release(self._hold))
+                self._client._run(self._lock._release(threading.current_thread()))
 
-    def _take(self, has_block: bool, only_if_free: bool = False) -> None:
+    def _take(self, has_block: bool, only_if_free: bool = False) -> bool:
         lock = self._lock
         taking = lock._take(threading.current_thread(), None, has_block, only_if_free)
-        self._client._background.run(taking, undo=lock._undo)
+        return self._client._background.run(taking, undo=lock._undo) is not None
 
     def __enter__(self) -> Lock:
         self._take(has_block=True)
