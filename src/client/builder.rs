@@ -108,7 +108,8 @@ impl Builder {
     /// passed over, with a warning in the log.
     ///
     /// By default the client keeps the name of the first cluster that it reaches, and calls fail
-    /// with `bad_request` if the endpoints that answer then belong to different clusters.
+    /// with `bad_request` if the endpoints that answer then belong to different clusters. Those
+    /// that the first node lists as its members are not asked.
     #[must_use]
     pub fn cluster(mut self, name: impl Into<String>) -> Self {
         self.cluster = Some(name.into());
