@@ -50,8 +50,8 @@ impl Admission {
         Box::pin(async move {
             let mut verdict = admission.home().judge(&address, &reply);
             if let Verdict::Ask(addresses) = verdict {
-                admission.ask_all(addresses, hello, &security).await;
-                verdict = admission.home().conclude(&address, &reply);
+                let answers = admission.ask_all(addresses, hello, &security).await;
+                verdict = admission.home().conclude(&address, &reply, &answers);
             }
             let warnings = admission.home().take_warnings();
             for warning in warnings {
@@ -61,22 +61,32 @@ impl Admission {
         })
     }
 
-    async fn ask_all(&self, mut addresses: Vec<String>, hello: Hello, security: &Security) {
+    async fn ask_all(
+        &self,
+        mut addresses: Vec<String>,
+        hello: Hello,
+        security: &Security,
+    ) -> Vec<Introduction> {
         let began = Instant::now();
         let mut question = BytesMut::new();
         let hello = Hello { session: Some(0), relay: None, ..hello };
         encode_request(&mut question, 0, &Op::Hello(hello), 0);
         let question = question.freeze();
         let asking = |address: &String| ask(address.clone(), question.clone(), security.clone());
-        let mut answers: FuturesUnordered<_> = addresses.iter().map(asking).collect();
-        while self.home().awaits(&addresses) {
+        let mut pending: FuturesUnordered<_> = addresses.iter().map(asking).collect();
+        let mut answers = Vec::new();
+        while self.home().awaits(&addresses, &answers) {
             let until = began + self.home().patience().min(self.most_patience);
-            let Ok(Some((address, reply))) = timeout_at(until, answers.next()).await else {
-                return;
+            let Ok(Some((address, answer))) = timeout_at(until, pending.next()).await else {
+                break;
             };
-            self.home().hear(&address, &reply.unwrap_or_default());
+            if let Some(answer) = answer {
+                self.home().hear(&address, &answer);
+                answers.push(answer);
+            }
             addresses.retain(|other| *other != address);
         }
+        answers
     }
 }
 

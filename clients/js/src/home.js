@@ -8,6 +8,7 @@ import { withoutCredentials } from "./route.js";
 import { link, waitAtMost } from "./waiting.js";
 
 /** @import { Dial, Result, Socket } from "./socket.js" */
+/** @typedef {{cluster?: string, code?: string}} Answer A node's cluster, and its refusal. */
 
 /** The longest wait for the names of other nodes. */
 const PATIENCE_MS = 1000;
@@ -67,13 +68,13 @@ export class Home {
    * @returns {Promise<Result>}
    */
   async judge(socket, result, isNewSession, dial, signal) {
-    const cluster = this.#hear(socket.address, result);
-    const code = result.error?.code;
+    const { cluster, code } = this.#hear(socket.address, result);
     const hasConsequences = !code || code === "session_expired" || FINAL_CODES.includes(code);
     if (!hasConsequences && !(this.#name && cluster)) return result;
-    await this.#askAll(this.#inQuestion(socket.address, cluster, code), dial, signal);
+    const inQuestion = this.#inQuestion(socket.address, cluster, code);
+    const others = await this.#askAll(inQuestion, dial, signal);
     if (!this.#name && !this.#disagreement) this.#settle(cluster);
-    const objection = this.#objection(socket.address, cluster, code);
+    const objection = this.#objection(socket.address, cluster, code, others);
     if (!objection) return result;
     // Otherwise a client that keeps trying would fill the other cluster with sessions.
     if (isNewSession && !code) socket.send([{ id: 1, op: encode({ bye: {} }) }]);
@@ -84,14 +85,14 @@ export class Home {
   /**
    * @param {string} address
    * @param {Result} result
-   * @returns {string | undefined}
+   * @returns {Answer}
    */
   #hear(address, { ok, error }) {
     const { cluster, members } = error ?? ok;
-    if (typeof cluster !== "string") return undefined;
+    if (typeof cluster !== "string") return { code: error?.code };
     this.#named.set(address, cluster);
     if (!this.#name && Array.isArray(members)) members.forEach((it) => this.#members.add(it));
-    return cluster;
+    return { cluster, code: error?.code };
   }
 
   /** The listed addresses whose cluster must be known before the name is settled. */
@@ -107,7 +108,8 @@ export class Home {
    */
   #inQuestion(address, cluster, code) {
     if (this.#disagreement) return [];
-    const others = this.#unaccounted().filter((other) => other !== address);
+    const isDoubtful = code && FINAL_CODES.includes(code) && !this.#named.has(address);
+    const others = (isDoubtful ? this.#listed : this.#unaccounted()).filter((it) => it !== address);
     const isOwn = this.#name && this.#named.get(address) === this.#name;
     // Nodes up to 0.3.0 refuse without a name. One that refuses the token cannot be asked.
     return code === "session_expired" && !cluster && !isOwn ? [...others, address] : others;
@@ -119,27 +121,54 @@ export class Home {
    * @param {AbortSignal} signal
    */
   async #askAll(addresses, dial, signal) {
-    if (addresses.length === 0) return;
+    /** @type {Answer[]} */
+    const answers = [];
+    if (addresses.length === 0) return answers;
     const beganAt = performance.now();
     const done = new AbortController();
     const unlink = link(done, signal);
     /** @type {Map<string, Promise<unknown>>} */
     const asking = new Map();
     const ask = async (/** @type {string} */ address) => {
-      this.#hear(address, await (await dial(address, done.signal)).greet(0));
+      const result = await (await dial(address, done.signal)).greet(0);
+      answers.push(this.#hear(address, result));
     };
     for (const address of addresses) {
       asking.set(address, ask(address).catch(() => {}).then(() => asking.delete(address)));
     }
     while ([...asking.keys()].some((address) => this.#name || !this.#members.has(address))) {
       const leftMs = beganAt + this.#patienceMs() - performance.now();
-      if (leftMs <= 0) break;
+      if (leftMs <= 0 || (this.#name && this.#refusalsIn(answers) === undefined)) break;
       await waitAtMost(leftMs, Promise.race(asking.values()));
     }
     unlink();
     done.abort();
     // Questions that were cut short must not settle the name.
     if (signal.aborted) throw new Error("this client was closed");
+    return answers;
+  }
+
+  /**
+   * Counts the final refusals. Returns nothing if a node that may be ours answers otherwise.
+   * @param {Answer[]} answers
+   */
+  #refusalsIn(answers) {
+    const counted = answers.filter(({ cluster }) => !cluster || cluster === this.#name);
+    const allRefuse = counted.every(({ code = "" }) => FINAL_CODES.includes(code));
+    return allRefuse ? counted.length : undefined;
+  }
+
+  /**
+   * Whether a refusal from an address of unknown name counts.
+   * @param {string} code
+   * @param {Answer[]} others
+   */
+  #isConfirmed(code, others) {
+    const isFirstContact = [...this.#named.values()].every((cluster) => cluster !== this.#name);
+    if (code === "session_expired") return isFirstContact;
+    const refusals = this.#refusalsIn(others);
+    // While the cluster is away, one wrong address must not speak for it.
+    return refusals !== undefined && (isFirstContact || 2 * (1 + refusals) >= this.#listed.length);
   }
 
   #patienceMs() {
@@ -169,11 +198,12 @@ export class Home {
    * @param {string} address
    * @param {string | undefined} given
    * @param {string | undefined} code
+   * @param {Answer[]} others
    */
-  #objection(address, given, code) {
+  #objection(address, given, code, others) {
     if (!this.#name) return this.#disagreement;
     const cluster = given ?? this.#named.get(address);
-    if (!cluster && code && [...this.#named.values()].includes(this.#name)) {
+    if (!cluster && code && !this.#isConfirmed(code, others)) {
       return `${code}, from a node that may not belong to "${this.#name}"`;
     }
     if (!cluster || cluster === this.#name) return "";

@@ -5,9 +5,11 @@ import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 
+import { decode } from "../src/decode.js";
+import { encode } from "../src/encode.js";
 import { connect } from "../src/index.js";
 import { sites } from "./sites.js";
-import { eventually, mockNode, setUp } from "./support.js";
+import { eventually, mockNode, mockServer, setUp, together } from "./support.js";
 
 const welcome = (cluster, more) => ({ ok: { session: 7, limits: {}, cluster, ...more } });
 const refusal = (code, cluster) => ({ error: { code, message: "on purpose", cluster } });
@@ -65,7 +67,7 @@ for (const code of ["session_expired", "unauthenticated"]) {
       const sessions = [];
       const own = await mockNode(t, ({ hello }) => {
         if (isAway && refusals < 2) return refusal("no_leader");
-        if (hello) sessions.push(hello.session);
+        if (hello && hello.session !== 0) sessions.push(hello.session);
         return hello && welcome("prod");
       });
       const other = await mockNode(t, ({ hello }) => {
@@ -107,4 +109,53 @@ test("a leader whose address leads to another cluster is reached through a follo
   leader.address = await mockNode(t, () => welcome("staging"));
   await (await connected(t, far.address, { cluster: "prod" })).put("a", "1");
   assert.equal(far.count("put"), 1);
+});
+
+/** Like a node up to 0.3.0, it lists no members and does not name its cluster in a refusal. */
+function oldNode(t, cluster, tokens, state = () => "up") {
+  return mockServer(t, (socket, data) => {
+    if (state() === "down") return socket.terminate();
+    for (const [id, { hello }] of decode(data)) {
+      const isKnown = tokens.includes(hello?.token);
+      const greeting = isKnown ? welcome(cluster) : refusal("unauthenticated");
+      const result = hello ? greeting : { ok: {} };
+      socket.send(encode([id, state() === "up" ? result : refusal("no_leader")]));
+    }
+  });
+}
+
+for (const followers of [1, 2]) {
+  test(`${followers} old nodes may refuse a revoked token after a failover`, async (t) => {
+    const tokens = ["good"];
+    const isOver = () => tokens.length === 0;
+    const leader = await oldNode(t, "prod", tokens, () => (isOver() ? "down" : "up"));
+    const follower = () => oldNode(t, "prod", tokens, () => (isOver() ? "up" : "electing"));
+    const list = [leader, ...(await together(followers, follower))];
+    const db = await connected(t, list, { cluster: "prod", token: "good", relay: false });
+    tokens.pop();
+    await assert.rejects(db.get("a"), { code: "unauthenticated" });
+  });
+}
+
+test("one old node of three may not refuse the token while the others are away", async (t) => {
+  let state = "up";
+  let refusals = 0;
+  const own = await together(2, () => oldNode(t, "prod", ["good"], () => state));
+  const staging = await mockNode(t, () => {
+    refusals += 1;
+    return refusal("unauthenticated");
+  });
+  const db = await connected(t, [...own, staging], { cluster: "prod", token: "good" });
+  state = "down";
+  refusals = 0;
+  while (refusals < 3) {
+    await assert.rejects(db.get("a", { deadline: 500 }), { code: "unreachable" });
+  }
+});
+
+test("an old node of another cluster does not hide the named one", async (t) => {
+  const list = [await oldNode(t, "staging", []), await oldNode(t, "prod", ["good"])];
+  await (await connected(t, list, { cluster: "prod", token: "good" })).put("a", "1");
+  const refused = connected(t, list, { cluster: "prod", token: "wrong" });
+  await assert.rejects(refused, { code: "unauthenticated" });
 });

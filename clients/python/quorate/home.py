@@ -12,6 +12,7 @@ import math
 import re
 import ssl
 from collections.abc import Collection, Iterable
+from typing import NamedTuple
 
 from .clock import now
 from .secret import Token
@@ -30,6 +31,14 @@ NAME = re.compile(r"[a-z0-9-]{1,64}")
 
 class OtherClusterError(ConnectionError):
     """A node does not belong to the client's cluster, or may not."""
+
+
+class Answer(NamedTuple):
+    """What a reply to `hello` says about the node."""
+
+    cluster: str | None
+    code: str | None
+    """That of a refusal."""
 
 
 class Home:
@@ -64,15 +73,14 @@ class Home:
     ) -> Result:
         """Like `Socket.hello`, but raise `OtherClusterError` unless the answer can be believed."""
         result = await socket.hello(session, token, relay)
-        cluster = self._hear(socket.address, result)
-        code = result["error"]["code"] if "error" in result else None
+        cluster, code = answer = self._hear(socket.address, result)
         has_consequences = code in (None, "session_expired") or code in FINAL_REFUSALS
         if not has_consequences and not (self._name and cluster):
             return result
-        await self._ask_all(self._in_question(socket.address, cluster, code), token)
+        others = await self._ask_all(self._in_question(socket.address, cluster, code), token)
         if not self._name and not self._disagreement:
             self._settle(cluster)
-        objection = self._objection(socket.address, cluster, code, token)
+        objection = self._objection(socket.address, answer, others, token)
         if objection and session is None and code is None:
             # Otherwise a client that keeps trying would fill the other cluster with sessions.
             with contextlib.suppress(Exception):
@@ -83,15 +91,16 @@ class Home:
             raise OtherClusterError(objection)
         return result
 
-    def _hear(self, address: str, result: Result) -> str | None:
+    def _hear(self, address: str, result: Result) -> Answer:
         body = result["error"] if "error" in result else result["ok"]
+        code = body["code"] if "error" in result else None
         cluster = body.get("cluster")
         if not isinstance(cluster, str):
-            return None
+            return Answer(None, code)
         self._named[address] = cluster
         if not self._name:
             self._members.update(body.get("members") or ())
-        return cluster
+        return Answer(cluster, code)
 
     def _unaccounted(self) -> set[str]:
         """Return the listed addresses whose cluster must be known before the name is settled."""
@@ -104,19 +113,28 @@ class Home:
         # Nodes up to 0.3.0 refuse without a name. One that refuses the token cannot be asked.
         if code == "session_expired" and not cluster and not is_own:
             return self._unaccounted() | {address}
+        if code in FINAL_REFUSALS and address not in self._named:
+            return self._listed - {address}
         return self._unaccounted() - {address}
 
-    async def _ask_all(self, addresses: Collection[str], token: Token) -> None:
+    async def _ask_all(self, addresses: Collection[str], token: Token) -> list[Answer]:
+        async def ask(address: str) -> None:
+            with contextlib.suppress(Exception):
+                async with dial(address, self._tls) as socket:
+                    answers.append(self._hear(address, await socket.hello(0, token)))
+
         began = now()
-        asking = {asyncio.create_task(self._ask(address, token)): address for address in addresses}
+        answers: list[Answer] = []
+        asking = {asyncio.create_task(ask(address)): address for address in addresses}
         try:
             while pending := [task for task in asking if self._awaits(task, asking[task])]:
                 left = began + self._patience() - now()
-                if left <= 0:
-                    return
+                if left <= 0 or (self._name and self._refusals_in(answers) is None):
+                    break
                 await asyncio.wait(pending, timeout=left, return_when=asyncio.FIRST_COMPLETED)
         finally:
             await cancel(*asking)
+        return answers
 
     def _awaits(self, task: asyncio.Task[None], address: str) -> bool:
         return not task.done() and (self._name is not None or address not in self._members)
@@ -126,10 +144,21 @@ class Home:
         seconds = SHORT_PATIENCE_SECONDS if has_majority else PATIENCE_SECONDS
         return min(seconds, self._most_patience)
 
-    async def _ask(self, address: str, token: Token) -> None:
-        with contextlib.suppress(Exception):
-            async with dial(address, self._tls) as socket:
-                self._hear(address, await socket.hello(0, token))
+    def _refusals_in(self, answers: list[Answer]) -> int | None:
+        """Count the final refusals. Return `None` if a node that may be ours answers otherwise."""
+        codes = [code for cluster, code in answers if cluster in (None, self._name)]
+        return len(codes) if FINAL_REFUSALS.issuperset(codes) else None
+
+    def _is_confirmed(self, code: str | None, others: list[Answer]) -> bool:
+        """Return whether a refusal from an address of unknown name counts."""
+        is_first_contact = self._name not in self._named.values()
+        if code == "session_expired":
+            return is_first_contact
+        refusals = self._refusals_in(others)
+        if refusals is None:
+            return False
+        # While the cluster is away, one wrong address must not speak for it.
+        return is_first_contact or 2 * (1 + refusals) >= len(self._listed)
 
     def _settle(self, cluster: str | None) -> None:
         """Take the name from the listed nodes. A leader's advertised address may lead elsewhere."""
@@ -144,13 +173,13 @@ class Home:
         else:
             self._name = next(iter(found), cluster)
 
-    def _objection(self, address: str, cluster: str | None, code: str | None, token: Token) -> str:
+    def _objection(self, address: str, answer: Answer, others: list[Answer], token: Token) -> str:
         """Return why an answer is not believed, or an empty string."""
         if not self._name:
             return self._disagreement
-        cluster = cluster or self._named.get(address)
-        if cluster is None and self._name in self._named.values():
-            return f'{code}, from a node that may not belong to "{self._name}"'
+        cluster = answer.cluster or self._named.get(address)
+        if cluster is None and not self._is_confirmed(answer.code, others):
+            return f'{answer.code}, from a node that may not belong to "{self._name}"'
         if cluster in (None, self._name):
             return ""
         reason = f'the node belongs to cluster "{cluster}", not to "{self._name}"'

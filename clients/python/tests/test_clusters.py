@@ -1,6 +1,7 @@
 """A client stays with its cluster, although one of its addresses leads to another."""
 
 import asyncio
+import contextlib
 
 import pytest
 from sites import sites
@@ -89,7 +90,8 @@ async def test_a_refusal_by_another_cluster_ends_neither_session_nor_call(code, 
         if is_away and refusals < 2:
             return error("no_leader")
         if operation == "hello":
-            sessions.append(arguments["session"])
+            if arguments["session"] != 0:
+                sessions.append(arguments["session"])
             return welcome("prod")
         return None
 
@@ -130,3 +132,83 @@ async def test_a_leader_whose_address_leads_to_another_cluster_is_reached_throug
         async with quorate.connect(far.address, cluster="mock", deadline=30) as db:
             await db.put("a", "1")
         assert "put" in far.requests
+
+
+def old_node(cluster, tokens, is_ready=lambda: True):
+    """Like a node up to 0.3.0, it lists no members and does not name its cluster in a refusal."""
+
+    def answer(operation, arguments):
+        if not is_ready():
+            return error("no_leader")
+        if operation != "hello":
+            return None
+        return welcome(cluster) if arguments["token"] in tokens else error("unauthenticated")
+
+    return fake_node(answer)
+
+
+@contextlib.asynccontextmanager
+async def before_failover(tokens, others, token):
+    """Yield a client that has heard only the first node's name, and a function that stops that."""
+
+    async def fail_over():
+        nonlocal is_over
+        is_over = True
+        await first.aclose()
+
+    is_over = False
+    async with contextlib.AsyncExitStack() as rest, contextlib.AsyncExitStack() as first:
+        addresses = [await first.enter_async_context(old_node("prod", tokens))]
+        for other in others:
+            node = old_node("prod", tokens, lambda: is_over) if other == "prod" else other
+            addresses.append(await rest.enter_async_context(node))
+        db = quorate.connect(addresses, cluster="prod", token=token, relay=False, deadline=20)
+        yield await rest.enter_async_context(db), fail_over
+
+
+@pytest.mark.parametrize("followers", [1, 2])
+async def test_old_nodes_may_refuse_a_revoked_token_after_a_failover(followers):
+    tokens = {"good"}
+    async with before_failover(tokens, ["prod"] * followers, "good") as (db, fail_over):
+        tokens.clear()
+        await fail_over()
+        with pytest.raises(quorate.NotExecuted) as refusal:
+            await db.call("get", {"key": b"a"})
+        assert refusal.value.code == "unauthenticated"
+
+
+async def test_a_working_token_is_kept_if_old_nodes_refuse_the_new_one_after_a_failover():
+    token = "good"
+    async with before_failover({"good"}, ["prod"] * 2, lambda: token) as (db, fail_over):
+        token = "wrong"
+        await fail_over()
+        await db.call("get", {"key": b"a"})
+
+
+async def test_one_old_node_of_three_may_not_refuse_the_token_while_the_others_are_away():
+    refusals = []
+
+    def staging(*_):
+        refusals.append(1)
+        return error("unauthenticated")
+
+    async with contextlib.AsyncExitStack() as second:
+        away = await second.enter_async_context(old_node("prod", {"good"}))
+        others = [fake_node(staging), contextlib.nullcontext(away)]
+        async with before_failover({"good"}, others, "good") as (db, fail_over):
+            await second.aclose()
+            await fail_over()
+            refusals.clear()
+            while len(refusals) < 3:
+                with pytest.raises(quorate.NotExecuted) as refusal:
+                    await db.within(0.5).get("a")
+                assert refusal.value.code == "unreachable"
+
+
+async def test_an_old_node_of_another_cluster_does_not_hide_the_named_one():
+    async with old_node("staging", set()) as wrong, old_node("prod", {"good"}) as own:
+        async with quorate.connect([wrong, own], cluster="prod", token="good", deadline=20) as db:
+            await db.call("put", {"key": b"a", "value": b"1"})
+        with pytest.raises(quorate.NotExecuted) as refusal:
+            await quorate.connect([wrong, own], cluster="prod", token="wrong", deadline=20)
+        assert refusal.value.code == "unauthenticated"

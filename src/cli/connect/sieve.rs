@@ -49,7 +49,7 @@ impl Sieve {
         address: &str,
         cluster: &str,
     ) -> Result<Admitted, Failed> {
-        let verdict = self.home.conclude(address, &naming(cluster));
+        let verdict = self.home.conclude(address, &naming(cluster), &[]);
         self.follow(verdict)
     }
 
@@ -73,21 +73,24 @@ impl Sieve {
     fn judge(&mut self, address: &str, reply: &Introduction) -> Result<Admitted, Failed> {
         let mut verdict = self.home.judge(address, reply);
         if let Verdict::Ask(others) = verdict {
-            self.ask_all(&others, self.home.patience().min(self.timeout));
-            verdict = self.home.conclude(address, reply);
+            let answers = self.ask_all(&others, self.home.patience().min(self.timeout));
+            verdict = self.home.conclude(address, reply, &answers);
         }
         self.follow(verdict)
     }
 
-    fn ask_all(&mut self, addresses: &[String], timeout: Duration) {
+    fn ask_all(&mut self, addresses: &[String], timeout: Duration) -> Vec<Introduction> {
+        let mut answers = Vec::new();
         std::thread::scope(|scope| {
             let asking = addresses.iter().map(|it| (it, scope.spawn(move || ask(it, timeout))));
             for (address, answer) in asking.collect::<Vec<_>>() {
                 if let Ok(Ok(reply)) = answer.join() {
                     self.home.hear(address, &reply);
+                    answers.push(reply);
                 }
             }
         });
+        answers
     }
 
     fn follow(&mut self, verdict: Verdict) -> Result<Admitted, Failed> {

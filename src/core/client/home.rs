@@ -8,10 +8,12 @@
 //!   changes. A restored store has the same name, and is left to the session and the watcher.
 //! * A listed address is asked for its name unless a node counts it among its members. So a correct
 //!   list costs no connection and no wait, even if some of its nodes are far away or dead.
-//! * Nodes up to 0.3.0 do not name their cluster when they refuse. Their refusal of a session or a
-//!   token counts only once the address is known to belong to the cluster.
+//! * Nodes up to 0.3.0 do not name their cluster when they refuse. Their refusal of a session
+//!   counts once the address is known to belong to the cluster. Their refusal of a token also
+//!   counts if the other listed nodes confirm it.
 //!
-//! If only the wrong node answers when a client starts, nothing but a given name can reveal it.
+//! Only a given name reveals a wrong node that alone answers when a client starts, or one that
+//! counts all listed addresses among its members although some now belong to another cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,8 +33,9 @@ pub enum Verdict {
     Believe,
     /// Drop the reply and treat the connection as lost, for this reason.
     PassOver(String),
-    /// Send these addresses a sessionless `hello`, and pass their replies to [`Home::hear`] until
-    /// [`Home::awaits`] is false or [`Home::patience`] is over. Then call [`Home::conclude`].
+    /// Send these addresses a sessionless `hello` with the same token. Pass their answers to
+    /// [`Home::hear`] until [`Home::awaits`] is false or [`Home::patience`] is over, and then
+    /// all of them to [`Home::conclude`].
     Ask(Vec<String>),
     /// Replace the reply with this refusal.
     Refuse(Failure),
@@ -84,15 +87,17 @@ impl Home {
             return Verdict::Believe;
         }
         let mut unknown: BTreeSet<&str> = self.unaccounted().map(String::as_str).collect();
-        if reply.cluster.is_none() && !self.is_own(address) {
-            unknown.insert(address);
+        let is_expiry = reply.refusal == Some(ErrorCode::SessionExpired);
+        if !is_expiry && !self.named.contains_key(address) {
+            unknown.extend(self.listed.iter().map(String::as_str));
         }
         // A node that refuses the token would refuse the question too.
-        if reply.refusal != Some(ErrorCode::SessionExpired) {
-            unknown.remove(address);
+        unknown.remove(address);
+        if is_expiry && reply.cluster.is_none() && !self.is_own(address) {
+            unknown.insert(address);
         }
         if unknown.is_empty() || self.disagreement.is_some() {
-            return self.conclude(address, reply);
+            return self.conclude(address, reply, &[]);
         }
         Verdict::Ask(unknown.into_iter().map(str::to_owned).collect())
     }
@@ -106,11 +111,13 @@ impl Home {
         }
     }
 
-    /// Whether an answer is still needed from one of the `asked` addresses.
+    /// Whether an answer is still needed from one of the `asked` addresses, after these `answers`.
     #[must_use]
-    pub fn awaits(&self, asked: &[String]) -> bool {
-        let is_open = |address: &String| self.name.is_some() || !self.members.contains(address);
-        asked.iter().any(is_open)
+    pub fn awaits(&self, asked: &[String], answers: &[Introduction]) -> bool {
+        match self.name {
+            Some(_) => !asked.is_empty() && self.refusals_in(answers).is_some(),
+            None => asked.iter().any(|address| !self.members.contains(address)),
+        }
     }
 
     /// How long to wait for the answers, counted from the questions.
@@ -121,7 +128,12 @@ impl Home {
     }
 
     /// Decides on a reply without further questions. Never returns [`Verdict::Ask`].
-    pub fn conclude(&mut self, address: &str, reply: &Introduction) -> Verdict {
+    pub fn conclude(
+        &mut self,
+        address: &str,
+        reply: &Introduction,
+        answers: &[Introduction],
+    ) -> Verdict {
         if self.name.is_none() && self.disagreement.is_none() {
             self.settle(reply);
         }
@@ -138,7 +150,7 @@ impl Home {
                 }
                 Verdict::PassOver(reason)
             }
-            None if self.named.values().all(|cluster| cluster != own) => Verdict::Believe,
+            None if self.is_confirmed(reply, answers) => Verdict::Believe,
             None => {
                 let code = reply.refusal.unwrap_or(ErrorCode::Internal);
                 Verdict::PassOver(format!("{code}, from a node that may not belong to {own:?}"))
@@ -160,6 +172,25 @@ impl Home {
 
     fn is_own(&self, address: &str) -> bool {
         self.name.is_some() && self.named.get(address) == self.name.as_ref()
+    }
+
+    /// Whether a refusal from an address of unknown name counts, after these answers of the others.
+    fn is_confirmed(&self, reply: &Introduction, answers: &[Introduction]) -> bool {
+        let is_first_contact = !self.named.keys().any(|address| self.is_own(address));
+        if reply.refusal == Some(ErrorCode::SessionExpired) {
+            return is_first_contact;
+        }
+        // While the cluster is away, one wrong address must not speak for it.
+        let is_enough = |others| is_first_contact || 2 * (1 + others) >= self.listed.len();
+        self.refusals_in(answers).is_some_and(is_enough)
+    }
+
+    /// Counts the final refusals. `None` if a node that may be ours answers otherwise.
+    fn refusals_in(&self, answers: &[Introduction]) -> Option<usize> {
+        let may_be_own = |it: &&Introduction| it.cluster.is_none() || it.cluster == self.name;
+        let is_final = |it: &Introduction| it.refusal.is_some() && has_consequences(it);
+        let counted = || answers.iter().filter(may_be_own);
+        counted().all(is_final).then(|| counted().count())
     }
 
     /// The listed addresses whose cluster must be known before the name is settled.

@@ -51,8 +51,8 @@ fn a_list_whose_nodes_disagree_is_refused_for_good() {
     assert_eq!(home.judge(C, &staging), Verdict::Ask(list(&[A, B])));
     assert_eq!(home.patience(), Duration::from_secs(1));
     home.hear(A, &welcome_of("prod", &[A, B]));
-    assert!(!home.awaits(&list(&[B])), "A has vouched for it");
-    let Verdict::Refuse(failure) = home.conclude(C, &staging) else { panic!("believed") };
+    assert!(!home.awaits(&list(&[B]), &[]), "A has vouched for it");
+    let Verdict::Refuse(failure) = home.conclude(C, &staging, &[]) else { panic!("believed") };
     assert!(failure.message.contains(r#"a:1 to "prod", and c:1 to "staging""#), "{failure}");
     assert_eq!(home.judge(C, &staging), Verdict::Refuse(failure));
 }
@@ -63,7 +63,7 @@ fn a_silent_address_delays_a_majority_only_briefly_and_is_passed_over_later() {
     let prod = welcome_of("prod", &[A, B]);
     assert_eq!(home.judge(A, &prod), Verdict::Ask(list(&[C])));
     assert_eq!(home.patience(), Duration::from_millis(250));
-    assert_eq!(home.conclude(A, &prod), Verdict::Believe);
+    assert_eq!(home.conclude(A, &prod, &[]), Verdict::Believe);
     assert!(is_passed_over(&home.judge(C, &welcome_of("staging", &[C]))));
 }
 
@@ -101,18 +101,69 @@ fn an_old_node_is_asked_for_its_name_before_it_may_end_a_session() {
         assert_eq!(home.judge(A, &expired), Verdict::Believe);
         assert_eq!(home.judge(B, &expired), Verdict::Ask(list(&[B])));
         home.hear(B, &welcome_of(cluster, &[]));
-        assert_eq!(home.conclude(B, &expired) == Verdict::Believe, is_believed);
+        assert_eq!(home.conclude(B, &expired, &[]) == Verdict::Believe, is_believed);
+    }
+}
+
+/// Does a driver's work for a reply from `address`. Only the nodes in `up` answer questions.
+fn decide(
+    home: &mut Home,
+    address: &str,
+    reply: &Introduction,
+    up: &[(&str, Introduction)],
+) -> Verdict {
+    let verdict = home.judge(address, reply);
+    let Verdict::Ask(asked) = verdict else { return verdict };
+    let mut answers = Vec::new();
+    for (other, answer) in up.iter().filter(|(other, _)| asked.iter().any(|it| it == other)) {
+        home.hear(other, answer);
+        answers.push(answer.clone());
+    }
+    home.conclude(address, reply, &answers)
+}
+
+#[test]
+fn one_old_node_of_three_may_refuse_the_token_only_if_no_other_has_accepted_it() {
+    let refusal = nameless(ErrorCode::Unauthenticated);
+    let mut home = home(Some("prod"));
+    assert_eq!(decide(&mut home, C, &refusal, &[]), Verdict::Believe);
+    home.judge(A, &welcome_of("prod", &[]));
+    assert!(is_passed_over(&decide(&mut home, C, &refusal, &[])));
+    assert!(is_passed_over(&decide(
+        &mut home,
+        C,
+        &refusal,
+        &[(B, refusal_of("staging", ErrorCode::Unauthenticated))]
+    )));
+    assert_eq!(home.judge(A, &refusal), Verdict::Believe);
+}
+
+#[test]
+fn old_nodes_may_refuse_the_token_after_a_failover() {
+    let refusal = nameless(ErrorCode::Unauthenticated);
+    for answer in [refusal.clone(), refusal_of("prod", ErrorCode::Unauthenticated)] {
+        let mut home = home(Some("prod"));
+        home.judge(A, &welcome_of("prod", &[]));
+        assert_eq!(decide(&mut home, C, &refusal, &[(B, answer)]), Verdict::Believe);
     }
 }
 
 #[test]
-fn an_old_node_may_refuse_the_token_only_if_no_other_has_accepted_it() {
+fn an_old_node_of_another_cluster_does_not_hide_the_named_one() {
     let refusal = nameless(ErrorCode::Unauthenticated);
-    let mut home = home(Some("prod"));
-    assert_eq!(home.judge(C, &refusal), Verdict::Believe);
+    for answer in [welcome_of("prod", &[]), nameless(ErrorCode::NoLeader)] {
+        let mut home = home(Some("prod"));
+        let up = [(A, refusal.clone()), (B, answer.clone())];
+        assert!(is_passed_over(&decide(&mut home, C, &refusal, &up)), "{answer:?}");
+        assert!(!home.awaits(&list(&[A]), &[answer]), "one such answer decides");
+    }
+}
+
+#[test]
+fn an_old_node_that_gives_no_name_may_not_end_a_session() {
+    let mut home = Home::new(Some("prod".to_owned()), &list(&[A, B]));
     home.judge(A, &welcome_of("prod", &[]));
-    assert!(is_passed_over(&home.judge(C, &refusal)));
-    assert_eq!(home.judge(A, &refusal), Verdict::Believe);
+    assert!(is_passed_over(&decide(&mut home, B, &nameless(ErrorCode::SessionExpired), &[])));
 }
 
 #[test]
