@@ -21,18 +21,21 @@
 //!
 //! actix is used here and nowhere else.
 
+pub mod access;
 pub mod checkpoint;
 pub mod client_session;
-mod etcd;
 pub mod forward;
-pub mod http;
+pub mod gateway;
+pub mod lifecycle;
 pub mod log_store;
 pub mod messages;
-pub mod node;
+pub mod metrics;
 pub mod peer;
 pub mod raft;
-pub mod server;
-pub mod shared;
+pub mod runtime;
+pub mod settings;
 pub mod snapshot;
+pub mod sockets;
 pub mod state_machine;
-pub mod ui;
+pub mod tunnel;
+pub mod view;

@@ -19,10 +19,10 @@ use quorate_core::wire::peer::encode_message;
 use crate::messages::{
     Drain, Fetch, Fetched, Flush, Peers, Persist, Persisted, Reclaim, Transmit, Trim, Vouch,
 };
-use crate::shared::fatal::{exit, fatal};
-use crate::shared::metrics::Metrics;
-use crate::shared::trace::trace;
-use crate::shared::view::View;
+use crate::metrics::Metrics;
+use crate::runtime::fatal::{exit, fatal};
+use crate::runtime::logging::trace;
+use crate::view::View;
 
 /// The actor that owns the log on disk.
 pub struct LogStoreActor {

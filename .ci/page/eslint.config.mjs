@@ -1,4 +1,4 @@
-// Lint rules for the web UI. actors/build.rs joins the files, but does not transpile them.
+// Lint rules for the web UI. src/server/build.rs joins the files, but does not transpile them.
 
 import js from "@eslint/js";
 import globals from "globals";

@@ -11,10 +11,10 @@ use quorate_core::store::StoreError;
 use quorate_core::types::Index;
 
 use crate::messages::{Captured, Discard, Save, Saved};
-use crate::shared::background;
-use crate::shared::fatal::{exit, fatal};
-use crate::shared::metrics::Metrics;
-use crate::shared::view::View;
+use crate::metrics::Metrics;
+use crate::runtime::fatal::{exit, fatal};
+use crate::runtime::tasks;
+use crate::view::View;
 
 /// How often free space is measured while there is too little for a checkpoint.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -116,7 +116,7 @@ impl Actor for CheckpointActor {
     type Context = Context<Self>;
 
     fn started(&mut self, _: &mut Self::Context) {
-        background::lower_priority(background::CHECKPOINTS);
+        tasks::lower_priority(tasks::CHECKPOINTS);
     }
 
     fn stopped(&mut self, _: &mut Self::Context) {

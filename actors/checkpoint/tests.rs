@@ -8,7 +8,7 @@ use quorate_core::store::StoreError;
 use quorate_core::types::{Entry, Index, Moment, Payload, Position, Term};
 
 use super::*;
-use crate::shared::space::{FreeSpace, Space};
+use crate::view::space::{FreeSpace, Space};
 
 type SavedPositions = Arc<Mutex<Vec<Position>>>;
 
@@ -92,7 +92,7 @@ fn actor(written: &SavedPositions, observer: &Addr<Observer>, free: u64) -> Addr
     let node = raft::Node::new(settings.raft.clone(), raft::Boot::default(), Moment(0));
     let space = Space::new(Box::new(Free(free)), 200);
     let view =
-        Arc::new(View::new(crate::shared::view::Clock::start(), &settings, node.status(), space));
+        Arc::new(View::new(crate::runtime::clock::Clock::start(), &settings, node.status(), space));
     let store = Box::new(Recording(Arc::clone(written)));
     CheckpointActor::new(store, above, view, Metrics::default()).start()
 }

@@ -5,7 +5,7 @@ use quorate_core::kv::{Command, ReadOp};
 use quorate_core::order::Place;
 use quorate_core::types::{Index, Moment};
 
-use crate::client_session::Shared;
+use crate::gateway::Shared;
 use crate::messages::reply::Reply;
 use crate::messages::{LeaseRead, Proposal, Propose, Query, Question, Read, Renew};
 

@@ -6,11 +6,11 @@ use quorate_core::kv::Command;
 use quorate_core::types::Index;
 use quorate_core::wire::client::{Hello, OpResult, Success, Welcome, encode_hello_answer};
 
+use super::batch::Batch;
 use super::{ClientSessionActor, Greeting, Phase};
-use crate::client_session::batch::Batch;
+use crate::access::caller::Caller;
 use crate::messages::reply::Outcome;
 use crate::messages::{Query, Question};
-use crate::shared::caller::Caller;
 
 impl ClientSessionActor {
     pub(crate) fn greet(&mut self, hello: &Hello, batch: &mut Batch, ctx: &mut Context<Self>) {

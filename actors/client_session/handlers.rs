@@ -5,8 +5,8 @@ use std::time::Duration;
 use actix::prelude::*;
 use quorate_core::wire::client::{Mode, Requests};
 
+use super::socket::Outgoing;
 use super::{ClientSessionActor, Phase};
-use crate::client_session::socket::Outgoing;
 use crate::messages::{Answered, Attention, Close, Drain, Frame, SocketClosed, Written};
 
 /// How often a silent client is pinged.

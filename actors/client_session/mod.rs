@@ -20,15 +20,13 @@ use quorate_core::wire::client::{
 };
 use tokio::sync::mpsc;
 
-use crate::client_session::batch::Batch;
-use crate::client_session::socket::{Gate, Outgoing};
+use crate::access::audit::Act;
+use crate::access::caller::Caller;
 use crate::messages::Drain;
 use crate::messages::reply::{Connection, Reply};
-use crate::shared::{audit::Act, caller::Caller, metrics::Timers};
-use notices::Notices;
-use relaying::Relaying;
-pub use shared::Shared;
-use signs::Signs;
+use crate::metrics::Timers;
+
+pub use crate::gateway::Shared;
 
 mod batch;
 mod greeting;
@@ -38,9 +36,14 @@ pub mod outbox;
 mod relaying;
 mod requests;
 mod rights;
-mod shared;
 mod signs;
 pub mod socket;
+
+use batch::Batch;
+use notices::Notices;
+use relaying::Relaying;
+use signs::Signs;
+use socket::{Gate, Outgoing};
 
 /// The most range reads that a connection may have in flight, since each can be large.
 const RANGES: usize = 8;

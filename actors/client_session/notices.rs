@@ -11,8 +11,8 @@ use bytes::BytesMut;
 use quorate_core::watch::{Bounds, Notice};
 use quorate_core::wire::client::{WatchOp, encode_answer, encode_reply, encode_watch_answer};
 
+use super::socket::Outgoing;
 use super::{ClientSessionActor, MESSAGE_BYTES};
-use crate::client_session::socket::Outgoing;
 use crate::messages::{Attention, Noticed, Watching};
 
 /// Events are sent while fewer than this many bytes wait for the socket.

@@ -9,14 +9,14 @@ use quorate_core::wire::client::{
     Consistency, ErrorCode, Failure, Get, LeaseOp, Op, Request, Success,
 };
 
-use crate::client_session::batch::Batch;
-use crate::client_session::{ClientSessionActor, Phase};
+use super::batch::Batch;
+use super::{ClientSessionActor, Phase};
+use crate::access::audit::Act;
 use crate::messages::Question;
 use crate::messages::reply::Reply;
-use crate::shared::age::Way;
-use crate::shared::audit::Act;
-use crate::shared::levels::{self, draw};
-use crate::shared::refusals;
+use crate::view::age::Way;
+use crate::view::levels::{self, draw};
+use crate::view::refusals;
 
 impl ClientSessionActor {
     pub(crate) fn take(&mut self, request: Request, batch: &mut Batch, ctx: &mut Context<Self>) {

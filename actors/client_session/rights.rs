@@ -7,8 +7,8 @@ use quorate_core::wire::client::{ErrorCode, Failure, Op, OpResult, Success};
 
 use super::batch::Batch;
 use super::{ClientSessionActor, Phase};
+use crate::access::caller::rights_changed;
 use crate::messages::reply::Outcome;
-use crate::shared::caller::rights_changed;
 
 impl ClientSessionActor {
     /// The error for a client whose token is no longer valid.

@@ -14,10 +14,10 @@ use futures_util::StreamExt;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 
-use crate::client_session::ClientSessionActor;
-use crate::client_session::outbox::Outbox;
+use super::ClientSessionActor;
+use super::outbox::Outbox;
 use crate::messages::{Frame, PartArrived, SocketClosed, Written};
-use crate::shared::guard::FrameLimit;
+use crate::sockets::guard::FrameLimit;
 
 /// Controls whether the socket is read. The gate closes while the session is at a limit, and TCP
 /// back-pressure then slows the client. It stays open once the session has ended.
@@ -73,7 +73,7 @@ pub enum Outgoing {
 }
 
 /// How many answers to pings may wait for the socket.
-pub(crate) const PONGS: usize = 4;
+pub const PONGS: usize = 4;
 /// A client that sends nothing for this long, not even a pong, is disconnected.
 const SILENCE: Duration = Duration::from_secs(45);
 /// How long the socket stays open after the session ends, so the client can read the close frame.

@@ -7,17 +7,17 @@ use quorate_core::wire::forward::{Answer, Decoder, Encoder};
 use tokio::sync::mpsc;
 
 use super::leader;
-use crate::client_session::Shared;
+use crate::gateway::Shared;
 use crate::messages::reply::Outcome;
 use crate::messages::{Answered, Expedite};
-use crate::shared::frames::next_frame;
-use crate::shared::tasks;
+use crate::runtime::tasks;
+use crate::sockets::next_frame;
 
 /// No more requests are read from a connection while this many are unanswered.
 const MOST_UNANSWERED: usize = 65_536;
 
 /// Executes requests and sends back their answers. Returns why the connection ended.
-pub(crate) async fn serve(
+pub async fn serve(
     shared: &Shared,
     peer: NodeId,
     session: &mut Session,

@@ -11,28 +11,28 @@ use quorate_core::types::Index;
 use quorate_core::wire::client::{ErrorCode, Failure};
 use quorate_core::wire::forward::Request;
 
-use crate::client_session::Shared;
+use crate::gateway::Shared;
 use crate::messages::reply::{Connection, Reply};
 use crate::messages::{self, Answered, Proposal, Propose, Query, Question, Renew};
-use crate::shared::levels::draw;
-use crate::shared::refusals::not_leader;
+use crate::view::levels::draw;
+use crate::view::refusals::not_leader;
 
 /// A return address whose number is above those of the clients' connections.
-pub(super) fn return_address(answers: Recipient<Answered>) -> Arc<Connection> {
+pub(crate) fn return_address(answers: Recipient<Answered>) -> Arc<Connection> {
     Arc::new(Connection { number: draw(), window: super::WINDOW, answers })
 }
 
 /// A return address for each connection that another node relays, by its number there. RaftActor
 /// keeps writes in order per return address.
-pub(super) type RelayedConnections = BTreeMap<u64, Arc<Connection>>;
+pub(crate) type RelayedConnections = BTreeMap<u64, Arc<Connection>>;
 
 /// Starts this node's own requests.
-pub(super) fn execute(shared: &Shared, from: &Arc<Connection>, requests: Vec<(u64, Request)>) {
+pub(crate) fn execute(shared: &Shared, from: &Arc<Connection>, requests: Vec<(u64, Request)>) {
     execute_for(shared, from, &mut RelayedConnections::new(), requests);
 }
 
 /// Starts the requests. Each is answered to `from` under its tag.
-pub(super) fn execute_for(
+pub(crate) fn execute_for(
     shared: &Shared,
     from: &Arc<Connection>,
     relayed: &mut RelayedConnections,

@@ -16,12 +16,12 @@ use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::messages::{Drain, Returned};
-use crate::peer::dial::{Dial, Dialler};
-use crate::peer::link::{LONGEST_HANDSHAKE, Socket, connect};
-use crate::shared::tasks;
+use crate::peer::dial::{Dial, Dialler, Socket};
+use crate::peer::link::{LONGEST_HANDSHAKE, connect};
+use crate::runtime::tasks;
 
 /// The connection number in the route of a node that leads.
-pub(super) const LOCAL: u64 = 0;
+pub(crate) const LOCAL: u64 = 0;
 
 /// The pause after a failed attempt to connect.
 const REDIAL: Duration = Duration::from_millis(100);
@@ -32,7 +32,7 @@ type Requests = Vec<(u64, Request)>;
 
 /// The connections to the leader and to recent leaders. Those may still answer, for example the
 /// request to hand leadership over.
-pub(super) struct Links {
+pub(crate) struct Links {
     dialler: Dialler,
     owner: Owner,
     open: BTreeMap<NodeId, Link>,
@@ -63,7 +63,7 @@ impl Drop for Link {
 }
 
 impl Links {
-    pub(super) fn new<A>(dialler: Dialler, actor: Addr<A>) -> Self
+    pub(crate) fn new<A>(dialler: Dialler, actor: Addr<A>) -> Self
     where
         A: Actor<Context = Context<A>> + Handler<Drain> + Handler<Returned>,
     {
@@ -72,7 +72,7 @@ impl Links {
     }
 
     /// The way to the current leader, if there is one. Starts dialling if a way is needed.
-    pub(super) fn route(&mut self, now: Moment, is_needed: impl FnOnce() -> bool) -> Option<Route> {
+    pub(crate) fn route(&mut self, now: Moment, is_needed: impl FnOnce() -> bool) -> Option<Route> {
         let status = self.dialler.view.lock();
         let leader = status.leader;
         let term = status.term;
@@ -94,21 +94,21 @@ impl Links {
     }
 
     /// Queues requests. If the connection breaks, the next route differs and they are resent.
-    pub(super) fn send(&self, leader: NodeId, requests: Requests) {
+    pub(crate) fn send(&self, leader: NodeId, requests: Requests) {
         if let Some(link) = self.open.get(&leader) {
             drop(link.requests.send(requests));
         }
     }
 
     /// Keeps a link ready for the next few seconds, because dialling takes several round trips.
-    pub(super) fn prepare(&mut self, now: Moment, peer: NodeId) {
+    pub(crate) fn prepare(&mut self, now: Moment, peer: NodeId) {
         match self.open.get_mut(&peer) {
             Some(link) => link.led = now,
             None => self.dial(now, peer),
         }
     }
 
-    pub(super) fn close(&mut self, route: Route) {
+    pub(crate) fn close(&mut self, route: Route) {
         self.open.retain(|_, link| link.number != route.connection);
     }
 

@@ -16,21 +16,20 @@ use quorate_core::wire::client::{ErrorCode, Failure};
 use quorate_core::wire::forward::{Answer, Request};
 use tokio::sync::oneshot;
 
-use crate::client_session::Shared;
+use crate::gateway::Shared;
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{
     Answered, Committed, CountWaiting, Drain, Query, Question, Read, Returned, Submit,
 };
 use crate::peer::dial::Dialler;
-use crate::shared::levels::{draw, numbers_sessions};
-use crate::shared::refusals::leaving;
+use crate::view::levels::{draw, numbers_sessions};
+use crate::view::refusals::leaving;
 
 mod gathering;
-pub(crate) mod lane;
-mod leader;
-mod link;
+pub mod lane;
+pub(crate) mod leader;
+pub(crate) mod link;
 mod relay;
-pub mod tunnel;
 
 use gathering::{Gathering, LONGEST_WAIT};
 use link::Links;
@@ -44,7 +43,7 @@ const WINDOW: u64 = 8_192;
 /// How long the sessions of a node outlive it. Clients' sessions may be set shorter than a call.
 const SESSION_TTL_MS: u64 = 60_000;
 /// The tag of the query that reports the applied index. The forwarder's tags start at 1.
-const APPLIED: u64 = 0;
+pub(crate) const APPLIED: u64 = 0;
 
 impl Shared {
     /// Executes a call. It is answered by its deadline, so the caller needs no timer.
@@ -194,7 +193,7 @@ impl ForwardActor {
 }
 
 /// Has this node apply its log up to a committed position, and report back.
-fn catch_up(shared: &Shared, to: &Arc<Connection>, position: Position) {
+pub(crate) fn catch_up(shared: &Shared, to: &Arc<Connection>, position: Position) {
     shared.raft.do_send(Committed(position));
     // Any read's outcome has the applied index, and this one finds nothing to copy.
     let op = ReadOp::Lease(0, false);

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{ForwardActor, link};
-use crate::client_session::Shared;
+use crate::gateway::Shared;
 use crate::messages::reply::{Outcome, Reply};
 use crate::messages::{Proposal, Propose, Relay};
 
@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 impl Shared {
     /// Has the leader propose an encoded command.
-    pub(crate) async fn relay(&self, command: Bytes) -> Result<Outcome, Failure> {
+    pub async fn relay(&self, command: Bytes) -> Result<Outcome, Failure> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let (reply, outcome) = oneshot::channel();

@@ -1,4 +1,4 @@
-//! Messages about members and leadership.
+//! Messages about members, leadership and the connections to peers.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use quorate_core::types::{Change, Member, MemberRole, NodeId};
 use quorate_core::wire::client::Admin;
 
 use super::Transmit;
-use crate::messages::reply::Reply;
+use super::reply::Reply;
 
 /// The outgoing connection to a peer is established.
 #[derive(Message)]
@@ -106,3 +106,13 @@ impl From<Admin> for Operation {
         Operation::ChangeMembers { changes: vec![changes], force }
     }
 }
+
+/// A part of a long Raft message has arrived from this peer.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct BytesArrived(pub NodeId);
+
+/// This node no longer leads: do not send the appends that are still queued.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct DropBacklog;

@@ -48,7 +48,7 @@
 //! | [`Noticed`] | state machine → client session |
 //! | [`Drain`], [`CatchUp`], `Reclaim`, `Vouch` | an actor → itself |
 
-use actix::Message;
+use actix::{Message, Recipient};
 use bytes::Bytes;
 use quorate_core::kv::Timed;
 use quorate_core::order::Place;
@@ -56,23 +56,18 @@ use quorate_core::raft;
 use quorate_core::types::{Entry, Index, NodeId, Position};
 use tokio::sync::mpsc;
 
-use crate::messages::reply::{Outcome, Reply};
-
 mod compaction;
-mod forwards;
+mod forwarding;
 mod members;
-mod narrow;
 mod questions;
 pub mod reply;
-mod tunnels;
 mod watches;
 
 pub use compaction::*;
-pub use forwards::*;
+pub use forwarding::*;
 pub use members::*;
-pub use narrow::*;
 pub use questions::*;
-pub use tunnels::*;
+use reply::{Outcome, Reply};
 pub use watches::*;
 
 /// Time has passed.
@@ -234,3 +229,18 @@ pub(crate) struct Vouch;
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Flush;
+
+/// Answer these repeated writes from their sessions.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Recall {
+    /// The writes, whose first copies are applied.
+    pub repeats: Vec<Proposal>,
+    /// Receives those that need an entry after all.
+    pub otherwise: Recipient<ProposeAgain>,
+}
+
+/// Append these writes although they are repeats.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct ProposeAgain(pub Vec<Proposal>);

@@ -6,7 +6,7 @@ use quorate_core::types::Moment;
 use quorate_core::wire::client::{Failure, Lease};
 use tokio::sync::oneshot;
 
-use crate::messages::reply::Reply;
+use super::reply::Reply;
 
 /// For each watch, its connection's number and a description of its keys.
 pub type Watches = Vec<(u64, String)>;

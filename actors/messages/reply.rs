@@ -9,7 +9,7 @@ use quorate_core::types::Index;
 use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success};
 use tokio::sync::oneshot;
 
-use crate::messages::Answered;
+use super::Answered;
 
 /// A request's result, and the log index at which it took effect (0 for none).
 #[derive(Clone, Debug)]

@@ -5,14 +5,16 @@ use std::time::{Duration, Instant};
 
 use quorate_core::founding::Answer;
 use quorate_net::tls;
-use tokio_tungstenite::tungstenite::{self, http::StatusCode};
+use tokio_tungstenite::tungstenite;
+use tokio_tungstenite::tungstenite::http::StatusCode;
 
-use crate::peer::dial::Dial;
-use crate::shared::repeated::Repeated;
+use super::dial::Dial;
+use crate::runtime::logging::Repeated;
 
 /// Why there is no connection.
-pub(crate) struct NoConnection {
-    pub(crate) why: String,
+pub struct NoConnection {
+    /// The reason, for the log.
+    pub why: String,
     /// How the failure counts during a first start.
     pub(super) answer: Answer,
     /// Whether the attempt timed out, so that a longer timeout might help.
@@ -51,7 +53,7 @@ impl Complaints {
 
 /// Rewords why a connection ended, for the log. The libraries report a protocol error when the
 /// other process has simply exited.
-pub(crate) fn plain_end(why: &str) -> &str {
+pub fn plain_end(why: &str) -> &str {
     let signs = ["without closing handshake", "reached EOF", "without sending TLS close_notify"];
     let is_gone = signs.iter().any(|sign| why.contains(sign));
     if is_gone { "its process has ended, or is out of reach" } else { why }

@@ -5,13 +5,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_core::founding::{Answer, FIRST_TERM};
+use quorate_core::store::Incarnations;
 use quorate_core::types::NodeId;
 use quorate_core::wire::forward::FORWARD_PATH;
 use quorate_core::wire::peer::{PICTURE_PATH, RAFT_PATH, SNAPSHOT_PATH};
+use quorate_net::Stream;
+use tokio::io::BufWriter;
+use tokio_tungstenite::WebSocketStream;
 
-use crate::peer::handshake::{Disk, Incarnations, judge_member};
-use crate::shared::settings::Settings;
-use crate::shared::view::View;
+use super::handshake::{Disk, judge_member};
+use crate::settings::Settings;
+use crate::view::View;
 
 /// Prepares connections to other members.
 #[derive(Clone)]
@@ -108,7 +112,7 @@ impl Dial {
     }
 
     /// Switches to the peer's address in the current membership.
-    pub(crate) fn follow_address(&mut self) {
+    pub fn follow_address(&mut self) {
         let (_, membership) = self.view.membership();
         if let Some(member) = membership.member(self.peer)
             && !self.settings.dial.contains_key(&self.peer)
@@ -186,3 +190,6 @@ pub struct Dial {
     /// When dialling began.
     pub since: Instant,
 }
+
+/// A connection that this node has dialled.
+pub type Socket = WebSocketStream<BufWriter<Stream>>;

@@ -9,11 +9,10 @@ use quorate_core::wire::peer::{
 };
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::peer::complaints::NoConnection;
-use crate::peer::dial::Dial;
-use crate::peer::handshake::{Disk, hello, judge_challenge, prove};
-use crate::peer::link::Socket;
-use crate::shared::fatal::{exit, fatal};
+use super::complaints::NoConnection;
+use super::dial::{Dial, Socket};
+use super::handshake::{Disk, hello, judge_challenge, prove};
+use crate::runtime::fatal::{exit, fatal};
 
 pub(super) async fn shake_hands(dial: &mut Dial, socket: &mut Socket) -> Result<(), NoConnection> {
     let settings = Arc::clone(&dial.settings);

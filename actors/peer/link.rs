@@ -12,25 +12,22 @@ use quorate_core::founding::Answer;
 use quorate_core::raft::{self, Random};
 use quorate_core::wire::forward::{ANSWERS_BYTES, FORWARD_PATH};
 use quorate_core::wire::peer::{HANDSHAKE_BYTES, RAFT_PATH, decode_messages};
-use quorate_net::Stream;
 use quorate_net::tls::certificate::judge_member;
 use tokio::io::BufWriter;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{sleep, timeout};
-use tokio_tungstenite::tungstenite::{Message, protocol::WebSocketConfig};
-use tokio_tungstenite::{WebSocketStream, client_async_with_config};
+use tokio_tungstenite::client_async_with_config;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 
+use super::complaints::{Complaints, NoConnection, not_upgraded, plain, plain_end};
+use super::dial::{Dial, Socket};
+use super::greeting::shake_hands;
+use super::pings::Pings;
 use crate::messages::{LinkDown, LinkUp, Received};
-use crate::peer::complaints::{Complaints, NoConnection, not_upgraded, plain, plain_end};
-use crate::peer::dial::Dial;
-use crate::peer::greeting::shake_hands;
-use crate::peer::pings::Pings;
-use crate::shared::first_start;
-use crate::shared::keepalive;
-use crate::shared::levels;
-use crate::shared::tls::to_peers;
-
-pub(crate) type Socket = WebSocketStream<BufWriter<Stream>>;
+use crate::sockets::keepalive;
+use crate::sockets::tls::to_peers;
+use crate::view::{first_start, levels};
 
 /// The size of the read buffer. It is small because replies are short, and because the whole buffer
 /// is zeroed before each poll, which happens after every sent frame.
@@ -50,7 +47,8 @@ const FIRST_START_PAUSE: Duration = Duration::from_millis(80);
 /// The first handshake timeout. A proxy can lose a message, so the handshake is then restarted.
 /// Later attempts get more time, for slow links.
 const SHORTEST_HANDSHAKE: Duration = Duration::from_secs(1);
-pub(crate) const LONGEST_HANDSHAKE: Duration = Duration::from_secs(4);
+/// How long a handshake may take.
+pub const LONGEST_HANDSHAKE: Duration = Duration::from_secs(4);
 
 /// Keeps a connection to the peer open, dialling again after each failure.
 pub(crate) async fn keep_connected(
@@ -109,7 +107,7 @@ pub(crate) async fn keep_connected(
 }
 
 /// Connects and completes the handshake within `patience`.
-pub(crate) async fn connect(dial: &mut Dial, patience: Duration) -> Result<Socket, NoConnection> {
+pub async fn connect(dial: &mut Dial, patience: Duration) -> Result<Socket, NoConnection> {
     dial.begin();
     match timeout(patience, connect_now(dial)).await {
         Ok(result) => result,

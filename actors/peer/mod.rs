@@ -15,15 +15,16 @@ use tokio::task::JoinHandle;
 use crate::messages::{
     Connected, Disconnected, DropBacklog, LinkDown, LinkUp, Received, Retire, Transmit,
 };
-use crate::peer::dial::Dial;
-use crate::shared::tasks;
+use crate::runtime::tasks;
 
-pub(crate) mod complaints;
+pub mod complaints;
 pub mod dial;
 mod greeting;
 pub mod handshake;
 pub mod link;
 mod pings;
+
+use dial::Dial;
 
 /// Fewer queued bytes are not worth a new connection.
 const BACKLOG_BYTES: usize = 64 << 10;

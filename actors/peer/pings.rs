@@ -9,7 +9,7 @@ use quorate_core::health::too_far;
 use quorate_core::types::NodeId;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use crate::shared::view::View;
+use crate::view::View;
 
 /// The shortest of this many samples counts, so that one stall is not taken for distance.
 const SAMPLES: usize = 3;

@@ -12,7 +12,7 @@ use crate::messages::{
     HandOver, Installed, Introduced, LeaseRead, Operation, Persisted, Read, Received, Silenced,
     SnapshotComes, SnapshotFailed, SnapshotReceived, SnapshotSent, SnapshotStarted, Stop, Tick,
 };
-use crate::shared::refusals::leaving;
+use crate::view::refusals::leaving;
 
 impl Handler<Drain> for RaftActor {
     type Result = ();

@@ -11,7 +11,7 @@ use crate::messages::reply::{Answers, Outcome, Reply};
 use crate::messages::{Capture, Fetch, Install, Peers, Purpose, Retire, Serve, Trim};
 use crate::peer::dial::Dialler;
 use crate::peer::{self, PeerActor};
-use crate::shared::tasks;
+use crate::runtime::tasks;
 
 /// The most non-members that this node dials at a time.
 const MOST_GUESTS: usize = 16;

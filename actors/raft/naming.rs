@@ -5,8 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use quorate_core::kv::{Command, first_revision};
 use quorate_core::types::StoreId;
 
-use crate::shared::levels;
-use crate::shared::view::View;
+use crate::view::{View, levels};
 
 /// Whether the store lacks its number, and all members can read the command that gives it one.
 pub(super) fn is_due(view: &View) -> bool {

@@ -10,7 +10,7 @@ use quorate_core::wire::peer::encode_message;
 
 use crate::messages::Transmit;
 use crate::peer::PeerActor;
-use crate::shared::return_paths::ReturnPaths;
+use crate::view::links::ReturnPaths;
 
 /// Sends messages to the peers. Identical messages, as up-to-date followers get, are encoded once.
 pub(crate) fn transmit(

@@ -13,8 +13,8 @@ use quorate_core::types::{Moment, Ticket};
 use super::{RaftActor, Waiting, naming};
 use crate::messages::reply::Reply;
 use crate::messages::{Question, Renew};
-use crate::shared::refusals::{leaving, not_leader};
-use crate::shared::{levels, refusals};
+use crate::view::levels;
+use crate::view::refusals::{self, leaving, not_leader};
 
 /// The most leases that one advance of the clock renews: others wait for the next one.
 const MOST_RENEWED: usize = 20_000;

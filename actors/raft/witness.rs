@@ -8,9 +8,8 @@ use std::time::Duration;
 use quorate_core::raft::{Message, Note, RoleKind, Status, StepDownReason};
 use quorate_core::types::{Moment, NodeId};
 
-use crate::shared::event_kind::EventKind;
-use crate::shared::events::Event;
-use crate::shared::view::View;
+use crate::view::View;
+use crate::view::events::{Event, EventKind};
 
 /// A longer gap between two ticks means that the process did not run.
 const STANDSTILL: Duration = Duration::from_millis(500);

@@ -14,8 +14,8 @@ use quorate_core::wire::client::Failure;
 use super::{RaftActor, Waiting};
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Proposal, Propose};
-use crate::shared::levels;
-use crate::shared::refusals::{held_up, leaving};
+use crate::view::levels;
+use crate::view::refusals::{held_up, leaving};
 
 /// The refused writes that each connection still has to resend.
 #[derive(Default)]

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::SnapshotActor;
 use crate::messages::{Offered, SnapshotReceived};
-use crate::shared::view::NOT_RECEIVING;
+use crate::view::NOT_RECEIVING;
 
 pub(super) struct Receiving {
     from: NodeId,

@@ -2,9 +2,8 @@
 //! snapshot, and whether a received one is installed.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -19,11 +18,10 @@ use crate::messages::{
     Serve, SnapshotComes, SnapshotFailed, SnapshotReceived, SnapshotSent, SnapshotStarted, Taken,
 };
 use crate::peer::dial::Dialler;
-use crate::shared::background;
-use crate::shared::fatal::{exit, fatal};
-use crate::shared::tasks;
-use crate::shared::view::View;
+use crate::runtime::fatal::{exit, fatal};
+use crate::runtime::tasks;
 use crate::state_machine::StateMachineActor;
+use crate::view::View;
 
 mod incoming;
 pub mod sending;
@@ -116,7 +114,7 @@ impl Actor for SnapshotActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        background::lower_priority(background::SNAPSHOTS);
+        tasks::lower_priority(tasks::SNAPSHOTS);
         ctx.run_interval(POLL_INTERVAL, |actor, _| actor.discard_stale());
     }
 

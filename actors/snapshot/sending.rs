@@ -13,9 +13,9 @@ use tokio::time::{sleep, timeout};
 use tokio_tungstenite::tungstenite;
 
 use crate::messages::{SendingEnded, SnapshotFailed, SnapshotSent, SnapshotStarted};
-use crate::peer::dial::Dial;
-use crate::peer::link::{LONGEST_HANDSHAKE, Socket, connect};
-use crate::shared::view::View;
+use crate::peer::dial::{Dial, Socket};
+use crate::peer::link::{LONGEST_HANDSHAKE, connect};
+use crate::view::View;
 
 /// The approximate size of a piece.
 pub const PIECE_BYTES: usize = 256 << 10;

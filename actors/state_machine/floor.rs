@@ -13,7 +13,7 @@ use quorate_core::watch::Notice;
 use super::StateMachineActor;
 use crate::log_store::fail;
 use crate::messages::{Attention, Noticed, Query, Question, Watching};
-use crate::shared::threads;
+use crate::runtime::tasks;
 
 /// How long a request waits for the floor before its client is sent elsewhere.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -34,10 +34,10 @@ impl Gate {
     #[must_use]
     pub fn new(floor: Floor, store: Arc<dyn FloorStore>) -> Self {
         let synced = Arc::clone(&store);
-        threads::spawn("floor", move || {
+        tasks::spawn_thread("floor", move || {
             let mut goes_on = true;
             while goes_on {
-                goes_on = threads::pause(SYNC_INTERVAL);
+                goes_on = tasks::pause(SYNC_INTERVAL);
                 synced.sync().unwrap_or_else(|error| fail(&error));
             }
         });

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actix::prelude::*;
+use quorate_core::health::member_rows;
 use quorate_core::kv::StateMachine;
 use quorate_core::types::{Entry, Index, Payload};
 use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success};
@@ -16,22 +17,20 @@ use crate::messages::{
     Applied, Apply, Capture, Discard, Holdings, Installed, Purpose, Query, Question, Replace, Save,
     Taken,
 };
-use crate::shared::fatal::{exit, fatal};
-use crate::shared::metrics::{HASH_STRIDE, Metrics};
-use crate::shared::settings::Queues;
-use crate::shared::trace::trace;
-use crate::shared::view::{View, member_rows};
-use crate::state_machine::selections::Selections;
-use crate::state_machine::watchers::Watchers;
+use crate::metrics::{HASH_STRIDE, Metrics};
+use crate::runtime::fatal::{exit, fatal};
+use crate::runtime::logging::trace;
+use crate::settings::Queues;
+use crate::view::View;
 
-mod compacted;
 mod floor;
 mod reads;
-mod repeats;
 mod selections;
 mod watchers;
 
 pub use floor::Gate;
+use selections::Selections;
+use watchers::Watchers;
 
 /// How long the actor works on range reads before it yields to other messages.
 const AT_ONCE: Duration = Duration::from_millis(5);

@@ -2,13 +2,14 @@
 
 use std::sync::atomic::Ordering;
 
+use actix::prelude::*;
 use quorate_core::kv::ReadOp;
 use quorate_core::types::Index;
 use quorate_core::wire::client::{Consistency, ErrorCode, Failure};
 
-use crate::messages::Question;
+use super::StateMachineActor;
 use crate::messages::reply::{Answers, Outcome, Reply};
-use crate::state_machine::StateMachineActor;
+use crate::messages::{ProposeAgain, Question, Recall};
 
 impl StateMachineActor {
     /// Answers a read, or queues it for [`start_large_read`](Self::start_large_read).
@@ -53,5 +54,24 @@ impl StateMachineActor {
         }
         let message = format!("node {node} is at revision {here}, before {wanted}: ask the leader");
         Failure { code: ErrorCode::NotLeader, message, leader: self.view.leader(), revision: None }
+    }
+}
+
+impl Handler<Recall> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, Recall { repeats, otherwise }: Recall, _: &mut Self::Context) {
+        let index = self.state.applied();
+        let mut answers = Answers::default();
+        let mut unanswered = Vec::new();
+        for repeat in repeats {
+            match self.state.recall(&repeat.command, repeat.place.is_some()) {
+                Some(result) => answers.add(repeat.reply, Outcome { index, result }),
+                None => unanswered.push(repeat),
+            }
+        }
+        answers.send();
+        if !unanswered.is_empty() {
+            otherwise.do_send(ProposeAgain(unanswered));
+        }
     }
 }

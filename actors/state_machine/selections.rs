@@ -9,9 +9,9 @@ use quorate_core::kv::{Counts, Selection, StateMachine};
 use quorate_core::types::Moment;
 use quorate_core::wire::client::{ErrorCode, Failure, OpResult};
 
+use super::StateMachineActor;
 use crate::messages::reply::{Answers, Outcome, Reply};
-use crate::shared::tasks;
-use crate::state_machine::StateMachineActor;
+use crate::runtime::tasks;
 
 /// The most keys and changes that a read visits on the actor's thread.
 const STEPS: u64 = 4_096;

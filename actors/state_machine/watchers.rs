@@ -7,11 +7,12 @@ use actix::prelude::*;
 use quorate_core::kv::StateMachine;
 use quorate_core::types::Moment;
 use quorate_core::watch::{Bounds, Notice, Notices, Publisher};
+use quorate_core::wire::client::{ErrorCode, Failure};
 use tokio::sync::mpsc::UnboundedSender;
 
+use super::StateMachineActor;
 use crate::messages::{Attention, CatchUp, Noticed, SendProgress, Watching};
-use crate::state_machine::StateMachineActor;
-use crate::state_machine::compacted::CompactedLog;
+use crate::runtime::logging::Repeated;
 
 /// How often to check whether progress notices are due.
 const PROGRESS: Duration = Duration::from_millis(100);
@@ -167,6 +168,24 @@ impl Handler<CatchUp> for StateMachineActor {
         self.watchers.catching_up = more;
         if more {
             ctx.notify(CatchUp);
+        }
+    }
+}
+
+/// Logs which setting helps when clients ask for revisions that are gone, once a minute. etcd's
+/// clients match the text of that error, so the error itself cannot name the setting.
+#[derive(Default)]
+pub(super) struct CompactedLog(Repeated);
+
+impl CompactedLog {
+    /// Logs a failure if it is `compacted` and a line is due.
+    pub(super) fn note(&mut self, failure: &Failure) {
+        if failure.code == ErrorCode::Compacted && self.0.is_due("compacted") {
+            log::warn!(
+                "history: a client was refused ({}); unless the history was compacted on purpose, \
+                 raise storage.history_bytes",
+                failure.message
+            );
         }
     }
 }

@@ -9,6 +9,8 @@
 //! cannot protect a peer that is silent for longer, or that none of the new nodes lists.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::io;
 use std::time::Duration;
 
 use crate::raft::{Boot, Message};
@@ -165,4 +167,19 @@ pub fn founders(boot: &Boot) -> Option<BTreeSet<NodeId>> {
         return None;
     };
     (boot.hard_state.term == FIRST_TERM).then(|| members.ids().collect())
+}
+
+/// The record of a first start in the data directory.
+pub trait Record: Debug + Send {
+    /// Durably stores which nodes have refused this one.
+    ///
+    /// # Errors
+    /// On a disk error, which is fatal.
+    fn refused(&mut self, by: &BTreeSet<NodeId>) -> io::Result<()>;
+
+    /// Records that the node now takes part in its cluster.
+    ///
+    /// # Errors
+    /// On a disk error, which is fatal.
+    fn begun(&mut self) -> io::Result<()>;
 }

@@ -1,8 +1,8 @@
-//! The interface between the code that persists the log and the storage engines.
+//! What a node needs of its disk: the log, the free space, and its memory of the other members.
 
-use std::fmt;
+use std::{fmt, io};
 
-use crate::types::{Entry, HardState, Index, Position};
+use crate::types::{Entry, HardState, Index, NodeId, Position};
 
 /// Storage for a node's log and hard state, owned by one LogStoreActor or one simulated node.
 ///
@@ -162,3 +162,62 @@ impl fmt::Display for StoreError {
 }
 
 impl std::error::Error for StoreError {}
+
+/// Measures the space left for a node's data.
+pub trait FreeSpace: fmt::Debug + Send + Sync {
+    /// The bytes that can still be written.
+    ///
+    /// # Errors
+    /// If the operating system cannot report them.
+    fn free_bytes(&self) -> io::Result<u64>;
+
+    /// Reserves space so that the node can start on a full disk. Does nothing if the reserve exists
+    /// already, or would need more than `spare` bytes.
+    fn keep_reserve(&self, _spare: u64) {}
+
+    /// How many damaged checkpoints are kept beside the data.
+    fn damaged_checkpoints(&self) -> u64 {
+        0
+    }
+
+    /// The data's location, for messages.
+    fn place(&self) -> String;
+}
+
+/// What this node remembers of the other members' disks.
+pub trait Incarnations: Send {
+    /// The member's incarnation on first contact. `added` is the index of the entry that added the
+    /// member: a node that is removed and added again counts as a new member.
+    fn known(&self, node: NodeId, added: Index) -> Option<u64>;
+
+    /// Whether the node was ever seen with this incarnation, in any membership.
+    fn met(&self, node: NodeId, incarnation: u64) -> bool;
+
+    /// Durably records a member's incarnation.
+    ///
+    /// # Errors
+    /// On a disk error, which is fatal.
+    fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()>;
+
+    /// The members' [common level](crate::levels::Levels::common), as last recorded. A store
+    /// that does not outlive its process need not keep it.
+    fn level(&self) -> u64 {
+        crate::levels::V0_1
+    }
+
+    /// Makes versions below this level refuse the disk.
+    ///
+    /// # Errors
+    /// On a disk error.
+    fn require_level(&mut self, _level: u64) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Durably records the members' common level.
+    ///
+    /// # Errors
+    /// On a disk error.
+    fn remember_level(&mut self, _level: u64) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use quorate_actors::node::Start;
+use quorate_actors::lifecycle::Start;
 use quorate_config::{Config, Node};
 use quorate_core::kv::StateMachine;
 use quorate_core::raft::Boot;
@@ -289,7 +289,7 @@ fn damaged(node: &Node, error: &StoreError) -> Error {
 /// The other nodes' incarnations, stored in this node's data directory.
 struct StoredIncarnations(DataDir);
 
-impl quorate_actors::peer::handshake::Incarnations for StoredIncarnations {
+impl quorate_core::store::Incarnations for StoredIncarnations {
     fn known(&self, node: NodeId, added: Index) -> Option<u64> {
         self.0.known_incarnation(node, added)
     }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use quorate_actors::node::Listeners;
 use quorate_config::{Warning, this_machine};
 use quorate_core::types::NodeId;
+use quorate_server::run::Listeners;
 use tempfile::TempDir;
 
 use crate::Error;

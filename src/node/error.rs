@@ -3,10 +3,10 @@
 use std::io;
 use std::path::Path;
 
-use quorate_actors::node::NodeError;
-use quorate_actors::shared::fatal::{Halted, exit};
+use quorate_actors::runtime::fatal::{Halted, exit};
 use quorate_config::ConfigErrors;
 use quorate_net::secrets::redact;
+use quorate_server::run::NodeError;
 use quorate_store::data_dir::DataDirError;
 
 /// Why a node did not start, or is not ready. Its text names the cause and what to do.

@@ -5,8 +5,8 @@ use std::fs::DirEntry;
 use std::io;
 use std::time::Duration;
 
-use quorate_actors::node::Start;
-use quorate_actors::shared::first_start::FirstStart;
+use quorate_actors::lifecycle::Start;
+use quorate_actors::view::first_start::FirstStart;
 use quorate_config::{Config, Node};
 use quorate_core::founding::{FIRST_TERM, Founding, founders};
 use quorate_core::types::Index;

@@ -4,7 +4,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use quorate_actors::shared::fatal::{Fate, guard};
+use quorate_actors::runtime::fatal::{Fate, guard};
 use quorate_client::{Builder, Client};
 use tempfile::TempDir;
 use tokio::sync::{mpsc, oneshot, watch};

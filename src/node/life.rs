@@ -4,11 +4,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorate_actors::node::{self, Listeners, Probe, Start};
-use quorate_actors::shared::fatal::Fate;
-use quorate_actors::shared::first_start::FirstStart;
+use quorate_actors::lifecycle::Start;
+use quorate_actors::runtime::fatal::Fate;
+use quorate_actors::view::first_start::FirstStart;
 use quorate_client::{Builder, Client, Security};
 use quorate_config::this_machine;
+use quorate_core::types::ClusterId;
+use quorate_server::run::{self, Listeners, Probe};
 use quorate_store::data_dir::DataDir;
 use quorate_store::locks;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -18,7 +20,6 @@ use crate::config::{Layout, Resolved};
 use crate::loopback::{self, Addresses};
 use crate::open_files::Share;
 use crate::{Config, Ended, Error, ErrorKind, boot, exposure, founding, join, tls};
-use quorate_core::types::ClusterId;
 
 /// How often to look whether the node is ready, or its locks are free.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -152,7 +153,7 @@ async fn run(prepared: Prepared, layout: Layout, owner: &mut Owner) -> Result<()
             _ = asks_to_stop.wait_for(|asks| *asks) => {}
         }
     };
-    Ok(node::run(start, first_start, listeners, &probe, until_stop).await?)
+    Ok(run::run(start, first_start, listeners, &probe, until_stop).await?)
 }
 
 /// Clients learn addresses from the list of members, and an old port may be another node's now.

@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 
-use quorate_actors::node::Listeners;
+use quorate_server::run::Listeners;
 
 use crate::{Error, ErrorKind};
 

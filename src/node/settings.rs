@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_actors::shared::settings::{Queues, Settings, Web};
+use quorate_actors::settings::{Queues, Settings, Web};
 use quorate_config::{Config, Node};
 use quorate_core::kv::Page;
 use quorate_core::raft;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use quorate_actors::shared::first_start::Record;
+use quorate_core::founding::Record;
 use quorate_core::types::NodeId;
 
 use super::data_dir::write;

@@ -10,7 +10,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate_actors::shared::space::FreeSpace;
+use quorate_core::store::FreeSpace;
 use rustix::fs::FallocateFlags;
 
 use super::aside;

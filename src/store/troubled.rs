@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_actors::shared::space::FreeSpace;
+use quorate_core::store::FreeSpace;
 use quorate_core::store::{Fetched, LogStore, StoreError};
 use quorate_core::types::{Entry, HardState, Index, Position};
 

@@ -181,7 +181,7 @@ pub(crate) fn first_message(socket: TcpStream) -> String {
 #[test]
 fn the_table_has_every_call_of_the_api() {
     let table = table();
-    let texts = include_str!("../../actors/etcd/methods.rs").split('"').collect::<Vec<_>>();
+    let texts = include_str!("../../src/server/etcd/methods.rs").split('"').collect::<Vec<_>>();
     // A row of the product's table has the JSON path, then the gRPC path.
     let rows = texts.windows(3).filter(|row| row[0].starts_with('/') && row[1].trim() == ",");
     let missing = rows.map(|row| row[0]).filter(|path| table.iter().all(|row| row.0 != *path));

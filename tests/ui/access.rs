@@ -75,7 +75,7 @@ async fn the_cluster_is_readable_on_a_phone_zoomed_aloud_and_on_paper() {
 #[ignore = "needs Chromium"]
 async fn lag_is_given_in_time_and_only_from_a_tenth_of_a_second() {
     let mut browser = Browser::start().await;
-    let module = include_str!("../../actors/ui/page/lag.js");
+    let module = include_str!("../../src/server/ui/page/lag.js");
     let source = module.replace("import ", "// ").replace("export ", "");
     let script = format!(
         "(() => {{ const counted = String; {source}

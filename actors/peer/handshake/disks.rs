@@ -1,49 +1,12 @@
 //! Checks that a member still has the disk that it had on first contact.
 
+use quorate_core::store::Incarnations;
 use quorate_core::types::{Index, Membership, NodeId};
 use quorate_core::wire::peer::{PeerHello, Refused, RefusedWhy};
 
 use super::refused;
-use crate::shared::fatal::{exit, fatal};
-use crate::shared::view::Standing;
-
-/// What this node remembers of the other members' disks.
-pub trait Incarnations: Send {
-    /// The member's incarnation on first contact. `added` is the index of the entry that added the
-    /// member: a node that is removed and added again counts as a new member.
-    fn known(&self, node: NodeId, added: Index) -> Option<u64>;
-
-    /// Whether the node was ever seen with this incarnation, in any membership.
-    fn met(&self, node: NodeId, incarnation: u64) -> bool;
-
-    /// Durably records a member's incarnation.
-    ///
-    /// # Errors
-    /// On a disk error, which is fatal.
-    fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> std::io::Result<()>;
-
-    /// The members' [common level](quorate_core::levels::Levels::common), as last recorded. A store
-    /// that does not outlive its process need not keep it.
-    fn level(&self) -> u64 {
-        quorate_core::levels::V0_1
-    }
-
-    /// Makes versions below this level refuse the disk.
-    ///
-    /// # Errors
-    /// On a disk error.
-    fn require_level(&mut self, _level: u64) -> std::io::Result<()> {
-        Ok(())
-    }
-
-    /// Durably records the members' common level.
-    ///
-    /// # Errors
-    /// On a disk error.
-    fn remember_level(&mut self, _level: u64) -> std::io::Result<()> {
-        Ok(())
-    }
-}
+use crate::runtime::fatal::{exit, fatal};
+use crate::view::Standing;
 
 /// The identity of a peer's disk.
 #[derive(Clone, Copy, Debug)]

@@ -9,11 +9,11 @@ use quorate_core::wire::peer::{
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
 
-use crate::shared::settings::Settings;
+use crate::settings::Settings;
 
 mod disks;
 
-pub use disks::{Disk, Incarnations, judge_founder, judge_incarnation, judge_member};
+pub use disks::{Disk, judge_founder, judge_incarnation, judge_member};
 
 /// The largest id that a configuration may give a node.
 const LARGEST_ID: u64 = 65_535;
@@ -40,7 +40,7 @@ pub fn hello(settings: &Settings, to: NodeId, added: Option<Index>) -> PeerHello
         to,
         incarnation: settings.incarnation,
         added,
-        election_timeout_ms: crate::shared::view::millis(settings.raft.election_timeout),
+        election_timeout_ms: crate::runtime::clock::millis(settings.raft.election_timeout),
         address: settings.peer_advertise.clone(),
         nonce: nonce(),
     }

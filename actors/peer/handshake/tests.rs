@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::*;
-use crate::shared::view::Standing;
 use quorate_core::raft;
+use quorate_core::store::Incarnations;
 use quorate_core::types::{ClusterId, Membership};
+
+use super::*;
+use crate::view::Standing;
 
 #[derive(Default)]
 struct Memory(BTreeMap<(NodeId, Index), u64>);
@@ -42,8 +44,8 @@ pub(crate) fn settings(id: u64, secret: Option<&[u8]>) -> Settings {
         secret: secret.map(<[u8]>::to_vec),
         raft: raft::Config::new(NodeId(id), 1),
         limits: quorate_core::wire::client::Limits::default(),
-        queues: crate::shared::settings::Queues::default(),
-        web: crate::shared::settings::Web::default(),
+        queues: crate::settings::Queues::default(),
+        web: crate::settings::Web::default(),
         metrics: true,
         own_state_thread: false,
         min_free_bytes: 0,

@@ -3,12 +3,12 @@
 //! The configuration, the data directory and the log are all checked before any actor starts, so a
 //! node is never half started.
 
-use quorate_actors::node::{Listeners, Probe};
-use quorate_actors::shared::fatal::Fate;
+use quorate_actors::runtime::fatal::Fate;
 use quorate_core::types::{ClusterId, NodeId};
 use quorate_node::open_files::Share;
 use quorate_node::settings::membership;
 use quorate_node::{boot, exposure, founding, join, tls};
+use quorate_server::run::{Listeners, Probe};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::cli::access;
@@ -77,7 +77,7 @@ pub fn node(common: &Common, args: &NodeArgs) -> Result<(), Failed> {
     let system = actix_rt::System::new();
     let probe = Probe::default();
     let stop = systemd::report_until(&probe, stop.started());
-    let run = quorate_actors::node::run(start, first_start, listeners, &probe, stop);
+    let run = quorate_server::run::run(start, first_start, listeners, &probe, stop);
     Ok(system.block_on(run).map_err(quorate_node::Error::from)?)
 }
 

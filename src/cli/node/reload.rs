@@ -2,7 +2,7 @@
 
 use std::io;
 
-use quorate_actors::shared::tls::Tls;
+use quorate_actors::sockets::tls::Tls;
 use quorate_core::types::NodeId;
 use signal_hook::consts::{SIGHUP, SIGUSR1};
 use signal_hook::iterator::Signals;

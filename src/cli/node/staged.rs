@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use quorate_actors::node::Start;
+use quorate_actors::lifecycle::Start;
 use quorate_core::types::NodeId;
 
 use crate::cli::output::Failed;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_actors::node::{Alive, Probe};
+use quorate_server::run::{Alive, Probe};
 use sd_notify::NotifyState;
 
 /// How long a start waits for a leader. The first machine of a cluster cannot have one, and its

@@ -5,7 +5,7 @@ use std::io::BufRead;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use quorate_actors::ui::{PROOF, PlaygroundReply, SOCKET};
+use quorate_server::ui::{PROOF, PlaygroundReply, SOCKET};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
-use quorate_actors::ui::PlaygroundReply;
 use quorate_core::wire::client::Status;
+use quorate_server::ui::PlaygroundReply;
 
 use super::cluster::Cluster;
 use super::proof::Proof;

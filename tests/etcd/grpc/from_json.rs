@@ -83,7 +83,7 @@ where
     R: Message + Serialize + Default,
 {
     // A row of the product's table has the JSON path, then the gRPC path.
-    let texts = include_str!("../../../actors/etcd/methods.rs").split('"');
+    let texts = include_str!("../../../src/server/etcd/methods.rs").split('"');
     let method = texts.skip_while(|text| *text != path).nth(2).unwrap();
     let request: Q = json::decode(request.to_string().as_bytes()).unwrap();
     match client.start(method, &request).next::<R>().await {

@@ -1,0 +1,219 @@
+//! Authenticates a caller as a token or a user, and notices when its rights change or end.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use quorate_core::kv::users::ROOT;
+use quorate_core::kv::{Access, ReadOp, WriteOp};
+use quorate_core::types::StoreId;
+use quorate_core::wire::client::rights::{Rights, needs};
+use quorate_core::wire::client::{ErrorCode, Failure, Grant, Lease, Mode, Op};
+use subtle::ConstantTimeEq;
+
+use super::login_token::Presented;
+use crate::view::View;
+
+/// The name in messages and logs for a caller without a token.
+const ANYBODY: &str = "anybody";
+
+/// A client, with the token that it presented, if any.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    shown: Option<Proof>,
+    /// The number of the token or user; 0 without a valid token.
+    token: u64,
+    name: String,
+    /// The caller's rights; `None` until it is authenticated.
+    rights: Option<Rights>,
+    ends_at: u64,
+    /// The tokens' change counter at the last successful check.
+    seen: Option<u64>,
+}
+
+/// What a caller presented.
+#[derive(Clone, Debug)]
+enum Proof {
+    /// One of Quorate's own tokens, or the login token of `root`. Other users can lose rights
+    /// within a session, and a native client would take a refused retry for "never executed".
+    Token(Presented),
+    /// One of Quorate's own tokens, or the login token of any user.
+    Login(Presented),
+    /// The name in a verified certificate.
+    Certificate(String),
+}
+
+/// The token or user that a proof stands for.
+struct Identity<'a> {
+    number: u64,
+    name: &'a str,
+    ends_at: u64,
+}
+
+impl Proof {
+    fn user<'a>(&self, access: &'a Access, store: StoreId) -> Option<Identity<'a>> {
+        // The time of a look-up depends only on the hash, which does not reveal a token.
+        let name = match self {
+            Self::Token(token) => login(token, access, store).filter(|name| *name == ROOT)?,
+            Self::Login(token) => login(token, access, store)?,
+            Self::Certificate(name) => name,
+        };
+        let (name, user) = access.users().users.get_key_value(name)?;
+        access.users().is_enabled.then_some(Identity { number: user.number, name, ends_at: 0 })
+    }
+
+    fn token<'a>(&self, access: &'a Access) -> Option<Identity<'a>> {
+        // Compare with every token in constant time, so that the timing reveals nothing.
+        let (number, token) = access.tokens().fold(None, |found, (number, known)| {
+            let is_it = match self {
+                Self::Token(token) | Self::Login(token) => {
+                    bool::from(known.hash[..].ct_eq(&token.hash[..]))
+                }
+                Self::Certificate(name) => known.token.name == *name,
+            };
+            if is_it { Some((number, &known.token)) } else { found }
+        })?;
+        Some(Identity { number, name: &token.name, ends_at: token.ends_at })
+    }
+}
+
+impl Caller {
+    /// Creates a caller whose token is not checked yet.
+    pub fn with_token(token: Option<&str>) -> Self {
+        Self::with(token.map(|token| Proof::Token(Presented::of(token))))
+    }
+
+    /// Like [`Self::with_token`], but the token may also be the login token of any user.
+    pub fn with_login(token: &str) -> Self {
+        Self::with(Some(Proof::Login(Presented::of(token))))
+    }
+
+    /// Creates a caller whose verified certificate stands for the user or token with this name.
+    pub fn with_certificate(name: &str) -> Self {
+        Self::with(Some(Proof::Certificate(name.to_owned())))
+    }
+
+    fn with(shown: Option<Proof>) -> Self {
+        let name = ANYBODY.to_owned();
+        Self { shown, token: 0, name, rights: None, ends_at: 0, seen: None }
+    }
+
+    /// The token's number, for the log.
+    pub fn token(&self) -> u64 {
+        self.token
+    }
+
+    /// The caller's name for the log.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Checks the token. The result is cached until the tokens change or this token expires.
+    ///
+    /// # Errors
+    /// If the token is not valid, or a token is required and none was presented.
+    pub fn authenticate(&mut self, view: &View) -> Result<(), Failure> {
+        let is_over = self.ends_at != 0 && now() >= self.ends_at;
+        if self.seen == Some(view.access.changes()) && !is_over {
+            return Ok(());
+        }
+        self.rights = None;
+        let Some((access, changes)) = view.access.get() else {
+            return Err(unknown("this node has not loaded the tokens yet"));
+        };
+        let shown = self.shown.as_ref().filter(|_| access.mode() != Mode::Off);
+        if let Some(token) = shown
+            .and_then(|shown| shown.user(&access, view.store()).or_else(|| shown.token(&access)))
+        {
+            if token.ends_at != 0 && now() >= token.ends_at {
+                return Err(unknown(&format!("token \"{}\" has ended", token.name)));
+            }
+            self.token = token.number;
+            self.name = token.name.to_owned();
+            self.ends_at = token.ends_at;
+            self.rights = access.rights(token.number).cloned();
+        } else {
+            self.token = 0;
+            self.name = ANYBODY.to_owned();
+            self.ends_at = 0;
+            self.rights = access.of_anybody().map(Rights::Grant);
+        }
+        if self.rights.is_none() {
+            return Err(unknown(match &self.shown {
+                Some(Proof::Token(token)) if login(token, &access, view.store()).is_some() => {
+                    "a user's login token works only in etcd's API, while users are enabled"
+                }
+                Some(_) => "the token is not known here, or was revoked",
+                None => "the cluster asks for a token, and none was shown",
+            }));
+        }
+        self.seen = Some(changes);
+        Ok(())
+    }
+
+    /// Checks that the caller may perform `op`.
+    ///
+    /// # Errors
+    /// A failure that names the missing right.
+    pub fn may(&self, op: &Op) -> Result<(), Failure> {
+        self.rights()?.check(&self.name, || needs(op))
+    }
+
+    /// Like [`Self::may`], for a read.
+    pub fn may_read(&self, op: &ReadOp) -> Result<(), Failure> {
+        self.rights()?.check(&self.name, || op.needs())
+    }
+
+    /// Like [`Self::may`], for a write.
+    pub fn may_write(&self, op: &WriteOp) -> Result<(), Failure> {
+        self.rights()?.check(&self.name, || op.needs())
+    }
+
+    fn rights(&self) -> Result<&Rights, Failure> {
+        self.rights.as_ref().ok_or_else(|| unknown("the token has not been checked"))
+    }
+
+    /// The caller's role and prefixes, unless it is a user with roles.
+    pub fn grant(&self) -> Option<&Grant> {
+        match self.rights.as_ref()? {
+            Rights::Grant(grant) => Some(grant),
+            Rights::Roles(_) => None,
+        }
+    }
+
+    /// Whether the caller is a user whose rights can grow.
+    pub fn has_roles(&self) -> bool {
+        matches!(self.rights, Some(Rights::Roles(_)))
+    }
+
+    /// Whether the caller's rights cover only some keys.
+    pub fn is_limited(&self) -> bool {
+        self.rights.as_ref().is_none_or(|rights| !rights.is_for_all_keys())
+    }
+
+    /// See [`Rights::restrict`].
+    pub fn restrict(&self, lease: &mut Lease) -> bool {
+        match &self.rights {
+            Some(rights) => rights.restrict(lease),
+            None => lease.keys.take().is_none(),
+        }
+    }
+}
+
+/// Refuses a read that was permitted before its token's limits applied. Clients retry it.
+pub fn rights_changed() -> Failure {
+    Failure::new(ErrorCode::Overloaded, "the token's rights changed during the read: try again")
+}
+
+/// The name of the user whose login token this is.
+fn login<'a>(token: &Presented, access: &'a Access, store: StoreId) -> Option<&'a String> {
+    access.user_with_token(token.login_in(store)?)
+}
+
+fn unknown(why: &str) -> Failure {
+    let text = format!("{why}: see --token-file, QUORATE_TOKEN_FILE or `Authorization: Bearer`");
+    Failure::new(ErrorCode::Unauthenticated, text)
+}
+
+/// Seconds since 1970, by this node's clock.
+fn now() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
+}

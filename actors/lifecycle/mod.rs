@@ -1,0 +1,180 @@
+//! Starts a node's actors, and stops them in order.
+//!
+//! | thread | owns | may block |
+//! |---|---|---|
+//! | the program's own | start and stop | yes |
+//! | node (the web server's one worker) | RaftActor, PeerActors, ClientSessionActors, HTTP, and StateMachineActor unless it has a thread of its own | never |
+//! | log | LogStoreActor | yes: the sync |
+//! | state (optional) | StateMachineActor | briefly |
+//! | checkpoint | CheckpointActor | yes: for seconds |
+//! | snapshot | SnapshotActor, the tasks that send snapshots | briefly |
+//! | space | nothing; measures free disk space every 200 ms | yes |
+//! | floor | nothing; syncs the record of the last applied entry twice a second | yes |
+//! | certificates (with TLS) | nothing; reloads changed certificates every second | yes |
+//! | clock | nothing; sends a tick every 10 ms, or when the next deadline is due | yes: sleeps |
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use actix::{Addr, Recipient};
+use quorate_core::floor::FloorStore;
+use quorate_core::kv::{CheckpointStore, StateMachine};
+use quorate_core::raft;
+use quorate_core::store::{FreeSpace, Incarnations, LogStore};
+use quorate_core::wire::client::{Admin, Failure, MemberInfo};
+use tokio::time::{sleep, timeout};
+
+use crate::forward::Call;
+use crate::gateway::Shared;
+use crate::log_store::LogStoreActor;
+use crate::messages::{CountWaiting, Flush, HandOver, SendProgress, Stop};
+use crate::peer::dial::Dialler;
+use crate::raft::RaftActor;
+use crate::settings::Settings;
+use crate::snapshot::SnapshotActor;
+
+mod start;
+
+pub use start::start;
+
+/// How often a stopping node checks whether it can proceed.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a stopping node waits for requests in flight.
+const STOP_TIME: Duration = Duration::from_millis(1_500);
+
+/// How often a node that has joined checks whether the cluster has its client address.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Everything that is recovered before any actor starts.
+pub struct Start {
+    /// The node's settings.
+    pub settings: Settings,
+    /// The node's hard state and log entries.
+    pub boot: raft::Boot,
+    /// The store for the hard state and the log.
+    pub log_store: Box<dyn LogStore>,
+    /// The state loaded from the checkpoint.
+    pub state: StateMachine,
+    /// The store for checkpoints.
+    pub checkpoints: Box<dyn CheckpointStore>,
+    /// The store for the last applied entry.
+    pub floor: Arc<dyn FloorStore>,
+    /// The recorded identities of the other members' disks.
+    pub incarnations: Box<dyn Incarnations>,
+    /// Measures the free disk space.
+    pub disk: Box<dyn FreeSpace>,
+}
+
+/// The actors of a running node.
+#[derive(Clone)]
+pub struct Actors {
+    /// The clients' way to them.
+    pub shared: Shared,
+    /// Prepares connections to the peers.
+    pub dialler: Dialler,
+    /// Receives the peers' messages.
+    pub raft: Addr<RaftActor>,
+    /// Receives the peers' snapshots.
+    pub snapshots: Addr<SnapshotActor>,
+    log_store: Addr<LogStoreActor>,
+}
+
+impl Actors {
+    /// Whether the Raft loop answers. It never returns while that loop is stuck.
+    pub async fn are_running(&self) -> bool {
+        self.raft.send(CountWaiting).await.is_ok()
+    }
+
+    /// Hands leadership over, answers or fails the requests in flight, and syncs the log.
+    pub async fn stop(&self) {
+        self.hand_over().await;
+        self.shared.view.stopping.store(true, Ordering::SeqCst);
+        // Raft must still run: these calls need to find the leader, and to see their writes applied.
+        let Shared { forward, tunnel, state_machine, .. } = &self.shared;
+        let waiting = [forward.clone().recipient(), tunnel.clone().recipient()];
+        await_answers("forwarded calls", &waiting).await;
+        self.raft.do_send(Stop { now: false });
+        await_answers("requests", &[self.raft.clone().recipient()]).await;
+        let _ = self.raft.send(Stop { now: true }).await;
+        let _ = self.log_store.send(Flush).await;
+        // Awaited, so that the progress reaches the connections before they close.
+        let _ = state_machine.send(SendProgress).await;
+    }
+
+    /// Transfers leadership, so that clients do not wait for an election.
+    async fn hand_over(&self) {
+        let view = &self.shared.view;
+        let time = self.dialler.settings.transfer_on_stop;
+        let alone = view.membership().1.voters().count() < 2;
+        if !view.leads() || time.is_zero() || alone {
+            return;
+        }
+        let handing = async {
+            while view.leads() {
+                self.raft.do_send(HandOver);
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        if timeout(time, handing).await.is_err() {
+            log::warn!("node: leadership was not taken over in time; the others will elect");
+        }
+    }
+
+    /// Gives the cluster this node's addresses, if it has others on record.
+    ///
+    /// # Errors
+    /// If the cluster refuses the change, or cannot commit it.
+    pub async fn record_addresses(&self) -> Result<(), Failure> {
+        let settings = &self.dialler.settings;
+        let id = settings.id;
+        let peer = settings.peer_advertise.clone();
+        let client = settings.client_advertise.clone();
+        let members = self.shared.view.members();
+        if members.iter().any(|it| it.id == id && it.peer == peer && it.client == client) {
+            return Ok(());
+        }
+        let admin = Admin::MoveMember { id, peer: Some(peer), client: Some(client) };
+        self.shared.execute(Call::Admin(admin)).await.result.map(drop)
+    }
+}
+
+async fn await_answers(what: &str, actors: &[Recipient<CountWaiting>]) {
+    let answered = async {
+        for actor in actors {
+            while actor.send(CountWaiting).await.is_ok_and(|waiting| waiting > 0) {
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+    };
+    if timeout(STOP_TIME, answered).await.is_err() {
+        log::warn!("node: some {what} are not answered in time; their outcome is unknown");
+    }
+}
+
+/// Whether the member's client address is known. etcd's `member add` names only a peer address, which
+/// stands in until the node has joined, because older programs expect a valid one.
+#[must_use]
+pub fn is_announced(member: &MemberInfo) -> bool {
+    member.client != member.peer
+}
+
+/// Gives the cluster the client address of a member that was added without one. Never returns: a
+/// node that catches up may first see an earlier member with its id.
+async fn announce(shared: Shared, settings: Arc<Settings>) {
+    let id = settings.id;
+    let address = &settings.client_advertise;
+    let lacks_address =
+        |member: &MemberInfo| member.id == id && !is_announced(member) && member.client != *address;
+    loop {
+        sleep(ANNOUNCE_INTERVAL).await;
+        if shared.view.not_ready().is_some() || !shared.view.members().iter().any(lacks_address) {
+            continue;
+        }
+        let admin = Admin::MoveMember { id, peer: None, client: Some(address.clone()) };
+        match shared.execute(Call::Admin(admin)).await.result {
+            Ok(_) => log::info!("node: announced its client address {address}"),
+            Err(failure) => log::warn!("node: cannot announce {address} yet: {}", failure.message),
+        }
+    }
+}

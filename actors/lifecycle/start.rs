@@ -1,0 +1,238 @@
+//! Starting the actors, each on its thread.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+
+use actix::prelude::*;
+use quorate_core::floor::Floor;
+use quorate_core::kv::{CheckpointStore, StateMachine, newest_access};
+use quorate_core::raft;
+use quorate_core::store::{Incarnations, LogStore};
+use quorate_core::types::{Index, NodeId};
+
+use super::{Actors, Start};
+use crate::access::strangers::Strangers;
+use crate::checkpoint::{self, CheckpointActor};
+use crate::forward::ForwardActor;
+use crate::gateway::Shared;
+use crate::log_store::{self, LogStoreActor};
+use crate::messages::{Load, Tick};
+use crate::metrics::Metrics;
+use crate::peer::PeerActor;
+use crate::peer::dial::Dialler;
+use crate::raft::{Below, PeerFactory, RaftActor};
+use crate::runtime::clock::Clock;
+use crate::runtime::pace::Pace;
+use crate::runtime::tasks;
+use crate::settings::Settings;
+use crate::snapshot::{self, SnapshotActor};
+use crate::sockets::tls;
+use crate::state_machine::{self, Gate, StateMachineActor};
+use crate::tunnel::TunnelActor;
+use crate::view::View;
+use crate::view::first_start::FirstStart;
+use crate::view::space::Space;
+
+/// Starts all actors. Those that may block get their own threads; the rest use the calling thread.
+#[must_use]
+pub fn start(start: Start, first_start: Option<FirstStart>) -> Actors {
+    let settings = Arc::new(start.settings);
+    let clock = Clock::start();
+    let now = clock.now();
+    let awaited = newest_access(&start.boot.entries, start.state.applied())
+        .or(start.boot.unloaded.newest_access());
+    let floor = Floor::at_start(start.floor.found(), &start.boot);
+    let mut node = raft::Node::new(settings.raft.clone(), start.boot, now);
+    floor.replay().into_iter().for_each(|input| node.step(now, input));
+    let status = node.status();
+    let members = status.membership.members.clone();
+    let space = Space::new(start.disk, settings.min_free_bytes);
+    let view = Arc::new(View::new(clock, &settings, status, space));
+    let metrics = Metrics::default();
+    // From here on, growth of the log counts against the free space.
+    view.log_bytes.store(start.log_store.bytes(), Ordering::Relaxed);
+    view.access.wait_for(awaited);
+    let has_met = |node| start.incarnations.known(node, Index(0)).is_some();
+    view.levels.start(settings.id, &node.status().membership, has_met);
+    view.levels.restore_common(start.incarnations.level());
+    view.watch_disk();
+    tls::watch_files(&settings.tls);
+    if let Some(first_start) = first_start {
+        view.first_start.close(now, first_start);
+    }
+    let incarnations: Arc<Mutex<dyn Incarnations>> =
+        Arc::new(Mutex::new(GatedIncarnations(start.incarnations, Arc::clone(&view))));
+    let pace = Arc::new(Pace::default());
+    let context = Context::<RaftActor>::new();
+    let raft = context.address();
+    let dialler = Dialler {
+        settings: Arc::clone(&settings),
+        incarnations: Arc::clone(&incarnations),
+        view: Arc::clone(&view),
+    };
+    let queue_bytes = settings.queues.peer_queue_bytes;
+    let peer_factory = PeerFactory { dialler: dialler.clone(), raft: raft.clone(), queue_bytes };
+    let others = members.into_iter().filter(|member| member.id != settings.id);
+    let peers: BTreeMap<NodeId, (String, Addr<PeerActor>)> =
+        others.map(|m| (m.id, (m.peer.clone(), peer_factory.to(m.id, m.peer)))).collect();
+    let log_store = start_log(start.log_store, &settings, &raft, &peers, &view, &metrics);
+    let states = States {
+        store: start.checkpoints,
+        state: start.state,
+        floor: Gate::new(floor, start.floor),
+    };
+    let (state_machine, snapshots) =
+        start_states(states, &settings, &raft, dialler.clone(), &view, &metrics);
+    let below = Below {
+        log_store: log_store.clone(),
+        state_machine: state_machine.clone(),
+        snapshots: snapshots.clone(),
+        peers,
+        peer_factory,
+    };
+    let queues = &settings.queues;
+    let paced = Arc::clone(&pace);
+    tasks::run(
+        context,
+        RaftActor::new(node, below, Arc::clone(&view), metrics.clone(), queues, paced),
+    );
+    start_clock(raft.clone(), clock, pace);
+    let forward = Context::<ForwardActor>::new();
+    let tunnel = Context::<TunnelActor>::new();
+    let shared = Shared {
+        tunnel: tunnel.address(),
+        relayed: Load::default(),
+        forward: forward.address(),
+        strangers: Strangers::default(),
+        raft: raft.clone(),
+        state_machine,
+        view: Arc::clone(&view),
+        metrics,
+        limits: settings.limits,
+        max_sessions: settings.queues.sessions,
+        page: settings.queues.range_page,
+        reply_bytes: settings.queues.reply_bytes,
+        watches: settings.queues.watches,
+    };
+    tasks::run(forward, ForwardActor::new(shared.clone(), dialler.clone()));
+    tasks::run(tunnel, TunnelActor::new(shared.clone(), dialler.clone()));
+    if settings.joined {
+        tasks::spawn(super::announce(shared.clone(), settings));
+    }
+    Actors { shared, dialler, raft, snapshots, log_store }
+}
+
+/// An `Incarnations` store that records nothing while a first start is pending.
+struct GatedIncarnations(Box<dyn Incarnations>, Arc<View>);
+
+impl Incarnations for GatedIncarnations {
+    fn known(&self, node: NodeId, added: Index) -> Option<u64> {
+        self.0.known(node, added)
+    }
+    fn met(&self, node: NodeId, incarnation: u64) -> bool {
+        self.0.met(node, incarnation)
+    }
+    fn remember(&mut self, node: NodeId, added: Index, incarnation: u64) -> io::Result<()> {
+        // A waiting node relies on no peer's disk yet, and must not refuse the real disk later.
+        if self.1.first_start.is_closed() {
+            return Ok(());
+        }
+        self.0.remember(node, added, incarnation)
+    }
+    fn level(&self) -> u64 {
+        self.0.level()
+    }
+    fn require_level(&mut self, level: u64) -> io::Result<()> {
+        self.0.require_level(level)
+    }
+    fn remember_level(&mut self, level: u64) -> io::Result<()> {
+        self.0.remember_level(level)
+    }
+}
+
+fn start_log(
+    store: Box<dyn LogStore>,
+    settings: &Settings,
+    raft: &Addr<RaftActor>,
+    peers: &BTreeMap<NodeId, (String, Addr<PeerActor>)>,
+    view: &Arc<View>,
+    metrics: &Metrics,
+) -> Addr<LogStoreActor> {
+    let above = log_store::Above {
+        raft: raft.clone().recipient(),
+        fetched: raft.clone().recipient(),
+        peers: peers.iter().map(|(id, (_, peer))| (*id, peer.clone().recipient())).collect(),
+    };
+    let view = Arc::clone(view);
+    let metrics = metrics.clone();
+    let batch = settings.queues.batch;
+    let slow = settings.slow_sync;
+    tasks::start_on_own_thread(move || LogStoreActor::new(store, above, view, metrics, batch, slow))
+}
+
+/// The recovered state and its checkpoint store.
+struct States {
+    store: Box<dyn CheckpointStore>,
+    state: StateMachine,
+    floor: Gate,
+}
+
+/// Starts and connects the state machine, checkpoint and snapshot actors.
+fn start_states(
+    States { store, state, floor }: States,
+    settings: &Settings,
+    raft: &Addr<RaftActor>,
+    dialler: Dialler,
+    view: &Arc<View>,
+    metrics: &Metrics,
+) -> (Addr<StateMachineActor>, Addr<SnapshotActor>) {
+    let above = snapshot::Above {
+        started: raft.clone().recipient(),
+        sent: raft.clone().recipient(),
+        failed: raft.clone().recipient(),
+        comes: raft.clone().recipient(),
+        received: raft.clone().recipient(),
+    };
+    let for_snapshots = Arc::clone(view);
+    let snapshots =
+        tasks::start_on_own_thread(move || SnapshotActor::new(above, dialler, for_snapshots));
+    let above = checkpoint::Above {
+        captured: raft.clone().recipient(),
+        saved: snapshots.clone().recipient(),
+    };
+    let for_checkpoints = Arc::clone(view);
+    let counted = metrics.clone();
+    let checkpoint = tasks::start_on_own_thread(move || {
+        CheckpointActor::new(store, above, for_checkpoints, counted)
+    });
+    let above = state_machine::Above {
+        applied: raft.clone().recipient(),
+        installed: vec![raft.clone().recipient(), snapshots.clone().recipient()],
+        taken: snapshots.clone().recipient(),
+    };
+    let view = Arc::clone(view);
+    let metrics = metrics.clone();
+    let saving = checkpoint.clone();
+    let queues = settings.queues;
+    let make = move || StateMachineActor::new(state, floor, above, saving, view, metrics, &queues);
+    let state_machine = if settings.own_state_thread {
+        tasks::start_on_own_thread(make)
+    } else {
+        tasks::start(make())
+    };
+    snapshots.do_send(snapshot::Below { state_machine: state_machine.clone(), checkpoint });
+    (state_machine, snapshots)
+}
+
+/// Starts the thread that sends ticks. An actor's own timer would starve while the actor is busy.
+fn start_clock(raft: Addr<RaftActor>, clock: Clock, pace: Arc<Pace>) {
+    tasks::spawn_thread("clock", move || {
+        while raft.connected() && pace.wait(&clock) {
+            if pace.claim_tick() {
+                raft.do_send(Tick);
+            }
+        }
+    });
+}

@@ -1,0 +1,64 @@
+//! What a scrape needs to know of the past: when the log grew, and the state's recent hashes.
+//!
+//! The growth turns a follower's lag into seconds. Busy nodes are never scraped at the same index, so
+//! each keeps its hash at the latest multiple of several strides. At any write rate, one of those stays
+//! the same for several scrapes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_core::raft::Status;
+use quorate_core::types::{Index, Moment};
+
+const RESOLUTION: Duration = Duration::from_millis(500);
+/// The most marks that are kept. At this number, every second one is dropped.
+const KEPT: usize = 1_024;
+
+/// The log's last index at past moments, as far back as some follower lacks entries.
+#[derive(Debug, Default)]
+pub(super) struct LogGrowth(Vec<(Index, Moment)>);
+
+impl LogGrowth {
+    pub(super) fn record(&mut self, now: Moment, raft: &Status) {
+        let slowest = raft.followers.iter().map(|follower| follower.match_index).min();
+        let Some(slowest) = slowest else { return self.0.clear() };
+        if self.0.len() == KEPT {
+            self.0 = self.0.iter().copied().step_by(2).collect();
+        }
+        let last = self.0.last();
+        if last.is_none_or(|(index, at)| *index < raft.last_index && now.since(*at) >= RESOLUTION) {
+            self.0.push((raft.last_index, now));
+        }
+        self.0.drain(..self.first_after(slowest));
+    }
+
+    /// For how long, at least, this leader has had an entry after `stored`.
+    pub(super) fn lag(&self, now: Moment, stored: Index) -> Duration {
+        self.0.get(self.first_after(stored)).map_or(Duration::ZERO, |(_, at)| now.since(*at))
+    }
+
+    fn first_after(&self, stored: Index) -> usize {
+        self.0.partition_point(|(index, _)| *index <= stored)
+    }
+}
+
+/// The smallest stride above 1. Applying pauses at its multiples to record the hash.
+pub(crate) const HASH_STRIDE: u64 = 1 << 10;
+
+const STRIDES: [u64; 6] = [1, HASH_STRIDE, 1 << 14, 1 << 18, 1 << 22, 1 << 26];
+
+/// Prometheus stores floats, which hold these bits exactly.
+const EXACT_BITS: u64 = (1 << 52) - 1;
+
+/// The latest index and hash for each stride.
+#[derive(Debug, Default)]
+pub(super) struct Hashes(pub(super) BTreeMap<u64, (Index, u64)>);
+
+impl Hashes {
+    /// The index is mixed in, so that more distinct hashes than indexes means different states.
+    pub(super) fn record(&mut self, index: Index, hash: u64) {
+        for stride in STRIDES.into_iter().filter(|stride| index.0.is_multiple_of(*stride)) {
+            self.0.insert(stride, (index, (hash ^ index.0) & EXACT_BITS));
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Helpers for the log: a limit on lines that repeat, and the trace of a request.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use quorate_core::kv::Command;
+use quorate_core::types::{Entry, Payload};
+
+/// The same sentence is logged again after this time.
+const EVERY: Duration = Duration::from_secs(60);
+/// The most different sentences in that time. It bounds the log and the memory.
+const MOST: usize = 100;
+
+/// The lines logged in the last minute.
+#[derive(Debug, Default)]
+pub struct Repeated(BTreeMap<String, Instant>);
+
+impl Repeated {
+    /// Whether to log a line now; if so, it counts as logged. The line must not contain details
+    /// that change with each attempt, such as a client's port.
+    pub fn is_due(&mut self, sentence: &str) -> bool {
+        self.is_due_at(Instant::now(), sentence)
+    }
+
+    fn is_due_at(&mut self, now: Instant, sentence: &str) -> bool {
+        self.0.retain(|_, logged| now.duration_since(*logged) < EVERY);
+        let is_due = self.0.len() < MOST && !self.0.contains_key(sentence);
+        if is_due {
+            self.0.insert(sentence.to_owned(), now);
+        }
+        is_due
+    }
+}
+
+/// Logs a trace line for an entry that carries a client's write. The request can then be followed
+/// through every node's log by its session and id.
+pub(crate) fn trace(what: &str, entry: &Entry) {
+    if log::log_enabled!(log::Level::Trace)
+        && let Payload::Command(bytes) = &entry.payload
+        && let Ok(Command::Write { session, id, .. }) = Command::decode(bytes)
+    {
+        log::trace!("request {session}:{id} {what} at index {}, term {}", entry.index, entry.term);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sentences_that_take_turns_are_each_logged_once_a_minute() {
+        let mut said = Repeated::default();
+        let start = Instant::now();
+        for now in [start, start + EVERY] {
+            let due = ["a", "a", "b", "a", "b"].map(|sentence| said.is_due_at(now, sentence));
+            assert_eq!(due, [true, false, true, false, false]);
+        }
+    }
+
+    #[test]
+    fn different_sentences_are_bounded_too() {
+        let mut said = Repeated::default();
+        let now = Instant::now();
+        let due = (0..3 * MOST).filter(|number| said.is_due_at(now, &number.to_string()));
+        assert_eq!(due.count(), MOST);
+        assert!(said.is_due_at(now + EVERY, "later"));
+    }
+}

@@ -1,0 +1,8 @@
+//! What a node runs on: its threads and tasks, its clock, its log, and its end after a fatal error.
+
+pub mod clock;
+pub mod fatal;
+pub mod logging;
+pub mod pace;
+pub mod tasks;
+mod threads;

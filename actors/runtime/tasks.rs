@@ -1,0 +1,118 @@
+//! Starts a node's tasks, actors and threads. Each runs under [`guard`], so a panic in any of them
+//! halts the whole node; tokio and actix would let just that one die. Nothing else in a node spawns.
+
+use std::future::poll_fn;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use actix::dev::channel::channel;
+use actix::prelude::*;
+use actix_rt::ArbiterHandle;
+use tokio::task::JoinHandle;
+
+use super::fatal::{Fate, exit, fatal, guard, park_if_halted};
+use super::threads::Thread;
+
+/// actix's default (`mailbox.rs`). `do_send` ignores it.
+const MAILBOX: usize = 16;
+
+/// Polls `future` under [`guard`].
+pub fn guarded<F: Future>(future: F) -> impl Future<Output = F::Output> {
+    let mut future = Box::pin(future);
+    poll_fn(move |context| guard(|| future.as_mut().poll(context)))
+}
+
+/// Starts a task on the calling thread.
+pub fn spawn<F: Future + 'static>(future: F) -> JoinHandle<F::Output> {
+    actix_rt::spawn(guarded(future))
+}
+
+/// Runs blocking work on the pool of the calling thread's runtime.
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
+    let fate = Fate::current();
+    tokio::task::spawn_blocking(move || {
+        fate.adopt_thread();
+        guard(work)
+    })
+}
+
+/// Starts an actor on the calling thread.
+pub fn start<A: Actor<Context = Context<A>>>(actor: A) -> Addr<A> {
+    let context = Context::new();
+    let address = context.address();
+    run(context, actor);
+    address
+}
+
+/// Starts an actor on the calling thread, in a context whose address others already have.
+pub(crate) fn run<A: Actor<Context = Context<A>>>(context: Context<A>, actor: A) {
+    spawn(context.into_future(actor));
+}
+
+/// Starts an actor on a thread of its own.
+pub(crate) fn start_on_own_thread<A: Actor<Context = Context<A>>>(
+    make: impl FnOnce() -> A + Send + 'static,
+) -> Addr<A> {
+    let (sender, receiver) = channel(MAILBOX);
+    arbiter().spawn_fn(move || guard(|| run(Context::with_receiver(receiver), make())));
+    Addr::new(sender)
+}
+
+/// The nice value of the snapshot thread. It still gets a share of a busy processor.
+pub(crate) const SNAPSHOTS: i32 = 10;
+/// The nice value of the checkpoint thread. It must not starve, or the log keeps growing.
+pub(crate) const CHECKPOINTS: i32 = 10;
+
+/// Lowers the calling thread's priority. Does nothing outside Linux, because other systems have one
+/// priority for the whole process.
+pub(crate) fn lower_priority(nice: i32) {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::process::setpriority_process(None, nice) {
+        log::debug!("node: cannot lower a thread's priority: {error}");
+    }
+    #[cfg(not(target_os = "linux"))]
+    let _ = nice;
+}
+
+/// Starts a thread of the calling thread's node. `work` must return once [`goes_on`] is false.
+pub(crate) fn spawn_thread(name: &str, work: impl FnOnce() + Send + 'static) {
+    let fate = Fate::current();
+    let own = fate.clone();
+    let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || {
+        own.adopt_thread();
+        guard(work);
+    });
+    let handle = spawned.unwrap_or_else(|error| {
+        fatal(exit::INTERNAL, format_args!("cannot start the {name} thread: {error}"))
+    });
+    fate.threads().add(Thread::Plain(handle));
+}
+
+/// Starts a thread for actors of the calling thread's node.
+fn arbiter() -> ArbiterHandle {
+    let fate = Fate::current();
+    let arbiter = Arbiter::new();
+    let handle = arbiter.handle();
+    let own = fate.clone();
+    handle.spawn_fn(move || own.adopt_thread());
+    fate.threads().add(Thread::Arbiter(arbiter));
+    handle
+}
+
+/// Whether the calling thread's node still needs it. Never returns if the node has halted.
+pub(crate) fn goes_on() -> bool {
+    park_if_halted();
+    !Fate::current().threads().are_ending()
+}
+
+/// Sleeps, unless the node stops first. Returns [`goes_on`].
+pub(crate) fn pause(time: Duration) -> bool {
+    let end = Instant::now() + time;
+    while goes_on() {
+        let Some(left) = end.checked_duration_since(Instant::now()) else { return true };
+        thread::park_timeout(left);
+    }
+    false
+}

@@ -1,0 +1,63 @@
+//! Keeps a node's threads, to end them after the node has stopped.
+
+use std::cell::OnceCell;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError, mpsc};
+use std::thread::JoinHandle;
+
+use actix_rt::Arbiter;
+
+thread_local! {
+    /// Dropped when its thread ends.
+    static RUNNING: OnceCell<mpsc::Sender<()>> = const { OnceCell::new() };
+}
+
+/// The threads of one node.
+#[derive(Default)]
+pub(crate) struct Threads {
+    are_ending: AtomicBool,
+    all: Mutex<Vec<Thread>>,
+}
+
+pub(super) enum Thread {
+    Plain(JoinHandle<()>),
+    Arbiter(Arbiter),
+    /// A thread that a library started, so there is no handle to join.
+    Adopted(mpsc::Receiver<()>),
+}
+
+impl Threads {
+    /// Adds the calling thread. Something else must make it end.
+    pub(super) fn add_current(&self) {
+        let (running, ended) = mpsc::channel();
+        RUNNING.with(|slot| drop(slot.set(running)));
+        self.add(Thread::Adopted(ended));
+    }
+
+    pub(super) fn are_ending(&self) -> bool {
+        self.are_ending.load(Ordering::Acquire)
+    }
+
+    pub(super) fn add(&self, thread: Thread) {
+        self.all.lock().unwrap_or_else(PoisonError::into_inner).push(thread);
+    }
+
+    /// Ends the threads in the order in which they began, so that each outlives its senders.
+    pub(super) fn join(&self) {
+        self.are_ending.store(true, Ordering::Release);
+        let all = std::mem::take(&mut *self.all.lock().unwrap_or_else(PoisonError::into_inner));
+        for thread in all {
+            match thread {
+                Thread::Plain(handle) => {
+                    handle.thread().unpark();
+                    drop(handle.join());
+                }
+                Thread::Arbiter(arbiter) => {
+                    arbiter.stop();
+                    drop(arbiter.join());
+                }
+                Thread::Adopted(ended) => while ended.recv().is_ok() {},
+            }
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! A node's settings, which `src/cli/node/settings.rs` builds from config.toml.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use quorate_core::kv::Page;
+use quorate_core::raft;
+use quorate_core::types::{ClusterId, NodeId};
+use quorate_core::watch::Bounds;
+use quorate_core::wire::client::Limits;
+
+use crate::sockets::tls::Tls;
+
+/// A node's settings.
+#[derive(Clone)]
+pub struct Settings {
+    /// This node's id.
+    pub id: NodeId,
+    /// The cluster's name.
+    pub cluster: String,
+    /// The cluster's id, from its first membership.
+    pub cluster_id: ClusterId,
+    /// The incarnation of this node's disk.
+    pub incarnation: u64,
+    /// Whether the node joined an existing cluster.
+    pub joined: bool,
+    /// The version of the binary.
+    pub version: String,
+    /// Where clients are served, `host:port`.
+    pub client_address: String,
+    /// Where peers are served, `host:port`.
+    pub peer_address: String,
+    /// The address that clients dial to reach this node.
+    pub client_advertise: String,
+    /// The address that peers dial to reach this node.
+    pub peer_advertise: String,
+    /// Addresses to dial instead of the peers' own, such as proxies.
+    pub dial: BTreeMap<NodeId, String>,
+    /// The peers' addresses in the configuration, which may differ from the membership.
+    pub configured: BTreeMap<NodeId, String>,
+    /// The TLS certificates and mode.
+    pub tls: Tls,
+    /// The secret that peers share.
+    pub secret: Option<Vec<u8>>,
+    /// Raft's own settings.
+    pub raft: raft::Config,
+    /// The clients' limits.
+    pub limits: Limits,
+    /// The bounds of the queues.
+    pub queues: Queues,
+    /// The HTTP routes, and the allowed hosts and origins.
+    pub web: Web,
+    /// Whether `GET /metrics` answers.
+    pub metrics: bool,
+    /// Whether the state machine has a thread of its own.
+    pub own_state_thread: bool,
+    /// How long a stopping leader tries to transfer leadership; zero disables the transfer.
+    pub transfer_on_stop: Duration,
+    /// A leader with less space left than this on its disk refuses writes; 0: never.
+    pub min_free_bytes: u64,
+    /// A sync that takes longer than this is logged.
+    pub slow_sync: Duration,
+    /// How long a stopping node waits for its connections to close.
+    pub close_wait: Duration,
+    /// The playground's folder, if this node is a part of one.
+    pub playground: Option<PathBuf>,
+    /// Returns the resource usage of the process, for the metrics.
+    pub process: fn() -> ProcessUse,
+}
+
+/// Leaves out the secret.
+impl std::fmt::Debug for Settings {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("Settings")
+            .field("id", &self.id)
+            .field("cluster", &self.cluster)
+            .field("raft", &self.raft)
+            .field("limits", &self.limits)
+            .field("queues", &self.queues)
+            .field("web", &self.web)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The resource usage of a process.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct ProcessUse {
+    /// User and system processor time, in seconds.
+    pub cpu_seconds: f64,
+    /// Resident memory in bytes, if the system reports it.
+    pub resident_bytes: Option<u64>,
+    /// Open files and sockets, if the system reports them.
+    pub open_files: Option<u64>,
+}
+
+/// The bounds of a node's queues.
+#[derive(Clone, Copy, Debug)]
+pub struct Queues {
+    /// Sessions in the state.
+    pub sessions: u64,
+    /// Open sockets in total. At the limit, none is accepted until one closes.
+    pub sockets: usize,
+    /// Connections of clients.
+    pub connections: usize,
+    /// Connections of clients from one address.
+    pub connections_per_address: usize,
+    /// Bytes of partly received client messages, over all connections.
+    pub arriving_bytes: u64,
+    /// Bytes of replies that wait for a client's socket before its requests are no longer read.
+    pub reply_bytes: usize,
+    /// How long a client may go without reading its replies.
+    pub client_patience: Duration,
+    /// Messages that a busy actor handles before it acts, even if its mailbox is not empty.
+    pub batch: usize,
+    /// Bytes that wait for a peer's socket before the connection is given up.
+    pub peer_queue_bytes: usize,
+    /// HTTP requests that wait for an answer.
+    pub http_requests: usize,
+    /// The most entries and bytes in one page of a range.
+    pub range_page: Page,
+    /// The limits on watches and their unsent events.
+    pub watches: Bounds,
+    /// Bytes of recent events kept for watches; 0 disables watches.
+    pub history_bytes: usize,
+}
+
+impl Default for Queues {
+    fn default() -> Self {
+        Self {
+            sessions: 10_000,
+            sockets: 25_000,
+            connections: 2_000,
+            connections_per_address: 256,
+            arriving_bytes: 256 << 20,
+            reply_bytes: 8 << 20,
+            client_patience: Duration::from_secs(30),
+            batch: 1_024,
+            peer_queue_bytes: 64 << 20,
+            http_requests: 1_024,
+            range_page: Page { entries: 1_000, bytes: 1 << 20 },
+            watches: Bounds::default(),
+            history_bytes: 4 << 20,
+        }
+    }
+}
+
+/// The HTTP routes, and the allowed hosts and origins.
+#[derive(Clone, Debug, Default)]
+pub struct Web {
+    /// Whether the HTTP interface for keys is served.
+    pub http: bool,
+    /// Whether the web UI is served.
+    pub page: bool,
+    /// Whether etcd's API is served.
+    pub etcd: bool,
+    /// The version of etcd that the node reports, as three numbers with dots.
+    pub etcd_version: String,
+    /// Allowed host names, in addition to loopback names and IP addresses.
+    pub allowed_hosts: Vec<String>,
+    /// Allowed origins, in addition to the node's own.
+    pub allowed_origins: Vec<String>,
+}
+
+/// The size limit of a peer's websocket message. It fits several batches with their framing,
+/// because queued messages are sent together.
+#[must_use]
+pub fn peer_frame_bytes(settings: &Settings) -> usize {
+    let entry = usize::try_from(settings.limits.request_bytes).unwrap_or(usize::MAX / 4);
+    4 * (settings.raft.batch_bytes.max(entry) + (64 << 10))
+}

@@ -1,0 +1,275 @@
+//! Limits the memory that websockets can make this node use.
+//!
+//! The codec applies its limit only after buffering a whole frame, even if the header announces a
+//! terabyte. This stream inspects the headers and ends before the codec sees such a frame.
+//! [`Arriving`] also limits the unfinished messages of all connections together.
+
+use std::cell::Cell;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll};
+
+use actix_web::error::PayloadError;
+use actix_web::{FromRequest, HttpRequest, dev, web};
+use bytes::Bytes;
+use futures_util::Stream;
+
+/// The limit of one connection, shared with its stream.
+#[derive(Clone, Debug)]
+pub struct FrameLimit(Rc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    bytes: Cell<usize>,
+    exceeded: Cell<Option<u64>>,
+    arriving: Option<Arriving>,
+    crowded: Cell<bool>,
+    partial_chunks: Cell<u64>,
+}
+
+/// The limit on partly received messages, shared by all connections.
+#[derive(Clone, Debug)]
+pub struct Arriving {
+    held: Arc<AtomicU64>,
+    most: u64,
+}
+
+impl Arriving {
+    /// Creates a limit of `most` bytes. Short frames are never refused.
+    #[must_use]
+    pub fn new(most: u64) -> Self {
+        Self { held: Arc::default(), most }
+    }
+}
+
+/// Frames up to this length are always accepted; the connection limit bounds their total.
+const SHORT: u64 = 64 << 10;
+
+impl FrameLimit {
+    /// A limit on one frame's payload, in bytes.
+    #[must_use]
+    pub fn new(bytes: usize) -> Self {
+        Self::of(bytes, None)
+    }
+
+    /// Like [`Self::new`], but the connection also counts towards a shared limit.
+    #[must_use]
+    pub fn among(bytes: usize, arriving: Arriving) -> Self {
+        Self::of(bytes, Some(arriving))
+    }
+
+    fn of(bytes: usize, arriving: Option<Arriving>) -> Self {
+        let bytes = Cell::new(bytes);
+        let exceeded = Cell::new(None);
+        Self(Rc::new(Inner {
+            bytes,
+            exceeded,
+            arriving,
+            crowded: Cell::new(false),
+            partial_chunks: Cell::new(0),
+        }))
+    }
+
+    /// Whether the connection ended because the shared limit was reached.
+    #[must_use]
+    pub fn crowded(&self) -> bool {
+        self.0.crowded.get()
+    }
+
+    /// How many chunks have arrived that ended within a frame.
+    #[must_use]
+    pub fn partial_chunks(&self) -> u64 {
+        self.0.partial_chunks.get()
+    }
+
+    /// Changes the limit, as after a handshake.
+    pub fn set(&self, bytes: usize) {
+        self.0.bytes.set(bytes);
+    }
+
+    /// The limit.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.0.bytes.get()
+    }
+
+    /// The length of the oversized frame, if there was one.
+    #[must_use]
+    pub fn exceeded(&self) -> Option<u64> {
+        self.0.exceeded.get()
+    }
+}
+
+/// Wraps a request's body so that it enforces the limit.
+///
+/// # Errors
+/// If actix cannot extract the payload.
+pub async fn guarded(
+    request: &HttpRequest,
+    body: web::Payload,
+    limit: FrameLimit,
+) -> Result<web::Payload, actix_web::Error> {
+    let held = Reservation { arriving: limit.0.arriving.clone(), bytes: 0 };
+    let stream = Guarded { inner: body.into_inner(), limit, headers: Headers::default(), held };
+    let boxed: Pin<Box<dyn Stream<Item = Result<Bytes, PayloadError>>>> = Box::pin(stream);
+    let mut payload = dev::Payload::Stream { payload: boxed };
+    web::Payload::from_request(request, &mut payload).await
+}
+
+struct Guarded {
+    inner: dev::Payload,
+    limit: FrameLimit,
+    headers: Headers,
+    held: Reservation,
+}
+
+/// One connection's share of the [`Arriving`] limit.
+#[derive(Debug, Default)]
+pub struct Reservation {
+    arriving: Option<Arriving>,
+    bytes: u64,
+}
+
+impl Reservation {
+    /// An empty share of `arriving`.
+    pub fn among(arriving: &Arriving) -> Self {
+        Self { arriving: Some(arriving.clone()), bytes: 0 }
+    }
+
+    /// Reserves the next piece of a body. Returns whether the body still fits.
+    pub fn grow(&mut self, bytes: u64) -> bool {
+        let whole = self.bytes + bytes;
+        self.release();
+        self.reserve(whole)
+    }
+
+    /// Reserves a frame's bytes. Returns whether they fit.
+    fn reserve(&mut self, bytes: u64) -> bool {
+        let Some(arriving) = &self.arriving else { return true };
+        self.bytes += bytes;
+        let all = arriving.held.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        bytes <= SHORT || all <= arriving.most
+    }
+
+    /// Releases the reservation when the message is complete or abandoned.
+    fn release(&mut self) {
+        if let Some(arriving) = &self.arriving {
+            arriving.held.fetch_sub(std::mem::take(&mut self.bytes), Ordering::Relaxed);
+        }
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+/// Why a stream is ended early.
+#[derive(Debug, PartialEq, Eq)]
+enum Refused {
+    /// A frame announced this length, which exceeds the limit.
+    TooLong(u64),
+    /// The limit shared by all connections was reached.
+    Crowded,
+}
+
+impl Stream for Guarded {
+    type Item = Result<Bytes, PayloadError>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let Self { inner, limit, headers, held } = &mut *self;
+        if limit.exceeded().is_some() || limit.crowded() {
+            return Poll::Ready(None);
+        }
+        let polled = Pin::new(inner).poll_next(context);
+        // On this error, actix-ws would drop the messages that arrived with the end of the stream.
+        // A client's last one is often `bye`.
+        let is_client = held.arriving.is_some();
+        if is_client && matches!(polled, Poll::Ready(Some(Err(PayloadError::Incomplete(_))))) {
+            return Poll::Ready(None);
+        }
+        if let Poll::Ready(Some(Ok(chunk))) = &polled {
+            match headers.pass(chunk, limit.bytes() as u64, held) {
+                Ok(()) if headers.skip > 0 => limit.0.partial_chunks.update(|count| count + 1),
+                Ok(()) => {}
+                Err(Refused::TooLong(announced)) => {
+                    limit.0.exceeded.set(Some(announced));
+                    return Poll::Ready(None);
+                }
+                Err(Refused::Crowded) => {
+                    limit.0.crowded.set(true);
+                    return Poll::Ready(None);
+                }
+            }
+        }
+        polled
+    }
+}
+
+/// Parses the frame headers in a stream of bytes.
+#[derive(Debug, Default)]
+struct Headers {
+    header: [u8; 10],
+    have: usize,
+    /// The remaining bytes of the current frame's mask and payload.
+    skip: u64,
+    /// Whether the current frame is the last of its message.
+    ends: bool,
+}
+
+impl Headers {
+    /// Scans a chunk, and keeps each message's bytes reserved until the message is complete.
+    fn pass(&mut self, chunk: &[u8], limit: u64, held: &mut Reservation) -> Result<(), Refused> {
+        let mut rest = chunk;
+        while !rest.is_empty() {
+            let skipped = usize::try_from(self.skip).unwrap_or(usize::MAX).min(rest.len());
+            rest = rest.get(skipped..).unwrap_or_default();
+            self.skip -= skipped as u64;
+            if self.skip == 0 && std::mem::take(&mut self.ends) {
+                held.release();
+            }
+            let Some((byte, after)) = rest.split_first() else { break };
+            if let Some(slot) = self.header.get_mut(self.have) {
+                *slot = *byte;
+            }
+            self.have += 1;
+            rest = after;
+            if let Some(length) = self.announced() {
+                if length > limit {
+                    return Err(Refused::TooLong(length));
+                }
+                // Control frames come between the parts of a message (RFC 6455 §5.4).
+                if self.header[0] & 0x08 == 0 {
+                    self.ends = self.header[0] & 0x80 != 0;
+                    if !held.reserve(length) {
+                        return Err(Refused::Crowded);
+                    }
+                }
+                let mask = if self.header[1] & 0x80 == 0 { 0 } else { 4 };
+                self.skip = length + mask;
+                self.have = 0;
+            }
+        }
+        Ok(())
+    }
+
+    /// The payload's length, once enough of the header has arrived (RFC 6455 §5.2).
+    fn announced(&self) -> Option<u64> {
+        let [_, short, a, b, rest @ ..] = self.header;
+        match short & 0x7f {
+            126 if self.have == 4 => Some(u64::from(u16::from_be_bytes([a, b]))),
+            127 if self.have == 10 => {
+                let [c, d, e, f, g, h] = rest;
+                Some(u64::from_be_bytes([a, b, c, d, e, f, g, h]))
+            }
+            length if length < 126 && self.have == 2 => Some(u64::from(length)),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,91 @@
+//! Binds clients' connections to the tunnel, and releases them.
+
+use std::time::Duration;
+
+use actix::prelude::*;
+use quorate_core::raft::Status;
+use quorate_core::relay::{Admission, Situation};
+use quorate_core::types::{Index, Moment};
+use quorate_core::wire::forward::Request;
+
+use super::{Bound, TunnelActor, UNTAGGED, distance};
+use crate::messages::{Bind, Unbind, Unbound};
+use crate::view::refusals::not_leader;
+
+impl TunnelActor {
+    /// Decides on the connections that wait.
+    pub(super) fn admit(&mut self, now: Moment) {
+        if self.applicants.is_empty() {
+            return;
+        }
+        let status = self.shared.view.raft();
+        let situation = self.situation(now, &status);
+        for (since, bind) in std::mem::take(&mut self.applicants) {
+            let is_beside = |ip| distance::is_beside(&status.membership, status.id, ip);
+            let round_trip =
+                if bind.from.is_some_and(is_beside) { Duration::ZERO } else { bind.round_trip };
+            match situation.admit(bind.wish, round_trip, now.since(since)) {
+                _ if !bind.unbound.connected() => {}
+                Admission::Wait => self.applicants.push((since, bind)),
+                Admission::Redirect => bind.reply.fail(not_leader(&self.shared.view)),
+                Admission::Direct => bind.reply.succeed(Index(0)),
+                Admission::Through(tunnel) => {
+                    log::debug!("client: connection {} is relayed to the leader", bind.connection);
+                    let is_demanded = situation.is_demanded(bind.wish);
+                    self.bound
+                        .insert(bind.connection, Bound { unbound: bind.unbound, is_demanded });
+                    bind.reply.succeed(Index(tunnel));
+                }
+            }
+        }
+        if let Some(leader) = status.leader.filter(|_| !self.applicants.is_empty()) {
+            self.links.prepare(now, leader);
+        }
+    }
+
+    fn situation(&self, now: Moment, status: &Status) -> Situation {
+        let view = &self.shared.view;
+        let accepts = |leader| distance::accepts(view, &status.membership, leader);
+        let has_store = view.store().is_known();
+        let is_fit = has_store && status.is_kept_up(now) && now >= self.suspended_until;
+        Situation {
+            node: status.id,
+            leader: status.leader,
+            distance: distance::to_leader(view, &status.membership, status.leader),
+            is_possible: is_fit && status.leader.is_some_and(accepts),
+            tunnel: self.tunnels.open().filter(|_| view.not_ready().is_none()),
+        }
+    }
+
+    /// Keeps links to the distant voters ready, and sends clients to a leader that is close.
+    pub(super) fn review_distances(&mut self, now: Moment) {
+        let view = &self.shared.view;
+        let Status { membership, leader, .. } = view.raft();
+        for (peer, _) in distance::far_voters(view, &membership) {
+            if distance::accepts(view, &membership, peer) {
+                self.links.prepare(now, peer);
+            }
+        }
+        if distance::is_close(view, &membership, leader) {
+            let needless = self.bound.values().filter(|bound| !bound.is_demanded);
+            needless.for_each(|bound| bound.unbound.do_send(Unbound));
+        }
+    }
+}
+
+impl Handler<Bind> for TunnelActor {
+    type Result = ();
+    fn handle(&mut self, bind: Bind, ctx: &mut Self::Context) {
+        let now = self.wake(ctx);
+        self.applicants.push((now, bind));
+    }
+}
+
+impl Handler<Unbind> for TunnelActor {
+    type Result = ();
+    fn handle(&mut self, Unbind(connection): Unbind, _: &mut Self::Context) {
+        if self.bound.remove(&connection).is_some() {
+            self.transmit(vec![(UNTAGGED, Request::Forget(connection))]);
+        }
+    }
+}

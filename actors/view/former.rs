@@ -1,0 +1,48 @@
+//! Remembers the client addresses that members had until recently. A page that was loaded from
+//! such an address may still use this node.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quorate_core::types::{Membership, Moment};
+
+/// How long an address is remembered. Another server may get it, so the trust must end.
+const GRACE: Duration = Duration::from_secs(600);
+
+/// When each address was last a member's.
+#[derive(Debug, Default)]
+pub struct FormerAddresses(Mutex<BTreeMap<String, Moment>>);
+
+impl FormerAddresses {
+    /// Records the addresses of a membership that is being replaced.
+    pub(super) fn remember(&self, old: &Membership, now: Moment) {
+        self.unexpired(now).extend(old.members.iter().map(|member| (member.client.clone(), now)));
+    }
+
+    /// The addresses that members had within the grace period.
+    pub fn recent(&self, now: Moment) -> Vec<String> {
+        self.unexpired(now).keys().cloned().collect()
+    }
+
+    fn unexpired(&self, now: Moment) -> MutexGuard<'_, BTreeMap<String, Moment>> {
+        let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        addresses.retain(|_, last| now < *last + GRACE);
+        addresses
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::types::{Member, NodeId};
+
+    use super::*;
+
+    #[test]
+    fn an_address_is_forgotten_after_the_grace_period() {
+        let former = FormerAddresses::default();
+        former.remember(&Membership::of(vec![Member::voter(NodeId(1), "a:1", "a:2")]), Moment(0));
+        assert_eq!(former.recent(Moment(0) + GRACE / 2), ["a:2"]);
+        assert!(former.recent(Moment(0) + GRACE).is_empty());
+    }
+}

@@ -1,0 +1,88 @@
+//! The connections to the peers: their round trips, and the way back on incoming ones.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use actix_ws::Session;
+use bytes::{Bytes, BytesMut};
+use quorate_core::raft::Message;
+use quorate_core::types::NodeId;
+use quorate_core::wire::client::RoundTrip;
+use quorate_core::wire::peer::encode_message;
+use tokio::sync::watch;
+
+/// From this round trip on, saving one is worth extra messages.
+const DISTANT: Duration = Duration::from_millis(1);
+
+/// The current round trip to each peer; `None` if its last ping went unanswered.
+#[derive(Debug, Default)]
+pub struct RoundTrips(Mutex<BTreeMap<NodeId, Option<Duration>>>);
+
+impl RoundTrips {
+    /// All round trips, sorted by peer.
+    pub fn all(&self) -> Vec<(NodeId, Duration)> {
+        self.lock().iter().filter_map(|(peer, time)| Some((*peer, (*time)?))).collect()
+    }
+
+    pub(crate) fn rows(&self) -> Vec<RoundTrip> {
+        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        self.all().into_iter().map(|(id, time)| RoundTrip { id, micros: micros(time) }).collect()
+    }
+
+    pub(crate) fn is_distant(&self, peer: NodeId) -> bool {
+        self.lock().get(&peer).is_some_and(|time| *time >= Some(DISTANT))
+    }
+
+    pub(crate) fn set(&self, peer: NodeId, time: Duration) {
+        self.lock().insert(peer, Some(time));
+    }
+
+    /// The peers whose connection is open but carries nothing, as through a stalled proxy.
+    pub(crate) fn silent(&self) -> Vec<NodeId> {
+        self.lock().iter().filter(|(_, time)| time.is_none()).map(|(peer, _)| *peer).collect()
+    }
+
+    pub(crate) fn set_silent(&self, peer: NodeId) {
+        self.lock().insert(peer, None);
+    }
+
+    pub(crate) fn forget(&self, peer: NodeId) {
+        self.lock().remove(&peer);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Option<Duration>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The newest message for each peer. It replaces one that is not written yet.
+#[derive(Debug, Default)]
+pub struct ReturnPaths(Mutex<BTreeMap<NodeId, watch::Sender<Bytes>>>);
+
+impl ReturnPaths {
+    /// Sends a message if the peer is connected.
+    pub(crate) fn send(&self, to: NodeId, message: &Message) {
+        if let Some(path) = self.lock().get(&to) {
+            let mut frame = BytesMut::new();
+            encode_message(&mut frame, message);
+            path.send_replace(frame.freeze());
+        }
+    }
+
+    /// Writes the peer's messages to its connection, until that closes.
+    pub async fn serve(&self, peer: NodeId, mut session: Session) {
+        self.lock().retain(|_, path| !path.is_closed());
+        let mut frames = self.lock().entry(peer).or_default().subscribe();
+        while frames.changed().await.is_ok() {
+            let frame = frames.borrow_and_update().clone();
+            if session.binary(frame).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, watch::Sender<Bytes>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,298 @@
+//! The node's role, leader and indexes, readable without asking an actor. They may be a few
+//! milliseconds old, so they must not decide anything that has to be exact.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quorate_core::health::member_rows;
+use quorate_core::kv::StateMachine;
+use quorate_core::raft::{RoleKind, Status};
+use quorate_core::types::{ClusterId, Index, Membership, NodeId, StoreId};
+use quorate_core::wire::client::{Leader, MemberInfo};
+
+use crate::runtime::clock::Clock;
+use crate::settings::Settings;
+use crate::sockets::tls::Tls;
+
+pub mod age;
+pub mod conflicts;
+mod echoes;
+pub mod events;
+pub mod first_start;
+pub mod former;
+pub mod levels;
+pub mod links;
+pub mod pulse;
+pub mod refusals;
+pub mod space;
+mod status;
+pub mod tokens;
+
+use age::{Age, Way};
+use echoes::Echoes;
+use events::EventLog;
+use first_start::Gate;
+use levels::Levels;
+use links::{ReturnPaths, RoundTrips};
+use pulse::Pulses;
+use space::Space;
+use status::leader_of;
+
+/// How far this node can rely on its current membership.
+#[derive(Clone, Copy, Debug)]
+pub struct Standing {
+    /// Whether the membership is known to be committed.
+    pub committed: bool,
+    /// Whether this node leads. A leader relies on its own entries until it is replaced.
+    pub leads: bool,
+}
+
+/// The value of [`View::receiving`] while no snapshot is being received.
+pub const NOT_RECEIVING: u64 = 101;
+
+/// The state that all parts of a node can read.
+#[derive(Debug)]
+pub struct View {
+    /// The node's clock.
+    pub clock: Clock,
+    /// When the state was last known to be current.
+    pub age: Age,
+    /// Bytes of the log on disk.
+    pub log_bytes: AtomicU64,
+    /// The free disk space.
+    pub space: Space,
+    /// Bytes of the checkpoint on disk.
+    pub checkpoint_bytes: AtomicU64,
+    /// The progress of each outgoing snapshot, in percent.
+    pub sending: Mutex<BTreeMap<NodeId, u64>>,
+    /// The progress of the incoming snapshot in percent, or [`NOT_RECEIVING`].
+    pub receiving: AtomicU64,
+    /// Set once the node takes no more requests.
+    pub stopping: AtomicBool,
+    /// Whether a node without data takes part yet.
+    pub first_start: Gate,
+    /// The feature levels that the other nodes support.
+    pub levels: Levels,
+    store: AtomicU64,
+    /// See [`View::backup_revision`]; 0 for none.
+    backup_revision: AtomicU64,
+    /// The cluster-wide history size; `u64::MAX` if each node uses its own setting.
+    pub history_bytes: AtomicU64,
+    /// The tokens and their rights, as applied here.
+    pub access: tokens::AppliedAccess,
+    /// The node's certificates.
+    pub tls: Tls,
+    /// Recent Raft events.
+    pub events: EventLog,
+    /// Recent latencies of writes and log syncs.
+    pub pulses: Pulses,
+    /// The round trips to the peers.
+    pub round_trips: RoundTrips,
+    pub(crate) echoes: Echoes,
+    /// The way back on each incoming Raft connection.
+    pub return_paths: ReturnPaths,
+    /// On a leader, the highest index that any node may have applied.
+    pub read_index: AtomicU64,
+    /// The peers that belong to another cluster, or to another founding of this one.
+    pub conflicts: conflicts::Conflicts,
+    /// The client addresses of recently removed members.
+    pub former: former::FormerAddresses,
+    cluster: String,
+    cluster_id: ClusterId,
+    version: String,
+    raft: Mutex<Status>,
+    members_changed: AtomicU64,
+}
+
+impl View {
+    /// Creates the view of a starting node.
+    #[must_use]
+    pub fn new(clock: Clock, settings: &Settings, raft: Status, space: Space) -> Self {
+        Self {
+            clock,
+            age: Age::default(),
+            log_bytes: AtomicU64::new(0),
+            space,
+            checkpoint_bytes: AtomicU64::new(0),
+            sending: Mutex::default(),
+            receiving: AtomicU64::new(NOT_RECEIVING),
+            tls: settings.tls.clone(),
+            stopping: AtomicBool::new(false),
+            access: tokens::AppliedAccess::default(),
+            first_start: Gate::default(),
+            levels: Levels::default(),
+            store: AtomicU64::new(0),
+            backup_revision: AtomicU64::new(0),
+            history_bytes: AtomicU64::new(u64::MAX),
+            events: EventLog::default(),
+            pulses: Pulses::default(),
+            round_trips: RoundTrips::default(),
+            echoes: Echoes::default(),
+            return_paths: ReturnPaths::default(),
+            read_index: AtomicU64::new(0),
+            conflicts: conflicts::Conflicts::default(),
+            former: former::FormerAddresses::default(),
+            cluster: settings.cluster.clone(),
+            cluster_id: settings.cluster_id,
+            version: settings.version.clone(),
+            raft: Mutex::new(raft),
+            members_changed: AtomicU64::new(0),
+        }
+    }
+
+    /// The latest published Raft status, without a copy.
+    pub fn lock(&self) -> MutexGuard<'_, Status> {
+        self.raft.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Publishes a new Raft status.
+    pub fn update(&self, status: Status) {
+        let mut raft = self.lock();
+        let leads = |status: &Status| status.role == RoleKind::Leader;
+        let same = raft.membership_committed == status.membership_committed
+            && leads(&raft) == leads(&status)
+            && raft.membership == status.membership;
+        let old = std::mem::replace(&mut *raft, status);
+        if !same {
+            self.former.remember(&old.membership, self.clock.now());
+            self.members_changed.fetch_add(1, Ordering::SeqCst);
+        }
+    }
+
+    /// A counter that increases whenever the membership or its [`Standing`] changes.
+    pub fn members_changed(&self) -> u64 {
+        self.members_changed.load(Ordering::SeqCst)
+    }
+
+    /// The latest published Raft status.
+    pub fn raft(&self) -> Status {
+        self.lock().clone()
+    }
+
+    /// The current membership, and how far it can be relied on.
+    pub fn membership(&self) -> (Standing, Membership) {
+        let raft = self.lock();
+        let leads = raft.role == RoleKind::Leader;
+        (Standing { committed: raft.membership_committed, leads }, raft.membership.clone())
+    }
+
+    /// The cluster's name.
+    pub fn cluster(&self) -> &str {
+        &self.cluster
+    }
+
+    /// The cluster's id.
+    pub fn cluster_id(&self) -> ClusterId {
+        self.cluster_id
+    }
+
+    /// The binary's version.
+    pub fn version(&self) -> &str {
+        &self.version
+    }
+
+    /// This node's id.
+    pub fn node(&self) -> NodeId {
+        self.lock().id
+    }
+
+    /// Whether this node leads, as far as it knows.
+    pub fn leads(&self) -> bool {
+        self.lock().role == RoleKind::Leader
+    }
+
+    /// The leader and its client address, if known.
+    pub fn leader(&self) -> Option<Leader> {
+        let raft = self.lock();
+        raft.leader.and_then(|id| leader_of(&raft, id))
+    }
+
+    /// Decides where to answer a stale read with this maximum age; `None` allows any age.
+    pub fn way(&self, max_age_ms: Option<u64>) -> Way {
+        if self.first_start.is_closed() {
+            return Way::Elsewhere;
+        }
+        let now = self.clock.now();
+        self.age.way(now, max_age_ms.map(Duration::from_millis), &self.lock())
+    }
+
+    /// Whether new writes are reaching this node, as far as it knows.
+    pub fn is_kept_up(&self) -> bool {
+        let now = self.clock.now();
+        self.lock().is_kept_up(now)
+    }
+
+    /// The time since this node heard from the leader, or, on the leader, from a quorum.
+    pub fn contact_age(&self) -> Option<Duration> {
+        let now = self.clock.now();
+        self.lock().leader_contact.map(|contact| now.since(contact))
+    }
+
+    /// The index of the entry that added this node, if known; see `PeerHello::added`.
+    pub fn added(&self) -> Option<Index> {
+        self.lock().added
+    }
+
+    /// Whether all members support this level, as far as this node knows.
+    pub fn members_reach(&self, level: u64) -> bool {
+        self.levels.reach(level, &self.lock().membership)
+    }
+
+    /// The members, as rows of `members`.
+    pub fn members(&self) -> Vec<MemberInfo> {
+        member_rows(&self.lock().membership)
+    }
+
+    /// Why this node is not ready; `None` when it knows a leader and has caught up.
+    pub fn not_ready(&self) -> Option<String> {
+        if let Some(why) = self.first_start.why_waiting() {
+            return Some(why);
+        }
+        let raft = self.lock();
+        if self.stopping.load(Ordering::Relaxed) {
+            return Some("the node is stopping".to_owned());
+        }
+        if raft.lacks_state {
+            return Some("the state was lost, and a snapshot has not come yet".to_owned());
+        }
+        if raft.leader.is_none() {
+            return Some(format!("no leader is known ({})", raft.role.as_str()));
+        }
+        if raft.role == RoleKind::Leader && !raft.settled {
+            return Some("the leader has not committed in its term yet".to_owned());
+        }
+        if raft.role != RoleKind::Leader && raft.leader_contact.is_none() {
+            return Some("the leader has not been heard of yet".to_owned());
+        }
+        if self.backup_revision().is_some() {
+            return Some("the restored store has no revision of its own yet".to_owned());
+        }
+        (!raft.caught_up)
+            .then(|| format!("applied {} of {} committed", raft.applied, raft.known_commit))
+    }
+
+    /// The store's number, as applied here.
+    pub fn store(&self) -> StoreId {
+        StoreId(self.store.load(Ordering::Relaxed))
+    }
+
+    /// The number in entity tags and etcd's headers, which cannot leave it out. The cluster's id
+    /// stands in until the store has a number, which it gets only once no member runs 0.1.0.
+    pub fn store_or_stand_in(&self) -> StoreId {
+        Some(self.store()).filter(|store| store.is_known()).unwrap_or(StoreId(self.cluster_id.0))
+    }
+
+    /// The revision of a restored store, until its first leader has raised it.
+    pub(crate) fn backup_revision(&self) -> Option<u64> {
+        Some(self.backup_revision.load(Ordering::Relaxed)).filter(|revision| *revision != 0)
+    }
+
+    /// Publishes the store of the applied state.
+    pub(crate) fn show_store(&self, state: &StateMachine) {
+        self.store.store(state.store().0, Ordering::Relaxed);
+        let revision = if state.awaits_revision() { state.revision() } else { 0 };
+        self.backup_revision.store(revision, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,269 @@
+//! Tracks the data directory's free space, and whether it is enough to accept writes.
+//!
+//! A full disk stops a node, because it must not acknowledge what it cannot store. So a leader
+//! refuses writes earlier, while there is still room for accepted entries, a vote and a checkpoint.
+//! Reads, replication and elections continue. Followers never refuse entries for lack of space.
+//!
+//! A separate thread measures the space, because a network file system may hang.
+//! Between measurements the log's growth counts as used, so a burst of writes cannot slip through.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use quorate_core::store::FreeSpace;
+use quorate_core::wire::client::{ErrorCode, Failure};
+
+use super::View;
+use crate::runtime::tasks;
+
+/// The alarm in `status` of a node that refuses writes for lack of space.
+pub use quorate_core::wire::client::LOW_SPACE;
+
+/// The latest measurement of free space, and the alarm's state.
+#[derive(Debug)]
+pub struct Space {
+    disk: Box<dyn FreeSpace>,
+    /// Writes are refused below this many free bytes; 0 disables the check.
+    least: u64,
+    /// The free bytes at the last measurement; `u64::MAX` before the first.
+    free: AtomicU64,
+    /// The log's size just before the last measurement.
+    log_bytes: AtomicU64,
+    low: AtomicBool,
+    /// Whether a failed measurement has been logged.
+    warned: AtomicBool,
+    damaged: AtomicU64,
+}
+
+impl Space {
+    /// Creates a gauge that raises the alarm below `least` bytes.
+    #[must_use]
+    pub fn new(disk: Box<dyn FreeSpace>, least: u64) -> Self {
+        let free = AtomicU64::new(u64::MAX);
+        let log_bytes = AtomicU64::new(0);
+        let low = AtomicBool::new(false);
+        let warned = AtomicBool::new(false);
+        Self { disk, least, free, log_bytes, low, warned, damaged: AtomicU64::new(0) }
+    }
+
+    /// The free bytes below which writes are refused.
+    pub(crate) fn least(&self) -> u64 {
+        self.least
+    }
+
+    /// The result of the latest [`Self::count_damaged`].
+    pub(crate) fn damaged_checkpoints(&self) -> u64 {
+        self.damaged.load(Ordering::Relaxed)
+    }
+
+    /// Counts the damaged checkpoints, which may block.
+    pub(crate) fn count_damaged(&self) {
+        self.damaged.store(self.disk.damaged_checkpoints(), Ordering::Relaxed);
+    }
+
+    /// Measures the free space, which may block. Read `log_bytes` first, so that concurrent growth
+    /// counts twice rather than not at all. On an error, which is logged once, the previous
+    /// measurement is kept.
+    pub(crate) fn measure(&self, log_bytes: u64) {
+        match self.disk.free_bytes() {
+            Ok(free) => {
+                self.found(free, log_bytes);
+                if !self.judge(free) && self.least > 0 {
+                    self.disk.keep_reserve(free.saturating_sub(self.enough()));
+                }
+            }
+            Err(error) => {
+                if !self.warned.swap(true, Ordering::Relaxed) {
+                    let place = self.disk.place();
+                    log::warn!("disk: cannot measure how much space {place} has left: {error}");
+                }
+            }
+        }
+    }
+
+    /// The free bytes, minus the log's growth since the last measurement.
+    pub fn free_bytes(&self, log_bytes: u64) -> u64 {
+        let grown = log_bytes.saturating_sub(self.log_bytes.load(Ordering::Relaxed));
+        self.free.load(Ordering::Relaxed).saturating_sub(grown)
+    }
+
+    /// Whether writes are refused.
+    pub fn is_low(&self, log_bytes: u64) -> bool {
+        self.judge(self.free_bytes(log_bytes))
+    }
+
+    /// Stores a measurement, and clears the alarm if there is enough space.
+    fn found(&self, free: u64, log_bytes: u64) {
+        self.log_bytes.store(log_bytes, Ordering::Relaxed);
+        self.free.store(free, Ordering::Relaxed);
+        if self.low.load(Ordering::Relaxed) && free >= self.enough() {
+            self.low.store(false, Ordering::Relaxed);
+            log::info!("disk: {} free again: writes are taken", mib(free));
+        }
+    }
+
+    /// The free space that clears the alarm: an eighth above the threshold, to avoid flapping.
+    fn enough(&self) -> u64 {
+        self.least.saturating_add(self.least / 8)
+    }
+
+    /// Raises the alarm if space is low, and returns its state. Only a measurement clears it.
+    fn judge(&self, free: u64) -> bool {
+        if free < self.least && !self.low.swap(true, Ordering::Relaxed) {
+            log::warn!(
+                "disk: {} free, storage.min_free_bytes is {}: while this node leads it refuses writes. Free some \
+                 space, or hand leadership to a node that has some: quorate leader transfer",
+                mib(free),
+                mib(self.least)
+            );
+        }
+        self.low.load(Ordering::Relaxed)
+    }
+
+    /// Describes the free space and the threshold, for an error message.
+    pub(crate) fn shortage(&self, log_bytes: u64) -> String {
+        let free = mib(self.free_bytes(log_bytes));
+        let least = mib(self.least);
+        let enough = mib(self.enough());
+        format!(
+            "{free} of disk left and keeps {least} free (storage.min_free_bytes; writes resume at {enough})"
+        )
+    }
+
+    /// Whether a checkpoint of this size fits. It may use half of the space that is kept free.
+    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
+        let free = self.free.load(Ordering::Relaxed);
+        self.least == 0 || free >= bytes.saturating_add(self.least / 2)
+    }
+
+    /// Whether free space is below one and a half times the alarm's threshold.
+    pub(crate) fn is_short(&self, log_bytes: u64) -> bool {
+        self.free_bytes(log_bytes) < self.least.saturating_add(self.least / 2)
+    }
+
+    /// Whether this many more bytes fit without raising the alarm.
+    pub(crate) fn has_plenty_for(&self, bytes: u64) -> bool {
+        self.free.load(Ordering::Relaxed) >= bytes.saturating_add(self.least)
+    }
+}
+
+fn mib(bytes: u64) -> String {
+    format!("{} MiB", bytes >> 20)
+}
+
+/// How often free space is measured.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+impl View {
+    /// Measures the free space, which may block.
+    pub(crate) fn measure_disk(&self) {
+        self.space.measure(self.log_bytes.load(Ordering::Relaxed));
+    }
+
+    /// Measures once before the node serves requests, then periodically on a separate thread.
+    pub(crate) fn watch_disk(self: &Arc<Self>) {
+        self.measure_disk();
+        self.space.count_damaged();
+        let view = Arc::clone(self);
+        tasks::spawn_thread("space", move || {
+            loop {
+                view.measure_disk();
+                // Damage is found only at startup, so the count can only fall.
+                if view.space.damaged_checkpoints() > 0 {
+                    view.space.count_damaged();
+                }
+                if !tasks::pause(POLL_INTERVAL) {
+                    return;
+                }
+            }
+        });
+    }
+
+    /// The error for writes if this node leads and is low on disk space.
+    pub fn write_refusal(&self) -> Option<Failure> {
+        let log_bytes = self.log_bytes.load(Ordering::Relaxed);
+        if !self.space.is_low(log_bytes) || !self.leads() {
+            return None;
+        }
+        let own = self.node();
+        let shortage = self.space.shortage(log_bytes);
+        let text = format!(
+            "node {own} has {shortage}: nothing was done. Free some space there, or hand leadership over: quorate \
+             leader transfer"
+        );
+        Some(Failure::new(ErrorCode::Overloaded, text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use super::*;
+
+    #[derive(Debug)]
+    struct Nowhere;
+
+    impl FreeSpace for Nowhere {
+        fn free_bytes(&self) -> io::Result<u64> {
+            Err(io::ErrorKind::NotFound.into())
+        }
+        fn place(&self) -> String {
+            "nowhere".into()
+        }
+    }
+
+    fn gauge(least: u64) -> Space {
+        Space::new(Box::new(Nowhere), least)
+    }
+
+    #[test]
+    fn a_failed_measurement_raises_no_alarm() {
+        let space = gauge(800);
+        space.measure(0);
+        assert!(!space.is_low(0) && space.has_room_for(1 << 40));
+        space.found(700, 0);
+        space.judge(700);
+        space.measure(0);
+        assert!(space.is_low(0), "the last look counts on");
+    }
+
+    #[test]
+    fn an_alarm_begins_below_the_bound_and_ends_an_eighth_above_it() {
+        let space = gauge(800);
+        assert!(!space.is_low(0), "nothing is known yet");
+        for (free, low) in [(800, false), (799, true), (850, true), (900, false), (850, false)] {
+            space.found(free, 0);
+            assert_eq!(space.is_low(0), low, "{free}");
+        }
+    }
+
+    #[test]
+    fn what_the_log_grows_between_two_looks_counts_as_used() {
+        let space = gauge(800);
+        space.found(1_000, 50);
+        assert!(!space.is_low(250));
+        assert!(space.is_low(251), "the log grew by 201");
+        space.found(899, 251);
+        assert!(space.is_low(0));
+        space.found(900, 251);
+        assert!(!space.is_low(0), "a log that was trimmed leaves more, not less");
+    }
+
+    #[test]
+    fn no_bound_is_no_alarm() {
+        let space = gauge(0);
+        space.found(0, 0);
+        assert!(!space.is_low(1 << 40));
+        assert!(space.has_room_for(1 << 40));
+    }
+
+    #[test]
+    fn a_checkpoint_may_take_half_of_what_is_kept_free() {
+        let space = gauge(800);
+        space.found(700, 0);
+        assert!(space.has_room_for(300));
+        assert!(!space.has_room_for(301));
+    }
+}

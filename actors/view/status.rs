@@ -1,0 +1,70 @@
+//! Builds the status that clients see.
+
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
+
+use quorate_core::health::report;
+use quorate_core::kv::Summary;
+use quorate_core::raft::Status;
+use quorate_core::types::NodeId;
+use quorate_core::wire::client::{self, Leader, PeerStatus, StateHash};
+
+use super::View;
+use super::space::LOW_SPACE;
+use crate::runtime::clock::millis;
+use crate::sockets::tls::ends_soon;
+
+impl View {
+    /// Adds the progress of each follower's snapshot.
+    fn show_snapshots(&self, peers: &mut [PeerStatus]) {
+        let sending = self.sending.lock().unwrap_or_else(PoisonError::into_inner);
+        for peer in peers {
+            if let Some(percent) = sending.get(&NodeId(peer.id)) {
+                peer.state = format!("snapshot {percent}%");
+            }
+        }
+    }
+
+    /// The complete answer to `status`.
+    pub fn status(&self, summary: &Summary) -> client::Status {
+        let mut raft = report(&self.raft(), self.clock.now());
+        self.show_snapshots(&mut raft.peers);
+        raft.disconnected.extend(self.round_trips.silent());
+        raft.disconnected.sort_unstable();
+        raft.disconnected.dedup();
+        let log_bytes = self.log_bytes.load(Ordering::Relaxed);
+        let low = self.space.is_low(log_bytes).then(|| LOW_SPACE.to_owned());
+        let ends = ends_soon(&self.tls).then(|| client::CERTIFICATE_ENDS.to_owned());
+        client::Status {
+            cluster: self.cluster.clone(),
+            cluster_id: self.cluster_id.0,
+            store: self.store().0,
+            version: self.version.clone(),
+            commit_index: raft.commit_index.max(summary.applied.0),
+            applied_index: summary.applied.0,
+            last_index: raft.last_index.max(summary.applied.0),
+            log_bytes,
+            free_bytes: self.space.free_bytes(log_bytes),
+            alarms: low.into_iter().chain(raft.alarms).chain(ends).collect(),
+            snapshot_bytes: self.checkpoint_bytes.load(Ordering::Relaxed),
+            state_bytes: summary.state_bytes,
+            revision: summary.revision,
+            keys: summary.keys,
+            sessions: summary.sessions,
+            uptime_ms: millis(self.clock.elapsed()),
+            state_hash: StateHash {
+                index: summary.applied.0,
+                hash: format!("{:016x}", summary.hash),
+            },
+            conflicts: self.conflicts.rows(),
+            not_ready: self.not_ready(),
+            levels: self.levels.rows(&self.membership().1),
+            round_trips: self.round_trips.rows(),
+            ..raft
+        }
+    }
+}
+
+pub(super) fn leader_of(raft: &Status, id: NodeId) -> Option<Leader> {
+    raft.membership.member(id).map(|member| Leader { id, address: member.client.clone() })
+}

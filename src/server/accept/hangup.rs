@@ -1,0 +1,97 @@
+//! Lets a request notice that its client has closed the connection.
+//!
+//! The web server goes on serving a client that has only stopped sending, and cannot tell it from
+//! one that is gone until a write fails. An idle watch or a waiting lock writes nothing.
+
+use std::cell::Cell;
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use actix_web::HttpRequest;
+use actix_web::dev::Extensions;
+use quorate_net::Stream;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::sync::watch::{Receiver, Sender};
+
+/// Whether a connection's input has ended.
+pub(crate) struct Hangup(Receiver<bool>);
+
+/// Completes when the client of `request` has closed its side of the connection.
+pub(crate) fn hangup(request: &HttpRequest) -> impl Future<Output = ()> + use<> {
+    let ended = request.conn_data::<Hangup>().map(|hangup| hangup.0.clone());
+    async move {
+        match ended {
+            Some(mut ended) => drop(ended.wait_for(|has_ended| *has_ended).await),
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// A connection that reports the end of its input.
+pub(crate) struct Observed {
+    pub(crate) stream: Stream,
+    /// The connection's slot, scheme and certificate, until the server of its protocol takes them.
+    pub(crate) data: Cell<Extensions>,
+    /// Input that was looked at, and is read again.
+    peeked: Vec<u8>,
+    ended: Sender<bool>,
+}
+
+impl Observed {
+    pub(crate) fn new(stream: Stream, data: Extensions) -> Self {
+        Self { stream, data: Cell::new(data), peeked: Vec::new(), ended: Sender::new(false) }
+    }
+
+    /// Whether the input starts with `prefix`. No input is lost.
+    pub(crate) async fn starts_with(&mut self, prefix: &[u8]) -> io::Result<bool> {
+        while self.peeked.len() < prefix.len() && prefix.starts_with(&self.peeked) {
+            if self.stream.read_buf(&mut self.peeked).await? == 0 {
+                break;
+            }
+        }
+        Ok(self.peeked.starts_with(prefix))
+    }
+
+    pub(crate) fn hangup(&self) -> Hangup {
+        Hangup(self.ended.subscribe())
+    }
+}
+
+impl AsyncRead for Observed {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let room = buffer.remaining();
+        if !self.peeked.is_empty() {
+            let count = room.min(self.peeked.len());
+            buffer.put_slice(self.peeked.drain(..count).as_slice());
+            return Poll::Ready(Ok(()));
+        }
+        let polled = Pin::new(&mut self.stream).poll_read(context, buffer);
+        if polled.is_ready() && room > 0 && buffer.remaining() == room {
+            self.ended.send_replace(true);
+        }
+        polled
+    }
+}
+
+impl AsyncWrite for Observed {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}

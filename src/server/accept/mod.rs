@@ -1,0 +1,186 @@
+//! Counts the TCP connections of both listeners separately, so that neither can starve the other.
+//!
+//! A few clients over the limit are accepted, to get an error message or the health routes. Any
+//! further clients, and all peers over their limit, are closed at once.
+
+use std::io;
+use std::net::{Shutdown, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use actix_rt::net::TcpStream;
+use actix_web::dev::Extensions;
+use quorate_actors::settings::Queues;
+use quorate_actors::sockets::keepalive;
+use quorate_net::Stream;
+use quorate_net::tls::CertificateDer;
+use socket2::SockRef;
+
+pub(crate) mod door;
+pub(crate) mod hangup;
+
+/// The most open peer connections. Each member needs a few.
+const PEERS: usize = 128;
+/// How many clients over the limit still get an error message.
+const SPARE: usize = 16;
+
+/// The TCP connections of a node.
+#[derive(Clone, Debug)]
+pub(crate) struct Connections(Arc<Bounds>);
+
+#[derive(Debug)]
+struct Bounds {
+    peer_address: SocketAddr,
+    clients: AtomicUsize,
+    peers: AtomicUsize,
+    most_clients: usize,
+    patience: Duration,
+}
+
+/// A connection's URL scheme: `http` or `https`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scheme(pub &'static str);
+
+/// The certificate that the other side presented.
+#[derive(Clone, Debug)]
+pub(crate) struct PeerCertificate(pub CertificateDer<'static>);
+
+/// Counts one connection until it is dropped along with the socket.
+#[derive(Debug)]
+pub(crate) struct Counted {
+    bounds: Arc<Bounds>,
+    of_peer: bool,
+    number: usize,
+}
+
+impl Connections {
+    /// Creates the counters for the client listener and the peer listener.
+    #[must_use]
+    pub(crate) fn new(peer_address: SocketAddr, queues: &Queues) -> Self {
+        Self(Arc::new(Bounds {
+            peer_address,
+            clients: AtomicUsize::new(0),
+            peers: AtomicUsize::new(0),
+            most_clients: queues.connections,
+            patience: queues.client_patience,
+        }))
+    }
+
+    /// The server's overall limit. It exceeds the sum of both limits, so accepting never stops.
+    #[must_use]
+    pub(crate) fn most(&self) -> usize {
+        self.0.most_clients + 2 * SPARE + 2 * PEERS
+    }
+
+    /// Counts a connection during its TLS handshake.
+    ///
+    /// # Errors
+    /// If the connection is over the limit.
+    pub(crate) fn enter(&self, stream: &TcpStream) -> io::Result<Counted> {
+        let counted = self.count(stream.local_addr().is_ok_and(|own| self.is_for_peers(own)));
+        let surplus =
+            || io::Error::new(io::ErrorKind::ConnectionReset, "over the connection limit");
+        if counted.is_cut() { Err(surplus()) } else { Ok(counted) }
+    }
+
+    /// Counts an accepted connection, and attaches its slot, scheme and certificate to it.
+    pub(crate) fn accepted(&self, stream: &Stream, kept: &mut Extensions) {
+        kept.insert(Scheme(if stream.is_encrypted() { "https" } else { "http" }));
+        if let Some(certificate) = stream.certificate() {
+            kept.insert(PeerCertificate(certificate.clone()));
+        }
+        let stream = stream.tcp();
+        let counted = self.count(stream.local_addr().is_ok_and(|own| self.is_for_peers(own)));
+        if counted.is_cut() {
+            log::debug!("node: cut connection {}, over the connection limit", counted.number);
+            let _ = SockRef::from(stream).shutdown(Shutdown::Both);
+        } else {
+            keepalive::watch(stream, (!counted.of_peer).then_some(self.0.patience));
+        }
+        kept.insert(counted);
+    }
+
+    fn is_for_peers(&self, own: SocketAddr) -> bool {
+        let listening = self.0.peer_address;
+        own.port() == listening.port()
+            && (own.ip().to_canonical() == listening.ip().to_canonical()
+                || listening.ip().is_unspecified())
+    }
+
+    fn count(&self, of_peer: bool) -> Counted {
+        let bounds = Arc::clone(&self.0);
+        let number = bounds.count(of_peer).fetch_add(1, Ordering::Relaxed) + 1;
+        Counted { bounds, of_peer, number }
+    }
+}
+
+impl Bounds {
+    fn count(&self, of_peer: bool) -> &AtomicUsize {
+        if of_peer { &self.peers } else { &self.clients }
+    }
+}
+
+impl Counted {
+    /// The error message if this client connection is over the limit.
+    #[must_use]
+    pub(crate) fn surplus(&self) -> Option<String> {
+        let most = self.bounds.most_clients;
+        (!self.of_peer && self.number > most).then(|| {
+            format!(
+                "{} connections are open, the limit is {most} (limits.connections)",
+                self.number - 1
+            )
+        })
+    }
+
+    fn is_cut(&self) -> bool {
+        let most = if self.of_peer { PEERS } else { self.bounds.most_clients + SPARE };
+        self.number > most
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.bounds.count(self.of_peer).fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn connections(most: usize) -> Connections {
+        let queues = Queues { connections: most, ..Queues::default() };
+        Connections::new(SocketAddr::from(([0, 0, 0, 0], 7201)), &queues)
+    }
+
+    #[test]
+    fn a_few_clients_over_the_limit_get_an_error_and_the_rest_are_closed() {
+        let all = connections(2);
+        let mut open: Vec<Counted> = (0..2 + SPARE).map(|_| all.count(false)).collect();
+        assert!(open[..2].iter().all(|one| one.surplus().is_none()));
+        assert!(open[2..].iter().all(|one| one.surplus().is_some() && !one.is_cut()));
+        assert!(all.count(false).is_cut());
+        open.truncate(1);
+        assert!(all.count(false).surplus().is_none());
+    }
+
+    #[test]
+    fn clients_take_no_place_of_a_peer() {
+        let all = connections(1);
+        let _kept: Vec<Counted> = (0..9).map(|_| all.count(false)).collect();
+        let peers: Vec<Counted> = (0..PEERS).map(|_| all.count(true)).collect();
+        assert!(peers.iter().all(|one| one.surplus().is_none() && !one.is_cut()));
+        assert!(all.count(true).is_cut());
+    }
+
+    #[test]
+    fn the_listener_tells_a_peer_from_a_client() {
+        let at = |ip: [u8; 4], port| SocketAddr::from((ip, port));
+        assert!(connections(1).is_for_peers(at([10, 0, 0, 1], 7201)));
+        assert!(!connections(1).is_for_peers(at([10, 0, 0, 1], 7101)));
+        let one = Connections::new(at([10, 0, 0, 1], 7201), &Queues::default());
+        assert!(!one.is_for_peers(at([127, 0, 0, 1], 7201)));
+    }
+}

@@ -1,0 +1,206 @@
+//! Refuses requests from foreign web pages, before any handler runs.
+//!
+//! Any page that a user visits can send requests here, but it cannot choose the `Host` and `Origin`
+//! headers. To prevent DNS rebinding, the host must be a loopback name, an IP address, a member's
+//! name or explicitly allowed. Websockets ignore the same-origin policy, so an origin must be the
+//! host itself, explicitly allowed, or a member's client address (the web UI fails over between
+//! members).
+
+use std::net::IpAddr;
+
+use actix_web::HttpResponse;
+use actix_web::http::Uri;
+use actix_web::http::header::{HOST, HeaderMap, HeaderValue, ORIGIN};
+use quorate_actors::settings::Web;
+use quorate_actors::view::View;
+
+use crate::browsers;
+
+/// The reason to refuse a request, if any. `clients` returns the members' client addresses. With
+/// `nameless`, a request without a host is accepted; browsers never send one.
+#[must_use]
+pub(crate) fn refusal(
+    uri: &Uri,
+    headers: &HeaderMap,
+    web: &Web,
+    nameless: bool,
+    clients: impl Fn() -> Vec<String>,
+) -> Option<String> {
+    let host = host_of(uri, headers);
+    if host.is_empty() && !nameless {
+        return Some("the request names no Host".to_owned());
+    }
+    if !host.is_empty()
+        && !host_allowed(&host, &web.allowed_hosts)
+        && !clients().iter().any(|address| names(&host, address))
+    {
+        return Some(format!("Host \"{host}\" is not allowed: add it to http.allowed_hosts"));
+    }
+    if let Some(why) = browsers::refusal(uri.path(), headers) {
+        return Some(why.to_owned());
+    }
+    let mut origins = headers.get_all(ORIGIN).map(|origin| origin.to_str().unwrap_or("?"));
+    let strange = origins.find(|origin| {
+        !origin_allowed(origin, &host, &web.allowed_origins)
+            && !clients().iter().any(|address| is_at(origin, address))
+    });
+    strange
+        .map(|origin| format!("Origin \"{origin}\" is not allowed: add it to http.allowed_origins"))
+}
+
+/// Whether the request names an origin other than its own host.
+pub(crate) fn is_cross_origin(uri: &Uri, headers: &HeaderMap) -> bool {
+    let origin = headers.get(ORIGIN).and_then(|origin| origin.to_str().ok());
+    origin.is_some_and(|origin| !is_at(origin, &host_of(uri, headers)))
+}
+
+/// The request's host and port, or an empty string. An absolute URI overrides the `Host` header
+/// (RFC 9112 §3.2.2).
+fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
+    if let Some(authority) = uri.authority() {
+        let text = authority.as_str();
+        return text.rsplit_once('@').map_or(text, |(_, host)| host).to_owned();
+    }
+    let named = headers.get(HOST).map(HeaderValue::as_bytes).unwrap_or_default();
+    String::from_utf8_lossy(named).into_owned()
+}
+
+/// The response to a refused request.
+#[must_use]
+pub(crate) fn forbidden(why: &str) -> HttpResponse {
+    HttpResponse::Forbidden().json(serde_json::json!({"code": "permission_denied", "message": why}))
+}
+
+fn host_allowed(host: &str, allowed: &[String]) -> bool {
+    let name = without_port(host);
+    let bare = name.trim_start_matches('[').trim_end_matches(']');
+    let name = name.trim_end_matches('.').to_ascii_lowercase();
+    bare.parse::<IpAddr>().is_ok()
+        || name == "localhost"
+        || name.ends_with(".localhost")
+        || allowed
+            .iter()
+            .any(|other| other.eq_ignore_ascii_case(&name) || other.eq_ignore_ascii_case(host))
+}
+
+/// Whether a request names the host of that address.
+fn names(host: &str, address: &str) -> bool {
+    let name = |text| without_port(text).trim_end_matches('.').to_ascii_lowercase();
+    name(host) == name(address)
+}
+
+fn without_port(host: &str) -> &str {
+    match host.rsplit_once(':') {
+        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => {
+            // An IPv6 address without brackets has no port.
+            if name.contains(':') && !name.ends_with(']') { host } else { name }
+        }
+        _ => host,
+    }
+}
+
+/// Whether the origin has this host and port. An origin leaves out its scheme's default port.
+fn is_at(origin: &str, authority: &str) -> bool {
+    let (of_page, default_port) = match origin.split_once("://") {
+        Some(("http", rest)) => (rest, ":80"),
+        Some(("https", rest)) => (rest, ":443"),
+        _ => return false,
+    };
+    let short = authority.strip_suffix(default_port).unwrap_or(authority);
+    of_page.eq_ignore_ascii_case(authority) || of_page.eq_ignore_ascii_case(short)
+}
+
+fn origin_allowed(origin: &str, host: &str, allowed: &[String]) -> bool {
+    is_at(origin, host) || allowed.iter().any(|other| other.eq_ignore_ascii_case(origin))
+}
+
+/// The client addresses of the current and recent members.
+pub(crate) fn client_addresses(view: &View) -> Vec<String> {
+    let current = view.members().into_iter().map(|member| member.client);
+    current.chain(view.former.recent(view.clock.now())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use actix_web::http::header::HeaderValue;
+
+    fn check(host: &str, origin: Option<&str>) -> bool {
+        check_at("/v1/kv/a", false, host, origin)
+    }
+
+    fn check_at(uri: &'static str, nameless: bool, host: &str, origin: Option<&str>) -> bool {
+        let mut headers = HeaderMap::new();
+        headers.insert(HOST, HeaderValue::from_str(host).unwrap());
+        if let Some(origin) = origin {
+            headers.insert(ORIGIN, HeaderValue::from_str(origin).unwrap());
+        }
+        let web = Web {
+            http: true,
+            page: true,
+            allowed_hosts: vec!["db.example".into()],
+            allowed_origins: vec!["https://ui.example".into()],
+            ..Web::default()
+        };
+        let clients = || vec!["n2.db.internal:7101".to_owned()];
+        refusal(&Uri::from_static(uri), &headers, &web, nameless, clients).is_none()
+    }
+
+    #[test]
+    fn a_host_in_the_uri_counts_and_not_the_header() {
+        assert!(check_at("http://localhost:7101/v1/kv/a", false, "evil.example", None));
+        assert!(!check_at("http://evil.example/v1/kv/a", false, "localhost:7101", None));
+        assert!(!check_at("http://localhost@evil.example/", false, "localhost:7101", None));
+    }
+
+    #[test]
+    fn only_health_routes_accept_a_request_without_a_host() {
+        assert!(check_at("/healthz", true, "", None));
+        assert!(!check_at("/healthz", true, "evil.example", None));
+        assert!(!check_at("/healthz", true, "", Some("http://evil.example")));
+        assert!(!check_at("/v1/kv/a", false, "", None));
+    }
+
+    #[test]
+    fn loopback_addresses_and_allowed_names_are_let_in() {
+        for host in ["localhost:7101", "127.0.0.1:7101", "[::1]:7101", "10.0.0.5", "db.example:1"] {
+            assert!(check(host, None), "{host}");
+        }
+    }
+
+    #[test]
+    fn the_names_of_the_members_are_let_in() {
+        assert!(check("n2.db.internal:7101", Some("http://n2.db.internal:7101")));
+        assert!(check("N2.db.internal.:443", None));
+        assert!(!check("n3.db.internal:7101", None));
+        assert!(!check("n2.db.internal:7101", Some("http://n3.db.internal:7101")));
+        assert!(check("10.0.0.5:7101", Some("http://n2.db.internal:7101")), "a member's page");
+        assert!(!check("10.0.0.5:7101", Some("http://n2.db.internal:8080")));
+    }
+
+    #[test]
+    fn an_origin_without_a_port_is_at_the_port_of_its_scheme() {
+        assert!(is_at("http://a", "a:80"));
+        assert!(is_at("https://[::1]", "[::1]:443"));
+        assert!(!is_at("http://a", "a:443"));
+        assert!(!is_at("http://a", "a:8080"));
+    }
+
+    #[test]
+    fn a_rebound_name_is_kept_out() {
+        for host in
+            ["db.internal", "evil.example", "evil.example:7101", "localhost.evil.example", ""]
+        {
+            assert!(!check(host, None), "{host}");
+        }
+    }
+
+    #[test]
+    fn a_page_of_elsewhere_is_kept_out_and_one_of_here_is_not() {
+        assert!(check("127.0.0.1:7101", Some("http://127.0.0.1:7101")));
+        assert!(check("127.0.0.1:7101", Some("https://ui.example")));
+        assert!(!check("127.0.0.1:7101", Some("https://evil.example")));
+        assert!(!check("127.0.0.1:7101", Some("http://127.0.0.1:8080")));
+        assert!(!check("127.0.0.1:7101", Some("null")));
+    }
+}

@@ -1,0 +1,67 @@
+//! Exchanges a name and a password for a token. It writes nothing to the log.
+
+use quorate_actors::access::caller::Caller;
+use quorate_actors::access::login_token;
+use quorate_core::kv::users::Users;
+use quorate_core::wire::client::Mode;
+use quorate_etcd::Error;
+use quorate_etcd::messages::{AuthenticateRequest, AuthenticateResponse};
+
+use super::{Call, newest, passwords};
+
+pub(in crate::etcd) async fn authenticate(
+    call: &Call,
+    request: AuthenticateRequest,
+) -> Result<AuthenticateResponse, Error> {
+    let view = &call.shared().view;
+    let strangers = &call.shared().strangers;
+    // `Hashing` limits the logins of users. They must work right after many refused tokens,
+    // because that is what a password change causes.
+    let has_users = view.access.get().is_some_and(|(access, _)| access.users().is_enabled);
+    if !has_users && !is_named_token(call, &request) {
+        strangers.admit(call.address(), view.clock.now())?;
+    }
+    let (access, revision) = newest(call).await?;
+    if access.mode() == Mode::Off {
+        return Err(Error::AUTH_NOT_ENABLED);
+    }
+    let token = match is_named_token(call, &request) {
+        true => Some(request.password),
+        false => {
+            let secret = log_in(call, access.users(), request).await?;
+            secret.map(|secret| login_token::issue(secret, view))
+        }
+    };
+    let Some(token) = token else {
+        strangers.failed(call.address(), view.clock.now());
+        return Err(Error::AUTH_FAILED);
+    };
+    Ok(AuthenticateResponse { header: Some(call.header(revision)), token })
+}
+
+/// Whether the request has the name of one of Quorate's own tokens, and that token as its password.
+fn is_named_token(call: &Call, request: &AuthenticateRequest) -> bool {
+    let mut caller = Caller::with_token(Some(&request.password));
+    caller.authenticate(&call.shared().view).is_ok()
+        && caller.token() != 0
+        && caller.name() == request.name
+}
+
+/// If the password changes during the hash, the token is that of the old one and has already ended.
+async fn log_in(
+    call: &Call,
+    users: &Users,
+    request: AuthenticateRequest,
+) -> Result<Option<String>, Error> {
+    if !users.is_enabled || request.password.len() > passwords::MAX_BYTES {
+        return Ok(None);
+    }
+    let stored = users.users.get(&request.name).and_then(|user| user.password.clone());
+    let stored = stored.unwrap_or(passwords::NO_MATCH);
+    // Waiting logins must not use up the slots of clients that are logged in.
+    call.release();
+    call.api
+        .passwords
+        .run(call.address(), move || passwords::verify(&request.password, &stored))
+        .await
+}

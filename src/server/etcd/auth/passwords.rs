@@ -1,0 +1,49 @@
+//! Derives login tokens from passwords with Argon2id. Call these functions through `Hashing`.
+
+use argon2::{Algorithm, Argon2, Block, Params, Version};
+use quorate_core::kv::users::Password;
+use sha2::{Digest, Sha256};
+use subtle::ConstantTimeEq;
+
+use crate::http::idempotency::bytes_for;
+
+/// The longest password, in bytes.
+pub(super) const MAX_BYTES: usize = 1_024;
+
+/// Has the cost of new passwords, and matches none. A login of an unknown user is checked against
+/// it, so that the time of the answer does not reveal which users exist.
+pub(super) const NO_MATCH: Password = Password {
+    memory_kib: Params::DEFAULT_M_COST,
+    passes: Params::DEFAULT_T_COST,
+    salt: [0; 16],
+    token_hash: [0; 32],
+};
+
+/// The stored form of a new password, for a request with this `Idempotency-Key`. `None` if the system
+/// has no random bytes.
+pub(super) fn stored_form(password: &str, key: Option<(u64, u64)>) -> Option<Password> {
+    let mut stored = NO_MATCH;
+    match key {
+        Some(key) => stored.salt = *bytes_for(key).last_chunk()?,
+        None => getrandom::fill(&mut stored.salt).ok()?,
+    }
+    stored.token_hash = Sha256::digest(derive_token(password, &stored)?).into();
+    Some(stored)
+}
+
+/// The login token, if the password is right.
+pub(super) fn verify(password: &str, stored: &Password) -> Option<String> {
+    let token = derive_token(password, stored)?;
+    bool::from(Sha256::digest(&token).ct_eq(&stored.token_hash)).then_some(token)
+}
+
+/// The result has the form of Quorate's own tokens, so that messages redact it too.
+fn derive_token(password: &str, stored: &Password) -> Option<String> {
+    let params = Params::new(stored.memory_kib, stored.passes, 1, None).ok()?;
+    let memory = vec![Block::default(); params.block_count()];
+    let mut hash = [0; 32];
+    Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
+        .hash_password_into_with_memory(password.as_bytes(), &stored.salt, &mut hash, memory)
+        .ok()?;
+    Some(format!("qt_{}", hash.map(|byte| format!("{byte:02x}")).concat()))
+}

@@ -1,0 +1,128 @@
+//! Runs one HTTP/2 connection and its calls.
+
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+use actix_web::dev::Extensions;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use h2::server::{Builder, Connection};
+use quorate_net::tls::certificate::common_name;
+use tokio::task::coop::unconstrained;
+use tokio::time::timeout;
+
+use super::authority::AnyAuthority;
+use super::backlog::Backlog;
+use super::exchange::{Client, exchange};
+use super::liveness::{FIRST_PATIENCE, Liveness};
+use super::responses::Piece;
+use super::socket::Socket;
+use crate::accept::hangup::Observed;
+use crate::accept::{Counted, PeerCertificate};
+use crate::etcd::{Api, Credentials};
+
+/// The most unread request bytes of a stream, and of a connection.
+const STREAM_WINDOW: u32 = 256 << 10;
+const CONNECTION_WINDOW: u32 = 2 << 20;
+/// The memory for unread short frames. Go's client renews all its leases at once, a frame each,
+/// which can fill a stream's window.
+const SHORT_FRAME_BYTES: usize = 8 << 20;
+const HEADER_BYTES: u32 = 16 << 10;
+/// A stream with this many unsent bytes produces no further response.
+const STREAM_BUFFER_BYTES: usize = 64 << 10;
+/// The most calls that start before the node's other tasks get a turn.
+const CALLS_PER_TURN: usize = 256;
+/// Streams beyond the node's limits, so that a client gets an error instead of waiting for one.
+const SPARE_STREAMS: usize = 16;
+
+type Http2 = Connection<Socket<AnyAuthority<Observed>>, Piece>;
+
+/// Serves a connection until it ends. After `stop`, it finishes its calls and takes no new ones.
+pub(crate) async fn serve(
+    api: Rc<Api>,
+    socket: Observed,
+    from: Option<SocketAddr>,
+    stop: impl Future<Output = ()>,
+) {
+    let data: Extensions = socket.data.take();
+    let client = Client {
+        credentials: Credentials {
+            certificate_name: data.get().and_then(|it: &PeerCertificate| common_name(&it.0)),
+            from: from.map(|address| address.ip()),
+            is_encrypted: socket.stream.is_encrypted(),
+            ..Credentials::default()
+        },
+        surplus: data.get().and_then(Counted::surplus),
+        backlog: Backlog::new(&api),
+        api,
+    };
+    let socket = Socket::new(AnyAuthority::new(socket));
+    let ended = match timeout(FIRST_PATIENCE, builder(&client.api).handshake(socket)).await {
+        Ok(Ok(connection)) => run(connection, &client, stop).await,
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err("its preface is incomplete".to_owned()),
+    };
+    if let Err(why) = ended {
+        log::debug!("grpc: the connection from {from:?} ended: {why}");
+    }
+}
+
+fn builder(api: &Api) -> Builder {
+    let streams = api.shared.watches.watches + api.settings.queues.http_requests + SPARE_STREAMS;
+    let mut builder = Builder::new();
+    builder
+        .max_concurrent_streams(u32::try_from(streams).unwrap_or(u32::MAX))
+        // A client may cancel all its calls at once, while the node is busy.
+        .max_pending_accept_reset_streams(streams)
+        .max_header_list_size(HEADER_BYTES)
+        .initial_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .data_frame_budget(SHORT_FRAME_BYTES)
+        .max_send_buffer_size(STREAM_BUFFER_BYTES);
+    builder
+}
+
+async fn run(
+    mut connection: Http2,
+    client: &Client,
+    stop: impl Future<Output = ()>,
+) -> Result<(), String> {
+    let pings = connection.ping_pong().expect("the pings are taken only here");
+    let patience = client.api.settings.queues.client_patience;
+    let mut liveness = Liveness::new(pings, client.surplus.is_none().then_some(patience));
+    let mut stop = pin!(stop.fuse());
+    let mut calls = FuturesUnordered::new();
+    let ended = poll_fn(|context| {
+        if stop.poll_unpin(context).is_ready() {
+            connection.graceful_shutdown();
+        }
+        advance(&mut calls, context);
+        let full = calls.len() + CALLS_PER_TURN;
+        while let Poll::Ready(accepted) = connection.poll_accept(context) {
+            let Some(accepted) = accepted else { return Poll::Ready(Ok(())) };
+            let (request, respond) = accepted.map_err(|error| error.to_string())?;
+            calls.push(exchange(client, request, respond));
+            liveness.heard();
+            if calls.len() == full {
+                context.waker().wake_by_ref();
+                break;
+            }
+        }
+        advance(&mut calls, context);
+        liveness.poll_expired(context).map(|why| Err(why.to_owned()))
+    })
+    .await;
+    // This cancels the streams. Requests that are being executed keep their slots until they end.
+    drop(connection);
+    while calls.next().await.is_some() {}
+    ended
+}
+
+/// Runs the calls that can make progress. Tokio's budget would split a batch of responses, and the
+/// streams' buffers bound the work already.
+fn advance(calls: &mut FuturesUnordered<impl Future<Output = ()>>, context: &mut Context<'_>) {
+    while unconstrained(calls.next()).poll_unpin(context) == Poll::Ready(Some(())) {}
+}

@@ -1,0 +1,81 @@
+//! Decides what `/health` says. A node is healthy if a client can read and write through it.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_actors::forward;
+use quorate_core::health::{Verdict, assess};
+use quorate_core::wire::client::{DISK_HANGS, Failure, LACKS_STATE, Status, Success};
+use tokio::time::timeout;
+
+use super::Api;
+use super::reads::unexpected;
+
+/// How long the check may take. A probe should get the reason before its own timeout.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The options of a health check.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Check {
+    /// Checks this node only, and needs no leader.
+    pub(super) serializable: bool,
+    /// Does not count a disk that is short of space.
+    pub(super) ignores_space: bool,
+}
+
+impl Check {
+    /// Returns the reason if the node is not healthy.
+    pub(super) async fn run(self, api: &Api) -> Result<(), String> {
+        let late = |_| Err("RANGE ERROR:no quorum answered in time".to_owned());
+        timeout(PATIENCE, self.examine(api)).await.unwrap_or_else(late)
+    }
+
+    async fn examine(self, api: &Api) -> Result<(), String> {
+        let view = &api.shared.view;
+        let failed = |failure: Failure| format!("RANGE ERROR:{}", failure.code);
+        if view.stopping.load(Ordering::Relaxed) {
+            return Err("the node is stopping".to_owned());
+        }
+        let own = api.status().await.map_err(failed)?;
+        self.alarms(api, &own)?;
+        if self.serializable {
+            api.revision().await.map_err(failed)?;
+            return view.first_start.why_waiting().map_or(Ok(()), Err);
+        }
+        if own.leader.is_none() {
+            return Err("RAFT NO LEADER".to_owned());
+        }
+        api.confirm().await.map_err(failed)?;
+        // Reads go on while the leader's disk is full, or the disks of its followers hang.
+        let leader = api.leader_status().await.map_err(failed)?;
+        self.alarms(api, &leader)?;
+        match assess(&[&leader]).verdict {
+            Verdict::Healthy | Verdict::Degraded => Ok(()),
+            Verdict::Stalled => Err("too few voters store the leader's entries".to_owned()),
+            Verdict::Split => Err("the nodes belong to different clusters".to_owned()),
+            Verdict::Unknown | Verdict::NoLeader | Verdict::NoQuorum => {
+                Err("RAFT NO LEADER".to_owned())
+            }
+        }
+    }
+
+    fn alarms(self, api: &Api, status: &Status) -> Result<(), String> {
+        if !self.ignores_space && api.has_space_alarm(status) {
+            return Err("ALARM NOSPACE".to_owned());
+        }
+        status.alarms.iter().try_for_each(|alarm| match alarm.as_str() {
+            DISK_HANGS | LACKS_STATE => Err(format!("ALARM {alarm}")),
+            _ => Ok(()),
+        })
+    }
+}
+
+impl Api {
+    /// The leader's status. The call takes the same way as a write.
+    pub(super) async fn leader_status(&self) -> Result<Status, Failure> {
+        match self.shared.execute(forward::Call::Status).await.result? {
+            Success::Status(status) => Ok(*status),
+            _ => Err(unexpected()),
+        }
+    }
+}

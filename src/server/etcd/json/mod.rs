@@ -1,0 +1,89 @@
+//! The JSON gateway: etcd's calls as HTTP POSTs under `/v3`.
+
+use std::convert::Infallible;
+
+use actix_http::{RequestHead, Response};
+use actix_web::body::{BoxBody, SizedStream};
+use actix_web::http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue};
+use actix_web::http::{ConnectionType, StatusCode};
+use actix_web::{HttpRequest, HttpResponse};
+use bytes::Bytes;
+use futures_util::stream;
+use quorate_etcd::{Code, Error, json};
+use quorate_net::tls::certificate::common_name;
+
+use super::Credentials;
+use super::unsent::SMALL_BYTES;
+use crate::accept::{PeerCertificate, Scheme};
+use crate::http::idempotency;
+
+mod body;
+mod chunked;
+mod probes;
+mod routes;
+mod split;
+mod streams;
+mod unary;
+mod websocket;
+
+pub(crate) use probes::probes;
+pub(crate) use routes::{calls, other_versions};
+pub(crate) use unary::Shortcut;
+
+const HAS_LEADER: HeaderName = HeaderName::from_static("grpc-metadata-hasleader");
+
+/// Reads a request's token, certificate and `Idempotency-Key`.
+fn credentials(request: &HttpRequest) -> Result<Credentials, Error> {
+    credentials_of(request.head(), request.conn_data(), request.conn_data())
+}
+
+fn credentials_of(
+    head: &RequestHead,
+    certificate: Option<&PeerCertificate>,
+    scheme: Option<&Scheme>,
+) -> Result<Credentials, Error> {
+    let header = head.headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
+    let key = idempotency(&head.headers)
+        .map_err(|failure| Error::new(Code::InvalidArgument, failure.message))?;
+    Ok(Credentials {
+        token: header.and_then(|header| Credentials::token_of(&String::from_utf8_lossy(header))),
+        certificate_name: certificate.and_then(|certificate| common_name(&certificate.0)),
+        requires_leader: head.headers.get(HAS_LEADER).is_some_and(|value| value == "true"),
+        from: head.peer_addr.map(|address| address.ip()),
+        is_encrypted: matches!(scheme, Some(Scheme("https"))),
+        idempotency: Some(key).filter(|(session, _)| *session != 0),
+    })
+}
+
+/// The response for a failed call.
+fn refusal(error: &Error) -> HttpResponse {
+    let status = StatusCode::from_u16(error.code.http_status());
+    response(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), json::encode_error(error)).into()
+}
+
+/// The response if too many connections are open. Its code makes clients try another node.
+pub(crate) fn overloaded(why: &str) -> HttpResponse {
+    let mut response = refusal(&Error::new(Code::Unavailable, format!("quorate: {why}")));
+    response.head_mut().set_connection_type(ConnectionType::Close);
+    response
+}
+
+fn response(status: StatusCode, json: Bytes) -> Response<BoxBody> {
+    let body = if json.len() <= SMALL_BYTES { BoxBody::new(json) } else { in_pieces(json) };
+    let mut response = Response::with_body(status, body);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+}
+
+/// The server would copy a body of one piece into the connection's buffer, which never shrinks.
+fn in_pieces(body: Bytes) -> BoxBody {
+    let size = body.len();
+    let piece = move |start| Ok::<_, Infallible>(body.slice(start..size.min(start + SMALL_BYTES)));
+    let pieces = (0..size).step_by(SMALL_BYTES).map(piece);
+    BoxBody::new(SizedStream::new(size as u64, stream::iter(pieces)))
+}
+
+/// A response in plain text, as etcd gives outside its calls.
+fn plain(status: StatusCode, text: impl Into<String>) -> HttpResponse {
+    HttpResponse::build(status).content_type("text/plain; charset=utf-8").body(text.into())
+}

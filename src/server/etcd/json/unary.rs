@@ -1,0 +1,65 @@
+//! Serves the calls that have one request and one response.
+
+use std::rc::Rc;
+
+use actix_http::{Payload, Request, Response};
+use actix_web::body::BoxBody;
+use actix_web::http::header::ORIGIN;
+use actix_web::http::{self, StatusCode};
+use futures_util::future::LocalBoxFuture;
+use quorate_etcd::Error;
+
+use super::{body, credentials_of, refusal, response};
+use crate::accept::Counted;
+use crate::etcd::methods::{Handler, Method, Unary, nearest_code};
+use crate::etcd::{Api, Credentials, Encoding};
+
+/// Serves ordinary calls without the router and the middleware, which cost more than the calls do.
+#[derive(Clone)]
+pub(crate) struct Shortcut(pub(crate) Rc<Api>);
+
+impl Shortcut {
+    /// Returns `None`, and leaves the request as it is, if any middleware could have a say in it.
+    pub(crate) fn serve(
+        &self,
+        request: &mut Request,
+    ) -> Option<LocalBoxFuture<'static, Response<BoxBody>>> {
+        let method = Method::at(request.path())?;
+        let Handler::Unary(handler) = method.handler else { return None };
+        if method.waits
+            || request.method() != http::Method::POST
+            || request.head().headers.contains_key(ORIGIN)
+            || request.conn_data().and_then(Counted::surplus).is_some()
+        {
+            return None;
+        }
+        let credentials = credentials_of(request.head(), request.conn_data(), request.conn_data());
+        let api = Rc::clone(&self.0);
+        Some(Box::pin(serve(api, method, handler, credentials, request.take_payload())))
+    }
+}
+
+pub(super) async fn serve(
+    api: Rc<Api>,
+    method: &Method,
+    handler: Unary,
+    credentials: Result<Credentials, Error>,
+    payload: Payload,
+) -> Response<BoxBody> {
+    let answer = async {
+        let call = method.admit(&api, credentials?).await?;
+        let limit = if method.is_open { body::OPEN_BYTES } else { api.body_bytes() };
+        let request = body::read(&api, payload, limit).await?;
+        handler(call, Encoding::Json, request).await
+    };
+    let timer = method.start(&api);
+    let answer = answer.await;
+    timer.finish(answer.as_ref().err().map(nearest_code));
+    match answer {
+        Ok(json) => response(StatusCode::OK, json),
+        Err(error) => {
+            api.count_error(&error);
+            refusal(&error).into()
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Serves any call over a websocket, with one JSON object in each message. The socket closes when
+//! the call ends, and the call ends when the socket closes.
+
+use std::rc::Rc;
+
+use actix_web::http::header::{SEC_WEBSOCKET_PROTOCOL, UPGRADE};
+use actix_web::{HttpRequest, HttpResponse, web};
+use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, Session};
+use bytes::Bytes;
+use futures_util::stream::{self, LocalBoxStream};
+use futures_util::{StreamExt, TryStreamExt};
+use quorate_actors::client_session::outbox::Outbox;
+use quorate_actors::metrics::Timer;
+use quorate_actors::runtime::tasks;
+use quorate_actors::sockets::guard::{FrameLimit, guarded};
+use quorate_etcd::{Code, Error, json};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use super::{body, credentials, split, streams};
+use crate::etcd::credentials::Token;
+use crate::etcd::encoding::Messages;
+use crate::etcd::methods::{Handler, Method, nearest_code};
+use crate::etcd::{Api, Call, Encoding};
+
+pub(super) fn is_requested(request: &HttpRequest) -> bool {
+    let upgrade = request.headers().get(UPGRADE);
+    upgrade.is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
+}
+
+pub(super) async fn serve(
+    api: Rc<Api>,
+    method: &Method,
+    request: &HttpRequest,
+    body: web::Payload,
+) -> Result<HttpResponse, Error> {
+    let mut credentials = credentials(request)?;
+    credentials.token = protocol_token(request).map(Token::Bare).or(credentials.token);
+    let timer = method.start(&api);
+    let call = method.admit(&api, credentials).await;
+    let is_known = call.as_ref().is_ok_and(|call| call.check_token().is_ok());
+    let most = if is_known { api.body_bytes() } else { body::OPEN_BYTES };
+    let limit = FrameLimit::among(most, api.arriving.clone());
+    let invalid = |error| Error::new(Code::InvalidArgument, format!("quorate: {error}"));
+    let body = guarded(request, body, limit.clone()).await.map_err(invalid)?;
+    let (response, socket, input) =
+        actix_ws::handle_with_protocols(request, body, &["Bearer", "bearer"]).map_err(invalid)?;
+    let input = input.max_frame_size(most).aggregate_continuations().max_continuation_size(most);
+    let (sender, mut receiver) = mpsc::channel(1);
+    let requests = stream::poll_fn(move |context| receiver.poll_recv(context)).map(Ok);
+    let responses = responses(api, method.handler, call, timer, requests.boxed_local());
+    let outbox = Outbox::default();
+    let response = outbox.watch(response);
+    tasks::spawn(async move {
+        tokio::select! {
+            () = read(input, socket.clone(), sender) => {}
+            () = write(responses, socket.clone(), outbox) => {}
+        }
+        let reason = match limit.exceeded() {
+            Some(_) => (CloseCode::Size, body::too_large(most).message).into(),
+            None if limit.crowded() => CloseCode::Again.into(),
+            None => CloseCode::Normal.into(),
+        };
+        drop(socket.close(Some(reason)).await);
+    });
+    Ok(response)
+}
+
+/// Browsers cannot set headers on a websocket, so they offer the protocols `Bearer, TOKEN`.
+fn protocol_token(request: &HttpRequest) -> Option<String> {
+    let protocols = request.headers().get(SEC_WEBSOCKET_PROTOCOL)?.to_str().ok()?;
+    let (scheme, token) = protocols.split_once(',')?;
+    scheme.trim().eq_ignore_ascii_case("bearer").then(|| token.trim().to_owned())
+}
+
+/// A refusal is a message too, because browsers do not show why a handshake failed.
+fn responses(
+    api: Rc<Api>,
+    handler: Handler,
+    call: Result<Call, Error>,
+    timer: Timer,
+    mut requests: Messages,
+) -> LocalBoxStream<'static, Bytes> {
+    match handler {
+        Handler::Stream(handler) => {
+            timer.finish(call.as_ref().err().map(nearest_code));
+            let responses =
+                call.map(|call| handler(call, Encoding::Json, split::requests(&api, requests)));
+            let responses = stream::iter([responses]).try_flatten();
+            responses.map(move |response| streams::line(&api, response)).boxed_local()
+        }
+        Handler::Unary(handler) => {
+            let answer = async move {
+                let call = call?;
+                let request = timeout(body::PATIENCE, requests.try_next()).await;
+                let late = |_| Error::new(Code::InvalidArgument, "quorate: no request arrived");
+                // Further messages are discarded, so that the reader still notices a close.
+                drop(requests);
+                handler(call, Encoding::Json, request.map_err(late)??.unwrap_or_default()).await
+            };
+            let response = stream::once(async move {
+                let answer = answer.await;
+                timer.finish(answer.as_ref().err().map(nearest_code));
+                answer
+            });
+            let response = response.inspect_err(move |error| api.count_error(error));
+            response
+                .map(|json| json.unwrap_or_else(|error| json::encode_error(&error)))
+                .boxed_local()
+        }
+    }
+}
+
+async fn read(mut input: AggregatedMessageStream, mut socket: Session, to: mpsc::Sender<Bytes>) {
+    while let Some(Ok(message)) = input.next().await {
+        match message {
+            AggregatedMessage::Text(text) => drop(to.send(text.into_bytes()).await),
+            AggregatedMessage::Binary(bytes) => drop(to.send(bytes).await),
+            AggregatedMessage::Ping(bytes) => drop(socket.pong(&bytes).await),
+            AggregatedMessage::Pong(_) => {}
+            AggregatedMessage::Close(_) => return,
+        }
+    }
+}
+
+async fn write(mut responses: LocalBoxStream<'static, Bytes>, mut socket: Session, outbox: Outbox) {
+    while let Some(json) = responses.next().await {
+        if socket.text(&*String::from_utf8_lossy(json.trim_ascii_end())).await.is_err() {
+            return;
+        }
+        outbox.put(json.len());
+        outbox.room().await;
+    }
+}

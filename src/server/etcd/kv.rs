@@ -1,0 +1,100 @@
+//! The calls on keys, and the store that [`quorate_etcd`] runs them against.
+
+use quorate_actors::forward::is_out_of_space;
+use quorate_actors::view::levels::draw;
+use quorate_core::kv::{ReadOp, StateMachine, WriteOp};
+use quorate_core::wire::client::{Limits, Op, OpResult, Success};
+use quorate_etcd::messages::{
+    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
+    PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
+};
+use quorate_etcd::{Error, Store, kv};
+
+use super::Call;
+
+pub(super) async fn range(call: &Call, request: RangeRequest) -> Result<RangeResponse, Error> {
+    Ok(call.with_header(kv::range(call, request).await?))
+}
+
+pub(super) async fn put(call: &Call, request: PutRequest) -> Result<PutResponse, Error> {
+    Ok(call.with_header(kv::put(call, request).await?))
+}
+
+pub(super) async fn delete_range(
+    call: &Call,
+    request: DeleteRangeRequest,
+) -> Result<DeleteRangeResponse, Error> {
+    Ok(call.with_header(kv::delete_range(call, request).await?))
+}
+
+pub(super) async fn txn(call: &Call, request: TxnRequest) -> Result<TxnResponse, Error> {
+    Ok(call.with_header(kv::txn(call, request).await?))
+}
+
+pub(super) async fn compact(
+    call: &Call,
+    request: CompactionRequest,
+) -> Result<CompactionResponse, Error> {
+    // A refusal before the write must be in the audit log too.
+    let revision = request.revision.max(0).cast_unsigned();
+    call.may(&Op::Compact { revision })
+        .await
+        .inspect_err(|failure| call.audit(&format!("compact {revision}"), Err(failure)))?;
+    Ok(call.with_header(kv::compact(call, request).await?))
+}
+
+impl Store for Call {
+    fn limits(&self) -> Limits {
+        self.shared().limits
+    }
+
+    fn revision(&self) -> u64 {
+        self.api.newest_revision.get()
+    }
+
+    fn has_level(&self, level: u64) -> bool {
+        self.shared().view.members_reach(level)
+    }
+
+    fn random(&self) -> u64 {
+        draw()
+    }
+
+    async fn permit(&self, op: &WriteOp) -> Result<(), Error> {
+        Ok(Call::permit(self, |caller| caller.may_write(op)).await?)
+    }
+
+    fn admit_response(&self, bytes: usize) -> Result<(), Error> {
+        Ok(self.api.unsent.admit_bytes(bytes)?)
+    }
+
+    async fn state(&self) -> Result<StateMachine, Error> {
+        self.api.confirm().await?;
+        self.check_token()?;
+        Ok(self.api.state().await?)
+    }
+
+    async fn read(&self, op: ReadOp) -> Result<OpResult, Error> {
+        let result = Call::read(self, op).await;
+        note_revision(self, &result).await;
+        Ok(result)
+    }
+
+    async fn write(&self, op: WriteOp) -> Result<OpResult, Error> {
+        let result = Call::write(self, op).await;
+        if result.as_ref().is_err_and(is_out_of_space) {
+            return Err(Error::NO_SPACE);
+        }
+        note_revision(self, &result).await;
+        Ok(result)
+    }
+}
+
+/// Keeps [`Store::revision`] current. Results about leases have no revision of their own.
+async fn note_revision(call: &Call, result: &OpResult) {
+    let revision = match result.as_ref().ok().and_then(Success::place) {
+        Some((revision, _)) => revision,
+        None => call.revision().await.unwrap_or(0),
+    };
+    call.api.newest_revision.update(|newest| newest.max(revision));
+}

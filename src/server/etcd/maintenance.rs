@@ -1,0 +1,130 @@
+//! The calls for operators that concern one node. They need no leader.
+
+use std::sync::Arc;
+
+use quorate_actors::runtime::tasks;
+use quorate_core::kv::StateMachine;
+use quorate_core::types::NodeId;
+use quorate_core::wire::client::{DISK_HANGS, ErrorCode, LACKS_STATE, Status};
+use quorate_etcd::Error;
+use quorate_etcd::messages::{
+    DefragmentRequest, DefragmentResponse, HashKvRequest, HashKvResponse, HashRequest,
+    HashResponse, StatusRequest, StatusResponse,
+};
+
+use super::members::is_learner;
+use super::{Api, Call};
+
+pub(super) async fn status(call: &Call, _: StatusRequest) -> Result<StatusResponse, Error> {
+    // A read waits until the state is as new as any that this node has served.
+    call.revision().await?;
+    let status = call.api.status().await?;
+    let header = call.header(status.revision);
+    // Both sizes are equal, because tools defragment when they differ. They also divide by them.
+    let size = status.snapshot_bytes.max(status.state_bytes).max(1).cast_signed();
+    let own = status.members.iter().find(|member| member.id == NodeId(status.node));
+    Ok(StatusResponse {
+        header: Some(header),
+        version: call.api.settings.web.etcd_version.clone(),
+        db_size: size,
+        db_size_in_use: size,
+        leader: status.leader.as_ref().map_or(0, |leader| Api::member_id(leader.id)),
+        raft_index: status.commit_index,
+        raft_term: header.raft_term,
+        raft_applied_index: status.applied_index,
+        errors: errors(&call.api, &status),
+        is_learner: own.is_some_and(is_learner),
+    })
+}
+
+fn errors(api: &Api, status: &Status) -> Vec<String> {
+    let id = Api::member_id(NodeId(status.node));
+    let no_leader = status.leader.is_none().then(|| Error::NO_LEADER.message.into_owned());
+    let no_space = api.has_space_alarm(status).then_some("NOSPACE");
+    let others = status.alarms.iter().map(String::as_str);
+    let others = others.filter(|alarm| [DISK_HANGS, LACKS_STATE].contains(alarm));
+    let alarms = no_space.into_iter().chain(others);
+    no_leader
+        .into_iter()
+        .chain(alarms.map(|alarm| format!("memberID:{id} alarm:{alarm} ")))
+        .collect()
+}
+
+/// The hash of the keys. That of the whole state changes with the clock, so it would differ between
+/// healthy nodes at one revision.
+pub(super) async fn hash(call: &Call, _: HashRequest) -> Result<HashResponse, Error> {
+    let HashKvResponse { header, hash, .. } = hash_kv(call, HashKvRequest::default()).await?;
+    Ok(HashResponse { header, hash })
+}
+
+pub(super) async fn hash_kv(call: &Call, request: HashKvRequest) -> Result<HashKvResponse, Error> {
+    call.may_operate("hash").await?;
+    // Another node may have committed the revision first.
+    if request.revision > call.api.revision().await?.cast_signed() {
+        call.api.confirm().await?;
+    }
+    let turn = Arc::clone(&call.api.hashing).acquire_owned().await;
+    let state = call.api.state().await?;
+    let header = Some(call.header(state.revision()));
+    let hashing = tasks::spawn_blocking(move || {
+        let _turn = turn;
+        hash_at(&state, request.revision)
+    });
+    Ok(HashKvResponse { header, ..hashing.await.map_err(|_| Error::STOPPED)?? })
+}
+
+fn hash_at(state: &StateMachine, revision: i64) -> Result<HashKvResponse, Error> {
+    let revision = if revision > 0 { revision.cast_unsigned() } else { state.revision() };
+    let hash = state.keys_hash(revision).map_err(|failure| match failure.code {
+        ErrorCode::BadRequest => Error::FUTURE_REVISION,
+        _ => failure.into(),
+    })?;
+    let oldest = state.history().oldest().min(state.revision());
+    Ok(HashKvResponse {
+        header: None,
+        // JSON leaves out a 0, which is the hash of an empty store.
+        hash: !((hash >> 32) as u32),
+        compact_revision: if oldest > 1 { oldest.cast_signed() } else { -1 },
+        hash_revision: revision.cast_signed(),
+    })
+}
+
+/// There is nothing to do: checkpoints reuse the space of deleted data.
+pub(super) async fn defragment(
+    call: &Call,
+    _: DefragmentRequest,
+) -> Result<DefragmentResponse, Error> {
+    call.may_operate("defragment").await?;
+    Ok(DefragmentResponse::default())
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_core::kv::{Command, WriteOp};
+    use quorate_core::types::{Entry, Payload, Term};
+
+    use super::*;
+
+    fn apply(state: &mut StateMachine, command: &Command) {
+        let payload = Payload::Command(command.encode());
+        state.apply(&Entry { term: Term(1), index: state.applied().next(), payload });
+    }
+
+    #[test]
+    fn the_hash_of_a_revision_stays_the_same_until_it_is_compacted() {
+        let write = |op| Command::Write { session: 0, id: 0, acked: 0, value_bytes: 100, op };
+        let increment = write(WriteOp::Increment { key: "a".into(), by: 1 });
+        let mut state = StateMachine::new();
+        apply(&mut state, &Command::KeepHistory { bytes: 1 << 20 });
+        apply(&mut state, &increment);
+        let then = hash_at(&state, 0).unwrap();
+        assert_eq!((then.hash_revision, then.compact_revision), (2, -1));
+        assert_eq!(hash_at(&state, 3), Err(Error::FUTURE_REVISION));
+        apply(&mut state, &increment);
+        assert_ne!(hash_at(&state, 3).unwrap().hash, then.hash);
+        assert_eq!(hash_at(&state, 2), Ok(then));
+        apply(&mut state, &write(WriteOp::Compact { revision: 3 }));
+        assert_eq!(hash_at(&state, 2), Err(Error::COMPACTED));
+        assert_eq!(hash_at(&state, 0).unwrap().compact_revision, 3);
+    }
+}

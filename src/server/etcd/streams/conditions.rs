@@ -1,0 +1,65 @@
+//! Wakes the streams when something happens that may end them. One timer serves all streams, and
+//! runs only while there are any.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_actors::runtime::tasks;
+use tokio::sync::watch::{Receiver, Sender};
+use tokio::time::{Instant, sleep};
+
+use crate::etcd::Api;
+
+const INTERVAL: Duration = Duration::from_millis(100);
+/// A node lacks a leader after this many election timeouts. An ordinary failover takes fewer.
+const ELECTION_TIMEOUTS: u32 = 3;
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Conditions {
+    pub(super) is_stopping: bool,
+    pub(super) lacks_leader: bool,
+    token_changes: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Monitor {
+    sender: Sender<Conditions>,
+    is_running: Cell<bool>,
+}
+
+pub(super) fn subscribe(api: &Rc<Api>) -> Receiver<Conditions> {
+    let monitor = &api.streams.monitor;
+    if !monitor.is_running.replace(true) {
+        monitor.sender.send_replace(Conditions::default());
+        tasks::spawn(run(Rc::clone(api)));
+    }
+    // Streams hear only of changes, so have a lasting condition announced again.
+    monitor.sender.send_if_modified(|conditions| {
+        conditions.is_stopping = false;
+        conditions.lacks_leader = false;
+        false
+    });
+    monitor.sender.subscribe()
+}
+
+async fn run(api: Rc<Api>) {
+    let monitor = &api.streams.monitor;
+    let view = &api.shared.view;
+    let patience = api.settings.raft.election_timeout * ELECTION_TIMEOUTS;
+    let mut had_leader = Instant::now();
+    while monitor.sender.receiver_count() > 0 {
+        if view.is_kept_up() {
+            had_leader = Instant::now();
+        }
+        let now = Conditions {
+            is_stopping: view.stopping.load(Ordering::Relaxed),
+            lacks_leader: had_leader.elapsed() >= patience,
+            token_changes: view.access.changes(),
+        };
+        monitor.sender.send_if_modified(|known| std::mem::replace(known, now) != now);
+        sleep(INTERVAL).await;
+    }
+    monitor.is_running.set(false);
+}

@@ -1,0 +1,127 @@
+//! Calls that last: watches, keep-alives, and the waits of locks and elections. Nothing here knows
+//! the transport. A stream works only while it is polled, and frees everything when it is dropped.
+
+use std::cell::Cell;
+use std::future::ready;
+
+use futures_util::{Stream, StreamExt, stream};
+use quorate_core::wire::client::{Op, Watch, WatchOp};
+use quorate_etcd::{Code, Error};
+
+use super::call::Call;
+use super::encoding::Messages;
+
+mod conditions;
+mod encode;
+mod keep_alive;
+mod subscription;
+mod watch;
+
+use conditions::{Conditions, Monitor};
+pub(super) use keep_alive::keep_alive;
+pub(super) use subscription::Subscription;
+pub(super) use watch::watch;
+
+/// What all streams of a node share.
+#[derive(Default)]
+pub(crate) struct Streams {
+    open: Cell<usize>,
+    subscriptions: Cell<u64>,
+    monitor: Monitor,
+}
+
+/// A call that counts among the node's streams instead of its waiting requests.
+pub(super) struct OpenStream {
+    pub(super) call: Call,
+    conditions: tokio::sync::watch::Receiver<Conditions>,
+}
+
+impl OpenStream {
+    /// Refuses the call if the node has too many streams, or cannot serve this one.
+    pub(super) fn new(call: Call) -> Result<Self, Error> {
+        let streams = &call.api.streams;
+        let most = call.shared().watches.watches;
+        if streams.open.get() >= most {
+            let text = format!("this node has its {most} streams already (limits.watches)");
+            return Err(Error::new(Code::ResourceExhausted, text));
+        }
+        if call.requires_leader() && call.shared().view.leader().is_none() {
+            return Err(Error::NO_LEADER);
+        }
+        call.release();
+        streams.open.set(streams.open.get() + 1);
+        Ok(Self { conditions: conditions::subscribe(&call.api), call })
+    }
+
+    /// Waits until the tokens may have changed. Fails when the stream must end for another reason.
+    async fn changed(&mut self) -> Result<(), Error> {
+        self.conditions.changed().await.map_err(|_| Error::STOPPED)?;
+        let conditions = *self.conditions.borrow();
+        if conditions.is_stopping {
+            return Err(Error::STOPPED);
+        }
+        if conditions.lacks_leader && self.call.requires_leader() {
+            return Err(Error::NO_LEADER);
+        }
+        Ok(())
+    }
+
+    /// Runs `work`, unless the stream must end first or its token is revoked.
+    pub(super) async fn run<T>(
+        &mut self,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let mut work = std::pin::pin!(work);
+        loop {
+            tokio::select! {
+                result = &mut work => return result,
+                changed = self.changed() => changed?,
+            }
+            self.call.authenticate()?;
+        }
+    }
+}
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        let open = &self.call.api.streams.open;
+        open.set(open.get() - 1);
+    }
+}
+
+/// Opens a stream, whose responses come from `serve`.
+pub(super) fn open<S>(call: Call, serve: impl FnOnce(OpenStream) -> S) -> Messages
+where
+    S: Stream<Item = Result<bytes::Bytes, Error>> + 'static,
+{
+    match OpenStream::new(call) {
+        Ok(open) => serve(open).boxed_local(),
+        Err(error) => stream::once(ready(Err(error))).boxed_local(),
+    }
+}
+
+/// Passes `responses` on until the first error, or until the stream must end.
+pub(super) fn supervised(call: Call, responses: Messages) -> Messages {
+    open(call, |open| {
+        stream::try_unfold((open, responses), async |(mut open, mut responses)| {
+            let next = open.run(async { responses.next().await.transpose() }).await?;
+            Ok(next.map(|response| (response, (open, responses))))
+        })
+    })
+}
+
+/// Checks that the caller has the right to a new watch.
+async fn may_begin_watch(call: &Call, watch: &Watch) -> Result<(), Error> {
+    call.authenticate()?;
+    Ok(call.may(&begin(watch)).await?)
+}
+
+/// Checks that the caller still has the right to a watch, as of the events that this node has.
+pub(super) fn may_watch(call: &Call, watch: &Watch) -> Result<(), Error> {
+    call.authenticate()?;
+    Ok(call.rights()?.may(&begin(watch))?)
+}
+
+fn begin(watch: &Watch) -> Op {
+    Op::Watch(WatchOp::Begin(watch.clone().into()))
+}

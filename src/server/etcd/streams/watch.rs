@@ -1,0 +1,108 @@
+//! Runs a [`WatchStream`] between a client and the node's watches.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::{self, Fuse, StreamExt};
+use quorate_etcd::Error;
+use quorate_etcd::messages::Response;
+use quorate_etcd::watch::{Message, WatchStream};
+use tokio::time::{Instant, sleep_until};
+
+use super::encode::encode;
+use super::{OpenStream, Subscription, may_begin_watch, may_watch};
+use crate::etcd::call::Call;
+use crate::etcd::encoding::{Encoding, Messages};
+
+/// How long a stream without a valid token stays open, so that its client can read the refusals.
+const STRANGER_TIME: Duration = Duration::from_secs(5);
+
+/// Serves a watch stream. It goes on after its requests have ended.
+pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, requests: Messages) -> Messages {
+    super::open(call, |open| {
+        let watching = Watching {
+            stream: WatchStream::new(open.call.shared().limits),
+            subscription: Subscription::new(&open.call.api),
+            requests: requests.fuse(),
+            token_changes: 0,
+            opened: Instant::now(),
+            encoding,
+            open,
+        };
+        stream::try_unfold(Box::new(watching), async |mut watching| {
+            Ok(Some((watching.next().await?, watching)))
+        })
+    })
+}
+
+struct Watching {
+    open: OpenStream,
+    encoding: Encoding,
+    requests: Fuse<Messages>,
+    stream: WatchStream,
+    subscription: Subscription,
+    /// The tokens' change counter when the rights to all watches were last checked.
+    token_changes: u64,
+    opened: Instant,
+}
+
+impl Watching {
+    /// Requests and notices are taken only while no response waits, which bounds the responses.
+    async fn next(&mut self) -> Result<Bytes, Error> {
+        loop {
+            self.check_rights()?;
+            if let Some(message) = self.stream.next_message() {
+                return Ok(self.encode(message));
+            }
+            if let Some(op) = self.stream.own_request() {
+                self.subscription.ask(op);
+            }
+            let is_stranger = self.open.call.check_token().is_err();
+            tokio::select! {
+                notices = self.subscription.next() => {
+                    self.check_rights()?;
+                    self.stream.receive(notices);
+                }
+                Some(request) = self.requests.next(), if self.stream.is_ready() => {
+                    self.request(request?).await?;
+                }
+                changed = self.open.changed() => changed?,
+                () = sleep_until(self.opened + STRANGER_TIME), if is_stranger => {
+                    self.open.call.authenticate()?;
+                }
+            }
+        }
+    }
+
+    async fn request(&mut self, request: Bytes) -> Result<(), Error> {
+        let request = self.encoding.decode(request)?;
+        let allowed = match self.stream.watch_of(&request) {
+            Some(watch) => may_begin_watch(&self.open.call, &watch).await,
+            None => Ok(()),
+        };
+        if let Some(op) = self.stream.request(request, |_| allowed) {
+            self.subscription.ask(op);
+        }
+        Ok(())
+    }
+
+    /// A stream without watches needs no token: as in etcd, each of its watches is refused instead.
+    fn check_rights(&mut self) -> Result<(), Error> {
+        let call = &self.open.call;
+        if self.stream.watches().next().is_none() {
+            return Ok(());
+        }
+        call.authenticate()?;
+        let changes = call.shared().view.access.changes();
+        if std::mem::replace(&mut self.token_changes, changes) != changes {
+            self.stream.watches().try_for_each(|watch| may_watch(call, watch))?;
+        }
+        Ok(())
+    }
+
+    fn encode(&self, mut message: Message) -> Bytes {
+        let header = message.response.header_mut();
+        *header = self.open.call.header(header.revision.cast_unsigned());
+        encode(&message, self.encoding)
+    }
+}

@@ -1,0 +1,68 @@
+//! Reads request bodies, with limits on their size and time.
+
+use std::time::Duration;
+
+use actix_http::Payload;
+use actix_http::error::PayloadError;
+use actix_web::{HttpRequest, web};
+use bytes::{Bytes, BytesMut};
+use futures_util::StreamExt;
+use quorate_core::wire::client::{ErrorCode, Failure};
+use tokio::time::timeout;
+
+use super::params::{bad_request, no_params};
+use super::{Guest, Web};
+
+/// The most bytes read from a body that should be empty.
+const NOTHING_BYTES: usize = 16;
+/// How long a body may take to arrive.
+const BODY_TIME: Duration = Duration::from_secs(10);
+
+impl Web {
+    /// Reads a body that is at most as large as a value.
+    pub(super) async fn body(&self, _: &Guest, body: Payload) -> Result<Bytes, Failure> {
+        let most = self.shared.limits.value_bytes;
+        let limit = usize::try_from(most).unwrap_or(usize::MAX);
+        match timeout(BODY_TIME, read(body, limit)).await {
+            Ok(Ok(Some(bytes))) => Ok(bytes),
+            Ok(Ok(None)) => {
+                let text = format!("the value is larger than the limit of {most} bytes");
+                Err(Failure::new(ErrorCode::TooLarge, text))
+            }
+            Ok(Err(error)) => Err(bad_request(format!("the body cannot be read: {error}"))),
+            Err(_) => Err(bad_request("the body did not arrive within 10 s")),
+        }
+    }
+}
+
+/// Refuses a body that would be ignored: `curl -X DELETE -d if_mod_revision=3` intends a condition.
+/// Accepts `{}` and `null`, which many programs send as an empty body.
+pub(super) async fn no_body(body: Payload) -> Result<(), Failure> {
+    match timeout(BODY_TIME, read(body, NOTHING_BYTES)).await {
+        Ok(Ok(Some(bytes))) if matches!(bytes.trim_ascii(), b"" | b"{}" | b"null") => Ok(()),
+        _ => {
+            let text = "this request takes no body: what it asks for goes into the URL and the \
+                        headers";
+            Err(bad_request(text))
+        }
+    }
+}
+
+/// Returns `None` if the body exceeds the limit. actix-web's `to_bytes_limited` does the same, but
+/// allocates 32 KiB for every body.
+async fn read(mut body: Payload, limit: usize) -> Result<Option<Bytes>, PayloadError> {
+    let mut bytes = BytesMut::new();
+    while let Some(chunk) = body.next().await.transpose()? {
+        if chunk.len() > limit - bytes.len() {
+            return Ok(None);
+        }
+        bytes.extend_from_slice(&chunk);
+    }
+    Ok(Some(bytes.freeze()))
+}
+
+/// Refuses any query parameter or body.
+pub(super) async fn nothing(request: &HttpRequest, body: web::Payload) -> Result<(), Failure> {
+    no_params(request)?;
+    no_body(body.into_inner()).await
+}

@@ -1,0 +1,139 @@
+//! Parses percent-encoded keys and query parameters into bytes. Unknown parameters are refused,
+//! because ignoring a misspelt condition could lose data.
+
+use std::num::{IntErrorKind, ParseIntError};
+
+use actix_http::RequestHead;
+use actix_web::HttpRequest;
+use actix_web::http::header::{HeaderMap, HeaderName};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use quorate_core::wire::client::{Consistency, ErrorCode, Failure};
+use serde_json::{Map, Value};
+
+/// A query string, decoded to bytes.
+pub(super) struct Params(Vec<(String, Vec<u8>)>);
+
+impl Params {
+    /// Parses the query. Refuses a parameter that is repeated or not in `known`.
+    pub(super) fn of(request: &RequestHead, known: &[&str]) -> Result<Self, Failure> {
+        let mut params = Self(Vec::new());
+        for pair in
+            request.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty())
+        {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let name = String::from_utf8_lossy(&form_decode(name)?).into_owned();
+            if !known.contains(&&name[..]) {
+                return Err(unknown(&name, known));
+            }
+            if params.bytes(&name).is_some() {
+                return Err(bad_request(format!("`{name}` is there twice: give it once")));
+            }
+            params.0.push((name, form_decode(value)?));
+        }
+        Ok(params)
+    }
+
+    pub(super) fn bytes(&self, name: &str) -> Option<Bytes> {
+        let found = self.0.iter().find(|(other, _)| other == name);
+        found.map(|(_, value)| Bytes::copy_from_slice(value))
+    }
+
+    /// The parameter as text. Invalid UTF-8 becomes replacement characters, which no valid value
+    /// has.
+    pub(super) fn text(&self, name: &str) -> Option<String> {
+        self.bytes(name).map(|value| String::from_utf8_lossy(&value).into_owned())
+    }
+
+    pub(super) fn number(&self, name: &str) -> Result<Option<u64>, Failure> {
+        let Some(text) = self.text(name) else { return Ok(None) };
+        text.parse().map(Some).map_err(|error: ParseIntError| {
+            bad_request(match error.kind() {
+                IntErrorKind::PosOverflow => format!("`{name}` is {text}, which is too large"),
+                _ => format!("`{name}` must be an unsigned integer, not \"{text}\""),
+            })
+        })
+    }
+
+    pub(super) fn consistency(&self) -> Result<Consistency, Failure> {
+        match self.text("consistency").as_deref() {
+            None | Some("linearizable") => Ok(Consistency::Linearizable),
+            Some("lease") => Ok(Consistency::Lease),
+            Some("stale") => Ok(Consistency::Stale),
+            Some(other) => Err(bad_request(format!(
+                "`consistency` is \"linearizable\", \"lease\" or \"stale\", not \"{other}\""
+            ))),
+        }
+    }
+}
+
+fn unknown(name: &str, known: &[&str]) -> Failure {
+    let likeness = |other: &&str| strsim::jaro_winkler(name, other);
+    let near = known.iter().filter(|other| likeness(other) > 0.8);
+    let near = near.max_by(|a, b| likeness(a).total_cmp(&likeness(b)));
+    let remark = match (near, known) {
+        (Some(near), _) => format!("did you mean `{near}`?"),
+        (None, []) => "it takes none".to_owned(),
+        (None, known) => format!("it takes `{}`", known.join("`, `")),
+    };
+    bad_request(format!("this request has no parameter `{name}`: {remark}"))
+}
+
+/// Refuses any query parameter.
+pub(crate) fn no_params(request: &HttpRequest) -> Result<(), Failure> {
+    Params::of(request.head(), &[]).map(|_| ())
+}
+
+/// Decodes the key, which follows the third slash of the path. The prefix cannot simply be
+/// stripped, because the router also matches percent-encoded spellings of `/v1/kv/`.
+pub(super) fn key_of(request: &RequestHead) -> Result<Bytes, Failure> {
+    let encoded = request.uri.path().splitn(4, '/').nth(3).unwrap_or_default();
+    percent_decode(encoded).map(Bytes::from)
+}
+
+/// The header that makes a retried write execute only once.
+static IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+
+/// Parses `Idempotency-Key: SESSION/ID`. Without the header, the write has no session.
+pub(crate) fn idempotency(headers: &HeaderMap) -> Result<(u64, u64), Failure> {
+    crate::http::idempotency::parse(headers.get_all(&IDEMPOTENCY_KEY).map(AsRef::as_ref))
+}
+
+/// Inserts the field `NAME_base64`, and also `NAME` if the bytes are UTF-8.
+pub(super) fn text_or_base64(row: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
+    if let Ok(text) = std::str::from_utf8(bytes) {
+        row.insert(name.to_owned(), text.into());
+    }
+    row.insert(format!("{name}_base64"), STANDARD.encode(bytes).into());
+}
+
+/// A name or value of a query, where a `+` is a space.
+fn form_decode(text: &str) -> Result<Vec<u8>, Failure> {
+    percent_decode(&text.replace('+', " "))
+}
+
+fn percent_decode(text: &str) -> Result<Vec<u8>, Failure> {
+    let mut out = Vec::with_capacity(text.len());
+    let mut rest = text.as_bytes();
+    while let Some((byte, after)) = rest.split_first() {
+        rest = after;
+        if *byte != b'%' {
+            out.push(*byte);
+            continue;
+        }
+        let digit = |at: usize| char::from(*rest.get(at)?).to_digit(16);
+        let Some((high, low)) = digit(0).zip(digit(1)) else {
+            return Err(bad_request(format!(
+                "a `%` must be followed by two hexadecimal digits: \"{text}\""
+            )));
+        };
+        out.extend(u8::try_from(high << 4 | low));
+        rest = rest.get(2..).unwrap_or_default();
+    }
+    Ok(out)
+}
+
+pub(super) fn bad_request(text: impl Into<String>) -> Failure {
+    Failure::new(ErrorCode::BadRequest, text)
+}

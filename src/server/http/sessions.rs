@@ -1,0 +1,60 @@
+//! Sessions for programs that speak HTTP.
+
+use actix_web::{HttpRequest, HttpResponse, web};
+use quorate_core::kv::Command;
+use quorate_core::wire::client::{ErrorCode, Failure, Hello, Op};
+use serde_json::json;
+
+use super::body::nothing;
+use super::conditions::unconditional;
+use super::params::bad_request;
+use super::{Web, respond};
+
+/// One in this many of `limits.sessions` is kept for websocket clients. A session over HTTP has no
+/// connection that bounds it, so a program that opens one for each request would take them all.
+const RESERVED_ONE_IN: u64 = 10;
+
+pub(super) async fn open(request: HttpRequest, web: web::Data<Web>) -> HttpResponse {
+    let (mut command, number) = web.shared.new_session();
+    if let Command::OpenSession { max_sessions, .. } = &mut command {
+        *max_sessions -= *max_sessions / RESERVED_ONE_IN;
+    }
+    let answer = async {
+        let guest = web.guest(request.head()).await?;
+        let permit = guest.permit(&Op::Hello(Hello::default()))?;
+        let outcome = web.propose(&permit, &command).await?;
+        outcome.result.map_err(with_advice)?;
+        let session = if number == 0 { outcome.index.0 } else { number };
+        let session_ttl_ms = web.shared.limits.session_ttl_ms;
+        Ok(HttpResponse::Ok().json(json!({"session": session, "session_ttl_ms": session_ttl_ms})))
+    };
+    respond(&request, web.shared.metrics.measure("hello", answer).await)
+}
+
+/// Closes a session. Closing a missing session succeeds, so the request can be repeated.
+pub(super) async fn close(
+    request: HttpRequest,
+    web: web::Data<Web>,
+    body: web::Payload,
+) -> HttpResponse {
+    let answer = async {
+        nothing(&request, body).await?;
+        unconditional(request.headers())?;
+        let guest = web.guest(request.head()).await?;
+        let permit = guest.permit(&Op::Bye)?;
+        let session = request.match_info().query("id").parse().ok().filter(|id| *id != 0);
+        let session =
+            session.ok_or_else(|| bad_request("the path must end with a session's number"))?;
+        web.propose(&permit, &Command::CloseSession { session }).await?.result?;
+        Ok(HttpResponse::Ok().json(json!({"session": session})))
+    };
+    respond(&request, web.shared.metrics.measure("bye", answer).await)
+}
+
+fn with_advice(mut failure: Failure) -> Failure {
+    if failure.code == ErrorCode::Overloaded {
+        failure.message += ". HTTP gets nine tenths of limits.sessions: use one session for many \
+                            writes, and end it with DELETE /v1/session/ID";
+    }
+    failure
+}

@@ -1,0 +1,187 @@
+//! The HTTP requests of the web UI: the replay, sessions, operator actions and playground commands.
+
+use std::time::Duration;
+
+use actix_web::{HttpRequest, HttpResponse, web};
+use quorate_actors::forward::Call;
+use quorate_actors::messages::{Command, Holdings, Operation, Query, Question};
+use quorate_core::types::{Index, NodeId};
+use quorate_core::wire::client::rights::shown;
+use quorate_core::wire::client::{Admin, ErrorCode, Failure, LeaseOp, Op};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+use super::crowded;
+use crate::http::body::{no_body, nothing};
+use crate::http::params::Params;
+use crate::http::{Answer, Web, respond};
+use crate::ui::Feed;
+
+/// How often to check whether all events have arrived.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The most keys listed for one lease.
+const KEYS: usize = 20;
+
+/// Returns the last failover or that of `?term=`, after collecting the events of all nodes.
+pub(super) async fn film(
+    request: HttpRequest,
+    web: web::Data<Web>,
+    body: web::Payload,
+) -> HttpResponse {
+    let answer = film_of(&request, &web, body).await;
+    respond(&request, answer)
+}
+
+async fn film_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
+    let term = Params::of(request.head(), &["term"])?.number("term")?;
+    no_body(body.into_inner()).await?;
+    let guest = web.guest(request.head()).await?;
+    guest.permit(&Op::Status)?;
+    let mut feed = Feed::open(&web.collector).ok_or_else(crowded)?;
+    let view = &web.shared.view;
+    // Events arrive in small batches, so wait until no more come.
+    let mut quiet = 0;
+    for _ in 0..80 {
+        sleep(POLL_INTERVAL).await;
+        let news = feed.changes(view);
+        let has_events = news.is_some_and(|news| news.get("events").is_some());
+        quiet = if has_events { 0 } else { quiet + 1 };
+        if quiet > 12 {
+            break;
+        }
+    }
+    let why = match term {
+        Some(term) => format!("no node remembers an election in term {term}"),
+        None => "no leader was elected since the nodes' start".to_owned(),
+    };
+    let none = || Failure::new(ErrorCode::NotFound, why);
+    Ok(HttpResponse::Ok().json(feed.film(view, term).ok_or_else(none)?))
+}
+
+/// Lists sessions, leases and watches.
+pub(super) async fn held(
+    request: HttpRequest,
+    web: web::Data<Web>,
+    body: web::Payload,
+) -> HttpResponse {
+    let answer = held_by(&request, &web, body).await;
+    respond(&request, answer)
+}
+
+async fn held_by(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
+    nothing(request, body).await?;
+    let guest = web.guest(request.head()).await?;
+    // Leases and watches can reveal any key, so this needs the right to read all keys.
+    let permit = guest.permit(&Op::Lease(LeaseOp::List(0)))?;
+    let (reply, answer) = oneshot::channel();
+    let question = (Index(0), Question::Holdings { reply });
+    web.shared.state_machine.do_send(Query(vec![question]));
+    let held = answer.await.map_err(|_| Failure::new(ErrorCode::Timeout, "the node stops"))?;
+    permit.holds(web)?;
+    Ok(HttpResponse::Ok().json(to_json(&held)))
+}
+
+fn to_json(held: &Holdings) -> Value {
+    let sessions = held.sessions.iter().map(|holder| {
+        // Ids are strings, because JavaScript rounds numbers above 2^53.
+        json!({
+            "session": holder.session.to_string(), "token": holder.token,
+            "left_ms": holder.left_ms, "ttl_ms": holder.ttl_ms,
+        })
+    });
+    let leases = held.leases.iter().map(|lease| {
+        let all = lease.keys.as_deref().unwrap_or_default();
+        let keys: Vec<String> = all.iter().take(KEYS).map(|key| shown(key)).collect();
+        json!({
+            "lease": lease.lease.to_string(), "left_ms": lease.left_ms, "ttl_ms": lease.ttl_ms,
+            "keys": keys, "more": all.len() - keys.len(),
+        })
+    });
+    let watches = held.watches.iter().map(|(connection, keys)| json!([connection, keys]));
+    json!({
+        "sessions": sessions.collect::<Value>(),
+        "leases": leases.collect::<Value>(),
+        "watches": watches.collect::<Value>(),
+    })
+}
+
+/// An operator's action on the page.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Action {
+    /// Hand leadership over to that node.
+    Lead(u64),
+    /// Give that node a vote.
+    Promote(u64),
+    /// Remove that node.
+    Remove(u64),
+    /// Make a checkpoint.
+    Checkpoint,
+}
+
+impl From<Action> for Admin {
+    fn from(action: Action) -> Self {
+        match action {
+            Action::Lead(to) => Admin::TransferLeadership { to: NodeId(to) },
+            Action::Promote(id) => Admin::PromoteMember { id: NodeId(id), force: false },
+            Action::Remove(id) => Admin::RemoveMember { id: NodeId(id), force: false },
+            Action::Checkpoint => Admin::Snapshot,
+        }
+    }
+}
+
+/// Runs an operator's action, with the same effect as the matching command.
+pub(super) async fn operate(
+    request: HttpRequest,
+    web: web::Data<Web>,
+    body: web::Payload,
+) -> HttpResponse {
+    let answer = run_action(&request, &web, body).await;
+    respond(&request, answer)
+}
+
+async fn run_action(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
+    let mut guest = web.guest(request.head()).await?;
+    let action = web.body(&guest, body.into_inner()).await?;
+    let action: Action = serde_json::from_slice(&action)
+        .map_err(|error| Failure::new(ErrorCode::BadRequest, error.to_string()))?;
+    let act = format!("{action:?}").to_lowercase();
+    let admin = Admin::from(action);
+    if admin != Admin::Snapshot {
+        web.confirm(&mut guest).await?;
+    }
+    let permit = guest.permit(&Op::Admin(admin.clone()));
+    guest.audit(&act, permit.as_ref().err());
+    let permit = permit?;
+    // Each node makes its own checkpoints.
+    if permit.is_forwarded() && admin != Admin::Snapshot {
+        web.shared.execute(Call::Admin(admin)).await.result?;
+    } else {
+        let what = Operation::from(admin);
+        let command = |reply| web.shared.raft.do_send(Command { what, reply });
+        web.ask(&permit, command).await?.result?;
+    }
+    Ok(HttpResponse::Ok().json(json!({"done": act})))
+}
+
+/// Forwards a command to the playground, if this node is part of one.
+pub(super) async fn act(
+    request: HttpRequest,
+    web: web::Data<Web>,
+    body: web::Payload,
+) -> HttpResponse {
+    let answer = forward_command(&request, &web, body).await;
+    respond(&request, answer)
+}
+
+async fn forward_command(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
+    let guest = web.guest(request.head()).await?;
+    let words = web.body(&guest, body.into_inner()).await?;
+    guest.permit(&Op::Admin(Admin::TransferLeadership { to: NodeId(0) }))?;
+    let none = || Failure::new(ErrorCode::NotFound, "this node is not part of a playground");
+    let playground = web.collector.playground().ok_or_else(none)?;
+    let reply = playground.send(&String::from_utf8_lossy(&words)).await?;
+    Ok(HttpResponse::Ok().json(reply))
+}

@@ -1,0 +1,236 @@
+//! Writes over HTTP: set, append, remove. Each may have a condition on its key.
+
+use actix_http::{Payload, RequestHead};
+use actix_web::http::header::{
+    ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_RANGE, CONTENT_TYPE, ETAG, HeaderValue,
+    IF_UNMODIFIED_SINCE,
+};
+use actix_web::{HttpRequest, HttpResponse, web};
+use bytes::Bytes;
+use quorate_actors::forward::Call;
+use quorate_actors::view::{levels, refusals};
+use quorate_core::kv::{Command, ReadOp, WriteOp, is_reused_id, require_leases};
+use quorate_core::wire::client::{Append, Delete, ErrorCode, Failure, Get, Op, Put, Success};
+use serde::Serialize;
+use serde_json::json;
+
+use super::body::no_body;
+use super::conditions::{Conditions, entry_tag};
+use super::params::{Params, bad_request, idempotency, key_of};
+use super::revisions::{Guarded, Revisions, unwrap};
+use super::{Answer, Permit, Web, respond};
+
+/// The query parameter that makes a write conditional.
+const IF_MOD_REVISION: &str = "if_mod_revision";
+
+/// The body of a put's response. It needs fewer allocations than `json!`.
+#[derive(Serialize)]
+struct Written {
+    index: u64,
+    revision: u64,
+}
+
+pub(super) async fn put(
+    request: HttpRequest,
+    web: web::Data<Web>,
+    body: web::Payload,
+) -> HttpResponse {
+    let answer = put_key(request.head(), &web, body.into_inner());
+    respond(&request, web.shared.metrics.measure("put", answer).await)
+}
+
+pub(super) async fn put_key(request: &RequestHead, web: &Web, body: Payload) -> Answer {
+    let guest = web.guest(request).await?;
+    let value = web.body(&guest, body).await?;
+    let params = Params::of(request, &[IF_MOD_REVISION, "lease", "ttl_ms"])?;
+    let key = key_of(request)?;
+    let lease = params.number("lease")?;
+    let ttl_ms = params.number("ttl_ms")?;
+    if lease.is_some() && ttl_ms.is_some() {
+        return Err(bad_request("`ttl_ms` makes a lease of its own: leave `lease` out"));
+    }
+    if let Some(refused) = encoded(request) {
+        return Ok(refused);
+    }
+    web.check_sizes(&key, value.len())?;
+    let mut put = Put { key: key.clone(), value, lease: lease.unwrap_or(0), ..Put::default() };
+    let permit = guest.permit(&Op::Put(put.clone()))?;
+    if let Some(ttl_ms) = ttl_ms {
+        put.lease = Box::pin(web.grant(&permit, request, ttl_ms)).await?;
+    }
+    let granted = ttl_ms.map(|_| put.lease);
+    let outcome = web.write(&permit, request, &params, &key, Op::Put(put)).await;
+    if let Some(lease) = granted.filter(|_| outcome.as_ref().is_err_and(is_reused_id)) {
+        Box::pin(web.revoke(&permit, lease)).await;
+    }
+    let outcome = outcome?;
+    if permit.is_forwarded() {
+        // The write is done, so a failure must not be reported. The tag then matches nothing.
+        drop(web.learn_store(&permit).await);
+    }
+    match outcome {
+        Guarded::Done(Success::Put { revision, index, .. }) => Ok(HttpResponse::Ok()
+            .insert_header((ETAG, entry_tag(web.store(), revision)))
+            .insert_header((CONTENT_TYPE, HeaderValue::from_static("application/json")))
+            .json(Written { index, revision })),
+        other => refused(request, &other),
+    }
+}
+
+pub(super) async fn post(
+    request: HttpRequest,
+    web: web::Data<Web>,
+    body: web::Payload,
+) -> HttpResponse {
+    let answer = post_key(request.head(), &web, body.into_inner());
+    respond(&request, web.shared.metrics.measure("append", answer).await)
+}
+
+pub(super) async fn post_key(request: &RequestHead, web: &Web, body: Payload) -> Answer {
+    let guest = web.guest(request).await?;
+    let value = web.body(&guest, body).await?;
+    let params = Params::of(request, &["op", IF_MOD_REVISION])?;
+    if params.text("op").as_deref() != Some("append") {
+        return Err(bad_request("POST needs ?op=append; use PUT to set a key"));
+    }
+    if let Some(refused) = encoded(request) {
+        return Ok(refused);
+    }
+    let key = key_of(request)?;
+    web.check_sizes(&key, value.len())?;
+    let op = Op::Append(Append { key: key.clone(), value });
+    let permit = guest.permit(&op)?;
+    match web.write(&permit, request, &params, &key, op).await? {
+        Guarded::Done(Success::Append { revision, index, length }) => Ok(HttpResponse::Ok()
+            .json(json!({"revision": revision, "index": index, "length": length}))),
+        other => refused(request, &other),
+    }
+}
+
+pub(super) async fn delete(
+    request: HttpRequest,
+    web: web::Data<Web>,
+    body: web::Payload,
+) -> HttpResponse {
+    let answer = delete_key(request.head(), &web, body.into_inner());
+    respond(&request, web.shared.metrics.measure("delete", answer).await)
+}
+
+pub(super) async fn delete_key(request: &RequestHead, web: &Web, body: Payload) -> Answer {
+    let guest = web.guest(request).await?;
+    no_body(body).await?;
+    let params = Params::of(request, &[IF_MOD_REVISION])?;
+    let key = key_of(request)?;
+    web.check_sizes(&key, 0)?;
+    let op = Op::Delete(Delete { key: key.clone(), return_previous: false });
+    let permit = guest.permit(&op)?;
+    match web.write(&permit, request, &params, &key, op).await? {
+        Guarded::Done(Success::Delete { revision, index, deleted, .. }) => Ok(HttpResponse::Ok()
+            .json(json!({"revision": revision, "index": index, "deleted": deleted}))),
+        other => refused(request, &other),
+    }
+}
+
+/// The response for a write that was not executed: either its condition was false, or another
+/// request had already used its `Idempotency-Key`.
+fn refused(request: &RequestHead, outcome: &Guarded) -> Answer {
+    let Guarded::Refused { revision, index, found } = outcome else {
+        let (session, id) = idempotency(request.headers())?;
+        return Err(bad_request(format!(
+            "`Idempotency-Key` {session}/{id} was another request's: this one was not executed, \
+             and needs a new ID"
+        )));
+    };
+    let text = format!("the key's mod_revision is {found}; nothing was changed");
+    Ok(HttpResponse::PreconditionFailed().json(json!({
+        "code": "condition_false", "message": text, "mod_revision": found,
+        "revision": revision, "index": index,
+    })))
+}
+
+/// Refuses a `Content-Encoding`. The value would be stored encoded and later served as if it were
+/// plain (RFC 9110 §12.5.3, §15.5.16).
+fn encoded(request: &RequestHead) -> Option<HttpResponse> {
+    let mut encodings = request.headers().get_all(CONTENT_ENCODING);
+    let coding = encodings.find(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"identity"))?;
+    let text = format!("`Content-Encoding` {coding:?} is not understood: send the value as it is");
+    Some(
+        HttpResponse::UnsupportedMediaType()
+            .insert_header((ACCEPT_ENCODING, "identity"))
+            .json(json!({"code": "unsupported", "message": text})),
+    )
+}
+
+impl Web {
+    /// Executes a write to `key` if the request's conditions hold.
+    async fn write(
+        &self,
+        permit: &Permit<'_>,
+        request: &RequestHead,
+        params: &Params,
+        key: &Bytes,
+        op: Op,
+    ) -> Result<Guarded, Failure> {
+        let conditions = Conditions::of(request.headers())?;
+        if conditions.name_tags() {
+            self.learn_store(permit).await?;
+        }
+        let revisions = self.revisions(request, params, &conditions)?;
+        if !permit.is_forwarded() {
+            self.shared.view.write_refusal().map_or(Ok(()), Err)?;
+        }
+        levels::too_new(&op, &self.shared.view).map_or(Ok(()), Err)?;
+        let (session, id) = idempotency(request.headers())?;
+        let Some(op) = WriteOp::from_op(&revisions.guard(key, op)) else {
+            return Err(Failure::new(ErrorCode::Internal, "not a write"));
+        };
+        require_leases(&op)?;
+        let value_bytes = self.shared.limits.value_bytes;
+        let command = Command::Write { session, id, acked: 0, value_bytes, op };
+        self.propose(permit, &command).await?.result.map(unwrap)
+    }
+
+    /// Catches up with the leader if this node does not know the store's number. After a restart,
+    /// a node can pass a write on before it has applied the entry with that number.
+    async fn learn_store(&self, permit: &Permit<'_>) -> Result<(), Failure> {
+        let view = &self.shared.view;
+        if view.store().is_known() {
+            return Ok(());
+        }
+        if !view.leads() && !permit.is_forwarded() {
+            return Err(refusals::not_leader(view));
+        }
+        // Boxed, so that the future of every other write stays small.
+        let read = Box::pin(self.shared.execute(Call::Read(ReadOp::Get(Get::default()))));
+        read.await.result.map(drop)
+    }
+
+    /// The revisions of the key at which the request allows the write.
+    fn revisions(
+        &self,
+        request: &RequestHead,
+        params: &Params,
+        conditions: &Conditions,
+    ) -> Result<Revisions, Failure> {
+        let headers = request.headers();
+        if headers.contains_key(CONTENT_RANGE) {
+            return Err(bad_request(
+                "a part of a value cannot be written: leave `Content-Range` out",
+            ));
+        }
+        if headers.contains_key(IF_UNMODIFIED_SINCE) {
+            let text = "entries have no dates: use `If-Match` or `if_mod_revision` instead of \
+                        `If-Unmodified-Since`";
+            return Err(bad_request(text));
+        }
+        let named = conditions.revisions(self.store());
+        let numbered = params.number(IF_MOD_REVISION)?;
+        let all = numbered.map_or(Revisions::any(), |revision| Revisions::only([revision]));
+        let revisions = all.and(named);
+        let most = self.shared.limits.txn_ops;
+        if revisions.len() as u64 > most {
+            return Err(bad_request(format!("a condition may name {most} tags at most")));
+        }
+        Ok(revisions)
+    }
+}

@@ -1,0 +1,26 @@
+//! Internal to Quorate: a node's listeners, and the protocols that they speak.
+//!
+//! Each protocol decodes a request, hands it to the [gateway](quorate_actors::gateway), and encodes
+//! the answer.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`run`] | runs a node: starts the actors and the listeners, and stops them in order |
+//! | `listen`, `routes` | pass each connection and request to its protocol |
+//! | `native` | gives each client's websocket a ClientSessionActor |
+//! | `http` | keys, sessions, backups, metrics and the web UI's requests over plain HTTP |
+//! | `etcd` | etcd's API, over gRPC and JSON |
+//! | `peers` | accepts the other nodes |
+//! | [`ui`] | what the web UI shows, and its page |
+//! | `accept`, `browsers` | the limits and TLS of connections; the guards against foreign pages |
+
+mod accept;
+mod browsers;
+mod etcd;
+mod http;
+mod listen;
+mod native;
+mod peers;
+mod routes;
+pub mod run;
+pub mod ui;

@@ -1,0 +1,205 @@
+//! Accepts client websockets. Each gets a ClientSessionActor, a reading task and a writing task.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use actix::prelude::*;
+use actix_web::http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue, USER_AGENT};
+use actix_web::{HttpRequest, HttpResponse, web};
+use bytes::{Bytes, BytesMut};
+use quorate_actors::client_session::ClientSessionActor;
+use quorate_actors::client_session::outbox::Outbox;
+use quorate_actors::client_session::socket::{self, Gate};
+use quorate_actors::gateway::Shared;
+use quorate_actors::messages::{Close, Frame};
+use quorate_actors::runtime::logging::Repeated;
+use quorate_actors::runtime::tasks;
+use quorate_actors::settings::Settings;
+use quorate_actors::sockets::guard::{Arriving, FrameLimit, guarded};
+use quorate_core::wire::client::{ErrorCode, Failure, Hello, Op, Relay, encode_request};
+use tokio::sync::mpsc;
+
+use crate::http;
+
+/// The longest reason that is logged: it may quote a header.
+const LOGGED_CHARS: usize = 400;
+
+/// The open client websockets.
+#[derive(Clone)]
+pub(crate) struct Clients {
+    shared: Shared,
+    settings: Arc<Settings>,
+    arriving: Arriving,
+    open: Arc<Mutex<Open>>,
+}
+
+#[derive(Default)]
+struct Open {
+    next: u64,
+    refusals: Repeated,
+    sessions: BTreeMap<u64, (Option<IpAddr>, Addr<ClientSessionActor>)>,
+}
+
+impl Clients {
+    pub(crate) fn new(shared: Shared, settings: Arc<Settings>, arriving: Arriving) -> Self {
+        Self { shared, settings, arriving, open: Arc::default() }
+    }
+
+    fn open(&self) -> MutexGuard<'_, Open> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Starts a connection's actor. The connection counts towards the limits until its slot drops.
+    fn add(
+        &self,
+        from: Option<IpAddr>,
+        start: impl FnOnce(u64) -> Addr<ClientSessionActor>,
+    ) -> (Rc<Slot>, Addr<ClientSessionActor>) {
+        let mut open = self.open();
+        open.next += 1;
+        let number = open.next;
+        let session = start(number);
+        open.sessions.insert(number, (from, session.clone()));
+        log::debug!("client: connection {number} from {from:?}");
+        (Rc::new(Slot { clients: self.clone(), number }), session)
+    }
+
+    /// The reason to refuse another connection from this address, if a limit is reached.
+    fn refusal(&self, from: Option<IpAddr>, settings: &Settings) -> Option<String> {
+        let open = self.open();
+        let total = open.sessions.len();
+        let most = settings.queues.connections;
+        if total >= most {
+            return Some(format!(
+                "{total} connections are open, the limit is {most} (limits.connections)"
+            ));
+        }
+        let here = open.sessions.values().filter(|(address, _)| *address == from).count();
+        let most = settings.queues.connections_per_address;
+        (here >= most).then(|| format!("{here} connections from your address, the limit is {most} (limits.connections_per_address)"))
+    }
+
+    /// Logs a refusal, at most once a minute for each address and reason.
+    pub(super) fn log_refusal(&self, request: &HttpRequest, why: &str) {
+        let from = request.peer_addr().map(|from| from.ip().to_string()).unwrap_or_default();
+        let why: String = why.chars().take(LOGGED_CHARS).collect();
+        // Counts and ports change from one refusal to the next.
+        let reason = why.replace(|character: char| character.is_ascii_digit(), "");
+        if self.open().refusals.is_due(&format!("{from} {reason}")) {
+            log::warn!("client: refused a request from {from}: {why}");
+        }
+    }
+
+    /// Closes all client websockets.
+    pub(crate) fn close_all(&self) {
+        for (_, session) in self.open().sessions.values() {
+            session.do_send(Close);
+        }
+    }
+}
+
+/// Counts a connection towards the limits. The socket's tasks hold the slot, because the socket and
+/// its buffers live as long as they do.
+struct Slot {
+    clients: Clients,
+    number: u64,
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.clients.open().sessions.remove(&self.number);
+    }
+}
+
+/// `GET /v1/session`, the clients' websocket.
+pub(super) async fn upgrade(
+    request: HttpRequest,
+    body: web::Payload,
+    clients: web::Data<Clients>,
+) -> Result<HttpResponse, actix_web::Error> {
+    if let Err(failure) = http::no_params(&request) {
+        return Ok(http::respond(&request, Err(failure)));
+    }
+    let settings = &clients.settings;
+    let from = request.peer_addr().map(|address| address.ip());
+    if let Some(why) = clients.refusal(from, settings) {
+        clients.log_refusal(&request, &why);
+        return Ok(http::overloaded(&why));
+    }
+    let most = client_message_bytes(settings);
+    let limit = FrameLimit::among(most, clients.arriving.clone());
+    let body = guarded(&request, body, limit.clone()).await?;
+    let (mut response, socket, stream) = match actix_ws::handle(&request, body) {
+        Ok(upgraded) => upgraded,
+        Err(error) => {
+            let text = format!("websockets are opened here, and POST makes a session: {error}");
+            let failure = Failure::new(ErrorCode::BadRequest, text);
+            return Ok(http::respond(&request, Err(failure)));
+        }
+    };
+    let stream = stream.max_frame_size(most).aggregate_continuations().max_continuation_size(most);
+    let (outgoing, out) = mpsc::unbounded_channel();
+    let (pongs, pong_queue) = mpsc::channel(socket::PONGS);
+    let gate = Gate::default();
+    let (slot, session) = clients.add(from, |number| {
+        tasks::start(ClientSessionActor::new(
+            number,
+            from,
+            clients.shared.clone(),
+            gate.clone(),
+            outgoing,
+        ))
+    });
+    if let Some(hello) = accept(request.headers(), response.headers_mut()) {
+        session.do_send(Frame(hello));
+    }
+    let outbox = Outbox::default();
+    let patience = settings.queues.client_patience;
+    let response = outbox.watch(response);
+    let reading = socket::read(stream, gate, limit, pongs, session.clone());
+    let writing = socket::write(socket, out, pong_queue, outbox, patience, session);
+    let held = Rc::clone(&slot);
+    tasks::spawn(async move { (reading.await, drop(held)) });
+    tasks::spawn(async move { (writing.await, drop(slot)) });
+    Ok(response)
+}
+
+/// A message may pack several requests, so it may be longer than one.
+fn client_message_bytes(settings: &Settings) -> usize {
+    usize::try_from(settings.limits.request_bytes).unwrap_or(usize::MAX / 8) * 4
+}
+
+static HEADER: HeaderName = HeaderName::from_static("quorate-hello");
+
+/// Turns a `hello` in the upgrade's headers into the connection's first message, and confirms it in
+/// the response. Without the confirmation, the client sends an ordinary `hello`.
+fn accept(request: &HeaderMap, response: &mut HeaderMap) -> Option<Bytes> {
+    response.insert(HEADER.clone(), HeaderValue::from_static("expected"));
+    let hello = parse(request)?;
+    response.insert(HEADER.clone(), HeaderValue::from_static("accepted"));
+    let mut message = BytesMut::new();
+    encode_request(&mut message, 0, &Op::Hello(hello), 0);
+    Some(message.freeze())
+}
+
+fn parse(headers: &HeaderMap) -> Option<Hello> {
+    let text = |name: &HeaderName| headers.get(name)?.to_str().ok();
+    let mut words = text(&HEADER)?.split(',').map(str::trim);
+    let session = match words.next()? {
+        "session" => None,
+        "sessionless" => Some(0),
+        _ => return None,
+    };
+    let client = text(&USER_AGENT).map(str::to_owned);
+    let mut hello = Hello { session, client, ..Hello::default() };
+    for word in words {
+        match word {
+            "relay" => hello.relay = Some(Relay::Always),
+            "token" => hello.token = Some(text(&AUTHORIZATION)?.strip_prefix("Bearer ")?.into()),
+            _ => return None,
+        }
+    }
+    Some(hello)
+}

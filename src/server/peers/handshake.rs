@@ -1,0 +1,114 @@
+//! The accepting side of the peers' handshake.
+
+use std::sync::PoisonError;
+
+use actix_ws::{AggregatedMessage, AggregatedMessageStream, Session};
+use bytes::Bytes;
+use futures_util::StreamExt;
+use quorate_actors::peer::handshake::{
+    Disk, judge_founder, judge_hello, judge_member as judge_disk, nonce, proof_holds, prove,
+    refused,
+};
+use quorate_core::wire::peer::{
+    Challenge, Handshake, PeerHello, Prover, Refused, RefusedWhy, decode_handshake,
+    encode_handshake,
+};
+use quorate_net::tls::certificate::judge_member;
+
+use super::Acceptor;
+use crate::accept::PeerCertificate;
+
+impl Acceptor {
+    pub(super) async fn shake_hands(
+        &self,
+        shown: Option<&PeerCertificate>,
+        is_empty: bool,
+        session: &mut Session,
+        stream: &mut AggregatedMessageStream,
+    ) -> Result<PeerHello, Refused> {
+        let Handshake::Hello(hello) = hear(stream).await? else {
+            return Err(refused(RefusedWhy::Malformed, "the handshake begins with Hello".into()));
+        };
+        judge_hello(&self.settings, &hello).inspect_err(|refused| {
+            // An unlisted node does not indicate a second cluster, nor does an empty one, which
+            // exits.
+            let is_listed = self.settings.configured.contains_key(&hello.from);
+            if is_listed && !is_empty && hello.cluster == self.settings.cluster {
+                self.view.conflicts.refused(hello.from, refused.why);
+            }
+        })?;
+        if let Some(PeerCertificate(certificate)) = shown {
+            judge_member(certificate, &hello.cluster, hello.from.0)
+                .map_err(|why| refused(RefusedWhy::Node, format!("node {}: {why}", hello.from)))?;
+        }
+        let challenge = self.challenge(&hello);
+        say(session, &Handshake::Challenge(challenge.clone())).await?;
+        let Handshake::Proof(proof) = hear(stream).await? else {
+            return Err(refused(RefusedWhy::Malformed, "a proof was expected".into()));
+        };
+        self.judge_proof(&hello, &challenge, &proof)?;
+        self.judge_disk(&hello)?;
+        if is_empty {
+            judge_founder(&self.view.membership().1, hello.from)?;
+        }
+        say(session, &Handshake::Welcome).await?;
+        Ok(hello)
+    }
+
+    fn challenge(&self, hello: &PeerHello) -> Challenge {
+        let settings = &self.settings;
+        let election_timeout_ms =
+            quorate_actors::runtime::clock::millis(settings.raft.election_timeout);
+        let nonce = nonce();
+        let added = self.view.added();
+        let incarnation = settings.incarnation;
+        let proof = Bytes::new();
+        let mut challenge = Challenge { incarnation, added, election_timeout_ms, nonce, proof };
+        challenge.proof = prove(settings.secret.as_deref(), Prover::Acceptor, hello, &challenge);
+        challenge
+    }
+
+    fn judge_proof(
+        &self,
+        hello: &PeerHello,
+        challenge: &Challenge,
+        proof: &[u8],
+    ) -> Result<(), Refused> {
+        let secret = self.settings.secret.as_deref();
+        let expected = prove(secret, Prover::Dialler, hello, challenge);
+        if proof_holds(&expected, proof) {
+            return Ok(());
+        }
+        let text = format!(
+            "node {} does not prove the shared secret: cluster.secret_file must be the same everywhere",
+            hello.from
+        );
+        Err(refused(RefusedWhy::Secret, text))
+    }
+
+    pub(super) fn judge_disk(&self, hello: &PeerHello) -> Result<(), Refused> {
+        let (standing, membership) = self.view.membership();
+        let mut known = self.incarnations.lock().unwrap_or_else(PoisonError::into_inner);
+        judge_disk(&mut *known, standing, &membership, Disk::of(hello))
+    }
+}
+
+async fn say(session: &mut Session, message: &Handshake) -> Result<(), Refused> {
+    let sent = session.binary(encode_handshake(message)).await;
+    sent.map_err(|closed| refused(RefusedWhy::Malformed, closed.to_string()))
+}
+
+async fn hear(stream: &mut AggregatedMessageStream) -> Result<Handshake, Refused> {
+    let malformed = |what: String| refused(RefusedWhy::Malformed, what);
+    loop {
+        match stream.next().await {
+            Some(Ok(AggregatedMessage::Binary(bytes))) => {
+                return decode_handshake(&bytes).map_err(malformed);
+            }
+            Some(Ok(AggregatedMessage::Ping(_) | AggregatedMessage::Pong(_))) => {}
+            Some(Ok(_)) => return Err(malformed("not a handshake".to_owned())),
+            Some(Err(error)) => return Err(malformed(error.to_string())),
+            None => return Err(malformed("closed during the handshake".to_owned())),
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! The accepting side of a peer connection. One task for each connection authenticates the peer,
+//! then forwards its messages to RaftActor.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use actix::Addr;
+use actix_web::http::header::{HeaderName, HeaderValue};
+use actix_web::{HttpRequest, HttpResponse, Route, web};
+use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, CloseReason, Session};
+use futures_util::StreamExt;
+use quorate_actors::forward;
+use quorate_actors::messages::{BytesArrived, Introduced, Received, Silenced};
+use quorate_actors::peer::complaints::plain_end;
+use quorate_actors::peer::link::LONGEST_HANDSHAKE;
+use quorate_actors::raft::RaftActor;
+use quorate_actors::runtime::logging::Repeated;
+use quorate_actors::runtime::tasks;
+use quorate_actors::settings::{Settings, peer_frame_bytes};
+use quorate_actors::snapshot::SnapshotActor;
+use quorate_actors::sockets::guard::{FrameLimit, guarded};
+use quorate_actors::view::{View, first_start, levels};
+use quorate_core::store::Incarnations;
+use quorate_core::types::{Moment, NodeId};
+use quorate_core::wire::peer::{
+    HANDSHAKE_BYTES, Handshake, PeerHello, decode_messages, encode_handshake,
+};
+
+use crate::accept::PeerCertificate;
+use crate::ui::Reporter;
+
+mod handshake;
+mod snapshots;
+
+/// The context shared by all incoming peer connections.
+#[derive(Clone)]
+pub(crate) struct Acceptor {
+    /// The node's settings.
+    pub settings: Arc<Settings>,
+    /// Provides the current membership.
+    pub view: Arc<View>,
+    /// The recorded identities of the peers' disks.
+    pub incarnations: Arc<Mutex<dyn Incarnations>>,
+    /// Receives Raft messages.
+    pub raft: Addr<RaftActor>,
+    /// Receives snapshots.
+    pub snapshots: Addr<SnapshotActor>,
+    /// Reports this node's state for the web UI.
+    pub reporter: Reporter,
+    /// The recently logged refusals.
+    pub complained: Arc<Mutex<Repeated>>,
+}
+
+/// How often to check that a silent peer is still a member.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The interval during a first start, so that the peer's disk is recorded as soon as it is over.
+const FIRST_START_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The kind of traffic that a connection carries.
+#[derive(Clone, Copy)]
+pub(super) enum Lane {
+    Raft,
+    Snapshot,
+    Picture,
+    Forward,
+}
+
+/// The websocket route for one kind of peer traffic.
+pub(super) fn lane(lane: Lane) -> Route {
+    let upgrade = move |request, body, acceptor: web::Data<Acceptor>| async move {
+        open(request, body, &acceptor, lane).await
+    };
+    web::get().to(upgrade)
+}
+
+async fn open(
+    request: HttpRequest,
+    body: web::Payload,
+    acceptor: &Acceptor,
+    lane: Lane,
+) -> Result<HttpResponse, actix_web::Error> {
+    let limit = FrameLimit::new(HANDSHAKE_BYTES);
+    let body = guarded(&request, body, limit.clone()).await?;
+    let (mut response, session, stream) = actix_ws::handle(&request, body)?;
+    let name = HeaderName::from_static(levels::HEADER);
+    let level = request.headers().get(&name).cloned();
+    response.headers_mut().insert(name, levels::LEVEL.into());
+    let most = peer_frame_bytes(&acceptor.settings);
+    let stream = stream.max_frame_size(most).aggregate_continuations().max_continuation_size(most);
+    let from = request.peer_addr().map(|address| address.to_string()).unwrap_or_default();
+    let is_empty = request.headers().contains_key(first_start::HEADER);
+    let shown = request.conn_data::<PeerCertificate>().cloned();
+    let from = From { address: from, level, shown, is_empty };
+    tasks::spawn(serve(acceptor.clone(), session, stream, limit, from, lane));
+    Ok(response)
+}
+
+/// The facts known about a peer before its handshake.
+struct From {
+    address: String,
+    level: Option<HeaderValue>,
+    shown: Option<PeerCertificate>,
+    /// Whether the peer declares that this is its first start.
+    is_empty: bool,
+}
+
+async fn serve(
+    acceptor: Acceptor,
+    mut session: Session,
+    mut stream: AggregatedMessageStream,
+    limit: FrameLimit,
+    From { address, level, shown, is_empty }: From,
+    lane: Lane,
+) {
+    let shaking = acceptor.shake_hands(shown.as_ref(), is_empty, &mut session, &mut stream);
+    let hello = match tokio::time::timeout(LONGEST_HANDSHAKE, shaking).await {
+        Ok(Ok(hello)) => hello,
+        Ok(Err(refusal)) => {
+            acceptor.complain(&address, &refusal.reason);
+            let bytes = encode_handshake(&Handshake::Refused(refusal));
+            drop(session.binary(bytes).await);
+            drop(session.close(Some(CloseCode::Policy.into())).await);
+            return;
+        }
+        Err(_) => return drop(session.close(Some(CloseCode::Policy.into())).await),
+    };
+    limit.set(peer_frame_bytes(&acceptor.settings));
+    let peer = hello.from;
+    acceptor.view.levels.learn(peer, level.as_ref().map(HeaderValue::as_bytes));
+    let ended = match lane {
+        Lane::Raft => {
+            log::info!("peer: node {peer} connected from {address}");
+            acceptor.raft.do_send(Introduced { peer, address: hello.address.clone() });
+            let returning = acceptor.view.return_paths.serve(peer, session.clone());
+            let ended = tokio::select! {
+                biased;
+                ended = acceptor.receive(&hello, &mut session, &mut stream, &limit) => ended,
+                () = returning => "connection lost".to_owned(),
+            };
+            acceptor.raft.do_send(Silenced { peer });
+            ended
+        }
+        Lane::Snapshot if acceptor.view.first_start.is_closed() => {
+            "not ready for a snapshot".to_owned()
+        }
+        Lane::Snapshot => {
+            snapshots::receive(peer, &acceptor.snapshots, &mut session, &mut stream).await
+        }
+        Lane::Forward => {
+            let is_member = || acceptor.judge_disk(&hello).is_ok();
+            forward::lane::serve(
+                &acceptor.reporter.shared,
+                peer,
+                &mut session,
+                &mut stream,
+                is_member,
+            )
+            .await
+        }
+        Lane::Picture => acceptor.reporter.answer_peer(&mut session, &mut stream).await,
+    };
+    let ended = limit.exceeded().map_or(ended, |bytes| format!("a frame of {bytes} bytes"));
+    log::info!("peer: node {peer} disconnected: {}", plain_end(&ended));
+    let reason = CloseReason { code: CloseCode::Normal, description: Some(ended) };
+    drop(session.close(Some(reason)).await);
+}
+
+impl Acceptor {
+    /// Forwards Raft messages until the connection closes. Returns the reason.
+    async fn receive(
+        &self,
+        hello: &PeerHello,
+        session: &mut Session,
+        stream: &mut AggregatedMessageStream,
+        limit: &FrameLimit,
+    ) -> String {
+        let peer = hello.from;
+        let gate = &self.view.first_start;
+        // Check the disk again: it was not recorded if the gate was closed during the handshake.
+        let mut judged = None;
+        let mut reported = Moment(0);
+        loop {
+            let pause = if judged.is_none() { FIRST_START_POLL_INTERVAL } else { POLL_INTERVAL };
+            let message = std::future::poll_fn(|context| {
+                let before = limit.partial_chunks();
+                let polled = stream.poll_next_unpin(context);
+                if limit.partial_chunks() != before && judged.is_some() {
+                    self.report_bytes(peer, &mut reported);
+                }
+                polled
+            });
+            let next = tokio::time::timeout(pause, message).await;
+            if gate.is_closed()
+                && let Ok(Some(Ok(AggregatedMessage::Binary(frame)))) = &next
+            {
+                gate.overheard(self.view.clock.now(), &decode_messages(frame).unwrap_or_default());
+            }
+            // Disconnect a removed peer, even a silent one; it learns why when it dials again. Its
+            // messages must be ignored, because its id may have been added again since.
+            let changed = (!gate.is_closed()).then(|| self.view.members_changed());
+            if changed != judged && self.judge_disk(hello).is_err() {
+                return "it was removed, or came back with another disk".to_owned();
+            }
+            judged = changed;
+            let Ok(next) = next else { continue };
+            let Some(message) = next else { return "connection lost".to_owned() };
+            match message {
+                Ok(AggregatedMessage::Binary(frame)) => match decode_messages(&frame) {
+                    // Raft resends dropped messages.
+                    Ok(_) if gate.is_closed() => {}
+                    Ok(messages) => self.raft.do_send(Received { from: peer, messages }),
+                    Err(error) => return format!("a frame that does not decode: {error}"),
+                },
+                Ok(AggregatedMessage::Ping(bytes)) => drop(session.pong(&bytes).await),
+                Ok(AggregatedMessage::Pong(_)) => {}
+                Ok(AggregatedMessage::Text(_)) => return "a text frame".to_owned(),
+                Ok(AggregatedMessage::Close(_)) => return "closed".to_owned(),
+                Err(error) => return error.to_string(),
+            }
+        }
+    }
+
+    /// Reports that a part of a message has arrived, at most twice per heartbeat interval.
+    fn report_bytes(&self, peer: NodeId, reported: &mut Moment) {
+        let now = self.view.clock.now();
+        if now.since(*reported) >= self.settings.raft.heartbeat / 2 {
+            *reported = now;
+            self.raft.do_send(BytesArrived(peer));
+        }
+    }
+
+    /// Logs a refusal, at most once a minute for each host and reason.
+    fn complain(&self, address: &str, reason: &str) {
+        let mut said = self.complained.lock().unwrap_or_else(PoisonError::into_inner);
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        if said.is_due(&format!("{host} {reason}")) {
+            log::warn!("peer: refused a connection from {address}: {reason}");
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! The routes of the client and the peer address, and the guards in front of them.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use actix_web::body::BoxBody;
+use actix_web::dev::{AppService, HttpServiceFactory, ServiceRequest, ServiceResponse};
+use actix_web::http::ConnectionType;
+use actix_web::http::header::ORIGIN;
+use actix_web::middleware::{Next, from_fn};
+use actix_web::{Error, HttpResponse, web};
+use quorate_actors::lifecycle::Actors;
+use quorate_actors::settings::Settings;
+use quorate_actors::sockets::guard::Arriving;
+use quorate_core::wire::forward::FORWARD_PATH;
+use quorate_core::wire::peer::{PICTURE_PATH, RAFT_PATH, SNAPSHOT_PATH};
+
+use crate::accept::Counted;
+use crate::browsers;
+use crate::browsers::origin::{self, client_addresses};
+use crate::etcd::{Api, json};
+use crate::http::{self, Web, overloaded};
+use crate::native::{self, Clients};
+use crate::peers::{self, Acceptor, Lane};
+use crate::ui::{Collector, Reporter};
+
+/// The state that the server's handlers need.
+#[derive(Clone)]
+pub(crate) struct Parts {
+    /// The node's settings.
+    pub settings: Arc<Settings>,
+    /// The node's actors.
+    pub actors: Actors,
+    /// The context for peer connections.
+    pub acceptor: Acceptor,
+    /// Collects the nodes' reports for the web UI.
+    pub collector: Collector,
+    /// The connections of clients.
+    pub clients: Clients,
+    /// The shared limit on partly received client messages.
+    pub arriving: Arriving,
+}
+
+impl Parts {
+    pub(crate) fn of(actors: Actors) -> Self {
+        let Actors { shared, dialler, raft, snapshots, .. } = actors.clone();
+        let settings = Arc::clone(&dialler.settings);
+        let reporter = Reporter { shared: shared.clone(), process: settings.process };
+        let arriving = Arriving::new(settings.queues.arriving_bytes);
+        Self {
+            collector: Collector::new(reporter.clone(), dialler.clone()),
+            clients: Clients::new(shared, Arc::clone(&settings), arriving.clone()),
+            acceptor: Acceptor {
+                reporter,
+                settings: dialler.settings,
+                view: dialler.view,
+                incarnations: dialler.incarnations,
+                raft,
+                snapshots,
+                complained: Arc::default(),
+            },
+            settings,
+            actors,
+            arriving,
+        }
+    }
+}
+
+/// The routes of one listener. No spelling of a path can reach the other listener's routes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Routes {
+    /// Whether peers are served here, or clients.
+    pub for_peers: bool,
+    /// Whether the routes for keys are served.
+    pub keys: bool,
+    /// Whether the web UI is served.
+    pub page: bool,
+    /// Whether etcd's API is served.
+    pub etcd: bool,
+}
+
+/// The answer to a client that was given a node's peer address.
+async fn not_for_clients() -> actix_web::HttpResponse {
+    let message = "this is a peer address, where nodes talk to each other: use the client address";
+    actix_web::HttpResponse::NotFound()
+        .json(serde_json::json!({"code": "not_found", "message": message}))
+}
+
+impl HttpServiceFactory for Routes {
+    fn register(self, config: &mut AppService) {
+        if self.for_peers {
+            let peers = web::scope("")
+                .route(RAFT_PATH, peers::lane(Lane::Raft))
+                .route(SNAPSHOT_PATH, peers::lane(Lane::Snapshot))
+                .route(PICTURE_PATH, peers::lane(Lane::Picture))
+                .route(FORWARD_PATH, peers::lane(Lane::Forward))
+                .default_service(web::to(not_for_clients));
+            return peers.wrap(from_fn(no_pages)).register(config);
+        }
+        for resource in http::health() {
+            resource.wrap(from_fn(by_any_name)).wrap(from_fn(above_limit)).register(config);
+        }
+        http::node_status()
+            .wrap(from_fn(by_known_name))
+            .wrap(from_fn(above_limit))
+            .register(config);
+        if self.page {
+            http::ui::front_page().wrap(from_fn(admitted)).register(config);
+        }
+        if self.etcd {
+            for resource in json::probes() {
+                resource.wrap(from_fn(by_any_name)).wrap(from_fn(above_limit)).register(config);
+            }
+            json::calls().wrap(from_fn(by_any_name)).wrap(from_fn(within_limit)).register(config);
+            json::other_versions().wrap(from_fn(admitted)).register(config);
+        }
+        let others = http::others(self.keys, self.page, web::get().to(native::upgrade));
+        others.wrap(from_fn(admitted)).register(config);
+    }
+}
+
+/// Registers the handlers' shared state.
+pub(crate) fn configure(config: &mut web::ServiceConfig, parts: &Parts, web: Web, api: Rc<Api>) {
+    config
+        .app_data(web::Data::new(api))
+        .app_data(web::Data::new(parts.acceptor.clone()))
+        .app_data(web::Data::new(web))
+        .app_data(web::Data::new(parts.clients.clone()))
+        .app_data(web::Data::new(parts.clone()));
+}
+
+/// Refuses requests from web pages on the peer address.
+async fn no_pages(request: ServiceRequest, next: Next<BoxBody>) -> Result<ServiceResponse, Error> {
+    if request.headers().contains_key(ORIGIN) {
+        return Ok(request.into_response(origin::forbidden("peers are not web pages")));
+    }
+    next.call(request).await
+}
+
+/// Answers on a connection over the limit, then closes it to make room for the next health check.
+async fn above_limit(
+    request: ServiceRequest,
+    next: Next<BoxBody>,
+) -> Result<ServiceResponse, Error> {
+    let is_surplus = request.conn_data::<Counted>().and_then(Counted::surplus).is_some();
+    let mut answer = next.call(request).await?;
+    if is_surplus {
+        answer.response_mut().head_mut().set_connection_type(ConnectionType::Close);
+    }
+    Ok(answer)
+}
+
+/// Middleware for the status route: refuses requests from foreign web pages.
+async fn by_known_name(
+    parts: web::Data<Parts>,
+    request: ServiceRequest,
+    next: Next<BoxBody>,
+) -> Result<ServiceResponse, Error> {
+    match origin_refusal(&parts, &request, true) {
+        Some(refused) => Ok(request.into_response(refused)),
+        None => browsers::answered(request, next).await,
+    }
+}
+
+/// Middleware for the other routes: enforces the connection limit and refuses foreign web pages.
+/// [`http::Shortcut`] must give back every request that this refuses.
+async fn admitted(
+    parts: web::Data<Parts>,
+    request: ServiceRequest,
+    next: Next<BoxBody>,
+) -> Result<ServiceResponse, Error> {
+    let surplus = surplus(&parts, &request);
+    let refused =
+        surplus.map(|why| overloaded(&why)).or_else(|| origin_refusal(&parts, &request, false));
+    match refused {
+        Some(refused) => Ok(request.into_response(refused)),
+        None => browsers::answered(request, next).await,
+    }
+}
+
+/// Middleware for health checks, metrics and etcd's paths, whose clients come by the names of
+/// services. Only POSTs and websockets reach data here, and a browser sends `Origin` with those, so
+/// a request without it may name any host, unless it looks like a browser's.
+async fn by_any_name(
+    parts: web::Data<Parts>,
+    request: ServiceRequest,
+    next: Next<BoxBody>,
+) -> Result<ServiceResponse, Error> {
+    if (request.headers().contains_key(ORIGIN) || browsers::is_browser(request.headers()))
+        && let Some(refused) = origin_refusal(&parts, &request, false)
+    {
+        return Ok(request.into_response(refused));
+    }
+    browsers::answered(request, next).await
+}
+
+/// Middleware for etcd's calls: enforces the connection limit.
+async fn within_limit(
+    parts: web::Data<Parts>,
+    request: ServiceRequest,
+    next: Next<BoxBody>,
+) -> Result<ServiceResponse, Error> {
+    match surplus(&parts, &request) {
+        Some(why) => Ok(request.into_response(json::overloaded(&why))),
+        None => next.call(request).await,
+    }
+}
+
+/// Logs and returns the reason if the request's connection is over the limit.
+fn surplus(parts: &Parts, request: &ServiceRequest) -> Option<String> {
+    let surplus = request.conn_data::<Counted>().and_then(Counted::surplus);
+    surplus.inspect(|why| parts.clients.log_refusal(request.request(), why))
+}
+
+fn origin_refusal(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<HttpResponse> {
+    let clients = || client_addresses(&parts.actors.shared.view);
+    let uri = request.uri();
+    let headers = request.headers();
+    let web = &parts.settings.web;
+    let why = origin::refusal(uri, headers, web, nameless, clients);
+    let why = why.inspect(|why| parts.clients.log_refusal(request.request(), why));
+    why.map(|why| origin::forbidden(&why))
+}

@@ -1,0 +1,185 @@
+//! Runs a node: starts its actors and its listeners, and stops them in order.
+
+use std::future::Future;
+use std::io;
+use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
+use std::pin::pin;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use actix_web::dev::ServerHandle;
+use quorate_actors::lifecycle::{self, Start};
+use quorate_actors::runtime::fatal::{Fate, guard, park_if_halted};
+use quorate_actors::view::first_start::FirstStart;
+use quorate_core::wire::client::Failure;
+use socket2::{Domain, Socket, Type};
+use tokio::time::timeout;
+
+use crate::routes::Parts;
+
+/// The reason that a node failed to start or to keep serving.
+#[derive(Debug, thiserror::Error)]
+pub enum NodeError {
+    /// An address cannot be listened on.
+    #[error("cannot listen on {address} ({what}): {error}")]
+    Bind {
+        /// The key in config.toml.
+        what: &'static str,
+        /// The address.
+        address: String,
+        /// The operating system's error.
+        error: io::Error,
+    },
+    /// The server ended by itself.
+    #[error("the server ended: {0}")]
+    Server(io::Error),
+}
+
+/// Runs a node until `stop` completes. It then answers or fails the requests in flight, syncs the
+/// log and closes the connections; [`Fate::join_threads`] ends the rest. Call it inside an actix
+/// system, on the thread of [`Fate::begin`]. Pass `first_start` for a node without data, which must
+/// ask the others before it takes part. `probe` must be new.
+///
+/// # Errors
+/// If the server fails. After a disk error or a panic in an actor, it never returns.
+///
+/// # Panics
+/// If the thread has no [`Fate`].
+pub async fn run(
+    start: Start,
+    first_start: Option<FirstStart>,
+    Listeners { clients, peers }: Listeners,
+    probe: &Probe,
+    stop: impl Future<Output = ()>,
+) -> Result<(), NodeError> {
+    let settings = Arc::new(start.settings.clone());
+    let starting = Arc::new(Mutex::new(Some((start, first_start))));
+    let running = Arc::clone(&probe.0);
+    let for_workers = Arc::clone(&running);
+    let fate = Fate::current();
+    let factory = move || {
+        fate.adopt_worker();
+        let start_actors = || {
+            let start = starting.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let (start, first_start) = start.expect("the one worker starts the actors once");
+            Parts::of(lifecycle::start(start, first_start))
+        };
+        for_workers.get_or_init(|| guard(start_actors)).clone()
+    };
+    let server =
+        crate::listen::server(clients, peers, &settings, factory).map_err(NodeError::Server)?;
+    let handle = server.handle();
+    Fate::current().close_on_halt(handle.clone());
+    log::info!(
+        "node: node {} serves clients at {} and peers at {}",
+        settings.id,
+        settings.client_address,
+        settings.peer_address
+    );
+    let stopping = async {
+        stop.await;
+        end(&running, &handle, settings.close_wait).await;
+    };
+    // The server is not guarded, because it must close the listeners of a node that has halted.
+    let ended = tokio::select! {
+        // Its first poll starts the actors.
+        biased;
+        ended = server => ended.map_err(NodeError::Server),
+        () = stopping => Ok(()),
+    };
+    park_if_halted();
+    log::info!("node: stopped");
+    ended
+}
+
+async fn end(running: &OnceLock<Parts>, server: &ServerHandle, close_wait: Duration) {
+    log::info!("node: stopping");
+    if let Some(parts) = running.get() {
+        parts.actors.stop().await;
+        parts.clients.close_all();
+    }
+    let mut stopped = pin!(server.stop(true));
+    if timeout(close_wait, &mut stopped).await.is_err() {
+        Fate::current().stop_worker();
+        stopped.await;
+    }
+}
+
+/// The sockets on which a node accepts connections.
+#[derive(Debug)]
+pub struct Listeners {
+    /// For clients.
+    pub clients: TcpListener,
+    /// For the other nodes.
+    pub peers: TcpListener,
+}
+
+impl Listeners {
+    /// Listens on both addresses. With port 0, the system chooses a free port.
+    ///
+    /// # Errors
+    /// If an address is in use, or does not belong to this machine.
+    pub fn bind(client: &str, peer: &str) -> Result<Self, NodeError> {
+        Ok(Self { clients: listen("node.client", client)?, peers: listen("node.peer", peer)? })
+    }
+}
+
+fn listen(what: &'static str, address: &str) -> Result<TcpListener, NodeError> {
+    let failed = |error| NodeError::Bind { what, address: address.to_owned(), error };
+    let mut last = io::Error::other("the name has no address");
+    for address in address.to_socket_addrs().map_err(failed)? {
+        match bind(address) {
+            Ok(listener) => return Ok(listener),
+            Err(error) => last = error,
+        }
+    }
+    Err(failed(last))
+}
+
+/// Binds so that a node can be started again at once, while old connections still linger.
+fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(1_024)?;
+    Ok(socket.into())
+}
+
+/// A handle to the node that [`run`] starts.
+#[derive(Clone, Default)]
+pub struct Probe(Arc<OnceLock<Parts>>);
+
+/// The state of a node whose Raft loop has just answered.
+#[derive(Debug)]
+pub struct Alive {
+    /// Why the node is not ready, as `/readyz` reports it.
+    pub not_ready: Option<String>,
+    /// Whether the node leads.
+    pub leads: bool,
+    /// Whether the node knows a leader.
+    pub has_leader: bool,
+}
+
+impl Probe {
+    /// Waits for an answer from the Raft loop, so it never returns while that loop is stuck.
+    /// Returns `None` if the actors are not running.
+    pub async fn check(&self) -> Option<Alive> {
+        let actors = &self.0.get()?.actors;
+        let view = &actors.shared.view;
+        actors.are_running().await.then(|| Alive {
+            not_ready: view.not_ready(),
+            leads: view.leads(),
+            has_leader: view.leader().is_some(),
+        })
+    }
+
+    /// Gives the cluster this node's addresses, if it has others on record.
+    ///
+    /// # Errors
+    /// If the cluster refuses the change, or cannot commit it.
+    pub async fn record_addresses(&self) -> Result<(), Failure> {
+        let Some(parts) = self.0.get() else { return Ok(()) };
+        parts.actors.record_addresses().await
+    }
+}

@@ -1,0 +1,200 @@
+//! The header of the page: the cluster's health as this node sees it.
+
+use std::collections::BTreeMap;
+
+use quorate_actors::runtime::clock::millis;
+use quorate_actors::view::View;
+use quorate_core::health::{Condition, Health, Verdict, assess, election_timeout, names, quorum};
+use quorate_core::types::NodeId;
+use quorate_core::wire::client::{LOW_SPACE, Status};
+use serde_json::{Value, json};
+
+use super::collector::NodeState;
+use super::pace::{has_alarm, has_contact};
+use super::signs;
+
+pub(super) type Nodes = BTreeMap<NodeId, NodeState>;
+
+/// A shorter gap between writes is not shown.
+const STALL_MS: u64 = 1_000;
+/// An election that takes this long needs attention.
+const LONG_ELECTION_MS: u64 = 5_000;
+
+/// Adds the verdict, the alarms and each node's signs to the state that the page gets.
+pub(super) fn add_health(scene: &mut Value, states: &Nodes, view: &View) {
+    let reports = reports(states, view);
+    let health = assess(&reports.iter().collect::<Vec<_>>());
+    let sight = Sight { states, health, own: view.node() };
+    let current = states.values().filter_map(NodeState::current);
+    let alarms: Vec<String> = current.flat_map(signs::warnings).collect();
+    let crown = sight.leader().map(|leader| NodeId(leader.node));
+    scene["health"] = sight.headline(view);
+    scene["alarms"] = json!(alarms);
+    scene["stalled"] = json!(sight.stalled_ms().map(signs::rounded));
+    scene["missing"] = json!(sight.is_in_minority().then(|| sight.missing()));
+    for id in states.keys() {
+        signs::add(&mut scene["nodes"][id.to_string()], *id, states, crown);
+    }
+}
+
+fn reports(states: &Nodes, view: &View) -> Vec<Status> {
+    let current = states.values().filter_map(NodeState::current);
+    let mut reports: Vec<Status> = current.map(|report| report.status.clone()).collect();
+    // Older versions do not report the members.
+    for report in reports.iter_mut().filter(|report| report.members.is_empty()) {
+        report.members = view.members();
+    }
+    for report in &mut reports {
+        mark_unheard(report, states);
+    }
+    reports
+}
+
+/// A leader gives its followers time before it reports them as lost, most of all after an election.
+/// One that answers neither the leader nor this node must not be shown as answering meanwhile.
+fn mark_unheard(leader: &mut Status, states: &Nodes) {
+    let timeout = millis(election_timeout(leader));
+    for peer in &mut leader.peers {
+        let answers = states.get(&NodeId(peer.id)).and_then(NodeState::current).is_some();
+        let has_replied = peer.match_index > 0 || peer.state.starts_with("snapshot");
+        peer.connected &= answers || (has_replied && peer.last_contact_ms < timeout);
+    }
+}
+
+/// Whether a connection failed as it does when nothing listens. A proxy in front of a stopped node
+/// accepts the connection and closes it at once.
+fn is_refusal(why: &str) -> bool {
+    let signs = ["connection refused", "connection reset", "handshake not finished", "broken pipe"];
+    signs.iter().any(|sign| why.to_lowercase().contains(sign))
+}
+
+/// What one node can see of the cluster.
+struct Sight<'a> {
+    states: &'a Nodes,
+    health: Health,
+    own: NodeId,
+}
+
+impl Sight<'_> {
+    fn status(&self, id: NodeId) -> Option<&Status> {
+        Some(&self.states.get(&id)?.current()?.status)
+    }
+
+    /// The voters that were asked and do not answer.
+    fn missing(&self) -> Vec<NodeId> {
+        let voters = self.health.members.iter().filter(|it| it.votes).map(|it| it.member.id);
+        voters.filter(|id| self.states.contains_key(id) && self.status(*id).is_none()).collect()
+    }
+
+    /// Whether the nodes in sight are too few to speak for the cluster.
+    fn is_in_minority(&self) -> bool {
+        let missing = self.missing().len();
+        let are_few = self.health.voters - missing < quorum(self.health.voters);
+        let leads = |status: &Status| status.role == "leader" && has_contact(status);
+        let is_led = self.health.verdict != Verdict::Stalled
+            && self.health.leader.is_some_and(|id| self.status(id).is_none_or(leads));
+        missing > 0 && (self.health.verdict == Verdict::NoQuorum || (are_few && !is_led))
+    }
+
+    /// Nodes count as down only if they refuse connections. Silent nodes may have a quorum of
+    /// their own.
+    fn are_missing_down(&self) -> bool {
+        let why = |id| self.states.get(id).and_then(|state| state.away.as_deref());
+        self.missing().iter().all(|id| why(id).is_some_and(is_refusal))
+    }
+
+    /// The leader of the highest term, if it answers and has not lost its quorum.
+    fn leader(&self) -> Option<&Status> {
+        let leader = self.status(self.health.leader?)?;
+        (leader.role == "leader" && !self.is_in_minority()).then_some(leader)
+    }
+
+    /// How long writes have been stopped. An idle cluster is not stalled, and neither is one that
+    /// may be writing out of sight.
+    fn stalled_ms(&self) -> Option<u64> {
+        let is_stopped = match self.leader() {
+            Some(leader) => !self.states.get(&NodeId(leader.node))?.pace.is_progressing(),
+            None if self.is_in_minority() => self.are_missing_down(),
+            None => self.health.verdict == Verdict::NoLeader,
+        };
+        let shortest = self.states.values().filter_map(|it| it.pace.stalled_ms()).min()?;
+        (is_stopped && shortest >= STALL_MS).then_some(shortest)
+    }
+
+    /// Returns the verdict, its severity and an explanation.
+    fn headline(&self, view: &View) -> Value {
+        let own = self.own;
+        let members = view.members();
+        let is_asking = members.iter().any(|member| !self.states.contains_key(&member.id));
+        match self.health.verdict {
+            Verdict::Split => json!(["two clusters", "bad", self.health.split]),
+            _ if members.is_empty() => unknown(&format!("n{own} has not joined a cluster yet")),
+            _ if members.iter().all(|member| member.id != own) => {
+                json!(["not a member", "warn", format!("n{own} is not a member of the cluster")])
+            }
+            _ if self.leader().is_some() => self.with_leader(),
+            _ if is_asking || self.status(own).is_none() => unknown("the nodes are being asked"),
+            _ if self.is_in_minority() => self.without_quorum(),
+            Verdict::NoQuorum => unknown("the nodes are being asked"),
+            _ => match self.health.leader.filter(|id| self.status(*id).is_none()) {
+                Some(id) => {
+                    unknown(&format!("n{id}, the last known leader, does not answer n{own}"))
+                }
+                None if self.stalled_ms().is_some_and(|ms| ms >= LONG_ELECTION_MS) => {
+                    json!([
+                        "no leader",
+                        "bad",
+                        "the voters have not elected one: run quorate doctor"
+                    ])
+                }
+                None => json!(["no leader", "warn", "the voters are electing one"]),
+            },
+        }
+    }
+
+    fn with_leader(&self) -> Value {
+        let sentence = sentence(self.health.clone());
+        if self.leader().is_some_and(|leader| has_alarm(leader, LOW_SPACE)) {
+            return json!(["refuses writes", "bad", sentence]);
+        }
+        match self.health.verdict {
+            Verdict::Healthy if self.stalled_ms().is_none() => json!(["healthy", "good", sentence]),
+            Verdict::Degraded if self.stalled_ms().is_none() => {
+                json!(["degraded", "warn", sentence])
+            }
+            _ => json!(["stalled", "bad", sentence]),
+        }
+    }
+
+    fn without_quorum(&self) -> Value {
+        let named = names(self.missing());
+        if self.are_missing_down() {
+            let voters = self.health.voters;
+            let up = voters - self.missing().len();
+            let needed = quorum(voters);
+            let sentence =
+                format!("{up} of {voters} voters up, {needed} are needed: start {named}");
+            return json!(["no quorum", "bad", sentence]);
+        }
+        let own = self.own;
+        let sentence =
+            format!("n{own} does not reach {named}: they may be down, or serve without it");
+        json!(["cut off", "bad", sentence])
+    }
+}
+
+fn unknown(why: &str) -> Value {
+    json!(["unknown", "warn", why])
+}
+
+/// The line is short, so the members that do not answer are named together, at its end.
+fn sentence(mut health: Health) -> String {
+    let away = health.members.extract_if(.., |it| it.condition == Condition::Unreachable);
+    let away = names(away.map(|it| it.member.id));
+    let mut parts = vec![health.summary()];
+    parts.extend(health.faults());
+    if !away.is_empty() {
+        parts.push(format!("{away} away"));
+    }
+    parts.join("; ")
+}

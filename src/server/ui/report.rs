@@ -1,0 +1,124 @@
+//! A node's report about itself for the web UI. Other nodes fetch it over `/v1/picture`.
+
+use std::sync::atomic::Ordering;
+
+use actix_ws::{AggregatedMessageStream, Session};
+use quorate_actors::gateway::Shared;
+use quorate_actors::messages::reply::Reply;
+use quorate_actors::messages::{Query, Question};
+use quorate_actors::runtime::clock::millis;
+use quorate_actors::settings::ProcessUse;
+use quorate_actors::sockets::next_frame;
+use quorate_actors::view::NOT_RECEIVING;
+use quorate_actors::view::events::Event;
+use quorate_core::types::Index;
+use quorate_core::wire::client::{Status, Success};
+use quorate_core::wire::peer::{decode_picture, encode_picture};
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+
+/// The most events in one report, which keeps the message short.
+pub(super) const EVENTS: usize = 64;
+
+/// A request for a report.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct ReportRequest {
+    /// The number of the last event that the requester has.
+    pub since: u64,
+}
+
+/// A node's state at one moment.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// The time of the report, in microseconds on the node's clock.
+    pub now: u64,
+    /// The node's answer to `status`.
+    pub status: Status,
+    /// The terms of the node's latest entries, oldest first.
+    pub terms: Vec<u64>,
+    /// The time since the node heard from the leader, or, on the leader, from a quorum.
+    pub contact_ms: Option<u64>,
+    /// The progress of an incoming snapshot, in percent.
+    pub receiving: Option<u64>,
+    /// The median and 99th percentile of recent write latencies, in microseconds.
+    pub write_us: Option<[u64; 2]>,
+    /// The median and 99th percentile of recent log syncs, in microseconds.
+    pub sync_us: Option<[u64; 2]>,
+    /// The fastest of the last three syncs, which shows a slow disk sooner than the median.
+    pub fastest_sync_ms: Option<u64>,
+    /// Connections of clients.
+    pub connections: usize,
+    /// Watches of clients.
+    pub watches: i64,
+    /// Entries applied since the node started.
+    pub entries: u64,
+    /// Processor time used since the node started, in milliseconds.
+    pub cpu_ms: u64,
+    /// Resident memory, in bytes.
+    pub memory: u64,
+    /// The events that the requester does not have yet.
+    pub events: Vec<Event>,
+}
+
+/// Builds this node's reports.
+#[derive(Clone)]
+pub struct Reporter {
+    /// Gives access to the node's state.
+    pub shared: Shared,
+    /// Returns the resource usage of the process.
+    pub process: fn() -> ProcessUse,
+}
+
+impl Reporter {
+    /// Builds a report. Returns `None` if the node is stopping.
+    pub(super) async fn report(&self, ReportRequest { since }: ReportRequest) -> Option<Report> {
+        let (sender, answer) = oneshot::channel();
+        let question = Question::Figures { reply: Reply::once(sender) };
+        self.shared.state_machine.do_send(Query(vec![(Index(0), question)]));
+        let Ok(Success::Status(status)) = answer.await.ok()?.result else { return None };
+        let view = &self.shared.view;
+        let metrics = &self.shared.metrics;
+        let used = (self.process)();
+        let receiving = view.receiving.load(Ordering::Relaxed);
+        Some(Report {
+            now: view.clock.now().0,
+            status: *status,
+            terms: view.raft().newest_terms.iter().map(|term| term.0).collect(),
+            contact_ms: view.contact_age().map(millis),
+            receiving: (receiving < NOT_RECEIVING).then_some(receiving),
+            write_us: view.pulses.writes.lately(view.clock.now()),
+            sync_us: view.pulses.syncs.lately(view.clock.now()),
+            fastest_sync_ms: view.pulses.syncs.least_of_last(3, view.clock.now()).map(millis),
+            connections: metrics.open_connections(),
+            watches: metrics.watches.get(),
+            entries: metrics.applied_entries.get(),
+            cpu_ms: std::time::Duration::try_from_secs_f64(used.cpu_seconds).map_or(0, millis),
+            memory: used.resident_bytes.unwrap_or(0),
+            events: view.events.since(since, EVENTS),
+        })
+    }
+
+    /// Answers a peer's requests until the connection ends. Returns the reason.
+    pub(crate) async fn answer_peer(
+        &self,
+        session: &mut Session,
+        stream: &mut AggregatedMessageStream,
+    ) -> String {
+        loop {
+            let bytes = match next_frame(session, stream).await {
+                Ok(bytes) => bytes,
+                Err(why) => return why,
+            };
+            let ask = match decode_picture(&bytes) {
+                Ok(ask) => ask,
+                Err(error) => return format!("a frame that does not decode: {error}"),
+            };
+            let Some(report) = self.report(ask).await else { return "the node stops".to_owned() };
+            if session.binary(encode_picture(&report)).await.is_err() {
+                return "closed".to_owned();
+            }
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! What the page shows at each node: the crown, silence, and the state of its disk and links.
+
+use quorate_actors::runtime::clock::millis;
+use quorate_core::health::{alarms, election_timeout};
+use quorate_core::types::NodeId;
+use quorate_core::wire::client::{DISK_HANGS, LOW_SPACE, Status};
+use serde_json::{Value, json};
+
+use super::collector::{NodeState, PAUSE};
+use super::health::Nodes;
+use super::pace::has_alarm;
+use super::report::Report;
+
+/// A disk is slow if several syncs in a row take this long.
+const SLOW_SYNC_MS: u64 = 100;
+
+/// Adds the signs of node `id` to its fields.
+pub(super) fn add(fields: &mut Value, id: NodeId, states: &Nodes, crown: Option<NodeId>) {
+    let Some(state) = states.get(&id) else { return };
+    if crown == Some(id) {
+        fields["crowned"] = json!(true);
+    } else if fields["role"] == "leader" {
+        fields["role"] = json!("ex-leader");
+    }
+    if let Some(ms) = state.silent_ms {
+        fields["silent"] = json!(rounded(ms));
+    }
+    if let Some(report) = state.current() {
+        fields["disk"] = json!(disk(report));
+        fields["unlinked"] = json!(report.status.disconnected);
+    } else if states.values().any(|witness| vouches(witness, id, state)) {
+        fields["vouched"] = json!(true);
+    }
+}
+
+/// Rounds a growing time down, so that a long one needs only one update a second.
+pub(super) fn rounded(ms: u64) -> u64 {
+    let unit = if ms < 10_000 { 100 } else { 1_000 };
+    ms / unit * unit
+}
+
+/// A node's alarms, each with its remedy.
+pub(super) fn warnings(report: &Report) -> Vec<String> {
+    let mut warnings = alarms(&report.status);
+    if disk(report) == Some("slow") {
+        let node = report.status.node;
+        let leads = report.status.role == "leader";
+        let or = if leads { ", or run: quorate leader transfer" } else { "" };
+        warnings.push(format!(
+            "n{node} has a slow disk, which takes over {SLOW_SYNC_MS} ms to store a write: \
+             check what else uses that disk{or}"
+        ));
+    }
+    warnings
+}
+
+fn disk(report: &Report) -> Option<&'static str> {
+    if has_alarm(&report.status, DISK_HANGS) {
+        Some("hangs")
+    } else if has_alarm(&report.status, LOW_SPACE) {
+        Some("full")
+    } else {
+        report.fastest_sync_ms.filter(|ms| *ms >= SLOW_SYNC_MS).map(|_| "slow")
+    }
+}
+
+/// Whether `witness` has heard from node `id` since that stopped answering this node.
+fn vouches(witness: &NodeState, id: NodeId, silent: &NodeState) -> bool {
+    let Some(Report { status, .. }) = witness.current() else { return false };
+    contact_ms(status, id).is_some_and(|ms| {
+        let is_newer = witness.pace.age_ms() + ms + millis(PAUSE * 2) < silent.pace.age_ms();
+        is_newer && ms < millis(election_timeout(status))
+    })
+}
+
+/// The time since a node heard from `id`, its leader or one of its followers.
+fn contact_ms(status: &Status, id: NodeId) -> Option<u64> {
+    if status.leader.as_ref().is_some_and(|leader| leader.id == id) {
+        return status.leader_contact_ms;
+    }
+    let peer = status.peers.iter().find(|peer| peer.id == id.0 && peer.connected)?;
+    // A new leader starts the contact time of each follower without having heard from it.
+    (peer.match_index > 0).then_some(peer.last_contact_ms)
+}
