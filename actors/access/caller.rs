@@ -2,6 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use quorate_core::gateway::{self, RenewalCheck, Way};
 use quorate_core::kv::users::ROOT;
 use quorate_core::kv::{Access, ReadOp, WriteOp};
 use quorate_core::types::StoreId;
@@ -27,6 +28,7 @@ pub struct Caller {
     ends_at: u64,
     /// The tokens' change counter at the last successful check.
     seen: Option<u64>,
+    narrowings: u64,
 }
 
 /// What a caller presented.
@@ -93,7 +95,7 @@ impl Caller {
 
     fn with(shown: Option<Proof>) -> Self {
         let name = ANYBODY.to_owned();
-        Self { shown, token: 0, name, rights: None, ends_at: 0, seen: None }
+        Self { shown, token: 0, name, rights: None, ends_at: 0, seen: None, narrowings: 0 }
     }
 
     /// The token's number, for the log.
@@ -115,6 +117,7 @@ impl Caller {
         if self.seen == Some(view.access.changes()) && !is_over {
             return Ok(());
         }
+        let was_limited = self.is_limited();
         self.rights = None;
         let Some((access, changes)) = view.access.get() else {
             return Err(unknown("this node has not loaded the tokens yet"));
@@ -146,6 +149,7 @@ impl Caller {
             }));
         }
         self.seen = Some(changes);
+        self.narrowings += u64::from(!was_limited && self.is_limited());
         Ok(())
     }
 
@@ -158,7 +162,7 @@ impl Caller {
     }
 
     /// Like [`Self::may`], for a read.
-    pub fn may_read(&self, op: &ReadOp) -> Result<(), Failure> {
+    pub(crate) fn may_read(&self, op: &ReadOp) -> Result<(), Failure> {
         self.rights()?.check(&self.name, || op.needs())
     }
 
@@ -167,7 +171,7 @@ impl Caller {
         self.rights()?.check(&self.name, || op.needs())
     }
 
-    fn rights(&self) -> Result<&Rights, Failure> {
+    pub(crate) fn rights(&self) -> Result<&Rights, Failure> {
         self.rights.as_ref().ok_or_else(|| unknown("the token has not been checked"))
     }
 
@@ -179,28 +183,33 @@ impl Caller {
         }
     }
 
-    /// Whether the caller is a user whose rights can grow.
-    pub fn has_roles(&self) -> bool {
-        matches!(self.rights, Some(Rights::Roles(_)))
+    /// See [`gateway::may_gain_rights`].
+    pub(crate) fn may_gain_rights(&self) -> bool {
+        self.rights.as_ref().is_some_and(gateway::may_gain_rights)
+    }
+
+    /// See [`Way::renewal_check`].
+    pub(crate) fn renewal_check(&self, way: Way) -> RenewalCheck {
+        way.renewal_check(self.token != 0, self.is_limited())
+    }
+
+    /// How often the caller's rights have shrunk from all keys to some, as when tokens begin to count.
+    pub(crate) fn narrowings(&self) -> u64 {
+        self.narrowings
     }
 
     /// Whether the caller's rights cover only some keys.
-    pub fn is_limited(&self) -> bool {
+    pub(crate) fn is_limited(&self) -> bool {
         self.rights.as_ref().is_none_or(|rights| !rights.is_for_all_keys())
     }
 
     /// See [`Rights::restrict`].
-    pub fn restrict(&self, lease: &mut Lease) -> bool {
+    pub(crate) fn restrict(&self, lease: &mut Lease) -> bool {
         match &self.rights {
             Some(rights) => rights.restrict(lease),
             None => lease.keys.take().is_none(),
         }
     }
-}
-
-/// Refuses a read that was permitted before its token's limits applied. Clients retry it.
-pub fn rights_changed() -> Failure {
-    Failure::new(ErrorCode::Overloaded, "the token's rights changed during the read: try again")
 }
 
 /// The name of the user whose login token this is.

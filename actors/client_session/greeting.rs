@@ -1,139 +1,146 @@
-//! Handles `hello`, which opens a session, resumes one, or asks for none.
+//! Handles `hello`: checks the token, enters a tunnel if the client is relayed, and then opens a
+//! session, resumes one, or goes without.
+
+use std::rc::Rc;
 
 use actix::prelude::*;
-use bytes::BytesMut;
+use quorate_core::gateway::Way;
 use quorate_core::kv::Command;
-use quorate_core::types::Index;
-use quorate_core::wire::client::{Hello, OpResult, Success, Welcome, encode_hello_answer};
+use quorate_core::wire::client::{Hello, Success, Welcome};
 
-use super::batch::Batch;
-use super::{ClientSessionActor, Greeting, Phase};
+use super::{ClientSessionActor, Phase};
 use crate::access::caller::Caller;
+use crate::gateway::{Batch, Bound, Client};
 use crate::messages::reply::Outcome;
-use crate::messages::{Query, Question};
+use crate::messages::{Bind, Unbind};
+
+/// The current step in answering `hello`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Greeting {
+    /// The token is unknown, so the node catches up before it checks again. Holds the requested
+    /// session.
+    Proves(Option<u64>),
+    /// The node decides whether to relay the connection. Holds the requested session.
+    Binds(Option<u64>),
+    /// A session with this number is being opened. With 0, its log index becomes its number.
+    Opens(u64),
+    /// An existing session is being renewed through the log.
+    Resumes(u64),
+    /// The session exists, and the state machine is asked for its next unused request id.
+    Recalls(u64),
+}
 
 impl ClientSessionActor {
-    pub(crate) fn greet(&mut self, hello: &Hello, batch: &mut Batch, ctx: &mut Context<Self>) {
+    pub(super) fn greet(&mut self, hello: &Hello, ctx: &mut Context<Self>) {
         if let Some(client) = &hello.client {
             log::debug!("client: connection {} is {client}", self.connection);
         }
-        self.relaying.note_hello(batch.now(&self.shared), hello.relay);
-        self.caller = Caller::with_token(hello.token.as_deref());
-        if self.caller.authenticate(&self.shared.view).is_ok() {
-            return self.greet_known(hello.session, batch, ctx);
+        self.round_trip.get_or_insert(self.gateway.view.clock.now().since(self.kept_alive));
+        self.relay = hello.relay;
+        let caller = Caller::with_token(hello.token.as_deref());
+        self.client = Rc::new(Client::new(&self.gateway, Way::Native, caller, self.client.from));
+        if self.client.caller().is_ok() {
+            return self.bind(hello.session, ctx);
         }
-        if let Err(failure) = self.shared.strangers.admit(self.from, batch.now(&self.shared)) {
-            self.hello_failure = Some(failure.clone());
-            return self.answer(0, Err(failure), ctx);
-        }
-        // The token may be newer than this node's state.
         self.phase = Phase::Greeting(Greeting::Proves(hello.session));
-        let reply = self.reply(0, ctx);
-        batch.reads.push(Question::Status { reply });
+        self.spawn(0, async |client| client.authenticate().await.map(|()| Success::Empty), ctx);
     }
 
-    /// Continues `hello` for an authenticated caller.
-    fn greet_known(&mut self, session: Option<u64>, batch: &mut Batch, ctx: &mut Context<Self>) {
-        match self.relaying.wish.filter(|_| !self.shared.view.leads()) {
-            Some(wish) => {
-                self.phase = Phase::Greeting(Greeting::Binds(session));
-                self.bind(wish, ctx);
-            }
-            None => self.enter(session, batch, ctx),
+    /// Asks for a place in the tunnel, if the client wants one.
+    fn bind(&mut self, session: Option<u64>, ctx: &mut Context<Self>) {
+        let Some(wish) = self.relay.filter(|_| !self.gateway.view.leads()) else {
+            return self.enter(session, ctx);
+        };
+        self.phase = Phase::Greeting(Greeting::Binds(session));
+        let reply = self.reply(0, ctx);
+        self.gateway.tunnel.do_send(Bind {
+            connection: self.connection,
+            wish,
+            from: self.client.from,
+            round_trip: self.round_trip.unwrap_or_default(),
+            unbound: ctx.address().recipient(),
+            reply,
+        });
+    }
+
+    pub(super) fn unbind(&mut self) {
+        let is_binding = matches!(self.phase, Phase::Greeting(Greeting::Binds(_)));
+        if self.client.bind(None).is_some() || is_binding {
+            self.gateway.tunnel.do_send(Unbind(self.connection));
         }
     }
 
     /// Opens or resumes the session.
-    fn enter(&mut self, session: Option<u64>, batch: &mut Batch, ctx: &mut Context<Self>) {
-        batch.token = self.caller.token();
+    fn enter(&mut self, session: Option<u64>, ctx: &mut Context<Self>) {
         let (command, greeting) = match session {
             Some(0) => {
                 self.phase = Phase::Open(0);
                 return self.answer(0, Ok(Success::Hello(self.welcome(0, 0))), ctx);
             }
             None => {
-                let (command, number) = self.shared.new_session();
+                let (command, number) =
+                    self.gateway.new_session(self.gateway.settings.queues.sessions);
                 (command, Greeting::Opens(number))
             }
             Some(session) => (Command::KeepAlive { session }, Greeting::Resumes(session)),
         };
         self.phase = Phase::Greeting(greeting);
         let reply = self.reply(0, ctx);
-        batch.propose(&command, reply);
+        let mut batch = Batch::of(&self.client);
+        batch.session(command, reply);
+        batch.send();
     }
 
     fn welcome(&self, session: u64, next_id: u64) -> Welcome {
-        let view = &self.shared.view;
+        let view = &self.gateway.view;
         Welcome {
             session,
             node: view.node(),
             leader: view.leader(),
             cluster: view.cluster().to_owned(),
             version: view.version().to_owned(),
-            limits: self.shared.limits,
+            limits: self.gateway.limits,
             store: view.store().0,
             next_id,
         }
     }
 
-    /// Encodes the answer to `hello`, with what identifies the cluster.
-    pub(super) fn encode_greeting(&self, message: &mut BytesMut, result: &OpResult) {
-        let view = &self.shared.view;
-        let members: Vec<_> = view.members().into_iter().map(|member| member.client).collect();
-        encode_hello_answer(message, result, view.cluster(), &members);
-    }
-
-    /// Handles the outcome of one step of `hello`. Returns the answer for the client, or `None` if
-    /// another step follows.
+    /// Takes the outcome of one step of `hello`, and starts the next or answers the client.
     pub(super) fn greeted(
         &mut self,
         greeting: Greeting,
         outcome: Outcome,
         ctx: &mut Context<Self>,
-    ) -> Option<OpResult> {
-        let mut result = outcome.result;
-        if let (Greeting::Proves(_), Ok(_)) = (greeting, &result) {
-            let checked = self.caller.authenticate(&self.shared.view);
-            result = checked.map(|()| Success::Empty).inspect_err(|_| {
-                self.shared.strangers.failed(self.from, self.shared.view.clock.now());
-            });
-        }
-        if let Err(failure) = result {
+    ) {
+        if let Err(failure) = outcome.result {
             self.phase = Phase::New;
             self.unbind();
             self.hello_failure = Some(failure.clone());
-            return Some(Err(failure));
+            return self.answer(0, Err(failure), ctx);
         }
         let (session, next_id) = match greeting {
-            Greeting::Proves(session) => {
-                let mut batch = Batch::default();
-                self.greet_known(session, &mut batch, ctx);
-                self.dispatch(batch);
-                return None;
-            }
+            Greeting::Proves(session) => return self.bind(session, ctx),
             Greeting::Binds(session) => {
-                self.relaying.tunnel = Some(outcome.index.0).filter(|tunnel| *tunnel != 0);
-                if self.is_relayed() {
+                if let tunnel @ 1.. = outcome.index.0 {
+                    self.client.bind(Some(Bound { connection: self.connection, tunnel }));
                     // An older follower also welcomes a sessionless client, but does not relay.
-                    self.send_sign();
+                    self.output.send_sign();
                 }
-                let mut batch = Batch::default();
-                self.enter(session, &mut batch, ctx);
-                self.dispatch(batch);
-                return None;
+                return self.enter(session, ctx);
             }
             Greeting::Opens(0) => (outcome.index.0, 0),
             Greeting::Opens(number) => (number, 0),
             Greeting::Resumes(session) => {
                 self.phase = Phase::Greeting(Greeting::Recalls(session));
-                let question = Question::NextId { session, reply: self.reply(0, ctx) };
-                self.shared.state_machine.do_send(Query(vec![(Index(0), question)]));
-                return None;
+                let reply = self.reply(0, ctx);
+                let mut batch = Batch::of(&self.client);
+                batch.next_id(session, reply);
+                return batch.send();
             }
             Greeting::Recalls(session) => (session, outcome.index.0),
         };
         self.phase = Phase::Open(session);
-        self.kept_alive = self.shared.view.clock.now();
-        Some(Ok(Success::Hello(self.welcome(session, next_id))))
+        self.kept_alive = self.gateway.view.clock.now();
+        self.answer(0, Ok(Success::Hello(self.welcome(session, next_id))), ctx);
     }
 }

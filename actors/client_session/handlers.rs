@@ -3,32 +3,37 @@
 use std::time::Duration;
 
 use actix::prelude::*;
+use quorate_core::watch::Notice;
 use quorate_core::wire::client::{Mode, Requests};
 
 use super::socket::Outgoing;
 use super::{ClientSessionActor, Phase};
-use crate::messages::{Answered, Attention, Close, Drain, Frame, SocketClosed, Written};
+use crate::messages::{
+    Answered, Close, Drain, Frame, Noticed, PartArrived, SocketClosed, Unbound, WatchEnd, Written,
+};
 
 /// How often a silent client is pinged.
 const PING_EVERY: Duration = Duration::from_secs(15);
 /// How long a client has to send `hello` if tokens are required.
 const SPEAK_WITHIN: Duration = Duration::from_secs(10);
+/// How long the last answers may take after a tunnel has ended. A read may wait for entries that no
+/// longer arrive.
+const LAST_ANSWERS: Duration = Duration::from_secs(1);
 
 impl Actor for ClientSessionActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        self.shared.metrics.connections.inc();
+        self.gateway.metrics.connections.inc();
         ctx.run_interval(PING_EVERY, |session, ctx| {
-            drop(session.outgoing.send(Outgoing::Ping));
+            session.output.send(Outgoing::Ping);
             session.take_requests(ctx);
         });
         ctx.run_later(SPEAK_WITHIN, |session, ctx| {
-            let access = session.shared.view.access.get();
+            let access = session.gateway.view.access.get();
             let asks = access.is_none_or(|(access, _)| access.mode() == Mode::Require);
             if asks && session.phase == Phase::New {
-                session.close(1008, "no hello with a token arrived in time");
-                ctx.stop();
+                session.close(1008, "no hello with a token arrived in time", ctx);
             }
         });
     }
@@ -37,19 +42,17 @@ impl Actor for ClientSessionActor {
         // The reading task may be waiting at a closed gate, and would keep the socket open.
         self.gate.end();
         self.unbind();
-        if self.notices.used {
-            self.attend(Attention::Ended);
-        }
-        self.shared.metrics.connections.dec();
-        self.timers.abandon(self.shared.view.clock.now());
+        self.watches = None;
+        self.gateway.metrics.connections.dec();
+        self.timers.abandon(self.gateway.view.clock.now());
     }
 }
 
 impl Handler<Frame> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Frame(frame): Frame, ctx: &mut Self::Context) {
-        self.signs.is_arriving = false;
-        self.frames.push_back(Requests::new(&frame, &self.shared.limits));
+        self.is_arriving = false;
+        self.frames.push_back(Requests::new(&frame, &self.gateway.limits));
         self.take_requests(ctx);
     }
 }
@@ -57,20 +60,54 @@ impl Handler<Frame> for ClientSessionActor {
 impl Handler<Answered> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Answered(outcomes): Answered, ctx: &mut Self::Context) {
-        self.timers.advance(self.shared.view.clock.now());
-        let token_refusal = self.token_refusal();
+        self.timers.advance(self.gateway.view.clock.now());
+        // This notices rights that have shrunk while the reads were waiting.
+        self.token_refusal();
         for (id, outcome) in outcomes {
             self.unanswered -= 1;
-            let result = match self.phase {
+            match self.phase {
                 Phase::Greeting(greeting) if id == 0 => self.greeted(greeting, outcome, ctx),
                 Phase::New | Phase::Greeting(_) | Phase::Open(_) | Phase::Leaving => {
-                    self.client_result(id, outcome, token_refusal.as_ref(), ctx)
+                    self.answer(id, outcome.result.and_then(|success| self.shown(success)), ctx);
                 }
-            };
-            let Some(result) = result else { continue };
-            self.answer(id, result, ctx);
+            }
         }
         self.take_requests(ctx);
+    }
+}
+
+impl Handler<PartArrived> for ClientSessionActor {
+    type Result = ();
+    fn handle(&mut self, _: PartArrived, ctx: &mut Self::Context) {
+        self.is_arriving = true;
+        self.output.signs.arrived();
+        self.show_life(ctx);
+    }
+}
+
+impl Handler<Noticed> for ClientSessionActor {
+    type Result = ();
+    fn handle(&mut self, Noticed(notices): Noticed, ctx: &mut Self::Context) {
+        if self.token_refusal().is_some() {
+            self.output.notices.clear();
+            return self.take_requests(ctx);
+        }
+        self.output.notices.extend(notices);
+        if self.drops_events {
+            self.output.notices.retain(|(_, notice)| !matches!(notice, Notice::Event(_)));
+            self.take_requests(ctx);
+        }
+        self.drain_soon(ctx);
+    }
+}
+
+impl Handler<Unbound> for ClientSessionActor {
+    type Result = ();
+    fn handle(&mut self, _: Unbound, ctx: &mut Self::Context) {
+        let reason = "the way to the leader has changed: connect again";
+        self.end_for(WatchEnd::Leader, 1012, reason);
+        self.close_when_answered(ctx);
+        ctx.run_later(LAST_ANSWERS, |session, ctx| session.close(1012, reason, ctx));
     }
 }
 
@@ -86,7 +123,7 @@ impl Handler<Drain> for ClientSessionActor {
 impl Handler<Written> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, Written(bytes): Written, ctx: &mut Self::Context) {
-        self.unsent = self.unsent.saturating_sub(bytes);
+        self.output.written(bytes);
         self.flush();
         self.take_requests(ctx);
     }
@@ -102,7 +139,7 @@ impl Handler<SocketClosed> for ClientSessionActor {
             }
             SocketClosed::Goodbye(code) => {
                 self.flush();
-                drop(self.outgoing.send(Outgoing::Close(code, String::new())));
+                self.output.close(code, "");
                 ctx.stop();
             }
             SocketClosed::Gone => ctx.stop(),
@@ -114,7 +151,7 @@ impl Handler<Close> for ClientSessionActor {
     type Result = ();
     fn handle(&mut self, _: Close, ctx: &mut Self::Context) {
         self.flush();
-        self.close(1001, "the node stops: go to another one");
-        ctx.stop();
+        self.watches.iter_mut().for_each(|watches| watches.end = WatchEnd::Stopping);
+        self.close(1001, "the node stops: go to another one", ctx);
     }
 }

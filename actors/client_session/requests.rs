@@ -1,94 +1,49 @@
-//! Routes each client request to the actor that handles it.
+//! Hands each request of a connection to the gateway, and turns outcomes into answers.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
-use actix::prelude::*;
-use quorate_core::kv::{Command, ReadOp, WriteOp, require_leases};
-use quorate_core::types::{Index, Moment};
-use quorate_core::wire::client::{
-    Consistency, ErrorCode, Failure, Get, LeaseOp, Op, Request, Success,
-};
+use std::rc::Rc;
 
-use super::batch::Batch;
+use actix::prelude::*;
+use quorate_core::kv::{Command, ReadOp, WriteOp};
+use quorate_core::types::{Index, Moment};
+use quorate_core::wire::client::{ErrorCode, Failure, LeaseOp, Op, OpResult, Request, Success};
+
 use super::{ClientSessionActor, Phase};
-use crate::access::audit::Act;
-use crate::messages::Question;
-use crate::messages::reply::Reply;
-use crate::view::age::Way;
-use crate::view::levels::{self, draw};
-use crate::view::refusals;
+use crate::gateway::{Batch, Client, WriteId};
+use crate::messages::reply::{Outcome, Reply};
+use crate::messages::{Attention, WatchEnd};
+use crate::runtime::tasks;
+use crate::view::levels::draw;
+use crate::view::refusals::not_leader;
 
 impl ClientSessionActor {
-    pub(crate) fn take(&mut self, request: Request, batch: &mut Batch, ctx: &mut Context<Self>) {
-        let Request { id, op, acked } = request;
-        self.timers.start(id, op.name(), batch.now(&self.shared));
-        if let Phase::Open(session) = self.phase {
-            log::trace!(
-                "request {session}:{id} {} came in on connection {}",
-                op.name(),
-                self.connection
-            );
-        }
-        let session = match (self.phase, &op) {
-            (Phase::New, Op::Hello(hello)) => return self.greet(hello, batch, ctx),
-            (Phase::Open(session), op) if !matches!(op, Op::Hello(_)) => session,
-            (Phase::Greeting(_) | Phase::New | Phase::Open(_) | Phase::Leaving, _) => {
-                let text = "`hello` is the first request on a connection, and comes once";
-                let failure = Failure::new(ErrorCode::BadRequest, text);
-                let failure = self.hello_failure.clone().unwrap_or(failure);
-                return self.answer(id, Err(failure), ctx);
-            }
-        };
-        if let Some(failure) = levels::too_new(&op, &self.shared.view) {
-            return self.answer(id, Err(failure), ctx);
-        }
+    /// Takes a request of an open session.
+    pub(super) fn take(
+        &mut self,
+        session: u64,
+        Request { id, op, acked }: Request,
+        batch: &mut Batch<'_>,
+        ctx: &mut Context<Self>,
+    ) {
+        // Tokens may have changed since the previous request.
         if let Some(failure) = self.token_refusal() {
             return self.answer(id, Err(failure), ctx);
         }
-        // Tokens may have changed since the previous request.
-        batch.token = self.caller.token();
-        let act = Act::of(&op, &self.caller, self.from);
-        if let Err(failure) = self.caller.may(&op) {
-            act.into_iter().for_each(|act| act.ended(Index(0), Err(&failure)));
-            return self.answer(id, Err(failure), ctx);
-        }
-        self.acts.extend(act.map(|act| (id, act)));
-        match op {
-            Op::Ping => self.ping(id, session, batch, ctx),
-            Op::Bye => self.bye(id, session, batch, ctx),
-            Op::Get(get) => self.read(id, session, ReadOp::Get(get), batch, ctx),
+        let read = match op {
+            Op::Get(get) => ReadOp::Get(get),
             Op::Range(range) => {
-                let page = self.shared.page;
                 self.ranges.insert(id);
-                self.read(id, session, ReadOp::Range(Box::new(range), page), batch, ctx);
+                ReadOp::Range(Box::new(range), self.gateway.settings.queues.range_page)
             }
-            Op::Status => self.status(id, batch, ctx),
-            Op::Members => self.answer(id, Ok(Success::Members(self.shared.view.members())), ctx),
-            Op::Admin(admin) if self.is_relayed() => {
-                // The leader does not see the token, so catch up and then check it again.
-                self.unconfirmed.insert(id, admin);
-                self.read(id, session, ReadOp::Get(Get::default()), batch, ctx);
-            }
-            Op::Admin(admin) => self.administer(id, admin, ctx),
-            Op::Hello(_) => {}
-            Op::Tokens => self.read(id, session, ReadOp::Tokens, batch, ctx),
-            Op::Watch(op) => self.watch(id, op, ctx),
-            Op::Lease(LeaseOp::KeepAlive(lease)) if self.reads_before_renewing() => {
-                self.renewing.insert(id, lease);
-                self.read(id, session, ReadOp::Lease(lease, true), batch, ctx);
-            }
+            Op::Tokens => ReadOp::Tokens,
+            Op::Lease(LeaseOp::Info(lease)) => ReadOp::Lease(lease, true),
+            Op::Lease(LeaseOp::List(after)) => ReadOp::Leases(after),
             Op::Lease(LeaseOp::KeepAlive(lease)) => {
-                batch.renewals.push((lease, self.reply(id, ctx)));
+                return self.spawn(id, async move |client| client.renew(lease).await, ctx);
             }
-            Op::Lease(LeaseOp::Info(lease)) => {
-                self.read(id, session, ReadOp::Lease(lease, true), batch, ctx);
-            }
-            Op::Lease(LeaseOp::List(after)) => {
-                self.read(id, session, ReadOp::Leases(after), batch, ctx);
-            }
-            Op::Resolve { session, id: of } => {
-                let reply = self.reply(id, ctx);
-                batch.propose(&Command::Resolve { session, id: of }, reply);
+            Op::Admin(admin) => {
+                return self.spawn(id, async move |client| client.admin(admin).await, ctx);
             }
             Op::Lease(LeaseOp::Grant { .. } | LeaseOp::Revoke(_))
             | Op::Compact { .. }
@@ -101,89 +56,141 @@ impl ClientSessionActor {
             | Op::DeleteRange(_)
             | Op::Transaction(_) => {
                 let Some(op) = WriteOp::from_op(&op) else { return };
-                if let Err(failure) = require_leases(&op) {
-                    return self.answer(id, Err(failure), ctx);
-                }
-                let op = numbered(op);
-                let value_bytes = self.shared.limits.value_bytes;
-                let command = Command::Write { session, id, acked, value_bytes, op };
-                self.kept_alive = batch.now(&self.shared);
-                let reply = self.reply(id, ctx);
-                batch.write(&command, reply);
+                self.kept_alive = batch.now();
+                return batch.write(
+                    numbered(op),
+                    WriteId { session, id, acked },
+                    self.reply(id, ctx),
+                );
             }
+            Op::Hello(_)
+            | Op::Ping
+            | Op::Bye
+            | Op::Status
+            | Op::Members
+            | Op::Watch(_)
+            | Op::Resolve { .. } => return self.take_other(session, id, op, batch, ctx),
+        };
+        if let Some(command) = self.keep_alive(session, batch.now()) {
+            batch.session(command, Reply::nobody());
         }
+        batch.read(read, session != 0, self.reply(id, ctx));
+    }
+
+    /// Takes a request that is about the session, the node or the connection's watches.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "`take` names all operations")]
+    fn take_other(
+        &mut self,
+        session: u64,
+        id: u64,
+        op: Op,
+        batch: &mut Batch<'_>,
+        ctx: &mut Context<Self>,
+    ) {
+        if let Err(failure) = self.client.admit(|admission| admission.other(&op)) {
+            return self.answer(id, Err(failure), ctx);
+        }
+        let command = match op {
+            Op::Status => return batch.status(self.reply(id, ctx)),
+            Op::Members => {
+                return self.answer(id, Ok(Success::Members(self.gateway.view.members())), ctx);
+            }
+            Op::Watch(op) => {
+                // The answer arrives in order with the watch's events.
+                self.unanswered += 1;
+                let watches =
+                    self.watches.get_or_insert_with(|| self.client.watches(self.connection));
+                return watches.ask(Attention::Asked { id, op, to: ctx.address().recipient() });
+            }
+            Op::Resolve { session, id } => Some(Command::Resolve { session, id }),
+            Op::Bye => {
+                self.bye = Some(id);
+                (session != 0).then_some(Command::CloseSession { session })
+            }
+            _ => self.keep_alive(session, batch.now()),
+        };
+        match command {
+            Some(command) => batch.session(command, self.reply(id, ctx)),
+            None if session != 0 && !self.client.reaches_leader() => {
+                self.answer(id, Err(not_leader(&self.gateway.view)), ctx);
+            }
+            None => self.answer(id, Ok(Success::Empty), ctx),
+        }
+    }
+
+    /// Runs a call of several steps in a task of its own.
+    pub(super) fn spawn(
+        &mut self,
+        id: u64,
+        call: impl AsyncFnOnce(&Client) -> OpResult + 'static,
+        ctx: &mut Context<Self>,
+    ) {
+        let reply = self.reply(id, ctx);
+        let client = Rc::clone(&self.client);
+        tasks::spawn(async move {
+            reply.send(Outcome { index: Index(0), result: call(&client).await });
+        });
     }
 
     /// Returns a keep-alive command if one is due. Reads and pings keep a session alive, but only
     /// occasionally write to the log.
     fn keep_alive(&mut self, session: u64, now: Moment) -> Option<Command> {
-        if session == 0 || now.since(self.kept_alive) < self.shared.limits.keep_alive_interval() {
+        if session == 0 || now.since(self.kept_alive) < self.gateway.limits.keep_alive_interval() {
             return None;
         }
         self.kept_alive = now;
         Some(Command::KeepAlive { session })
     }
 
-    fn ping(&mut self, id: u64, session: u64, batch: &mut Batch, ctx: &mut Context<Self>) {
-        match self.keep_alive(session, batch.now(&self.shared)) {
-            Some(command) => {
-                let reply = self.reply(id, ctx);
-                batch.propose(&command, reply);
-            }
-            None if session != 0 && !self.reaches_leader() => {
-                let failure = refusals::not_leader(&self.shared.view);
-                self.answer(id, Err(failure), ctx);
-            }
-            None => self.answer(id, Ok(Success::Empty), ctx),
-        }
-    }
-
-    fn bye(&mut self, id: u64, session: u64, batch: &mut Batch, ctx: &mut Context<Self>) {
-        self.bye = Some(id);
-        if session == 0 {
-            return self.answer(id, Ok(Success::Empty), ctx);
-        }
-        let command = Command::CloseSession { session };
-        let reply = self.reply(id, ctx);
-        batch.propose(&command, reply);
-    }
-
-    fn read(
-        &mut self,
-        id: u64,
-        session: u64,
-        op: ReadOp,
-        batch: &mut Batch,
-        ctx: &mut Context<Self>,
-    ) {
-        let asked = batch.now(&self.shared);
-        if let Some(command) = self.keep_alive(session, asked) {
-            let reply = Reply::nobody();
-            batch.propose(&command, reply);
-        }
-        if op.consistency() != Consistency::Stale {
-            // A follower that does not relay can read, but cannot keep the session alive.
-            if session != 0 && !self.reaches_leader() {
-                let failure = refusals::not_leader(&self.shared.view);
-                return self.answer(id, Err(failure), ctx);
-            }
-            let lease = op.consistency() == Consistency::Lease;
-            let asked = (!lease).then_some(asked);
-            let reply = self.reply(id, ctx);
-            let reads = if lease { &mut batch.leased } else { &mut batch.reads };
-            reads.push(Question::Read { op, asked, reply });
-            return;
-        }
-        let (to, asked) = match self.shared.view.way(op.max_age_ms()) {
-            Way::Here => (&mut batch.queries, None),
-            Way::Confirmed => (&mut batch.reads, Some(asked)),
-            Way::Elsewhere => {
-                let failure = refusals::not_leader(&self.shared.view);
-                return self.answer(id, Err(failure), ctx);
-            }
+    /// The error for a client whose token is no longer valid. A connection keeps no requests to check
+    /// again, so if its rights have shrunk, its client must repeat the pending reads and watches.
+    pub(super) fn token_refusal(&mut self) -> Option<Failure> {
+        let Phase::Open(_) = self.phase else { return None };
+        let narrowings = match self.client.caller() {
+            Ok(caller) => caller.narrowings(),
+            Err(failure) => return Some(failure),
         };
-        let reply = self.reply(id, ctx);
-        to.push(Question::Read { op, asked, reply });
+        let has_shrunk = std::mem::replace(&mut self.narrowings, narrowings) != narrowings;
+        self.has_unchecked_reads = self.unanswered > 0 && (self.has_unchecked_reads || has_shrunk);
+        if has_shrunk && self.watches.is_some() {
+            self.drops_events = true;
+            self.end_for(WatchEnd::Rights, 1008, "the token's rights apply now: connect again");
+        }
+        None
+    }
+
+    /// The answer that the client may see. A write's rights were checked when it was executed.
+    pub(super) fn shown(&self, success: Success) -> OpResult {
+        match success {
+            Success::Get { .. }
+            | Success::Range { .. }
+            | Success::Tokens(_)
+            | Success::Leases(_)
+                if self.has_unchecked_reads =>
+            {
+                let text = "the token's rights changed during the read: try again";
+                self.client.caller().and(Err(Failure::new(ErrorCode::Overloaded, text)))
+            }
+            Success::Get { .. }
+            | Success::Range { .. }
+            | Success::Lease(_)
+            | Success::Leases(_)
+            | Success::Tokens(_)
+            | Success::Resolved(_)
+            | Success::Status(_) => self.client.shown(success),
+            Success::Put { .. }
+            | Success::Append { .. }
+            | Success::Delete { .. }
+            | Success::CompareAndSwap { .. }
+            | Success::Increment { .. }
+            | Success::DeleteRange { .. }
+            | Success::Transaction { .. }
+            | Success::Compact { .. }
+            | Success::Hello(_)
+            | Success::Empty
+            | Success::Members(_)
+            | Success::Watch { .. } => Ok(success),
+        }
     }
 }
 

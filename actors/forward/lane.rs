@@ -1,34 +1,41 @@
 //! The accepting side of a connection on which another member forwards requests.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use actix::prelude::*;
 use actix_ws::{AggregatedMessageStream, Session};
+use quorate_core::gateway::check_forwarded;
 use quorate_core::types::NodeId;
-use quorate_core::wire::forward::{Answer, Decoder, Encoder};
+use quorate_core::wire::forward::{Answer, Decoder, Encoder, Request};
 use tokio::sync::mpsc;
 
-use super::leader;
-use crate::gateway::Shared;
-use crate::messages::reply::Outcome;
+use super::local::Local;
+use super::return_address;
+use crate::messages::reply::{Connection, Outcome, Reply};
 use crate::messages::{Answered, Expedite};
 use crate::runtime::tasks;
 use crate::sockets::next_frame;
+use crate::view::levels::draw;
 
 /// No more requests are read from a connection while this many are unanswered.
 const MOST_UNANSWERED: usize = 65_536;
 
 /// Executes requests and sends back their answers. Returns why the connection ended.
-pub async fn serve(
-    shared: &Shared,
+pub(crate) async fn serve(
+    local: &Local,
+    window: u64,
     peer: NodeId,
     session: &mut Session,
     stream: &mut AggregatedMessageStream,
     is_member: impl Fn() -> bool,
 ) -> String {
     let (sender, mut answered) = mpsc::unbounded_channel();
-    let from = leader::return_address(tasks::start(Mailbox(sender)).recipient());
+    let own = return_address(tasks::start(Mailbox(sender)).recipient());
+    let window = window.max(own.window);
+    let mut senders = Senders { own, window, relayed: BTreeMap::new() };
     let mut encoder = Encoder::default();
     let mut decoder = Decoder::default();
-    let mut relayed = leader::RelayedConnections::new();
     let mut unanswered = 0;
     let mut judged = None;
     loop {
@@ -39,7 +46,7 @@ pub async fn serve(
                     outcomes.extend(more);
                 }
                 unanswered -= outcomes.len();
-                let term = shared.view.lock().term;
+                let term = local.view.lock().term;
                 for message in encoder.answers(term, outcomes.into_iter().map(answer)) {
                     if session.binary(message).await.is_err() {
                         return "closed".to_owned();
@@ -51,17 +58,53 @@ pub async fn serve(
                     Ok(requests) => requests,
                     Err(why) => return why,
                 };
-                let changed = shared.view.members_changed();
+                let changed = local.view.members_changed();
                 if judged.replace(changed) != Some(changed) && !is_member() {
                     return "it is not a member".to_owned();
                 }
                 unanswered += requests.len();
-                leader::execute_for(shared, &from, &mut relayed, requests);
-                if shared.view.round_trips.is_distant(peer) {
-                    shared.raft.do_send(Expedite);
+                local.execute(requests.into_iter().filter_map(|request| senders.accept(request)));
+                if local.view.round_trips.is_distant(peer) {
+                    local.raft.do_send(Expedite);
                 }
             }
         }
+    }
+}
+
+/// The return addresses of one lane. RaftActor keeps writes in order per return address.
+struct Senders {
+    /// For the other node's own requests.
+    own: Arc<Connection>,
+    /// For each connection that it relays, by its number there.
+    relayed: BTreeMap<u64, Arc<Connection>>,
+    window: u64,
+}
+
+impl Senders {
+    /// Gives a request its reply handle, or refuses it.
+    fn accept(&mut self, (tag, request): (u64, Request)) -> Option<(Request, Reply)> {
+        let (to, checked) = match &request {
+            Request::Ordered { connection, command, .. } => {
+                let to = self.relayed.entry(*connection).or_insert_with(|| {
+                    let answers = self.own.answers.clone();
+                    Arc::new(Connection { number: draw(), window: self.window, answers })
+                });
+                (&*to, check_forwarded(command))
+            }
+            Request::Propose(command) => (&self.own, check_forwarded(command)),
+            Request::Forget(connection) => {
+                self.relayed.remove(connection);
+                (&self.own, Ok(()))
+            }
+            Request::Renew(_) | Request::Admin(_) | Request::Status => (&self.own, Ok(())),
+        };
+        let reply = Reply::session(to, tag);
+        if let Err(failure) = checked {
+            reply.fail(failure);
+            return None;
+        }
+        Some((request, reply))
     }
 }
 

@@ -9,7 +9,7 @@ use actix::{Actor, Addr, Context, Handler, Recipient};
 use actix_rt::task::JoinHandle;
 use futures_util::{SinkExt, StreamExt};
 use quorate_core::forward::{Route, TIMEOUT};
-use quorate_core::relay::transfer_time;
+use quorate_core::tunnel::transfer_time;
 use quorate_core::types::{Moment, NodeId};
 use quorate_core::wire::forward::{Decoder, Encoder, Request};
 use tokio::sync::mpsc;

@@ -26,7 +26,7 @@ use quorate_core::wire::client::{Admin, Failure, MemberInfo};
 use tokio::time::{sleep, timeout};
 
 use crate::forward::Call;
-use crate::gateway::Shared;
+use crate::gateway::Gateway;
 use crate::log_store::LogStoreActor;
 use crate::messages::{CountWaiting, Flush, HandOver, SendProgress, Stop};
 use crate::peer::dial::Dialler;
@@ -70,7 +70,7 @@ pub struct Start {
 #[derive(Clone)]
 pub struct Actors {
     /// The clients' way to them.
-    pub shared: Shared,
+    pub gateway: Arc<Gateway>,
     /// Prepares connections to the peers.
     pub dialler: Dialler,
     /// Receives the peers' messages.
@@ -89,9 +89,9 @@ impl Actors {
     /// Hands leadership over, answers or fails the requests in flight, and syncs the log.
     pub async fn stop(&self) {
         self.hand_over().await;
-        self.shared.view.stopping.store(true, Ordering::SeqCst);
+        self.gateway.view.stopping.store(true, Ordering::SeqCst);
         // Raft must still run: these calls need to find the leader, and to see their writes applied.
-        let Shared { forward, tunnel, state_machine, .. } = &self.shared;
+        let Gateway { forward, tunnel, local, .. } = &*self.gateway;
         let waiting = [forward.clone().recipient(), tunnel.clone().recipient()];
         await_answers("forwarded calls", &waiting).await;
         self.raft.do_send(Stop { now: false });
@@ -99,12 +99,12 @@ impl Actors {
         let _ = self.raft.send(Stop { now: true }).await;
         let _ = self.log_store.send(Flush).await;
         // Awaited, so that the progress reaches the connections before they close.
-        let _ = state_machine.send(SendProgress).await;
+        let _ = local.state_machine.send(SendProgress).await;
     }
 
     /// Transfers leadership, so that clients do not wait for an election.
     async fn hand_over(&self) {
-        let view = &self.shared.view;
+        let view = &self.gateway.view;
         let time = self.dialler.settings.transfer_on_stop;
         let alone = view.membership().1.voters().count() < 2;
         if !view.leads() || time.is_zero() || alone {
@@ -130,12 +130,12 @@ impl Actors {
         let id = settings.id;
         let peer = settings.peer_advertise.clone();
         let client = settings.client_advertise.clone();
-        let members = self.shared.view.members();
+        let members = self.gateway.view.members();
         if members.iter().any(|it| it.id == id && it.peer == peer && it.client == client) {
             return Ok(());
         }
         let admin = Admin::MoveMember { id, peer: Some(peer), client: Some(client) };
-        self.shared.execute(Call::Admin(admin)).await.result.map(drop)
+        self.gateway.forward(Call::Admin(admin)).await.result.map(drop)
     }
 }
 
@@ -161,18 +161,19 @@ pub fn is_announced(member: &MemberInfo) -> bool {
 
 /// Gives the cluster the client address of a member that was added without one. Never returns: a
 /// node that catches up may first see an earlier member with its id.
-async fn announce(shared: Shared, settings: Arc<Settings>) {
+async fn announce(gateway: Arc<Gateway>) {
+    let settings = &gateway.settings;
     let id = settings.id;
     let address = &settings.client_advertise;
     let lacks_address =
         |member: &MemberInfo| member.id == id && !is_announced(member) && member.client != *address;
     loop {
         sleep(ANNOUNCE_INTERVAL).await;
-        if shared.view.not_ready().is_some() || !shared.view.members().iter().any(lacks_address) {
+        if gateway.view.not_ready().is_some() || !gateway.view.members().iter().any(lacks_address) {
             continue;
         }
         let admin = Admin::MoveMember { id, peer: None, client: Some(address.clone()) };
-        match shared.execute(Call::Admin(admin)).await.result {
+        match gateway.forward(Call::Admin(admin)).await.result {
             Ok(_) => log::info!("node: announced its client address {address}"),
             Err(failure) => log::warn!("node: cannot announce {address} yet: {}", failure.message),
         }

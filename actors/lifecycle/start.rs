@@ -13,12 +13,12 @@ use quorate_core::store::{Incarnations, LogStore};
 use quorate_core::types::{Index, NodeId};
 
 use super::{Actors, Start};
-use crate::access::strangers::Strangers;
 use crate::checkpoint::{self, CheckpointActor};
 use crate::forward::ForwardActor;
-use crate::gateway::Shared;
+use crate::forward::local::Local;
+use crate::gateway::Gateway;
 use crate::log_store::{self, LogStoreActor};
-use crate::messages::{Load, Tick};
+use crate::messages::Tick;
 use crate::metrics::Metrics;
 use crate::peer::PeerActor;
 use crate::peer::dial::Dialler;
@@ -101,27 +101,17 @@ pub fn start(start: Start, first_start: Option<FirstStart>) -> Actors {
     start_clock(raft.clone(), clock, pace);
     let forward = Context::<ForwardActor>::new();
     let tunnel = Context::<TunnelActor>::new();
-    let shared = Shared {
-        tunnel: tunnel.address(),
-        relayed: Load::default(),
-        forward: forward.address(),
-        strangers: Strangers::default(),
-        raft: raft.clone(),
-        state_machine,
-        view: Arc::clone(&view),
-        metrics,
-        limits: settings.limits,
-        max_sessions: settings.queues.sessions,
-        page: settings.queues.range_page,
-        reply_bytes: settings.queues.reply_bytes,
-        watches: settings.queues.watches,
-    };
-    tasks::run(forward, ForwardActor::new(shared.clone(), dialler.clone()));
-    tasks::run(tunnel, TunnelActor::new(shared.clone(), dialler.clone()));
-    if settings.joined {
-        tasks::spawn(super::announce(shared.clone(), settings));
+    let local = Local { raft: raft.clone(), state_machine, view };
+    let forwarder = ForwardActor::new(forward.address(), local.clone(), dialler.clone());
+    let tunnels = TunnelActor::new(tunnel.address(), local.clone(), dialler.clone());
+    let gateway = Gateway::new(local, forward.address(), tunnel.address(), settings, metrics);
+    let gateway = Arc::new(gateway);
+    tasks::run(forward, forwarder);
+    tasks::run(tunnel, tunnels);
+    if gateway.settings.joined {
+        tasks::spawn(super::announce(Arc::clone(&gateway)));
     }
-    Actors { shared, dialler, raft, snapshots, log_store }
+    Actors { gateway, dialler, raft, snapshots, log_store }
 }
 
 /// An `Incarnations` store that records nothing while a first start is pending.

@@ -6,14 +6,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use actix::{Message, Recipient};
-use bytes::Bytes;
 use quorate_core::forward::Call;
 use quorate_core::types::{Position, Term};
-use quorate_core::wire::client;
+use quorate_core::wire::client::Relay;
 use quorate_core::wire::forward::{Answer, Request};
-use tokio::sync::oneshot;
 
-use super::reply::{Outcome, Reply};
+use super::reply::Reply;
 
 /// Execute these calls, whichever node leads.
 #[derive(Message)]
@@ -40,16 +38,6 @@ pub struct Committed(pub Position);
 #[rtype(result = "()")]
 pub struct Expedite;
 
-/// Send this command to the leader, once.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub struct Relay {
-    /// The encoded command.
-    pub command: Bytes,
-    /// Gets the leader's answer, if one comes.
-    pub reply: oneshot::Sender<Outcome>,
-}
-
 /// Bind a connection to the tunnel, if this node should serve it.
 #[derive(Message)]
 #[rtype(result = "()")]
@@ -57,7 +45,7 @@ pub struct Bind {
     /// The connection's number.
     pub connection: u64,
     /// What its `hello` asks for.
-    pub wish: client::Relay,
+    pub wish: Relay,
     /// The client's address.
     pub from: Option<IpAddr>,
     /// An upper bound for the round trip to the client.

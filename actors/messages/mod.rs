@@ -3,12 +3,11 @@
 //! | message | from → to |
 //! |---|---|
 //! | [`Tick`] | clock → raft |
-//! | [`Propose`], [`Read`], [`LeaseRead`] | client session, HTTP, forward → raft |
-//! | [`Renew`] | client session, forward → raft |
-//! | [`Submit`] | etcd's API, HTTP → forward |
-//! | [`Relay`] | HTTP → forward |
+//! | [`Propose`], [`Read`], [`LeaseRead`], [`Renew`] | gateway, forward → raft |
+//! | [`Submit`] | gateway → forward |
 //! | [`Returned`] | connection to the leader → forward, tunnel |
-//! | [`Bind`], [`Unbind`], [`PassOn`] | client session → tunnel |
+//! | [`Bind`], [`Unbind`] | client session → tunnel |
+//! | [`PassOn`] | gateway → tunnel |
 //! | [`Unbound`] | tunnel → client session |
 //! | [`Committed`], [`Expedite`] | forward → raft |
 //! | [`Received`], [`BytesArrived`], [`Silenced`] | accepted peer connection → raft |
@@ -17,7 +16,7 @@
 //! | [`Persisted`], [`Fetched`] | log store → raft |
 //! | [`Transmit`] | raft, log store → peer |
 //! | [`LinkUp`], [`LinkDown`] | dialling task → peer |
-//! | [`Apply`], [`Query`] | raft → state machine (stale queries: client session, HTTP) |
+//! | [`Apply`], [`Query`] | raft → state machine (stale reads: gateway) |
 //! | [`Recall`] | raft → state machine |
 //! | [`Applied`], [`ProposeAgain`] | state machine → raft |
 //! | [`Answered`] | raft, state machine → client session, forward |
@@ -26,7 +25,7 @@
 //! | [`Stop`], [`CountWaiting`], [`HandOver`] | node → raft, forward |
 //! | [`Flush`] | node → log store |
 //! | [`SendProgress`] | node → state machine |
-//! | [`Command`] | client session, HTTP, forward → raft |
+//! | [`Command`] | gateway, forward → raft |
 //! | [`Introduced`] | accepted peer connection → raft |
 //! | [`Peers`], [`Trim`] | raft → log store |
 //! | [`Retire`], [`DropBacklog`] | raft → peer |
@@ -44,7 +43,7 @@
 //! | [`Saved`] | checkpoint → snapshot |
 //! | [`Replace`] | snapshot → state machine |
 //! | [`Installed`] | state machine → raft, snapshot |
-//! | [`Watching`] | client session → state machine |
+//! | [`Watching`] | gateway → state machine |
 //! | [`Noticed`] | state machine → client session |
 //! | [`Drain`], [`CatchUp`], `Reclaim`, `Vouch` | an actor → itself |
 

@@ -1,7 +1,7 @@
 //! The queries that the state machine answers.
 
 use bytes::Bytes;
-use quorate_core::kv::{Holder, Listing, Page, ReadOp, StateMachine};
+use quorate_core::kv::{Holder, ReadOp, StateMachine};
 use quorate_core::types::Moment;
 use quorate_core::wire::client::{Failure, Lease};
 use tokio::sync::oneshot;
@@ -47,19 +47,6 @@ pub enum Question {
         /// Receives the answer.
         reply: Reply,
     },
-    /// A page of keys.
-    List {
-        /// List only keys with this prefix.
-        prefix: Bytes,
-        /// List only keys after this one.
-        after: Option<Bytes>,
-        /// The size of the page.
-        page: Page,
-        /// The revision to read at; 0 for the latest.
-        revision: u64,
-        /// Receives the answer.
-        reply: oneshot::Sender<Result<Listing, Failure>>,
-    },
     /// The whole state, for a backup.
     State {
         /// Receives the answer.
@@ -96,8 +83,7 @@ impl Question {
     pub fn key(&self) -> Option<&Bytes> {
         match self {
             Question::Read { op, .. } => op.key(),
-            Question::List { .. }
-            | Question::State { .. }
+            Question::State { .. }
             | Question::Status { .. }
             | Question::Figures { .. }
             | Question::Holdings { .. }
@@ -112,7 +98,6 @@ impl Question {
             | Question::Status { reply }
             | Question::Figures { reply }
             | Question::NextId { reply, .. } => reply.fail(failure),
-            Question::List { reply, .. } => drop(reply.send(Err(failure))),
             Question::State { reply } => drop(reply.send(Err(failure))),
             // The receiver sees the channel close.
             Question::Holdings { reply } => drop(reply),

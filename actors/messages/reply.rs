@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use actix::Recipient;
+use futures_util::TryFutureExt;
 use quorate_core::types::Index;
 use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success};
 use tokio::sync::oneshot;
 
 use super::Answered;
+use crate::access::audit::Act;
 
 /// A request's result, and the log index at which it took effect (0 for none).
 #[derive(Clone, Debug)]
@@ -18,6 +20,14 @@ pub struct Outcome {
     pub index: Index,
     /// The result.
     pub result: OpResult,
+}
+
+impl Outcome {
+    /// The outcome of a request that has no place in the log.
+    #[must_use]
+    pub fn failed(failure: Failure) -> Self {
+        Self { index: Index(0), result: Err(failure) }
+    }
 }
 
 /// The return address of a client's connection.
@@ -37,8 +47,13 @@ pub struct Reply(Option<Waiter>);
 
 #[derive(Debug)]
 enum Waiter {
-    Session { to: Arc<Connection>, id: u64 },
+    Session {
+        to: Arc<Connection>,
+        id: u64,
+    },
     Once(oneshot::Sender<Outcome>),
+    /// Another handle, whose answer also goes to the audit log.
+    Audited(Box<(Act, Reply)>),
     Nobody,
 }
 
@@ -49,10 +64,19 @@ impl Reply {
         Self(Some(Waiter::Session { to: Arc::clone(to), id }))
     }
 
-    /// A handle for a single waiter, such as an HTTP request.
-    #[must_use]
-    pub fn once(to: oneshot::Sender<Outcome>) -> Self {
-        Self(Some(Waiter::Once(to)))
+    /// A handle for a single waiter, such as an HTTP request, and what that waiter awaits.
+    pub fn once() -> (Self, impl Future<Output = Outcome>) {
+        let (to, outcome) = oneshot::channel();
+        let outcome = outcome.unwrap_or_else(|_| Outcome::failed(dropped()));
+        (Self(Some(Waiter::Once(to))), outcome)
+    }
+
+    /// Also writes the answer to the audit log, if the request is an operator's action.
+    pub(crate) fn audited(self, act: Option<Act>) -> Self {
+        match act {
+            Some(act) => Self(Some(Waiter::Audited(Box::new((act, self))))),
+            None => self,
+        }
     }
 
     /// A handle that discards the answer, for the node's own proposals.
@@ -66,32 +90,40 @@ impl Reply {
     pub fn connection(&self) -> Option<&Arc<Connection>> {
         match &self.0 {
             Some(Waiter::Session { to, .. }) => Some(to),
+            Some(Waiter::Audited(audited)) => audited.1.connection(),
             Some(Waiter::Once(_) | Waiter::Nobody) | None => None,
         }
     }
 
-    /// Sends an empty success at once.
-    pub fn succeed(self, index: Index) {
+    /// Sends an outcome at once. Use [`Answers`] to send many together.
+    pub fn send(self, outcome: Outcome) {
         let mut answers = Answers::default();
-        answers.add(self, Outcome { index, result: Ok(Success::Empty) });
+        answers.add(self, outcome);
         answers.send();
     }
 
-    /// Sends a failure at once. Use [`Answers`] to send many answers together.
+    /// Sends an empty success at once.
+    pub fn succeed(self, index: Index) {
+        self.send(Outcome { index, result: Ok(Success::Empty) });
+    }
+
+    /// Sends a failure at once.
     pub fn fail(self, failure: Failure) {
-        let mut answers = Answers::default();
-        answers.add(self, Outcome { index: Index(0), result: Err(failure) });
-        answers.send();
+        self.send(Outcome::failed(failure));
     }
 }
 
 impl Drop for Reply {
     fn drop(&mut self) {
         if let Some(waiter) = self.0.take() {
-            let text = "the node dropped the request; retry it with the same session and id";
-            Reply(Some(waiter)).fail(Failure::new(ErrorCode::UnknownOutcome, text));
+            Reply(Some(waiter)).fail(dropped());
         }
     }
+}
+
+fn dropped() -> Failure {
+    let text = "the node dropped the request; retry it with the same session and id";
+    Failure::new(ErrorCode::UnknownOutcome, text)
 }
 
 /// A connection, and its answers by id.
@@ -112,6 +144,11 @@ impl Answers {
                 list.push((id, outcome));
             }
             Some(Waiter::Once(to)) => drop(to.send(outcome)),
+            Some(Waiter::Audited(audited)) => {
+                let (act, reply) = *audited;
+                act.ended(outcome.index, outcome.result.as_ref().map(drop));
+                self.add(reply, outcome);
+            }
             Some(Waiter::Nobody) | None => {}
         }
     }

@@ -42,8 +42,40 @@ pub enum Attention {
         /// The total size of those replies.
         bytes: usize,
     },
-    /// The connection has ended.
-    Ended,
+    /// All watches of the connection end.
+    Ended(WatchEnd),
+}
+
+/// Why a watch has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WatchEnd {
+    /// Its client has cancelled it.
+    Cancelled,
+    /// Its connection or stream has closed.
+    Closed,
+    /// Its next event has left the history, or is too long to be sent.
+    Compacted,
+    /// Its token is no longer valid, or no longer covers its keys.
+    Rights,
+    /// It needs a leader, and this node has none or has lost its tunnel.
+    Leader,
+    /// This node stops.
+    Stopping,
+}
+
+impl WatchEnd {
+    /// The word in the log and the metrics.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Cancelled => "cancelled",
+            Self::Closed => "closed",
+            Self::Compacted => "compacted",
+            Self::Rights => "rights",
+            Self::Leader => "leader",
+            Self::Stopping => "stopping",
+        }
+    }
 }
 
 /// Watch notices for a connection, in order, each with its request id.

@@ -75,6 +75,7 @@ pub struct Metrics {
     pub requests: Arc<Requests>,
     /// Requests that ended in an error, by code.
     pub errors: Family<Labels, Counter>,
+    watch_ends: Family<Labels, Counter>,
     registry: Arc<Registry>,
 }
 
@@ -117,6 +118,7 @@ impl Default for Metrics {
             applied_entries: registered(&mut all, "applied_entries", "Entries applied"),
             connections: registered(&mut all, "client_connections", "Connections of clients"),
             watches: registered(&mut all, "client_watches", "Watches of clients"),
+            watch_ends: registered(&mut all, "watch_ends", "Watches that have ended, by reason"),
             watch_lag: registered(&mut all, "watch_lag_revisions", "The slowest watch's lag"),
             leases: registered(&mut all, "store_leases", "Leases"),
             errors: registered(&mut all, "client_errors", "Requests that failed, by code"),
@@ -183,6 +185,10 @@ impl Metrics {
 
     fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn watches_ended(&self, reason: &'static str, count: usize) {
+        self.watch_ends.get_or_create(&vec![("reason", reason)]).inc_by(count as u64);
     }
 
     /// Counts a failure.

@@ -168,7 +168,10 @@ impl Handler<Renew> for RaftActor {
             let failure = refusals::not_leader(&self.view);
             return renewals.into_iter().for_each(|(_, question)| question.refuse(failure.clone()));
         }
-        if let Some(failure) = levels::renewals_postponed(&self.view) {
+        let postponed = levels::with_upgrade(&self.view, |upgrade| {
+            upgrade.and_then(|(levels, members)| levels.renewals_postponed(members))
+        });
+        if let Some(failure) = postponed {
             return renewals.into_iter().for_each(|(_, question)| question.refuse(failure.clone()));
         }
         self.renewals.0.extend(renewals);

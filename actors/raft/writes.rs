@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use actix::prelude::*;
+use quorate_core::gateway::{Upgrade, check_proposal};
 use quorate_core::kv::Command;
 use quorate_core::order::{Order, Place};
 use quorate_core::raft::{Input, Refusal, RoleKind};
@@ -14,7 +15,7 @@ use quorate_core::wire::client::Failure;
 use super::{RaftActor, Waiting};
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Proposal, Propose};
-use crate::view::levels;
+use crate::view::levels::with_upgrade;
 use crate::view::refusals::{held_up, leaving};
 
 /// The refused writes that each connection still has to resend.
@@ -107,9 +108,10 @@ impl Awaited {
 impl RaftActor {
     /// Returns the proposals that may go to the core, and refuses the rest.
     fn admitted(&mut self, proposals: Vec<Proposal>) -> Vec<Proposal> {
-        let low = self.view.write_refusal();
-        let nothing =
-            low.is_none() && self.awaited.known.is_empty() && self.view.levels.allows_everything();
+        let shortage = self.view.space_shortage();
+        let nothing = shortage.is_none()
+            && self.awaited.known.is_empty()
+            && self.view.levels.allows_everything();
         // On a follower, the core refuses everything and names the leader.
         if nothing || self.node.status().role != RoleKind::Leader {
             return proposals;
@@ -117,9 +119,11 @@ impl RaftActor {
         let now = self.view.clock.now();
         let mut admitted = Vec::with_capacity(proposals.len());
         for proposal in proposals {
-            let postponed = levels::postponed(&proposal.command, &self.view);
-            let refusal = self.awaited.refusal(&proposal, now, low.as_ref().or(postponed.as_ref()));
-            match refusal.or(postponed) {
+            let check = |upgrade: Upgrade<'_>| {
+                check_proposal(&proposal.command, shortage.as_deref(), upgrade)
+            };
+            let refusal = with_upgrade(&self.view, check).err();
+            match self.awaited.refusal(&proposal, now, refusal.as_ref()).or(refusal) {
                 None => admitted.push(proposal),
                 Some(failure) => self.awaited.refused.push((proposal.reply, failure)),
             }

@@ -84,7 +84,7 @@ impl StateMachineActor {
         if self.admits_watches() {
             return Some(message);
         }
-        if matches!(message.what, Attention::Ended) {
+        if matches!(message.what, Attention::Ended(_)) {
             self.gate.watches.retain(|(_, held)| held.connection != message.connection);
         } else {
             self.gate.watches.push((self.view.clock.now() + PATIENCE, message));

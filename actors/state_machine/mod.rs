@@ -71,7 +71,7 @@ impl StateMachineActor {
         metrics: Metrics,
         queues: &Queues,
     ) -> Self {
-        let watchers = Watchers::of(&mut state, queues.watches, queues.history_bytes);
+        let watchers = Watchers::of(&mut state, queues, metrics.clone());
         gate.advance(state.position());
         let actor = Self {
             state,
@@ -101,15 +101,8 @@ impl StateMachineActor {
         let index = self.state.applied();
         match question {
             Question::Read { op, asked, reply } => {
-                asked.inspect(|asked| self.view.age.complete_as_of(*asked));
+                asked.inspect(|asked| self.view.note_confirmed(*asked));
                 self.read(op, reply, answers);
-            }
-            Question::List { prefix, after, page, revision, reply } => {
-                let listing = self.state.list_at(&prefix, after.as_deref(), page, revision);
-                drop(
-                    reply
-                        .send(listing.inspect_err(|failure| self.watchers.compacted.note(failure))),
-                );
             }
             Question::State { reply } => drop(reply.send(Ok(self.state.point_in_time()))),
             Question::NextId { session, reply } => {

@@ -6,13 +6,15 @@ use std::time::Duration;
 use actix::prelude::*;
 use quorate_core::kv::StateMachine;
 use quorate_core::types::Moment;
-use quorate_core::watch::{Bounds, Notice, Notices, Publisher};
+use quorate_core::watch::{Notice, Notices, Publisher};
 use quorate_core::wire::client::{ErrorCode, Failure};
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::StateMachineActor;
-use crate::messages::{Attention, CatchUp, Noticed, SendProgress, Watching};
+use crate::messages::{Attention, CatchUp, Noticed, SendProgress, WatchEnd, Watching};
+use crate::metrics::Metrics;
 use crate::runtime::logging::Repeated;
+use crate::settings::Queues;
 
 /// How often to check whether progress notices are due.
 const PROGRESS: Duration = Duration::from_millis(100);
@@ -26,6 +28,7 @@ enum Listener {
 /// The watches, and the recipient for each connection that has any.
 pub(crate) struct Watchers {
     publisher: Publisher,
+    metrics: Metrics,
     listeners: BTreeMap<u64, Listener>,
     /// Whether a `CatchUp` is scheduled.
     catching_up: bool,
@@ -36,11 +39,11 @@ pub(crate) struct Watchers {
 }
 
 impl Watchers {
-    /// Starts without watches, and makes the state keep `history_bytes` of recent events.
-    pub(crate) fn of(state: &mut StateMachine, bounds: Bounds, history_bytes: usize) -> Self {
-        let publisher = Publisher::of(state, bounds, history_bytes);
+    /// Starts without watches, and makes the state keep its recent events.
+    pub(crate) fn of(state: &mut StateMachine, queues: &Queues, metrics: Metrics) -> Self {
         Self {
-            publisher,
+            publisher: Publisher::of(state, queues.watches, queues.history_bytes),
+            metrics,
             listeners: BTreeMap::new(),
             catching_up: false,
             tended: false,
@@ -83,22 +86,39 @@ impl Watchers {
 
     fn attend(&mut self, message: Watching, state: &mut StateMachine, now: Moment) {
         let Watching { connection, what } = message;
-        match what {
-            Attention::Taken { events, bytes } => self.publisher.taken(connection, events, bytes),
-            Attention::Ended => {
+        let before = self.publisher.count();
+        let why = if let Attention::Ended(why) = what { why } else { WatchEnd::Cancelled };
+        let notices = match what {
+            Attention::Taken { events, bytes } => {
+                return self.publisher.taken(connection, events, bytes);
+            }
+            Attention::Ended(_) => {
                 self.publisher.end(connection);
                 self.listeners.remove(&connection);
+                Notices::default()
             }
             Attention::Streamed { op, seen, to } => {
                 self.listeners.entry(connection).or_insert(Listener::Stream(to));
-                let notices = self.publisher.stream_request(connection, op, seen, now, state);
-                self.send(notices);
+                self.publisher.stream_request(connection, op, seen, now, state)
             }
             Attention::Asked { id, op, to } => {
                 self.listeners.entry(connection).or_insert(Listener::Session(to));
-                let notices = self.publisher.request(connection, id, &op, now, state);
-                self.send(notices);
+                self.publisher.request(connection, id, &op, now, state)
             }
+        };
+        self.ended(connection, before.saturating_sub(self.publisher.count()), why);
+        self.send(notices);
+    }
+
+    /// Logs and counts the end of some watches. What a client did itself is not worth a line by
+    /// default.
+    fn ended(&self, connection: u64, count: usize, why: WatchEnd) {
+        self.metrics.watches.set(i64::try_from(self.publisher.count()).unwrap_or(i64::MAX));
+        if count > 0 {
+            let is_own = matches!(why, WatchEnd::Cancelled | WatchEnd::Closed);
+            let level = if is_own { log::Level::Debug } else { log::Level::Info };
+            log::log!(level, "watch: {count} of connection {connection} ended: {}", why.as_str());
+            self.metrics.watches_ended(why.as_str(), count);
         }
     }
 
@@ -108,6 +128,11 @@ impl Watchers {
                 if let Notice::End(failure) | Notice::Answer(Err(failure)) = notice {
                     self.compacted.note(failure);
                 }
+            }
+            let ends =
+                notices.iter().filter(|(_, notice)| matches!(notice, Notice::End(_))).count();
+            if ends > 0 {
+                self.ended(connection, ends, WatchEnd::Compacted);
             }
             match self.listeners.get(&connection) {
                 Some(Listener::Session(to)) => to.do_send(Noticed(notices)),
@@ -143,8 +168,6 @@ impl Handler<Watching> for StateMachineActor {
     fn handle(&mut self, message: Watching, ctx: &mut Self::Context) {
         let Some(message) = self.pass_watching(message) else { return };
         self.watchers.attend(message, &mut self.state, self.view.clock.now());
-        let count = self.watchers.publisher.count();
-        self.metrics.watches.set(i64::try_from(count).unwrap_or(i64::MAX));
         if !self.watchers.catching_up {
             self.handle(CatchUp, ctx);
         }

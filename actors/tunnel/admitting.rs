@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use quorate_core::raft::Status;
-use quorate_core::relay::{Admission, Situation};
+use quorate_core::tunnel::{Admission, Situation};
 use quorate_core::types::{Index, Moment};
 use quorate_core::wire::forward::Request;
 
@@ -18,7 +18,7 @@ impl TunnelActor {
         if self.applicants.is_empty() {
             return;
         }
-        let status = self.shared.view.raft();
+        let status = self.local.view.raft();
         let situation = self.situation(now, &status);
         for (since, bind) in std::mem::take(&mut self.applicants) {
             let is_beside = |ip| distance::is_beside(&status.membership, status.id, ip);
@@ -27,7 +27,7 @@ impl TunnelActor {
             match situation.admit(bind.wish, round_trip, now.since(since)) {
                 _ if !bind.unbound.connected() => {}
                 Admission::Wait => self.applicants.push((since, bind)),
-                Admission::Redirect => bind.reply.fail(not_leader(&self.shared.view)),
+                Admission::Redirect => bind.reply.fail(not_leader(&self.local.view)),
                 Admission::Direct => bind.reply.succeed(Index(0)),
                 Admission::Through(tunnel) => {
                     log::debug!("client: connection {} is relayed to the leader", bind.connection);
@@ -44,7 +44,7 @@ impl TunnelActor {
     }
 
     fn situation(&self, now: Moment, status: &Status) -> Situation {
-        let view = &self.shared.view;
+        let view = &self.local.view;
         let accepts = |leader| distance::accepts(view, &status.membership, leader);
         let has_store = view.store().is_known();
         let is_fit = has_store && status.is_kept_up(now) && now >= self.suspended_until;
@@ -59,7 +59,7 @@ impl TunnelActor {
 
     /// Keeps links to the distant voters ready, and sends clients to a leader that is close.
     pub(super) fn review_distances(&mut self, now: Moment) {
-        let view = &self.shared.view;
+        let view = &self.local.view;
         let Status { membership, leader, .. } = view.raft();
         for (peer, _) in distance::far_voters(view, &membership) {
             if distance::accepts(view, &membership, peer) {

@@ -20,7 +20,7 @@ pub(super) fn far_voters(view: &View, members: &Membership) -> Vec<(NodeId, Dura
     all
 }
 
-/// See [`Situation::distance`](quorate_core::relay::Situation::distance).
+/// See [`Situation::distance`](quorate_core::tunnel::Situation::distance).
 pub(super) fn to_leader(
     view: &View,
     members: &Membership,

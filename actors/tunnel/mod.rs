@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use quorate_core::forward::{Finished, TIMEOUT};
-use quorate_core::relay::Tunnels;
+use quorate_core::tunnel::Tunnels;
 use quorate_core::types::Moment;
 use quorate_core::wire::forward::{Answer, Request};
 
 use crate::forward::link::{LOCAL, Links};
-use crate::forward::{APPLIED, catch_up, leader};
-use crate::gateway::Shared;
+use crate::forward::local::Local;
+use crate::forward::{APPLIED, return_address};
 use crate::messages::reply::{Answers, Connection, Outcome, Reply};
 use crate::messages::{Answered, Bind, CountWaiting, Drain, PassOn, Returned, Share, Unbound};
 use crate::peer::dial::Dialler;
@@ -34,7 +34,7 @@ const UNTAGGED: u64 = 0;
 /// The actor that carries relayed connections to the leader.
 pub struct TunnelActor {
     tunnels: Tunnels<(Reply, Share)>,
-    shared: Shared,
+    local: Local,
     links: Links,
     /// Receives the answers from this node's own state machine.
     connection: Arc<Connection>,
@@ -55,14 +55,13 @@ struct Bound {
 }
 
 impl TunnelActor {
-    /// Creates the actor whose address is `shared.tunnel`.
-    #[must_use]
-    pub fn new(shared: Shared, dialler: Dialler) -> Self {
+    /// Creates the actor whose address is `own`.
+    pub(crate) fn new(own: Addr<Self>, local: Local, dialler: Dialler) -> Self {
         Self {
             tunnels: Tunnels::default(),
-            links: Links::new(dialler, shared.tunnel.clone()),
-            connection: leader::return_address(shared.tunnel.clone().recipient()),
-            shared,
+            links: Links::new(dialler, own.clone()),
+            connection: return_address(own.recipient()),
+            local,
             applicants: Vec::new(),
             bound: BTreeMap::new(),
             suspended_until: Moment(0),
@@ -76,11 +75,11 @@ impl TunnelActor {
         if !std::mem::replace(&mut self.is_drain_due, true) {
             ctx.notify(Drain);
         }
-        self.shared.view.clock.now()
+        self.local.view.clock.now()
     }
 
     fn act(&mut self, ctx: &mut Context<Self>) {
-        let now = self.shared.view.clock.now();
+        let now = self.local.view.clock.now();
         self.follow_leader(now);
         self.admit(now);
         let mut answers = Answers::default();
@@ -102,10 +101,10 @@ impl TunnelActor {
             log::warn!("forward: relayed requests take too long: their clients are sent elsewhere");
             self.suspended_until = now + TIMEOUT;
         }
-        if self.shared.view.receiving.load(Ordering::Relaxed) != NOT_RECEIVING {
+        if self.local.view.receiving.load(Ordering::Relaxed) != NOT_RECEIVING {
             self.suspended_until = now + TIMEOUT;
         }
-        let is_fit = now >= self.suspended_until && self.shared.view.is_kept_up();
+        let is_fit = now >= self.suspended_until && self.local.view.is_kept_up();
         let route = self.links.route(now, || false).filter(|it| is_fit && it.connection != LOCAL);
         let Some(ended) = self.tunnels.follow(route) else { return };
         // The leader then forgets the link's connections.
@@ -137,15 +136,15 @@ impl Actor for TunnelActor {
 impl Handler<PassOn> for TunnelActor {
     type Result = ();
     fn handle(&mut self, PassOn { tunnel, requests }: PassOn, ctx: &mut Self::Context) {
-        if self.shared.view.stopping.load(Ordering::Relaxed) {
+        if self.local.view.stopping.load(Ordering::Relaxed) {
             return requests.into_iter().for_each(|(_, reply, _)| reply.fail(leaving()));
         }
         let now = self.wake(ctx);
         self.follow_leader(now);
         let tagged = requests.into_iter().filter_map(|(request, reply, share)| {
             let tag = self.tunnels.send(now, tunnel, &request, (reply, share))?;
-            if let Request::Relay { command, .. } = &request {
-                self.shared.view.echoes.expect(now, command, &self.connection, tag);
+            if let Request::Ordered { command, .. } = &request {
+                self.local.view.echoes.expect(now, command, &self.connection, tag);
             }
             Some((tag, request))
         });
@@ -160,7 +159,7 @@ impl Handler<Returned> for TunnelActor {
         let now = self.wake(ctx);
         let take = |answer| self.tunnels.answered(now, answer, Some(term));
         if let Some(committed) = answers.into_iter().filter_map(take).max() {
-            catch_up(&self.shared, &self.connection, committed);
+            self.local.apply_up_to(committed, Reply::session(&self.connection, APPLIED));
         }
     }
 }

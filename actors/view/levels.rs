@@ -6,12 +6,12 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use bytes::Bytes;
-use quorate_core::kv::{Command, WriteOp, drawn};
+use quorate_core::gateway::Upgrade;
+use quorate_core::kv::{Command, drawn};
 use quorate_core::levels::{Levels as Known, V0_1, of_command};
 use quorate_core::store::Incarnations;
 use quorate_core::types::{Membership, NodeId, StoreId};
-use quorate_core::wire::client::{Failure, MemberLevel, Op};
+use quorate_core::wire::client::MemberLevel;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, http};
 
@@ -138,38 +138,21 @@ fn require_used_level(levels: &Levels, disk: &Arc<Mutex<dyn Incarnations>>) {
     });
 }
 
-/// Evaluates `question` for the current members. Returns `None` if all features are allowed.
-fn ask<T>(view: &View, question: impl FnOnce(&Known, &Membership) -> T) -> Option<T> {
+/// Asks a question that depends on the members' versions. Without an upgrade, it takes no lock.
+pub(crate) fn with_upgrade<T>(view: &View, ask: impl FnOnce(Upgrade<'_>) -> T) -> T {
     if view.levels.allows_everything() {
-        return None;
+        return ask(None);
     }
     let status = view.lock();
-    Some(question(&view.levels.lock(), &status.membership))
+    ask(Some((&view.levels.lock(), &status.membership)))
 }
 
-/// See [`Known::too_new`].
-pub fn too_new(op: &Op, view: &View) -> Option<Failure> {
-    ask(view, |known, members| known.too_new(op, members))?
-}
-
-/// See [`Known::write_too_new`].
-pub fn write_too_new(op: &WriteOp, view: &View) -> Option<Failure> {
-    ask(view, |known, members| known.write_too_new(op, members))?
-}
-
-/// See [`Known::postponed`].
-pub(crate) fn postponed(command: &Bytes, view: &View) -> Option<Failure> {
-    ask(view, |known, members| known.postponed(command, members))?
-}
-
-/// See [`Known::renewals_postponed`].
-pub(crate) fn renewals_postponed(view: &View) -> Option<Failure> {
-    ask(view, Known::renewals_postponed)?
-}
-
-/// See [`Known::numbers_sessions`].
-pub(crate) fn numbers_sessions(view: &View) -> bool {
-    ask(view, Known::numbers_sessions).unwrap_or(true)
+/// The number of a new session; 0 if it must be named by its log index.
+pub(crate) fn session_number(view: &View) -> u64 {
+    let is_random = with_upgrade(view, |upgrade| {
+        upgrade.is_none_or(|(known, members)| known.numbers_sessions(members))
+    });
+    if is_random { draw() } else { 0 }
 }
 
 /// Whether all members can read a command that the leader itself wants to propose.

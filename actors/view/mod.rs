@@ -1,22 +1,25 @@
-//! The node's role, leader and indexes, readable without asking an actor. They may be a few
-//! milliseconds old, so they must not decide anything that has to be exact.
+//! What all parts of a node can read without asking an actor.
+//!
+//! Raft's status may be a few milliseconds old here, so it only decides what the core checks again.
+//! The tokens, the store and the read index are exact: each is published before anything is answered
+//! that depends on it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use quorate_core::gateway::Freshness;
 use quorate_core::health::member_rows;
 use quorate_core::kv::StateMachine;
 use quorate_core::raft::{RoleKind, Status};
-use quorate_core::types::{ClusterId, Index, Membership, NodeId, StoreId};
+use quorate_core::types::{ClusterId, Index, Membership, Moment, NodeId, StoreId};
 use quorate_core::wire::client::{Leader, MemberInfo};
 
 use crate::runtime::clock::Clock;
 use crate::settings::Settings;
 use crate::sockets::tls::Tls;
 
-pub mod age;
 pub mod conflicts;
 mod echoes;
 pub mod events;
@@ -30,7 +33,6 @@ pub mod space;
 mod status;
 pub mod tokens;
 
-use age::{Age, Way};
 use echoes::Echoes;
 use events::EventLog;
 use first_start::Gate;
@@ -57,8 +59,8 @@ pub const NOT_RECEIVING: u64 = 101;
 pub struct View {
     /// The node's clock.
     pub clock: Clock,
-    /// When the state was last known to be current.
-    pub age: Age,
+    /// See [`Freshness::confirmed`].
+    confirmed: AtomicU64,
     /// Bytes of the log on disk.
     pub log_bytes: AtomicU64,
     /// The free disk space.
@@ -94,7 +96,7 @@ pub struct View {
     /// The way back on each incoming Raft connection.
     pub return_paths: ReturnPaths,
     /// On a leader, the highest index that any node may have applied.
-    pub read_index: AtomicU64,
+    pub(crate) read_index: AtomicU64,
     /// The peers that belong to another cluster, or to another founding of this one.
     pub conflicts: conflicts::Conflicts,
     /// The client addresses of recently removed members.
@@ -112,7 +114,7 @@ impl View {
     pub fn new(clock: Clock, settings: &Settings, raft: Status, space: Space) -> Self {
         Self {
             clock,
-            age: Age::default(),
+            confirmed: AtomicU64::new(0),
             log_bytes: AtomicU64::new(0),
             space,
             checkpoint_bytes: AtomicU64::new(0),
@@ -209,13 +211,16 @@ impl View {
         raft.leader.and_then(|id| leader_of(&raft, id))
     }
 
-    /// Decides where to answer a stale read with this maximum age; `None` allows any age.
-    pub fn way(&self, max_age_ms: Option<u64>) -> Way {
-        if self.first_start.is_closed() {
-            return Way::Elsewhere;
-        }
-        let now = self.clock.now();
-        self.age.way(now, max_age_ms.map(Duration::from_millis), &self.lock())
+    /// Records that everything committed before `asked` is applied here.
+    pub(crate) fn note_confirmed(&self, asked: Moment) {
+        self.confirmed.fetch_max(asked.0, Ordering::AcqRel);
+    }
+
+    /// Asks a question that depends on the age of this node's state.
+    pub(crate) fn freshness<T>(&self, now: Moment, ask: impl FnOnce(&Freshness<'_>) -> T) -> T {
+        let confirmed = Moment(self.confirmed.load(Ordering::Acquire));
+        let is_founding = self.first_start.is_closed();
+        ask(&Freshness { now, raft: &self.lock(), is_founding, confirmed })
     }
 
     /// Whether new writes are reaching this node, as far as it knows.

@@ -1,7 +1,7 @@
 //! Tracks the data directory's free space, and whether it is enough to accept writes.
 //!
 //! A full disk stops a node, because it must not acknowledge what it cannot store. So a leader
-//! refuses writes earlier, while there is still room for accepted entries, a vote and a checkpoint.
+//! refuses new data earlier, while there is still room for accepted entries, a vote and a checkpoint.
 //! Reads, replication and elections continue. Followers never refuse entries for lack of space.
 //!
 //! A separate thread measures the space, because a network file system may hang.
@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_core::store::FreeSpace;
-use quorate_core::wire::client::{ErrorCode, Failure};
 
 use super::View;
 use crate::runtime::tasks;
@@ -180,19 +179,18 @@ impl View {
         });
     }
 
-    /// The error for writes if this node leads and is low on disk space.
-    pub fn write_refusal(&self) -> Option<Failure> {
+    /// Why writes that add data are refused, if this node is low on disk space.
+    pub(crate) fn space_shortage(&self) -> Option<String> {
         let log_bytes = self.log_bytes.load(Ordering::Relaxed);
-        if !self.space.is_low(log_bytes) || !self.leads() {
+        if !self.space.is_low(log_bytes) {
             return None;
         }
         let own = self.node();
         let shortage = self.space.shortage(log_bytes);
-        let text = format!(
+        Some(format!(
             "node {own} has {shortage}: nothing was done. Free some space there, or hand leadership over: quorate \
              leader transfer"
-        );
-        Some(Failure::new(ErrorCode::Overloaded, text))
+        ))
     }
 }
 

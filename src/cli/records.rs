@@ -1,27 +1,24 @@
 //! Parses the input of `import` and `verify`: JSON objects with `key` and `value` (or `key_base64`
 //! and `value_base64`) as written by `export`, `KEY<tab>VALUE` lines, and etcd or Consul exports.
 
-mod cells;
-mod json;
-mod objects;
-mod origin;
-pub(super) mod start;
-
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 use bytes::Bytes;
 use quorate_client::Limits;
-use quorate_core::kv::is_line_key;
-
-pub use cells::Cells;
-use objects::Objects;
-use origin::Origin;
-use start::Form;
+use quorate_core::gateway::is_line_key;
 
 use super::output::{Failed, escape, exit};
 use super::say::say;
+
+mod cells;
+mod json;
+mod objects;
+mod origin;
+pub(super) mod start;
+
+pub use cells::Cells;
 
 /// The longest line to accept. A value has at most 64 MiB, and escaping can turn one byte into six.
 const LONGEST_BYTES: u64 = 512 << 20;
@@ -341,3 +338,7 @@ impl Records {
 
 #[cfg(test)]
 mod tests;
+
+use objects::Objects;
+use origin::Origin;
+use start::Form;

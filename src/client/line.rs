@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_core::kv::is_line_key;
+use quorate_core::gateway::is_line_key;
 use quorate_core::wire::client::{Events, KeyRange, KeyValue, Range, Watch, Watched};
 
 use crate::held::Held;

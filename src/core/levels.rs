@@ -2,7 +2,7 @@
 //!
 //! A node stops at a committed entry that it cannot read. So each version has a *level*, each
 //! command needs one, and a leader proposes a command only when all members have that level. The
-//! actors and the simulator ask [`Levels`] in two places:
+//! [gateway](crate::gateway) asks [`Levels`] in two places:
 //!
 //! * when a request arrives, [`Levels::too_new`] refuses it if a member is too old;
 //! * just before proposing, [`Levels::postponed`] holds back any command, from any source, that
@@ -22,16 +22,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::kv::{Command, WriteOp};
+use crate::kv::Command;
 use crate::raft::Status;
 use crate::types::{Index, Membership, NodeId, StoreId};
-use crate::wire::client::{ErrorCode, Failure, MemberLevel, Op};
+use crate::wire::client::{ErrorCode, Failure, MemberLevel};
 
 mod needs;
 #[cfg(test)]
 mod tests;
 
-pub use needs::{of_command, of_op, of_write};
+pub use needs::{of_command, of_op, of_read, of_write};
 
 /// The level of version 0.1.0.
 pub const V0_1: u64 = 0;
@@ -138,20 +138,10 @@ impl Levels {
         members.ids().all(|id| self.level_of(id) >= level)
     }
 
-    /// The error for a request that must be refused until the upgrade is complete, if any.
+    /// The error for a request that needs this level, if it must be refused until the upgrade is
+    /// complete.
     #[must_use]
-    pub fn too_new(&self, op: &Op, members: &Membership) -> Option<Failure> {
-        self.refusal(of_op(op), members)
-    }
-
-    /// Like [`Levels::too_new`], for a write. Ask only before it is first sent: a node may not know
-    /// yet that the upgrade is complete, although an earlier leader has executed the write.
-    #[must_use]
-    pub fn write_too_new(&self, op: &WriteOp, members: &Membership) -> Option<Failure> {
-        self.refusal(of_write(op), members)
-    }
-
-    fn refusal(&self, level: u64, members: &Membership) -> Option<Failure> {
+    pub fn too_new(&self, level: u64, members: &Membership) -> Option<Failure> {
         let node = self.first_below(level, members)?;
         let version =
             if self.level_of(node) == V0_1 { "version 0.1.0" } else { "an older version" };

@@ -12,8 +12,9 @@
 //! * [`wire`]: the MessagePack protocols for clients and between nodes.
 //! * [`wal`]: the write-ahead log's format and recovery, over the [`fs::Fs`] trait.
 //! * [`client`]: a client's session without I/O: ids, retries, failover.
+//! * [`gateway`]: whether and where a client's request is executed.
 //! * [`forward`]: how any node executes a write exactly once, through the leader.
-//! * [`relay`]: how a follower serves a client's connection in the leader's place.
+//! * [`tunnel`]: how a follower serves a client's connection in the leader's place.
 //! * [`levels`]: which commands may enter the log while members run different versions.
 //! * [`order`]: keeps a connection's writes in order when some are refused.
 //!
@@ -59,14 +60,15 @@ pub mod floor;
 pub mod forward;
 pub mod founding;
 pub mod fs;
+pub mod gateway;
 pub mod health;
 pub mod kv;
 pub mod levels;
 pub mod membership;
 pub mod order;
 pub mod raft;
-pub mod relay;
 pub mod store;
+pub mod tunnel;
 pub mod types;
 pub mod wal;
 pub mod watch;

@@ -78,8 +78,8 @@ fn listen(
     let name = if for_peers { "peers" } else { "clients" };
     server.listen(name, listener, move || {
         let parts = start();
-        let web = Web::new(parts.actors.shared.clone(), &parts.settings, parts.collector.clone());
-        let api = api(&parts, &web);
+        let web = Web { gateway: parts.actors.gateway.clone(), collector: parts.collector.clone() };
+        let api = Rc::new(Api::new(Arc::clone(&web.gateway), parts.arriving.clone()));
         let grpc = (parts.settings.web.etcd && !for_peers).then(|| Rc::clone(&api));
         let http = http(&parts, web, api, for_peers, address, stops.clone());
         let entrance = Entrance {
@@ -123,13 +123,6 @@ impl Entrance {
         };
         Ok(socket.map(|socket| (socket, actix_http::Protocol::Http1, from)))
     }
-}
-
-fn api(parts: &Parts, web: &Web) -> Rc<Api> {
-    let settings = Arc::clone(&parts.settings);
-    let slots = Arc::clone(&web.permits);
-    let backups = Arc::clone(&web.backups);
-    Rc::new(Api::new(parts.actors.shared.clone(), settings, parts.arriving.clone(), slots, backups))
 }
 
 fn http(

@@ -12,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_actors::client_session::ClientSessionActor;
 use quorate_actors::client_session::outbox::Outbox;
 use quorate_actors::client_session::socket::{self, Gate};
-use quorate_actors::gateway::Shared;
+use quorate_actors::gateway::Gateway;
 use quorate_actors::messages::{Close, Frame};
 use quorate_actors::runtime::logging::Repeated;
 use quorate_actors::runtime::tasks;
@@ -29,7 +29,7 @@ const LOGGED_CHARS: usize = 400;
 /// The open client websockets.
 #[derive(Clone)]
 pub(crate) struct Clients {
-    shared: Shared,
+    gateway: Arc<Gateway>,
     settings: Arc<Settings>,
     arriving: Arriving,
     open: Arc<Mutex<Open>>,
@@ -43,8 +43,8 @@ struct Open {
 }
 
 impl Clients {
-    pub(crate) fn new(shared: Shared, settings: Arc<Settings>, arriving: Arriving) -> Self {
-        Self { shared, settings, arriving, open: Arc::default() }
+    pub(crate) fn new(gateway: Arc<Gateway>, settings: Arc<Settings>, arriving: Arriving) -> Self {
+        Self { gateway, settings, arriving, open: Arc::default() }
     }
 
     fn open(&self) -> MutexGuard<'_, Open> {
@@ -147,7 +147,7 @@ pub(super) async fn upgrade(
         tasks::start(ClientSessionActor::new(
             number,
             from,
-            clients.shared.clone(),
+            clients.gateway.clone(),
             gate.clone(),
             outgoing,
         ))

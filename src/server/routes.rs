@@ -43,13 +43,13 @@ pub(crate) struct Parts {
 
 impl Parts {
     pub(crate) fn of(actors: Actors) -> Self {
-        let Actors { shared, dialler, raft, snapshots, .. } = actors.clone();
+        let Actors { gateway, dialler, raft, snapshots, .. } = actors.clone();
         let settings = Arc::clone(&dialler.settings);
-        let reporter = Reporter { shared: shared.clone(), process: settings.process };
+        let reporter = Reporter { gateway: gateway.clone(), process: settings.process };
         let arriving = Arriving::new(settings.queues.arriving_bytes);
         Self {
             collector: Collector::new(reporter.clone(), dialler.clone()),
-            clients: Clients::new(shared, Arc::clone(&settings), arriving.clone()),
+            clients: Clients::new(gateway, Arc::clone(&settings), arriving.clone()),
             acceptor: Acceptor {
                 reporter,
                 settings: dialler.settings,
@@ -213,7 +213,7 @@ fn surplus(parts: &Parts, request: &ServiceRequest) -> Option<String> {
 }
 
 fn origin_refusal(parts: &Parts, request: &ServiceRequest, nameless: bool) -> Option<HttpResponse> {
-    let clients = || client_addresses(&parts.actors.shared.view);
+    let clients = || client_addresses(&parts.actors.gateway.view);
     let uri = request.uri();
     let headers = request.headers();
     let web = &parts.settings.web;

@@ -166,7 +166,7 @@ impl Probe {
     /// Returns `None` if the actors are not running.
     pub async fn check(&self) -> Option<Alive> {
         let actors = &self.0.get()?.actors;
-        let view = &actors.shared.view;
+        let view = &actors.gateway.view;
         actors.are_running().await.then(|| Alive {
             not_ready: view.not_ready(),
             leads: view.leads(),

@@ -299,6 +299,8 @@ sometimes! {
     ForwardExecuted,
     /// a forwarded write was answered as not executed
     ForwardRefused,
+    /// a read with a maximum age could be answered without a confirmation
+    RecentReadWasLocal,
     /// a forwarded write was answered as unknown
     ForwardUnknown,
     /// a forwarded write was answered while the voters were changing

@@ -1,6 +1,7 @@
 //! What the recording cannot show: levels, limits, concurrent writes, and the edges of JSON.
 
-use quorate_core::kv::{MAX_NESTING, WriteOp};
+use quorate_core::gateway::MAX_NESTING;
+use quorate_core::kv::WriteOp;
 use quorate_core::wire::client::Limits;
 use quorate_etcd::messages::{
     AuthenticateRequest, PutRequest, RangeRequest, TxnRequest, WatchRequest,

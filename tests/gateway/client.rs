@@ -92,7 +92,7 @@ pub(crate) trait Protocol: Send {
 pub(crate) fn protocol(way: Way, own: Own) -> Box<dyn Protocol> {
     match way {
         Way::Native | Way::Tunnel => Box::new(Native::new(own)),
-        Way::Http => Box::new(Http(own)),
+        Way::Http | Way::RelayedHttp => Box::new(Http(own)),
         Way::EtcdJson => Box::new(Etcd::json(own)),
         Way::EtcdGrpc => Box::new(Etcd::grpc(own)),
     }

@@ -19,10 +19,11 @@ pub(crate) struct Column {
 impl Column {
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         let places = |way| match way {
-            Way::Native | Way::EtcdJson | Way::EtcdGrpc => &[At::Leader, At::Follower][..],
-            // The leader opens no tunnel: it serves such a client natively.
-            Way::Tunnel => &[At::AskedFollower],
-            Way::Http => &[At::Leader, At::Follower, At::AskedFollower],
+            Way::Native | Way::Http | Way::EtcdJson | Way::EtcdGrpc => {
+                &[At::Leader, At::Follower][..]
+            }
+            // The leader relays nobody: it serves such a client itself.
+            Way::Tunnel | Way::RelayedHttp => &[At::AskedFollower],
         };
         Way::ALL
             .into_iter()
@@ -33,14 +34,14 @@ impl Column {
     pub(crate) fn redirects_writes(self) -> bool {
         match self.way {
             Way::Native | Way::Http => self.at == At::Follower,
-            Way::Tunnel | Way::EtcdJson | Way::EtcdGrpc => false,
+            Way::Tunnel | Way::RelayedHttp | Way::EtcdJson | Way::EtcdGrpc => false,
         }
     }
 
     /// Whether the login of any user is accepted, and not only that of `root`.
     pub(crate) fn has_users(self) -> bool {
         match self.way {
-            Way::Native | Way::Tunnel | Way::Http => false,
+            Way::Native | Way::Tunnel | Way::Http | Way::RelayedHttp => false,
             Way::EtcdJson | Way::EtcdGrpc => true,
         }
     }

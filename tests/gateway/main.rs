@@ -14,35 +14,7 @@ mod native;
 mod rules;
 mod stage;
 
-/// What the gateway decides.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Rule {
-    Rights,
-    Level,
-    Size,
-    Space,
-    ReadRoute,
-    WriteRoute,
-}
-
-impl Rule {
-    const ALL: [Self; 6] =
-        [Self::Rights, Self::Level, Self::Size, Self::Space, Self::ReadRoute, Self::WriteRoute];
-}
-
-/// A way into a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
-    Native,
-    Tunnel,
-    Http,
-    EtcdJson,
-    EtcdGrpc,
-}
-
-impl Way {
-    const ALL: [Self; 5] = [Self::Native, Self::Tunnel, Self::Http, Self::EtcdJson, Self::EtcdGrpc];
-}
+use quorate_core::gateway::{Rule, Way};
 
 #[test]
 fn every_rule_holds_by_every_way_in() {
@@ -50,5 +22,19 @@ fn every_rule_holds_by_every_way_in() {
     for rule in Rule::ALL {
         wrong.extend(rules::wrong_cells(rule).iter().map(|cell| format!("{rule:?}: {cell}")));
     }
+    assert_all_right(&wrong);
+}
+
+#[test]
+fn a_read_takes_its_route_by_every_way_in() {
+    assert_all_right(&rules::read_route().wrong);
+}
+
+#[test]
+fn a_write_reaches_the_leader_once_by_every_way_in() {
+    assert_all_right(&rules::write_route().wrong);
+}
+
+fn assert_all_right(wrong: &[String]) {
     assert!(wrong.is_empty(), "{} cells are wrong:\n{}", wrong.len(), wrong.join("\n"));
 }

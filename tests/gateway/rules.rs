@@ -22,8 +22,6 @@ pub(crate) fn wrong_cells(rule: Rule) -> Vec<String> {
         Rule::Level => level(),
         Rule::Size => size(),
         Rule::Space => space(),
-        Rule::ReadRoute => read_route(),
-        Rule::WriteRoute => write_route(),
     };
     stage.wrong
 }
@@ -210,7 +208,7 @@ fn space() -> Stage {
     stage
 }
 
-fn read_route() -> Stage {
+pub(crate) fn read_route() -> Stage {
     let mut stage = Stage::start();
     let exceed_max_age = || std::thread::sleep(Duration::from_millis(MAX_AGE_MS + 1));
     let local = |column: Column| if column.at == At::Leader { Answer::New } else { Answer::Old };
@@ -244,7 +242,7 @@ fn read_route() -> Stage {
 }
 
 /// [`Stage::play`] checks that a put is executed once, and redirected only where that is the way.
-fn write_route() -> Stage {
+pub(crate) fn write_route() -> Stage {
     let mut stage = Stage::start();
     let mut scene = stage.scene("the follower lags", &WRITES);
     stage.lag(&mut scene);

@@ -2,6 +2,7 @@
 
 use super::call::Verdict;
 use super::{Call, Finished, Forwarder, Opening, PAUSE};
+use crate::kv::Command;
 use crate::types::{Index, Moment, Position, Term};
 use crate::wire::client::{ErrorCode, Failure};
 use crate::wire::forward::Answer;
@@ -16,10 +17,16 @@ impl<W> Forwarder<W> {
         }
         let Some(pending) = self.calls.get_mut(&tag) else { return };
         let Err(failure) = &answer.result else { return self.finish(now, answer, remote) };
+        let is_opening =
+            matches!(pending.call, Call::Command { command: Command::OpenSession { .. }, .. });
         match Verdict::of(failure) {
             Verdict::Final => self.finish(now, answer, remote),
             Verdict::Unknown if pending.may_send() => pending.due = now + PAUSE,
             Verdict::Unknown => self.fail(now, tag, failure.clone()),
+            // The state has no room for the client's session, and each attempt would cost an entry.
+            Verdict::Refused if answer.index > Index(0) && is_opening => {
+                self.finish(now, answer, remote);
+            }
             Verdict::Refused => {
                 pending.unsettled = pending.unsettled.saturating_sub(1);
                 pending.due = now + PAUSE;
@@ -35,7 +42,7 @@ impl<W> Forwarder<W> {
         let Some(pending) = self.remove(now, tag) else { return };
         let deadline = pending.deadline();
         // A node may never apply an operator's command, such as its own removal.
-        let is_write = matches!(pending.call, Call::Write { .. } | Call::SessionWrite { .. });
+        let is_write = pending.call.write().is_some();
         let finished = Finished { waiter: pending.waiter, index, result };
         match remote.filter(|_| is_write && index > Index(0)) {
             Some(term) => {
@@ -103,7 +110,9 @@ impl<W> Forwarder<W> {
             if let Some(pending) = self.calls.get_mut(&tag)
                 && let Call::Write { op, .. } = pending.call.clone()
             {
-                pending.call = Call::SessionWrite { token, session: 0, id: 0, acked: 0, op };
+                let value_bytes = self.config.value_bytes;
+                let command = Command::Write { session: 0, id: 0, acked: 0, value_bytes, op };
+                pending.call = Call::Command { token, command };
             }
         }
         self.next_check = now;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::kv::{ReadOp, Step, WriteOp};
+use crate::gateway::is_out_of_space;
+use crate::kv::{Command, ReadOp, WriteOp};
 use crate::types::Moment;
 use crate::wire::client::{Admin, ErrorCode, Failure};
 
@@ -11,9 +12,6 @@ pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long the leader may work on an operator's command.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Starts the message of a refusal for lack of disk space. It is part of the peer protocol.
-const OUT_OF_SPACE: &str = "out of space: ";
 
 /// What a client asks of any node. Its rights and sizes must already be checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,18 +23,13 @@ pub enum Call {
         /// What to write.
         op: WriteOp,
     },
-    /// A write that has an id in the client's own session.
-    SessionWrite {
+    /// A command that is sent as it is: a write in the client's own session, or the opening or
+    /// closing of that session. Only a write in a session is resent without a refusal.
+    Command {
         /// The number of the client's token; 0 for none.
         token: u64,
-        /// The session. With 0, the write is resent only after a refusal.
-        session: u64,
-        /// The id within the session.
-        id: u64,
-        /// The client has the answers to all ids up to this one.
-        acked: u64,
-        /// What to write.
-        op: WriteOp,
+        /// The command.
+        command: Command,
     },
     /// Renews a lease.
     Renew {
@@ -49,6 +42,18 @@ pub enum Call {
     Status,
     /// A linearizable read of this node's state.
     Read(ReadOp),
+}
+
+impl Call {
+    /// The write that this call makes, if any.
+    pub(super) fn write(&self) -> Option<&WriteOp> {
+        let (Self::Write { op, .. } | Self::Command { command: Command::Write { op, .. }, .. }) =
+            self
+        else {
+            return None;
+        };
+        Some(op)
+    }
 }
 
 /// A call that has no result yet.
@@ -74,7 +79,11 @@ pub(super) struct Pending<W> {
 impl<W> Pending<W> {
     /// Whether another attempt cannot execute the call twice, or a repetition is harmless.
     pub(super) fn may_send(&self) -> bool {
-        let has_no_id = matches!(self.call, Call::Admin(_) | Call::SessionWrite { session: 0, .. });
+        let has_no_id = match &self.call {
+            Call::Command { command: Command::Write { session, .. }, .. } => *session == 0,
+            Call::Command { .. } | Call::Admin(_) => true,
+            Call::Write { .. } | Call::Renew { .. } | Call::Status | Call::Read(_) => false,
+        };
         !has_no_id || self.unsettled == 0
     }
 
@@ -128,37 +137,4 @@ impl Verdict {
             | ErrorCode::Internal => Self::Final,
         }
     }
-}
-
-/// The leader's refusal of a write for which its disk has no space.
-#[must_use]
-pub fn out_of_space(reason: &str) -> Failure {
-    Failure::new(ErrorCode::Overloaded, format!("{OUT_OF_SPACE}{reason}"))
-}
-
-/// Whether the failure was made by [`out_of_space`].
-#[must_use]
-pub fn is_out_of_space(failure: &Failure) -> bool {
-    failure.code == ErrorCode::Overloaded && failure.message.starts_with(OUT_OF_SPACE)
-}
-
-/// Whether a write can make the state larger. Other writes are accepted while the disk is short of
-/// space, because they are the way to free some.
-#[must_use]
-pub fn adds_data(op: &WriteOp) -> bool {
-    if let WriteOp::Transaction(transaction) = op {
-        let mut steps = transaction.success.iter().chain(&transaction.failure);
-        return steps.any(|step| matches!(step, Step::Write(op) if adds_data(op)));
-    }
-    if let WriteOp::Users(op) = op {
-        return op.adds();
-    }
-    !matches!(
-        op,
-        WriteOp::Delete { .. }
-            | WriteOp::DeleteRange { .. }
-            | WriteOp::CompareAndSwap { value: None, .. }
-            | WriteOp::RevokeLease { .. }
-            | WriteOp::Compact { .. }
-    )
 }

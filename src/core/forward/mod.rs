@@ -23,7 +23,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::kv::ReadOp;
+use crate::kv::{ReadOp, WriteOp};
 use crate::types::{Index, Moment, NodeId, Position, Term};
 use crate::wire::client::{ErrorCode, Failure, OpResult};
 use crate::wire::forward::Request;
@@ -37,7 +37,7 @@ mod sessions;
 mod tests;
 
 use call::Pending;
-pub use call::{Call, TIMEOUT, adds_data, is_out_of_space, out_of_space};
+pub use call::{Call, TIMEOUT};
 pub use echoes::Echoes;
 use sessions::Sessions;
 
@@ -171,10 +171,7 @@ impl<W> Forwarder<W> {
 
     /// Accepts a call. Some later drain answers it, exactly once.
     pub fn submit(&mut self, now: Moment, call: Call, waiter: W) {
-        let bytes = match &call {
-            Call::Write { op, .. } | Call::SessionWrite { op, .. } => op.payload_bytes(),
-            Call::Renew { .. } | Call::Admin(_) | Call::Status | Call::Read(_) => 0,
-        };
+        let bytes = call.write().map_or(0, WriteOp::payload_bytes);
         let is_full = self.calls.len() + self.held.len() >= self.config.calls;
         if is_full || (bytes > 0 && self.bytes >= self.config.bytes) {
             let text = "too many requests wait on this node: nothing was done, retry after a pause";

@@ -29,10 +29,7 @@ impl<W> Forwarder<W> {
                 let command = Command::Write { session, id, acked, value_bytes, op };
                 requests.push((tag, proposal(token, &command)));
             }
-            Call::SessionWrite { token, session, id, acked, op } => {
-                let command = Command::Write { session, id, acked, value_bytes, op };
-                requests.push((tag, proposal(token, &command)));
-            }
+            Call::Command { token, command } => requests.push((tag, proposal(token, &command))),
             Call::Renew { lease } => requests.push((tag, Request::Renew(lease))),
             Call::Admin(admin) => requests.push((tag, Request::Admin(admin))),
             Call::Status => requests.push((tag, Request::Status)),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::kv::WriteOp;
+use crate::kv::{Command, WriteOp};
 use crate::wire::client::{Admin, Success};
 use crate::wire::forward::{Answer, Decoder, Encoder};
 
@@ -63,7 +63,8 @@ fn an_operators_command_ends_soon_after_its_leader_is_gone() {
 #[test]
 fn a_write_in_the_clients_session_is_resent_unchanged_and_never_moves_to_another() {
     let mut forwarder = forwarder();
-    let call = Call::SessionWrite { token: 0, session: 5, id: 6, acked: 0, op: append(1) };
+    let command = Command::Write { session: 5, id: 6, acked: 0, value_bytes: 1, op: append(1) };
+    let call = Call::Command { token: 0, command };
     forwarder.submit(Moment(0), call.clone(), 1);
     let first = drain(&mut forwarder, 0, 1).requests;
     forwarder.submit(Moment(0), call, 2);
@@ -109,11 +110,26 @@ fn large_batches_are_split_and_a_repeated_or_damaged_message_is_refused() {
 #[test]
 fn a_write_that_this_node_has_not_applied_is_never_acknowledged() {
     let mut forwarder = forwarder();
-    let call = Call::SessionWrite { token: 0, session: 7, id: 1, acked: 0, op: append(1) };
+    let command = Command::Write { session: 7, id: 1, acked: 0, value_bytes: 1, op: append(1) };
+    let call = Call::Command { token: 0, command };
     forwarder.submit(Moment(0), call, 1);
     let (tag, _) = drain(&mut forwarder, 0, 2).requests.remove(0);
     let executed = Answer { index: Index(9), ..answer(tag, Ok(Success::Empty)) };
     forwarder.answered(Moment(0), executed, Some(Term(2)));
     assert_eq!(codes(drain(&mut forwarder, 4, 2)), []);
     assert_eq!(codes(drain(&mut forwarder, 5, 2)), [(1, Some(ErrorCode::Timeout))]);
+}
+
+#[test]
+fn a_clients_session_is_opened_again_only_after_a_refusal_that_cost_no_entry() {
+    let mut forwarder = forwarder();
+    let command = Command::OpenSession { ttl_ms: 1, window: 1, max_sessions: 1, number: 7 };
+    forwarder.submit(Moment(0), Call::Command { token: 0, command }, 1);
+    let (tag, _) = drain(&mut forwarder, 0, 1).requests.remove(0);
+    assert_eq!(drain(&mut forwarder, 1, 2).requests, []);
+    forwarder.answered(Moment(0), answer(tag, Err(ErrorCode::NotLeader)), None);
+    assert_eq!(drain(&mut forwarder, 2, 2).requests.len(), 1);
+    let full = Answer { index: Index(9), ..answer(tag, Err(ErrorCode::Overloaded)) };
+    forwarder.answered(Moment(0), full, Some(Term(2)));
+    assert_eq!(codes(drain(&mut forwarder, 2, 2)), [(1, Some(ErrorCode::Overloaded))]);
 }

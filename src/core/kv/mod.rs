@@ -87,7 +87,6 @@ pub mod users;
 
 pub use access::{Access, StoredToken};
 pub use changes::Changes;
-pub use command::check::{MAX_NESTING, check_write, is_line_key, require_leases};
 pub use command::write::{
     COMPACTED_REVISION, FUTURE_REVISION, RangeCompare, Scan, Step, Transaction, WriteOp,
 };
@@ -98,7 +97,7 @@ pub use pacemaker::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed, session_lifetime_m
 pub use read::counts::{Counts, KnownCount};
 pub use read::overview::Holder;
 pub use read::selection::{Order, Selection};
-pub use read::{Listing, ReadOp, Summary};
+pub use read::{ReadOp, Summary};
 pub use record::{Record, RecordError};
 pub(crate) use record::{decode_reply, encode_reply};
 pub use sessions::request_hash::{is_reused_id, lease_of_attempt};

@@ -5,7 +5,7 @@
 
 use super::{V0_1, V0_2, V0_3, V0_4};
 use crate::kv::users::{RoleChange, UserChange, UserOp};
-use crate::kv::{Command, Scan, Step, Transaction, WriteOp};
+use crate::kv::{Command, ReadOp, Scan, Step, Transaction, WriteOp};
 use crate::wire::client::{
     AccessOp, Admin, Compare, Expect, KeyRange, LeaseOp, Op, Relation, Target,
 };
@@ -39,6 +39,12 @@ pub fn of_op(op: &Op) -> u64 {
         // One node answers these without the log.
         Op::Get(_) | Op::Range(_) | Op::Watch(_) | Op::Status | Op::Members | Op::Tokens => V0_1,
     }
+}
+
+/// The level that all members need before a client may request this read.
+#[must_use]
+pub fn of_read(op: &ReadOp) -> u64 {
+    of_optional(matches!(op, ReadOp::Lease(..) | ReadOp::Leases(_)), V0_2)
 }
 
 /// The level that a node needs to read this command.

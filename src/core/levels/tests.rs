@@ -31,8 +31,8 @@ fn a_member_that_is_down_during_an_upgrade_counts_as_old() {
     levels.follow(StoreId::UNKNOWN, true);
     assert!(!levels.reach(V0_2, &members()));
     assert!(!levels.numbers_sessions(&members()));
-    assert_eq!(levels.too_new(&put(0), &members()), None);
-    let failure = levels.too_new(&put(7), &members()).unwrap();
+    assert_eq!(levels.too_new(of_op(&put(0)), &members()), None);
+    let failure = levels.too_new(of_op(&put(7)), &members()).unwrap();
     assert_eq!(failure.code, ErrorCode::Unsupported);
     assert!(failure.message.starts_with("node 2 does not answer"), "{failure}");
     levels.learn(NodeId(2), LEVEL);
@@ -43,10 +43,10 @@ fn a_member_that_is_down_during_an_upgrade_counts_as_old() {
 fn a_member_that_is_down_after_an_upgrade_causes_no_final_refusal() {
     let mut levels = restarted();
     let command = Command::Resolve { session: 1, id: 1 }.encode();
-    assert_eq!(levels.too_new(&put(7), &members()), None);
+    assert_eq!(levels.too_new(of_op(&put(7)), &members()), None);
     assert!(levels.postponed(&command, &members()).unwrap().code.is_refusal());
     levels.follow(StoreId(99), true);
-    assert_eq!(levels.too_new(&put(7), &members()), None);
+    assert_eq!(levels.too_new(of_op(&put(7)), &members()), None);
     assert_eq!(levels.postponed(&command, &members()), None);
 }
 
@@ -65,9 +65,9 @@ fn a_node_that_joined_assumes_nothing_of_members_that_it_never_met() {
 fn a_report_from_before_the_upgrade_was_complete_is_dropped() {
     let mut levels = restarted();
     levels.learn(NodeId(2), V0_1);
-    assert!(levels.too_new(&put(7), &members()).is_some());
+    assert!(levels.too_new(of_op(&put(7)), &members()).is_some());
     levels.follow(StoreId(99), false);
-    assert_eq!(levels.too_new(&put(7), &members()), None);
+    assert_eq!(levels.too_new(of_op(&put(7)), &members()), None);
     assert!(levels.reach(V0_2, &members()));
 }
 
@@ -79,12 +79,13 @@ fn update() -> WriteOp {
 fn a_member_of_version_0_2_0_holds_back_only_what_it_cannot_read() {
     let mut levels = restarted();
     levels.follow(StoreId(99), false);
-    let refusal = |levels: &Levels| levels.write_too_new(&update(), &members()).unwrap().message;
+    let refusal =
+        |levels: &Levels| levels.too_new(of_write(&update()), &members()).unwrap().message;
     assert!(refusal(&levels).starts_with("node 2 does not answer"));
     levels.learn(NodeId(2), V0_2);
     levels.settle(&members());
     assert!(refusal(&levels).starts_with("node 2 is of an older version"));
-    assert_eq!(levels.too_new(&put(7), &members()), None);
+    assert_eq!(levels.too_new(of_op(&put(7)), &members()), None);
     let command = Command::Write { session: 0, id: 0, acked: 0, value_bytes: 1, op: update() };
     assert!(levels.postponed(&command.encode(), &members()).is_some());
     levels.learn(NodeId(2), LEVEL);
@@ -97,8 +98,8 @@ fn a_restarted_node_assumes_the_common_level_until_a_member_reports_less() {
     let mut levels = restarted();
     levels.restore_common(LEVEL);
     levels.settle(&members());
-    assert_eq!(levels.write_too_new(&update(), &members()), None);
+    assert_eq!(levels.too_new(of_write(&update()), &members()), None);
     levels.learn(NodeId(2), V0_2);
     assert_eq!(levels.common(), V0_2);
-    assert!(levels.write_too_new(&update(), &members()).is_some());
+    assert!(levels.too_new(of_write(&update()), &members()).is_some());
 }

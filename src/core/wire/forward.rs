@@ -44,9 +44,9 @@ pub enum Request {
     /// Report your status.
     #[serde(rename = "s")]
     Status,
-    /// Append this command of a client's connection to the log ([`relay`](crate::relay)).
+    /// Append this command in the order of its client's connection ([`tunnel`](crate::tunnel)).
     #[serde(rename = "c")]
-    Relay {
+    Ordered {
         /// The connection's number on the sending node.
         connection: u64,
         /// For a write, its position among the connection's writes.
@@ -64,7 +64,7 @@ impl Request {
     #[must_use]
     pub fn command_bytes(&self) -> usize {
         match self {
-            Self::Propose(command) | Self::Relay { command, .. } => command.len(),
+            Self::Propose(command) | Self::Ordered { command, .. } => command.len(),
             Self::Renew(_) | Self::Admin(_) | Self::Status | Self::Forget(_) => 0,
         }
     }

@@ -1,7 +1,7 @@
 //! Refuses invalid and oversized requests, in the order in which etcd checks them.
 
 use prost::Message;
-use quorate_core::kv::MAX_NESTING;
+use quorate_core::gateway::MAX_NESTING;
 use quorate_core::wire::client::Limits;
 
 use super::steps::Part;

@@ -1,6 +1,6 @@
 //! Puts and deletes, alone or within a transaction.
 
-use quorate_core::kv::{Step, Transaction, WriteOp, check_write};
+use quorate_core::kv::{Step, Transaction, WriteOp};
 use quorate_core::wire::client::{ErrorCode, OpResult, Success};
 
 use crate::errors::Error;
@@ -12,7 +12,6 @@ use crate::store::{Store, mismatch, write};
 
 /// Checks the rules that hold for every client interface, and executes the write.
 pub(super) async fn execute(store: &impl Store, op: WriteOp) -> Result<OpResult, Error> {
-    check_write(&op)?;
     let needs_key = contains(&op, |op| matches!(op, WriteOp::Update { .. }));
     let larger = with_larger_deletes(&op);
     let mut result = write(store, op).await?;

@@ -7,10 +7,8 @@
 use std::collections::BTreeSet;
 
 use quorate_actors::view::space::LOW_SPACE;
-use quorate_core::forward::{adds_data, out_of_space};
-use quorate_core::kv::WriteOp;
 use quorate_core::types::NodeId;
-use quorate_core::wire::client::{Failure, Status};
+use quorate_core::wire::client::{ErrorCode, Failure, Status};
 use quorate_etcd::messages::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
 use quorate_etcd::{Code, Error};
 
@@ -19,7 +17,7 @@ use super::{Api, Call};
 const NO_SPACE: i32 = AlarmType::NoSpace as i32;
 
 pub(super) async fn alarm(call: &Call, request: AlarmRequest) -> Result<AlarmResponse, Error> {
-    let own = call.status().await?;
+    let own = call.client.status().await?;
     let members = match AlarmAction::try_from(request.action) {
         Ok(AlarmAction::Get) => list(call, &request, &own).await?,
         Ok(AlarmAction::Activate) => activate(call, &request, &own).await?,
@@ -31,26 +29,15 @@ pub(super) async fn alarm(call: &Call, request: AlarmRequest) -> Result<AlarmRes
     };
     let alarm = |member_id| AlarmMember { member_id, alarm: NO_SPACE };
     let alarms = members.into_iter().map(alarm).collect();
-    Ok(AlarmResponse { header: Some(call.header(call.revision().await?)), alarms })
+    Ok(AlarmResponse { header: Some(call.header(call.gateway().revision().await?)), alarms })
 }
 
 impl Api {
     /// Whether the node with this status has the alarm.
     pub(super) fn has_space_alarm(&self, status: &Status) -> bool {
-        let is_raised = self.is_alarm_raised() && NodeId(status.node) == self.settings.id;
+        let is_raised =
+            !self.raised_alarms.borrow().is_empty() && NodeId(status.node) == self.settings.id;
         is_raised || is_short_of_space(status)
-    }
-
-    fn is_alarm_raised(&self) -> bool {
-        !self.raised_alarms.borrow().is_empty()
-    }
-
-    /// Refuses a write that adds data while an operator has raised the alarm.
-    pub(super) fn check_alarm(&self, op: &WriteOp) -> Result<(), Failure> {
-        if self.is_alarm_raised() && adds_data(op) {
-            return Err(out_of_space("an operator has raised the NOSPACE alarm"));
-        }
-        Ok(())
     }
 }
 
@@ -59,7 +46,7 @@ async fn list(call: &Call, request: &AlarmRequest, own: &Status) -> Result<BTree
     if ![AlarmType::None as i32, NO_SPACE].contains(&request.alarm) {
         return Ok(BTreeSet::new());
     }
-    let leader = call.api.leader_status().await?;
+    let leader = call.gateway().leader_status().await?;
     let alarmed = [own, &leader].into_iter().filter(|status| is_short_of_space(status));
     let mut members = call.api.raised_alarms.borrow().clone();
     members.extend(alarmed.map(|status| Api::member_id(NodeId(status.node))));
@@ -75,14 +62,15 @@ async fn activate(
     request: &AlarmRequest,
     own: &Status,
 ) -> Result<BTreeSet<u64>, Error> {
-    call.confirm_login().await?;
-    call.may_operate("activate_alarm").await?;
-    if !is_own_alarm(request, own) {
+    let raise = || {
         let text = "quorate: only NOSPACE can be raised, and only for the member that is asked";
-        return Err(Error::new(Code::Unimplemented, text));
-    }
-    call.api.raised_alarms.borrow_mut().insert(request.member_id);
-    call.audit("activate_alarm", Ok(()));
+        if !is_own_alarm(request, own) {
+            return Err(Failure::new(ErrorCode::Unsupported, text));
+        }
+        call.api.raised_alarms.borrow_mut().insert(request.member_id);
+        Ok(true)
+    };
+    call.client.change_alarm("activate_alarm", raise).await?;
     Ok([request.member_id].into())
 }
 
@@ -92,11 +80,13 @@ async fn deactivate(
     request: &AlarmRequest,
     own: &Status,
 ) -> Result<BTreeSet<u64>, Error> {
-    call.confirm_login().await?;
-    call.may_operate("deactivate_alarm").await?;
-    let was_raised = is_own_alarm(request, own)
-        && call.api.raised_alarms.borrow_mut().remove(&request.member_id);
-    call.audit("deactivate_alarm", Ok(()));
+    let mut was_raised = false;
+    let clear = || {
+        let mut raised = call.api.raised_alarms.borrow_mut();
+        was_raised = is_own_alarm(request, own) && raised.remove(&request.member_id);
+        Ok(!raised.is_empty())
+    };
+    call.client.change_alarm("deactivate_alarm", clear).await?;
     Ok(was_raised.then_some(request.member_id).into_iter().collect())
 }
 

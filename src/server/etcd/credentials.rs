@@ -1,17 +1,16 @@
 //! Finds out who makes a call.
 
 use std::net::IpAddr;
-use std::rc::Rc;
-use std::sync::Arc;
 
 use quorate_actors::access::caller::Caller;
+use quorate_core::gateway::Way;
 use quorate_etcd::Error;
 
-use super::{Api, Call};
-
 /// What a transport knows about a call before it reads the request.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct Credentials {
+    /// The transport.
+    pub(super) way: Way,
     /// The token that the client sent.
     pub(super) token: Option<Token>,
     /// The common name of the client's verified certificate. A token takes precedence.
@@ -47,7 +46,7 @@ impl Credentials {
         }
     }
 
-    fn caller(&self) -> Caller {
+    pub(super) fn caller(&self) -> Caller {
         match (&self.token, &self.certificate_name) {
             (None, Some(name)) => Caller::with_certificate(name),
             (None, None) => Caller::with_token(None),
@@ -63,34 +62,5 @@ impl Credentials {
             (None, Some(_)) => Error::PERMISSION_DENIED,
             (None, None) => Error::USER_EMPTY,
         }
-    }
-}
-
-impl Api {
-    /// Takes a slot for a call and authenticates it. Call this before reading the request.
-    pub(super) async fn call(self: &Rc<Self>, credentials: Credentials) -> Result<Call, Error> {
-        let call = self.unchecked_call(&credentials)?;
-        if call.check_token().is_ok() {
-            return Ok(call);
-        }
-        let clock = &self.shared.view.clock;
-        self.shared.strangers.admit(credentials.from, clock.now())?;
-        // The token may be newer than this node's state.
-        self.confirm().await?;
-        if call.check_token().is_ok() {
-            return Ok(call);
-        }
-        self.shared.strangers.failed(credentials.from, clock.now());
-        Err(credentials.refusal())
-    }
-
-    /// Takes a slot for a call whose token is checked only when it needs a right.
-    pub(super) fn unchecked_call(
-        self: &Rc<Self>,
-        credentials: &Credentials,
-    ) -> Result<Call, Error> {
-        let slot = Arc::clone(&self.slots).try_acquire_owned();
-        let slot = slot.map_err(|_| Error::TOO_MANY_REQUESTS)?;
-        Ok(Call::new(Rc::clone(self), credentials.caller(), credentials, slot))
     }
 }

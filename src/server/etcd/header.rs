@@ -24,7 +24,7 @@ impl Api {
 impl Call {
     /// The header of a response at this revision.
     pub(super) fn header(&self, revision: u64) -> ResponseHeader {
-        let view = &self.shared().view;
+        let view = &self.gateway().view;
         // The store's number changes with a restore, which makes clients drop their caches.
         let cluster_id = view.store_or_stand_in().0 | HIGH_BIT;
         let raft = view.lock();

@@ -3,13 +3,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_actors::forward;
 use quorate_core::health::{Verdict, assess};
-use quorate_core::wire::client::{DISK_HANGS, Failure, LACKS_STATE, Status, Success};
+use quorate_core::wire::client::{DISK_HANGS, Failure, LACKS_STATE, Status};
 use tokio::time::timeout;
 
 use super::Api;
-use super::reads::unexpected;
 
 /// How long the check may take. A probe should get the reason before its own timeout.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -31,23 +29,23 @@ impl Check {
     }
 
     async fn examine(self, api: &Api) -> Result<(), String> {
-        let view = &api.shared.view;
+        let view = &api.gateway.view;
         let failed = |failure: Failure| format!("RANGE ERROR:{}", failure.code);
         if view.stopping.load(Ordering::Relaxed) {
             return Err("the node is stopping".to_owned());
         }
-        let own = api.status().await.map_err(failed)?;
+        let own = api.gateway.figures().await.map_err(failed)?;
         self.alarms(api, &own)?;
         if self.serializable {
-            api.revision().await.map_err(failed)?;
+            api.gateway.revision().await.map_err(failed)?;
             return view.first_start.why_waiting().map_or(Ok(()), Err);
         }
         if own.leader.is_none() {
             return Err("RAFT NO LEADER".to_owned());
         }
-        api.confirm().await.map_err(failed)?;
+        api.gateway.catch_up().await.map_err(failed)?;
         // Reads go on while the leader's disk is full, or the disks of its followers hang.
-        let leader = api.leader_status().await.map_err(failed)?;
+        let leader = api.gateway.leader_status().await.map_err(failed)?;
         self.alarms(api, &leader)?;
         match assess(&[&leader]).verdict {
             Verdict::Healthy | Verdict::Degraded => Ok(()),
@@ -67,15 +65,5 @@ impl Check {
             DISK_HANGS | LACKS_STATE => Err(format!("ALARM {alarm}")),
             _ => Ok(()),
         })
-    }
-}
-
-impl Api {
-    /// The leader's status. The call takes the same way as a write.
-    pub(super) async fn leader_status(&self) -> Result<Status, Failure> {
-        match self.shared.execute(forward::Call::Status).await.result? {
-            Success::Status(status) => Ok(*status),
-            _ => Err(unexpected()),
-        }
     }
 }

@@ -1,7 +1,7 @@
 //! The calls on keys, and the store that [`quorate_etcd`] runs them against.
 
-use quorate_actors::forward::is_out_of_space;
 use quorate_actors::view::levels::draw;
+use quorate_core::gateway::is_out_of_space;
 use quorate_core::kv::{ReadOp, StateMachine, WriteOp};
 use quorate_core::wire::client::{Limits, Op, OpResult, Success};
 use quorate_etcd::messages::{
@@ -37,15 +37,16 @@ pub(super) async fn compact(
 ) -> Result<CompactionResponse, Error> {
     // A refusal before the write must be in the audit log too.
     let revision = request.revision.max(0).cast_unsigned();
-    call.may(&Op::Compact { revision })
+    call.client
+        .may(&Op::Compact { revision })
         .await
-        .inspect_err(|failure| call.audit(&format!("compact {revision}"), Err(failure)))?;
+        .inspect_err(|failure| call.client.audit(&format!("compact {revision}"), Err(failure)))?;
     Ok(call.with_header(kv::compact(call, request).await?))
 }
 
 impl Store for Call {
     fn limits(&self) -> Limits {
-        self.shared().limits
+        self.gateway().limits
     }
 
     fn revision(&self) -> u64 {
@@ -53,7 +54,7 @@ impl Store for Call {
     }
 
     fn has_level(&self, level: u64) -> bool {
-        self.shared().view.members_reach(level)
+        self.gateway().view.members_reach(level)
     }
 
     fn random(&self) -> u64 {
@@ -61,7 +62,7 @@ impl Store for Call {
     }
 
     async fn permit(&self, op: &WriteOp) -> Result<(), Error> {
-        Ok(Call::permit(self, |caller| caller.may_write(op)).await?)
+        Ok(self.client.permit(|caller| caller.may_write(op)).await?)
     }
 
     fn admit_response(&self, bytes: usize) -> Result<(), Error> {
@@ -69,19 +70,20 @@ impl Store for Call {
     }
 
     async fn state(&self) -> Result<StateMachine, Error> {
-        self.api.confirm().await?;
-        self.check_token()?;
-        Ok(self.api.state().await?)
+        self.gateway().catch_up().await?;
+        self.client.caller()?;
+        Ok(self.gateway().state().await?)
     }
 
     async fn read(&self, op: ReadOp) -> Result<OpResult, Error> {
-        let result = Call::read(self, op).await;
+        let result = self.client.read(op).await;
+        let result = result.and_then(|found| self.api.unsent.admit(&found).map(|()| found));
         note_revision(self, &result).await;
         Ok(result)
     }
 
     async fn write(&self, op: WriteOp) -> Result<OpResult, Error> {
-        let result = Call::write(self, op).await;
+        let result = self.execute(op).await;
         if result.as_ref().is_err_and(is_out_of_space) {
             return Err(Error::NO_SPACE);
         }
@@ -94,7 +96,7 @@ impl Store for Call {
 async fn note_revision(call: &Call, result: &OpResult) {
     let revision = match result.as_ref().ok().and_then(Success::place) {
         Some((revision, _)) => revision,
-        None => call.revision().await.unwrap_or(0),
+        None => call.gateway().revision().await.unwrap_or(0),
     };
     call.api.newest_revision.update(|newest| newest.max(revision));
 }

@@ -1,8 +1,6 @@
 //! The calls on leases.
 
-use quorate_actors::forward;
-use quorate_core::kv::ReadOp;
-use quorate_core::wire::client::{ErrorCode, Failure, LeaseOp, Op, OpResult, Success};
+use futures_util::StreamExt;
 use quorate_etcd::messages::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,
@@ -11,6 +9,8 @@ use quorate_etcd::messages::{
 use quorate_etcd::{Error, lease};
 
 use super::Call;
+use super::encoding::{Encoding, Messages};
+use super::streams::supervised;
 
 pub(super) async fn grant(
     call: &Call,
@@ -41,32 +41,28 @@ pub(super) async fn list(
 }
 
 /// Answers one message of a keep-alive stream.
-pub(super) async fn keep_alive(
+async fn renew(
     call: &Call,
     request: LeaseKeepAliveRequest,
 ) -> Result<LeaseKeepAliveResponse, Error> {
-    let timer = call.shared().metrics.requests.start("lease_keep_alive");
-    let result = renew(call, request.id.cast_unsigned()).await;
+    let timer = call.gateway().metrics.requests.start("lease_keep_alive");
+    let result = call.client.renew(request.id.cast_unsigned()).await;
     timer.finish(result.as_ref().err().map(|failure| failure.code));
-    let revision = call.revision().await?;
+    let revision = call.gateway().revision().await?;
     Ok(call.with_header(lease::renewed(request.id, revision, result)?))
 }
 
-/// Renews a lease, unless it has keys outside the caller's rights.
-async fn renew(call: &Call, lease: u64) -> OpResult {
-    let op = Op::Lease(LeaseOp::KeepAlive(lease));
-    // A limited caller catches up by reading the lease's keys.
-    if !call.rights()?.is_limited() {
-        call.confirm_login().await?;
-    }
-    call.may(&op).await?;
-    let is_limited = call.rights()?.is_limited();
-    if is_limited
-        && let Success::Lease(mut found) = call.api.read(ReadOp::Lease(lease, true)).await?
-        && !call.rights()?.restrict(&mut found)
-    {
-        let text = format!("lease {lease} has keys that are not your token's");
-        return Err(Failure::new(ErrorCode::PermissionDenied, text));
-    }
-    call.shared().execute(forward::Call::Renew { lease }).await.result
+/// The most renewals of one stream in progress. A renewal waits for a commit, and
+/// Go's client renews all leases of a program on one stream.
+const RENEWALS: usize = 1_024;
+
+/// Answers each request in order, and ends when the requests end.
+pub(super) fn keep_alive(call: Call, encoding: Encoding, requests: Messages) -> Messages {
+    let renewing = call.clone();
+    let renewals = requests.map(move |request| {
+        let call = renewing.clone();
+        let request = request.and_then(|request| encoding.decode(request));
+        async move { Ok(encoding.encode(&renew(&call, request?).await?)) }
+    });
+    supervised(call, renewals.buffered(RENEWALS).boxed_local())
 }

@@ -17,8 +17,8 @@ use super::{Api, Call};
 
 pub(super) async fn status(call: &Call, _: StatusRequest) -> Result<StatusResponse, Error> {
     // A read waits until the state is as new as any that this node has served.
-    call.revision().await?;
-    let status = call.api.status().await?;
+    call.gateway().revision().await?;
+    let status = call.gateway().figures().await?;
     let header = call.header(status.revision);
     // Both sizes are equal, because tools defragment when they differ. They also divide by them.
     let size = status.snapshot_bytes.max(status.state_bytes).max(1).cast_signed();
@@ -58,13 +58,13 @@ pub(super) async fn hash(call: &Call, _: HashRequest) -> Result<HashResponse, Er
 }
 
 pub(super) async fn hash_kv(call: &Call, request: HashKvRequest) -> Result<HashKvResponse, Error> {
-    call.may_operate("hash").await?;
+    call.client.may_operate("hash").await?;
     // Another node may have committed the revision first.
-    if request.revision > call.api.revision().await?.cast_signed() {
-        call.api.confirm().await?;
+    if request.revision > call.gateway().revision().await?.cast_signed() {
+        call.gateway().catch_up().await?;
     }
     let turn = Arc::clone(&call.api.hashing).acquire_owned().await;
-    let state = call.api.state().await?;
+    let state = call.gateway().state().await?;
     let header = Some(call.header(state.revision()));
     let hashing = tasks::spawn_blocking(move || {
         let _turn = turn;
@@ -94,7 +94,7 @@ pub(super) async fn defragment(
     call: &Call,
     _: DefragmentRequest,
 ) -> Result<DefragmentResponse, Error> {
-    call.may_operate("defragment").await?;
+    call.client.may_operate("defragment").await?;
     Ok(DefragmentResponse::default())
 }
 

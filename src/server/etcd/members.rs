@@ -1,9 +1,10 @@
 //! The calls that list and change the members, and that move the leadership.
 
+use quorate_actors::gateway::unexpected;
 use quorate_actors::lifecycle::is_announced;
 use quorate_actors::view::refusals::is_change_refusal;
 use quorate_core::types::{ChangeRefusal, MemberRole, NodeId};
-use quorate_core::wire::client::{Admin, ErrorCode, Failure, MemberInfo, Op, Success};
+use quorate_core::wire::client::{Admin, ErrorCode, Failure, MemberInfo, Success};
 use quorate_etcd::messages::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
@@ -11,7 +12,6 @@ use quorate_etcd::messages::{
 };
 use quorate_etcd::{Code, Error};
 
-use super::reads::unexpected;
 use super::{Api, Call};
 
 /// The longest `host:port`, as in the client protocol.
@@ -22,9 +22,9 @@ pub(super) async fn list(
     request: MemberListRequest,
 ) -> Result<MemberListResponse, Error> {
     if request.linearizable {
-        call.api.confirm().await?;
+        call.gateway().catch_up().await?;
     }
-    let members = listed(call, &call.api.status().await?.members);
+    let members = listed(call, &call.gateway().figures().await?.members);
     Ok(MemberListResponse { header: Some(call.header(0)), members })
 }
 
@@ -33,7 +33,7 @@ pub(super) async fn add(
     call: &Call,
     request: MemberAddRequest,
 ) -> Result<MemberAddResponse, Error> {
-    call.may_operate("add_member").await?;
+    call.client.may_operate("add_member").await?;
     let peer = unused_address(call, &request.peer_urls, None).await?;
     // Concurrent calls for one address choose the same id, and the leader accepts only the first.
     let id = free_id(call);
@@ -46,7 +46,7 @@ pub(super) async fn add(
 /// The lowest id that the cluster has never used. As in etcd, a repeated removal then cannot hit
 /// a new member.
 fn free_id(call: &Call) -> NodeId {
-    let (_, members) = call.shared().view.membership();
+    let (_, members) = call.gateway().view.membership();
     let mut id = NodeId(1);
     while members.member(id).is_some() || members.removed.contains(&id) {
         id.0 += 1;
@@ -76,10 +76,11 @@ pub(super) async fn update(
     call: &Call,
     request: MemberUpdateRequest,
 ) -> Result<MemberUpdateResponse, Error> {
-    call.may_operate("move_member").await?;
+    call.client.may_operate("move_member").await?;
     let id = Api::node_id(request.id).ok_or(Error::MEMBER_NOT_FOUND)?;
     let peer = Some(unused_address(call, &request.peer_urls, Some(id)).await?);
-    let is_waiting = call.shared().view.members().iter().any(|it| it.id == id && !is_announced(it));
+    let is_waiting =
+        call.gateway().view.members().iter().any(|it| it.id == id && !is_announced(it));
     let client = peer.clone().filter(|_| is_waiting);
     let members = change(call, id, Admin::MoveMember { id, peer, client }).await?;
     Ok(MemberUpdateResponse { header: Some(call.header(0)), members })
@@ -90,18 +91,10 @@ pub(super) async fn move_leader(
     request: MoveLeaderRequest,
 ) -> Result<MoveLeaderResponse, Error> {
     let to = Api::node_id(request.target_id).ok_or(Error::BAD_TRANSFEREE)?;
-    match call.admin(Admin::TransferLeadership { to }).await {
+    match call.client.admin(Admin::TransferLeadership { to }).await {
         Ok(_) => Ok(MoveLeaderResponse::default()),
         Err(failure) if failure.code == ErrorCode::BadRequest => Err(Error::BAD_TRANSFEREE),
         Err(failure) => Err(explained(failure)),
-    }
-}
-
-impl Call {
-    /// Checks that the caller is an operator, and writes a refusal to the audit log.
-    pub(super) async fn may_operate(&self, what: &str) -> Result<(), Failure> {
-        let allowed = self.may(&Op::Admin(Admin::Snapshot)).await;
-        allowed.inspect_err(|failure| self.audit(what, Err(failure)))
     }
 }
 
@@ -112,7 +105,7 @@ pub(super) fn is_learner(member: &MemberInfo) -> bool {
 
 /// Changes member `id`, and returns the members after the change.
 async fn change(call: &Call, id: NodeId, admin: Admin) -> Result<Vec<Member>, Error> {
-    let failure = match call.admin(admin).await {
+    let failure = match call.client.admin(admin).await {
         Ok(Success::Members(members)) => return Ok(listed(call, &members)),
         Ok(_) => unexpected(),
         Err(failure) => failure,
@@ -148,10 +141,10 @@ fn listed(call: &Call, members: &[MemberInfo]) -> Vec<Member> {
         id: Api::member_id(member.id),
         // Clients take a member without a name as not started, and do not dial it.
         name: if is_announced(member) { format!("n{}", member.id) } else { String::new() },
-        peer_urls: url(call.shared().view.tls.is_some(), &member.peer),
+        peer_urls: url(call.gateway().view.tls.is_some(), &member.peer),
         // Clients go on with these. Where both schemes are served, each client keeps its own.
         client_urls: if is_announced(member) {
-            url(call.is_encrypted(), &member.client)
+            url(call.is_encrypted, &member.client)
         } else {
             vec![]
         },
@@ -171,12 +164,12 @@ async fn unused_address(
         return Err(Error::new(Code::InvalidArgument, text));
     }
     let address = urls.first().and_then(|url| address_in(url)).ok_or(Error::MEMBER_BAD_URLS)?;
-    call.api.confirm().await?;
+    call.gateway().catch_up().await?;
     let uses_it = |member: &MemberInfo| {
         is_announced(member) && member.client.eq_ignore_ascii_case(address)
             || Some(member.id) != owner && member.peer.eq_ignore_ascii_case(address)
     };
-    if call.shared().view.members().iter().any(uses_it) {
+    if call.gateway().view.members().iter().any(uses_it) {
         return Err(Error::PEER_URLS_EXIST);
     }
     Ok(address.to_owned())

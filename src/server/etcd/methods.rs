@@ -8,6 +8,7 @@ use quorate_actors::metrics::Timer;
 use quorate_core::wire::client::ErrorCode;
 use quorate_etcd::{Code, Error};
 
+use super::call::nearest_code;
 use super::encoding::Messages;
 use super::grpc::health;
 use super::locks::{self, elections};
@@ -46,7 +47,7 @@ static METHODS: &[Method] = &[
     unary!("/lease/timetolive", "/etcdserverpb.Lease/LeaseTimeToLive", leases::time_to_live)
         .counted("lease_info"),
     unary!("/lease/leases", "/etcdserverpb.Lease/LeaseLeases", leases::list).counted("leases"),
-    Method::stream("/lease/keepalive", "/etcdserverpb.Lease/LeaseKeepAlive", streams::keep_alive),
+    Method::stream("/lease/keepalive", "/etcdserverpb.Lease/LeaseKeepAlive", leases::keep_alive),
     Method::stream("/watch", "/etcdserverpb.Watch/Watch", streams::watch)
         .counted("watch")
         .waiting()
@@ -204,7 +205,7 @@ impl Method {
 
     /// Counts a call and starts to time it. A stream is timed only until it is open.
     pub(super) fn start(&self, api: &Api) -> Timer {
-        api.shared.metrics.requests.start(self.operation)
+        api.gateway.metrics.requests.start(self.operation)
     }
 
     /// Takes a slot for a call and authenticates it.
@@ -219,39 +220,24 @@ impl Method {
                 "quorate: `Idempotency-Key` names one write, and locks and elections make several";
             return Err(Error::new(Code::InvalidArgument, text));
         }
-        if self.refuses_inside {
-            return match api.call(credentials.clone()).await {
-                Err(error) if error == credentials.refusal() => api.unchecked_call(&credentials),
-                admitted => admitted,
-            };
+        let call = Call::new(api, &credentials)?;
+        if self.is_open {
+            return Ok(call);
         }
-        if self.is_open { api.unchecked_call(&credentials) } else { api.call(credentials).await }
+        match call.client.authenticate().await {
+            Err(failure)
+                if !(self.refuses_inside && failure.code == ErrorCode::Unauthenticated) =>
+            {
+                Err(call.error(failure))
+            }
+            Ok(()) | Err(_) => Ok(call),
+        }
     }
 }
 
 impl Api {
     /// Counts a failed call.
     pub(super) fn count_error(&self, error: &Error) {
-        self.shared.metrics.failed(nearest_code(error).as_str());
-    }
-}
-
-/// The nearest of the node's own error codes, for the metrics.
-pub(super) fn nearest_code(error: &Error) -> ErrorCode {
-    let is = |other: Error| *error == other;
-    match error.code {
-        _ if is(Error::USER_EMPTY) || is(Error::AUTH_FAILED) => ErrorCode::Unauthenticated,
-        _ if is(Error::COMPACTED) => ErrorCode::Compacted,
-        _ if is(Error::REQUEST_TOO_LARGE) => ErrorCode::TooLarge,
-        _ if is(Error::TIMEOUT) => ErrorCode::Timeout,
-        Code::Unauthenticated => ErrorCode::Unauthenticated,
-        Code::PermissionDenied => ErrorCode::PermissionDenied,
-        Code::NotFound => ErrorCode::NotFound,
-        Code::ResourceExhausted => ErrorCode::Overloaded,
-        Code::Unavailable => ErrorCode::NoLeader,
-        Code::DeadlineExceeded => ErrorCode::Timeout,
-        Code::Unimplemented => ErrorCode::Unsupported,
-        Code::Internal | Code::DataLoss => ErrorCode::Internal,
-        _ => ErrorCode::BadRequest,
+        self.gateway.metrics.failed(nearest_code(error).as_str());
     }
 }

@@ -1,14 +1,14 @@
 //! etcd's API, version 3, on the client address.
 //!
-//! `methods` lists the calls. Each runs with a `Call`, which checks the caller's rights and is the
-//! way to the log and the state. [`quorate_etcd`] translates requests and results. Only `json`
-//! and `grpc` know HTTP, and only `encoding` knows how a message is written.
+//! `methods` lists the calls. Each runs with a `Call`, which holds its client of the gateway.
+//! [`quorate_etcd`] translates requests and results. Only `json` and `grpc` know HTTP, and only
+//! `encoding` knows how a message is written.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_actors::gateway::Shared;
+use quorate_actors::gateway::Gateway;
 use quorate_actors::settings::Settings;
 use quorate_actors::sockets::guard::Arriving;
 use tokio::sync::Semaphore;
@@ -28,7 +28,6 @@ mod locks;
 mod maintenance;
 mod members;
 mod methods;
-mod reads;
 mod snapshot;
 mod streams;
 mod unsent;
@@ -40,7 +39,7 @@ use unsent::Unsent;
 
 /// What all calls on a node share. It lives on the node's thread.
 pub(crate) struct Api {
-    shared: Shared,
+    gateway: Arc<Gateway>,
     settings: Arc<Settings>,
     /// The limit on partly received requests.
     arriving: Arriving,
@@ -50,10 +49,6 @@ pub(crate) struct Api {
     raised_alarms: RefCell<BTreeSet<u64>>,
     /// Lets one hash be computed at a time, because each holds a copy of the state.
     hashing: Arc<Semaphore>,
-    /// The slots for downloads of the whole state.
-    backups: Arc<Semaphore>,
-    /// The slots of `limits.http_requests`.
-    slots: Arc<Semaphore>,
     passwords: auth::Hashing,
     /// The newest revision in any result.
     newest_revision: Cell<u64>,
@@ -62,13 +57,8 @@ pub(crate) struct Api {
 }
 
 impl Api {
-    pub(crate) fn new(
-        shared: Shared,
-        settings: Arc<Settings>,
-        arriving: Arriving,
-        slots: Arc<Semaphore>,
-        backups: Arc<Semaphore>,
-    ) -> Self {
+    pub(crate) fn new(gateway: Arc<Gateway>, arriving: Arriving) -> Self {
+        let settings = Arc::clone(&gateway.settings);
         Self {
             unsent: Unsent::new(settings.queues.arriving_bytes),
             passwords: auth::Hashing::new(),
@@ -77,11 +67,9 @@ impl Api {
             grpc: grpc::Common::default(),
             raised_alarms: RefCell::default(),
             hashing: Arc::new(Semaphore::new(1)),
-            shared,
+            gateway,
             settings,
             arriving,
-            slots,
-            backups,
         }
     }
 }

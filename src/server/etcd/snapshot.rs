@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_core::kv::backup::Writer;
-use quorate_core::wire::client::{Admin, KeyRange, Op, Range};
 use quorate_etcd::Error;
 use quorate_etcd::messages::SnapshotResponse;
 use sha2::{Digest, Sha256};
@@ -17,19 +16,10 @@ pub(super) fn snapshot(call: Call, encoding: Encoding, _: Messages) -> Messages 
     stream::once(backup(call, encoding)).try_flatten().boxed_local()
 }
 
-/// Needs the same rights as `GET /v1/backup`, and shares its limit on downloads.
 async fn backup(call: Call, encoding: Encoding) -> Result<Messages, Error> {
-    // The backup has every acknowledged write, and the rights are current, even on a follower.
-    call.api.confirm().await?;
-    let needed = [Op::Range(Range::of(KeyRange::all())), Op::Admin(Admin::Snapshot)];
-    let allowed = call.permit(|caller| needed.iter().try_for_each(|op| caller.may(op))).await;
-    call.audit("backup", allowed.as_ref().copied());
-    allowed?;
-    let download = std::sync::Arc::clone(&call.api.backups).try_acquire_owned();
-    let download = download.map_err(|_| Error::TOO_MANY_REQUESTS)?;
-    let state = call.api.state().await?;
+    let (state, download) = call.client.backup().await?;
     let header = Some(call.header(state.revision()));
-    let view = &call.shared().view;
+    let view = &call.gateway().view;
     let pieces = Writer::new(state, view.cluster(), view.cluster_id(), view.version());
     let responses = stream::iter(with_digest(pieces)).then(move |blob| {
         let _held = &download;

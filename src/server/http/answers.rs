@@ -18,7 +18,7 @@ pub(super) fn failed(
     scheme: Option<&Scheme>,
     failure: &Failure,
 ) -> HttpResponse {
-    // The leader would refuse another origin's page after a redirect: see `forwarding.rs`.
+    // The leader would refuse another origin's page after a redirect: see `clients.rs`.
     let can_follow = !is_cross_origin(&request.uri, request.headers());
     let status = match failure.code {
         ErrorCode::NotLeader if failure.leader.is_some() && can_follow => {

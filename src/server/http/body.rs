@@ -7,11 +7,12 @@ use actix_http::error::PayloadError;
 use actix_web::{HttpRequest, web};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
+use quorate_actors::gateway::Client;
 use quorate_core::wire::client::{ErrorCode, Failure};
 use tokio::time::timeout;
 
+use super::Web;
 use super::params::{bad_request, no_params};
-use super::{Guest, Web};
 
 /// The most bytes read from a body that should be empty.
 const NOTHING_BYTES: usize = 16;
@@ -19,9 +20,9 @@ const NOTHING_BYTES: usize = 16;
 const BODY_TIME: Duration = Duration::from_secs(10);
 
 impl Web {
-    /// Reads a body that is at most as large as a value.
-    pub(super) async fn body(&self, _: &Guest, body: Payload) -> Result<Bytes, Failure> {
-        let most = self.shared.limits.value_bytes;
+    /// Reads the body of a client that has a slot. It is at most as large as a value.
+    pub(super) async fn body(&self, _: &Client, body: Payload) -> Result<Bytes, Failure> {
+        let most = self.gateway.limits.value_bytes;
         let limit = usize::try_from(most).unwrap_or(usize::MAX);
         match timeout(BODY_TIME, read(body, limit)).await {
             Ok(Ok(Some(bytes))) => Ok(bytes),

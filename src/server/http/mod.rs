@@ -1,34 +1,26 @@
 //! The HTTP interface for curl and scripts, served on the client address.
 //!
-//! Every route that returns or changes data must check rights with `Guest::permit`, in `guests.rs`.
-//! `Web::ask` and `Web::propose` enforce this by requiring the resulting `Permit`. The compiler
-//! does not check a route that sends to an actor directly, as `backup.rs` does.
+//! Each handler gets a client of the gateway from `Web::client`, and makes its calls through that.
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use actix_http::RequestHead;
 use actix_web::http::header::CONTENT_TYPE;
 use actix_web::{HttpRequest, HttpResponse, Resource, Route, Scope, web};
-use bytes::{Bytes, BytesMut};
-use quorate_actors::gateway::Shared;
-use quorate_actors::messages::reply::{Outcome, Reply};
-use quorate_actors::messages::{Proposal, Propose, Query, Question};
-use quorate_actors::settings::{ProcessUse, Settings};
-use quorate_core::kv::Command;
-use quorate_core::types::{Index, StoreId};
-use quorate_core::wire::client::{ErrorCode, Failure, Op, SESSION_PATH, Status, Success};
-use tokio::sync::{Semaphore, oneshot};
-use tokio::time::timeout;
+use bytes::Bytes;
+use quorate_actors::gateway::Gateway;
+use quorate_core::gateway::check_size;
+use quorate_core::kv::backup::Writer;
+use quorate_core::types::StoreId;
+use quorate_core::wire::client::{ErrorCode, Failure, Op, SESSION_PATH};
 
 use crate::ui::Collector;
 
 mod answers;
-mod backup;
 mod body;
+mod clients;
 mod conditions;
 mod exposition;
-mod forwarding;
-mod guests;
 pub(crate) mod idempotency;
 mod keys;
 mod middleware;
@@ -37,14 +29,11 @@ mod probes;
 mod revisions;
 mod sessions;
 mod shortcut;
-mod ttl;
 pub(crate) mod ui;
 mod writes;
 
 pub(crate) use answers::{overloaded, respond};
 use body::nothing;
-use conditions::unconditional;
-use guests::{Guest, Permit};
 pub(crate) use middleware::middleware;
 use params::bad_request;
 pub(crate) use params::{idempotency, no_params};
@@ -53,22 +42,11 @@ pub(crate) use shortcut::Shortcut;
 /// The context shared by all HTTP handlers.
 #[derive(Clone)]
 pub(crate) struct Web {
-    /// The actors and limits.
-    pub shared: Shared,
+    /// The way to the actors.
+    pub gateway: Arc<Gateway>,
     /// Collects the nodes' reports for the web UI.
     pub collector: Collector,
-    /// Permits for requests that wait for an answer.
-    pub permits: Arc<Semaphore>,
-    /// Permits for downloads of the whole state.
-    pub backups: Arc<Semaphore>,
-    /// Whether `/metrics` answers.
-    pub metrics: bool,
-    /// Returns the resource usage of the process.
-    pub process: fn() -> ProcessUse,
 }
-
-/// After this time without an answer, a request's outcome is reported as unknown.
-const ANSWER_TIME: Duration = Duration::from_secs(10);
 
 type Answer = Result<HttpResponse, Failure>;
 
@@ -91,7 +69,7 @@ pub(crate) fn node_status() -> Resource {
 /// The other client routes. `keys` is `http.enabled`, `page` is `http.ui`, and `session` handles
 /// websocket upgrades.
 pub(crate) fn others(keys: bool, page: bool, session: Route) -> Scope {
-    let sessions = at(SESSION_PATH, "GET, HEAD, POST, OPTIONS").route(session).post(open_session);
+    let sessions = at(SESSION_PATH, "GET, HEAD, POST, OPTIONS").route(session).post(sessions::open);
     let scope = web::scope("").service(sessions).service(at("/v1/backup", READ).get(backup));
     let scope = scope.service(at("/v1/session/{id}", "DELETE, OPTIONS").delete(sessions::close));
     let pages = if page { ui::routes() } else { vec![] };
@@ -115,127 +93,62 @@ fn at(path: &str, methods: &'static str) -> Resource {
 }
 
 impl Web {
-    /// Creates the handlers' context.
-    #[must_use]
-    pub(crate) fn new(shared: Shared, settings: &Settings, collector: Collector) -> Self {
-        Self {
-            shared,
-            collector,
-            permits: Arc::new(Semaphore::new(settings.queues.http_requests)),
-            backups: Arc::new(Semaphore::new(backup::MOST)),
-            metrics: settings.metrics,
-            process: settings.process,
-        }
-    }
-
-    /// Sends a request to an actor and waits for the outcome, with a timeout.
-    async fn ask(&self, _: &Permit<'_>, send: impl FnOnce(Reply)) -> Result<Outcome, Failure> {
-        self.outcome(send).await
-    }
-
-    async fn outcome(&self, send: impl FnOnce(Reply)) -> Result<Outcome, Failure> {
-        let (sender, answer) = oneshot::channel();
-        send(Reply::once(sender));
-        match timeout(ANSWER_TIME, answer).await {
-            Ok(Ok(outcome)) => Ok(outcome),
-            Ok(Err(_)) | Err(_) => {
-                let text = "no outcome within 10 s: the write may yet be executed";
-                Err(Failure::new(ErrorCode::Timeout, text))
-            }
-        }
-    }
-
-    async fn propose(&self, permit: &Permit<'_>, command: &Command) -> Result<Outcome, Failure> {
-        if permit.is_forwarded() {
-            // Boxed, so that the future of every other write stays small.
-            return Box::pin(self.forward(permit, command.clone())).await;
-        }
-        let mut encoded = BytesMut::new();
-        command.encode_by(permit.token(), &mut encoded);
-        let command = encoded.freeze();
-        self.ask(permit, |reply| {
-            self.shared.raft.do_send(Propose(vec![Proposal { command, reply, place: None }]));
-        })
-        .await
-    }
-
     /// The store that entity tags name.
     fn store(&self) -> StoreId {
-        self.shared.view.store_or_stand_in()
+        self.gateway.view.store_or_stand_in()
     }
 
-    fn check_sizes(&self, key: &Bytes, value: usize) -> Result<(), Failure> {
+    /// Decodes the key of a request's path, which must not be empty or too long.
+    fn key(&self, request: &RequestHead, if_empty: &str) -> Result<Bytes, Failure> {
+        let key = params::key_of(request)?;
         if key.is_empty() {
-            return Err(bad_request("the key is empty; it must have at least 1 byte"));
+            return Err(bad_request(format!("the key is empty{if_empty}")));
         }
-        let limits = &self.shared.limits;
-        for (what, size, limit) in
-            [("key", key.len(), limits.key_bytes), ("value", value, limits.value_bytes)]
-        {
-            if size as u64 > limit {
-                let text = format!("the {what} is {size} bytes, the limit is {limit}");
-                return Err(Failure::new(ErrorCode::TooLarge, text));
-            }
-        }
-        Ok(())
-    }
-
-    async fn status(
-        &self,
-        request: &HttpRequest,
-        question: fn(Reply) -> Question,
-    ) -> Result<Status, Failure> {
-        let guest = self.guest(request.head()).await?;
-        let permit = guest.permit(&Op::Status)?;
-        let outcome = self
-            .ask(&permit, |reply| {
-                self.shared.state_machine.do_send(Query(vec![(Index(0), question(reply))]));
-            })
-            .await?;
-        match outcome.result? {
-            Success::Status(status) => Ok(*status),
-            _ => Err(Failure::new(ErrorCode::Internal, "status returned an unexpected result")),
-        }
+        check_size("key", &key, self.gateway.limits.key_bytes).map(|()| key)
     }
 }
 
 async fn status(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
     let answer = async {
         nothing(&request, body).await?;
-        let status = web.status(&request, |reply| Question::Status { reply }).await?;
-        Ok(HttpResponse::Ok().json(status))
+        Ok(HttpResponse::Ok().json(web.client(request.head()).await?.status().await?))
     };
-    respond(&request, web.shared.metrics.measure("status", answer).await)
+    respond(&request, web.gateway.metrics.measure("status", answer).await)
 }
 
 async fn metrics(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
+    let Gateway { metrics, view, settings, .. } = &*web.gateway;
     let answer = async {
         nothing(&request, body).await?;
-        if !web.metrics {
+        if !settings.metrics {
             return Err(Failure::new(ErrorCode::NotFound, "metrics.enabled is false"));
         }
-        let status = web.status(&request, |reply| Question::Figures { reply }).await?;
-        let text = web.shared.metrics.text(&status, &web.shared.view, (web.process)());
+        let client = web.client(request.head()).await?;
+        client.may(&Op::Status).await?;
+        let text = metrics.text(&web.gateway.figures().await?, view, (settings.process)());
         let (kind, text) = exposition::negotiated(&request, text);
         Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, kind)).body(text))
     };
     respond(&request, answer.await)
 }
 
-async fn open_session(
-    request: HttpRequest,
-    web: web::Data<Web>,
-    body: web::Payload,
-) -> HttpResponse {
-    match nothing(&request, body).await.and_then(|()| unconditional(request.headers())) {
-        Ok(()) => sessions::open(request, web).await,
-        Err(failure) => respond(&request, Err(failure)),
-    }
-}
-
+/// A download holds its slots and its copy of the state until the last byte is sent. If the client
+/// stops reading, the connection times out and frees them.
 async fn backup(request: HttpRequest, web: web::Data<Web>, body: web::Payload) -> HttpResponse {
-    match nothing(&request, body).await {
-        Ok(()) => backup::backup(request, web).await,
-        Err(failure) => respond(&request, Err(failure)),
-    }
+    let answer = async {
+        nothing(&request, body).await?;
+        let client = web.client(request.head()).await?;
+        let (state, slot) = client.backup().await?;
+        let view = &web.gateway.view;
+        let pieces = Writer::new(state, view.cluster(), view.cluster_id(), view.version());
+        let pieces = pieces.map(move |piece| {
+            let _held = (&client, &slot);
+            Ok::<_, actix_web::Error>(piece)
+        });
+        Ok(HttpResponse::Ok()
+            .insert_header((CONTENT_TYPE, "application/octet-stream"))
+            .insert_header(("Content-Disposition", "attachment; filename=\"quorate.backup\""))
+            .streaming(futures_util::stream::iter(pieces)))
+    };
+    respond(&request, web.gateway.metrics.measure("backup", answer).await)
 }

@@ -17,7 +17,7 @@ pub(super) async fn readyz(
     body: web::Payload,
 ) -> HttpResponse {
     let asked = nothing(&request, body).await;
-    respond(&request, asked.map(|()| ready_unless(web.shared.view.not_ready())))
+    respond(&request, asked.map(|()| ready_unless(web.gateway.view.not_ready())))
 }
 
 /// Succeeds only on the leader, so a load balancer that uses it avoids redirects.
@@ -27,7 +27,7 @@ pub(super) async fn leaderz(
     body: web::Payload,
 ) -> HttpResponse {
     let asked = nothing(&request, body).await;
-    let view = &web.shared.view;
+    let view = &web.gateway.view;
     let follows = || (!view.leads()).then(|| "this node does not lead".to_owned());
     respond(&request, asked.map(|()| ready_unless(view.not_ready().or_else(follows))))
 }

@@ -1,8 +1,7 @@
 //! Sessions for programs that speak HTTP.
 
 use actix_web::{HttpRequest, HttpResponse, web};
-use quorate_core::kv::Command;
-use quorate_core::wire::client::{ErrorCode, Failure, Hello, Op};
+use quorate_core::wire::client::{ErrorCode, Failure};
 use serde_json::json;
 
 use super::body::nothing;
@@ -14,21 +13,22 @@ use super::{Web, respond};
 /// connection that bounds it, so a program that opens one for each request would take them all.
 const RESERVED_ONE_IN: u64 = 10;
 
-pub(super) async fn open(request: HttpRequest, web: web::Data<Web>) -> HttpResponse {
-    let (mut command, number) = web.shared.new_session();
-    if let Command::OpenSession { max_sessions, .. } = &mut command {
-        *max_sessions -= *max_sessions / RESERVED_ONE_IN;
-    }
+pub(super) async fn open(
+    request: HttpRequest,
+    web: web::Data<Web>,
+    body: web::Payload,
+) -> HttpResponse {
     let answer = async {
-        let guest = web.guest(request.head()).await?;
-        let permit = guest.permit(&Op::Hello(Hello::default()))?;
-        let outcome = web.propose(&permit, &command).await?;
-        outcome.result.map_err(with_advice)?;
-        let session = if number == 0 { outcome.index.0 } else { number };
-        let session_ttl_ms = web.shared.limits.session_ttl_ms;
+        nothing(&request, body).await?;
+        unconditional(request.headers())?;
+        let most = web.gateway.settings.queues.sessions;
+        let client = web.client(request.head()).await?;
+        let session =
+            client.open_session(most - most / RESERVED_ONE_IN).await.map_err(with_advice)?;
+        let session_ttl_ms = web.gateway.limits.session_ttl_ms;
         Ok(HttpResponse::Ok().json(json!({"session": session, "session_ttl_ms": session_ttl_ms})))
     };
-    respond(&request, web.shared.metrics.measure("hello", answer).await)
+    respond(&request, web.gateway.metrics.measure("hello", answer).await)
 }
 
 /// Closes a session. Closing a missing session succeeds, so the request can be repeated.
@@ -40,15 +40,14 @@ pub(super) async fn close(
     let answer = async {
         nothing(&request, body).await?;
         unconditional(request.headers())?;
-        let guest = web.guest(request.head()).await?;
-        let permit = guest.permit(&Op::Bye)?;
+        let client = web.client(request.head()).await?;
         let session = request.match_info().query("id").parse().ok().filter(|id| *id != 0);
         let session =
             session.ok_or_else(|| bad_request("the path must end with a session's number"))?;
-        web.propose(&permit, &Command::CloseSession { session }).await?.result?;
+        client.close_session(session).await?;
         Ok(HttpResponse::Ok().json(json!({"session": session})))
     };
-    respond(&request, web.shared.metrics.measure("bye", answer).await)
+    respond(&request, web.gateway.metrics.measure("bye", answer).await)
 }
 
 fn with_advice(mut failure: Failure) -> Failure {

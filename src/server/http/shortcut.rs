@@ -49,7 +49,7 @@ impl Shortcut {
 
     fn is_ordinary(&self, request: &Request) -> bool {
         let RequestHead { uri, headers, .. } = request.head();
-        let clients = || client_addresses(&self.web.shared.view);
+        let clients = || client_addresses(&self.web.gateway.view);
         !headers.contains_key(ORIGIN)
             && request.conn_data().and_then(Counted::surplus).is_none()
             && origin::refusal(uri, headers, &self.settings.web, false, clients).is_none()
@@ -67,7 +67,7 @@ impl Shortcut {
             let head = request.head();
             // `measure` would keep two copies of the large future if it took it by value.
             let answer = std::pin::pin!(handler(head, &web, body));
-            let answer = web.shared.metrics.measure(operation, answer).await;
+            let answer = web.gateway.metrics.measure(operation, answer).await;
             let mut response =
                 answer.unwrap_or_else(|failure| failed(head, request.conn_data(), &failure));
             add_common_headers(response.headers_mut());

@@ -7,21 +7,25 @@ use actix_web::http::header::{
 };
 use actix_web::{HttpRequest, HttpResponse, web};
 use bytes::Bytes;
-use quorate_actors::forward::Call;
+use quorate_actors::gateway::{Client, WriteId};
 use quorate_actors::view::{levels, refusals};
-use quorate_core::kv::{Command, ReadOp, WriteOp, is_reused_id, require_leases};
-use quorate_core::wire::client::{Append, Delete, ErrorCode, Failure, Get, Op, Put, Success};
+use quorate_core::gateway::Way;
+use quorate_core::kv::{WriteOp, is_reused_id, lease_of_attempt};
+use quorate_core::wire::client::{Append, Delete, ErrorCode, Failure, LeaseOp, Op, Put, Success};
 use serde::Serialize;
 use serde_json::json;
 
 use super::body::no_body;
 use super::conditions::{Conditions, entry_tag};
-use super::params::{Params, bad_request, idempotency, key_of};
+use super::idempotency::bytes_for;
+use super::params::{Params, bad_request, idempotency};
 use super::revisions::{Guarded, Revisions, unwrap};
-use super::{Answer, Permit, Web, respond};
+use super::{Answer, Web, respond};
 
 /// The query parameter that makes a write conditional.
 const IF_MOD_REVISION: &str = "if_mod_revision";
+
+const EMPTY: &str = "; it must have at least 1 byte";
 
 /// The body of a put's response. It needs fewer allocations than `json!`.
 #[derive(Serialize)]
@@ -36,14 +40,14 @@ pub(super) async fn put(
     body: web::Payload,
 ) -> HttpResponse {
     let answer = put_key(request.head(), &web, body.into_inner());
-    respond(&request, web.shared.metrics.measure("put", answer).await)
+    respond(&request, web.gateway.metrics.measure("put", answer).await)
 }
 
 pub(super) async fn put_key(request: &RequestHead, web: &Web, body: Payload) -> Answer {
-    let guest = web.guest(request).await?;
-    let value = web.body(&guest, body).await?;
+    let client = web.client(request).await?;
+    let value = web.body(&client, body).await?;
     let params = Params::of(request, &[IF_MOD_REVISION, "lease", "ttl_ms"])?;
-    let key = key_of(request)?;
+    let key = web.key(request, EMPTY)?;
     let lease = params.number("lease")?;
     let ttl_ms = params.number("ttl_ms")?;
     if lease.is_some() && ttl_ms.is_some() {
@@ -52,21 +56,20 @@ pub(super) async fn put_key(request: &RequestHead, web: &Web, body: Payload) -> 
     if let Some(refused) = encoded(request) {
         return Ok(refused);
     }
-    web.check_sizes(&key, value.len())?;
     let mut put = Put { key: key.clone(), value, lease: lease.unwrap_or(0), ..Put::default() };
-    let permit = guest.permit(&Op::Put(put.clone()))?;
     if let Some(ttl_ms) = ttl_ms {
-        put.lease = Box::pin(web.grant(&permit, request, ttl_ms)).await?;
+        put.lease = Box::pin(grant(&client, request, &put, ttl_ms)).await?;
     }
     let granted = ttl_ms.map(|_| put.lease);
-    let outcome = web.write(&permit, request, &params, &key, Op::Put(put)).await;
+    let outcome = web.write(&client, request, &params, &key, Op::Put(put)).await;
     if let Some(lease) = granted.filter(|_| outcome.as_ref().is_err_and(is_reused_id)) {
-        Box::pin(web.revoke(&permit, lease)).await;
+        // If this fails, the lease expires.
+        drop(Box::pin(client.write(WriteOp::RevokeLease { lease }, WriteId::default())).await);
     }
     let outcome = outcome?;
-    if permit.is_forwarded() {
+    if client.way() == Way::RelayedHttp {
         // The write is done, so a failure must not be reported. The tag then matches nothing.
-        drop(web.learn_store(&permit).await);
+        drop(web.learn_store(&client).await);
     }
     match outcome {
         Guarded::Done(Success::Put { revision, index, .. }) => Ok(HttpResponse::Ok()
@@ -83,12 +86,12 @@ pub(super) async fn post(
     body: web::Payload,
 ) -> HttpResponse {
     let answer = post_key(request.head(), &web, body.into_inner());
-    respond(&request, web.shared.metrics.measure("append", answer).await)
+    respond(&request, web.gateway.metrics.measure("append", answer).await)
 }
 
 pub(super) async fn post_key(request: &RequestHead, web: &Web, body: Payload) -> Answer {
-    let guest = web.guest(request).await?;
-    let value = web.body(&guest, body).await?;
+    let client = web.client(request).await?;
+    let value = web.body(&client, body).await?;
     let params = Params::of(request, &["op", IF_MOD_REVISION])?;
     if params.text("op").as_deref() != Some("append") {
         return Err(bad_request("POST needs ?op=append; use PUT to set a key"));
@@ -96,11 +99,9 @@ pub(super) async fn post_key(request: &RequestHead, web: &Web, body: Payload) ->
     if let Some(refused) = encoded(request) {
         return Ok(refused);
     }
-    let key = key_of(request)?;
-    web.check_sizes(&key, value.len())?;
+    let key = web.key(request, EMPTY)?;
     let op = Op::Append(Append { key: key.clone(), value });
-    let permit = guest.permit(&op)?;
-    match web.write(&permit, request, &params, &key, op).await? {
+    match web.write(&client, request, &params, &key, op).await? {
         Guarded::Done(Success::Append { revision, index, length }) => Ok(HttpResponse::Ok()
             .json(json!({"revision": revision, "index": index, "length": length}))),
         other => refused(request, &other),
@@ -113,18 +114,16 @@ pub(super) async fn delete(
     body: web::Payload,
 ) -> HttpResponse {
     let answer = delete_key(request.head(), &web, body.into_inner());
-    respond(&request, web.shared.metrics.measure("delete", answer).await)
+    respond(&request, web.gateway.metrics.measure("delete", answer).await)
 }
 
 pub(super) async fn delete_key(request: &RequestHead, web: &Web, body: Payload) -> Answer {
-    let guest = web.guest(request).await?;
+    let client = web.client(request).await?;
     no_body(body).await?;
     let params = Params::of(request, &[IF_MOD_REVISION])?;
-    let key = key_of(request)?;
-    web.check_sizes(&key, 0)?;
+    let key = web.key(request, EMPTY)?;
     let op = Op::Delete(Delete { key: key.clone(), return_previous: false });
-    let permit = guest.permit(&op)?;
-    match web.write(&permit, request, &params, &key, op).await? {
+    match web.write(&client, request, &params, &key, op).await? {
         Guarded::Done(Success::Delete { revision, index, deleted, .. }) => Ok(HttpResponse::Ok()
             .json(json!({"revision": revision, "index": index, "deleted": deleted}))),
         other => refused(request, &other),
@@ -165,7 +164,7 @@ impl Web {
     /// Executes a write to `key` if the request's conditions hold.
     async fn write(
         &self,
-        permit: &Permit<'_>,
+        client: &Client,
         request: &RequestHead,
         params: &Params,
         key: &Bytes,
@@ -173,36 +172,28 @@ impl Web {
     ) -> Result<Guarded, Failure> {
         let conditions = Conditions::of(request.headers())?;
         if conditions.name_tags() {
-            self.learn_store(permit).await?;
+            self.learn_store(client).await?;
         }
         let revisions = self.revisions(request, params, &conditions)?;
-        if !permit.is_forwarded() {
-            self.shared.view.write_refusal().map_or(Ok(()), Err)?;
-        }
-        levels::too_new(&op, &self.shared.view).map_or(Ok(()), Err)?;
         let (session, id) = idempotency(request.headers())?;
         let Some(op) = WriteOp::from_op(&revisions.guard(key, op)) else {
             return Err(Failure::new(ErrorCode::Internal, "not a write"));
         };
-        require_leases(&op)?;
-        let value_bytes = self.shared.limits.value_bytes;
-        let command = Command::Write { session, id, acked: 0, value_bytes, op };
-        self.propose(permit, &command).await?.result.map(unwrap)
+        client.write(op, WriteId { session, id, acked: 0 }).await.map(unwrap)
     }
 
     /// Catches up with the leader if this node does not know the store's number. After a restart,
     /// a node can pass a write on before it has applied the entry with that number.
-    async fn learn_store(&self, permit: &Permit<'_>) -> Result<(), Failure> {
-        let view = &self.shared.view;
+    async fn learn_store(&self, client: &Client) -> Result<(), Failure> {
+        let view = &self.gateway.view;
         if view.store().is_known() {
             return Ok(());
         }
-        if !view.leads() && !permit.is_forwarded() {
+        if !client.reaches_leader() {
             return Err(refusals::not_leader(view));
         }
         // Boxed, so that the future of every other write stays small.
-        let read = Box::pin(self.shared.execute(Call::Read(ReadOp::Get(Get::default()))));
-        read.await.result.map(drop)
+        Box::pin(self.gateway.catch_up()).await.map(drop)
     }
 
     /// The revisions of the key at which the request allows the write.
@@ -227,10 +218,45 @@ impl Web {
         let numbered = params.number(IF_MOD_REVISION)?;
         let all = numbered.map_or(Revisions::any(), |revision| Revisions::only([revision]));
         let revisions = all.and(named);
-        let most = self.shared.limits.txn_ops;
+        let most = self.gateway.limits.txn_ops;
         if revisions.len() as u64 > most {
             return Err(bad_request(format!("a condition may name {most} tags at most")));
         }
         Ok(revisions)
     }
+}
+
+/// How many numbers are tried. An earlier attempt under the same key may have drawn the same one.
+const DRAWS: usize = 8;
+
+/// Grants a lease for a put with `ttl_ms`. Each attempt gets a new one, so that the key gets its full
+/// time. If the write then fails or is a repeat, the unused lease simply expires.
+async fn grant(
+    client: &Client,
+    request: &RequestHead,
+    put: &Put,
+    ttl_ms: u64,
+) -> Result<u64, Failure> {
+    let Put { key, value, .. } = put.clone();
+    client
+        .check_write(&WriteOp::Put { key, value, return_previous: false, lease: u64::MAX })
+        .await?;
+    LeaseOp::check_ttl(ttl_ms).map_err(bad_request)?;
+    let key = idempotency(request.headers())?;
+    for _ in 0..DRAWS {
+        let lease = if key == (0, 0) { levels::draw() } else { lease_for(key, ttl_ms) };
+        match client.write(WriteOp::GrantLease { lease, ttl_ms }, WriteId::default()).await {
+            Err(failure) if failure.code == ErrorCode::BadRequest => {}
+            result => return result.map(|_| lease),
+        }
+    }
+    let text = "too many attempts under this `Idempotency-Key`: retry after its `ttl_ms`";
+    Err(Failure::new(ErrorCode::Overloaded, text))
+}
+
+/// A lease by which a session recognizes the repeat of a put with this key and time to live.
+fn lease_for(key: (u64, u64), ttl_ms: u64) -> u64 {
+    let bits = bytes_for(key).first_chunk().copied().map_or(0, u64::from_le_bytes);
+    // The lowest twelve bits are not used, and neither are the highest.
+    lease_of_attempt(bits ^ (ttl_ms << 12), levels::draw())
 }

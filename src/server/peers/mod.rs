@@ -9,7 +9,6 @@ use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::{HttpRequest, HttpResponse, Route, web};
 use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, CloseReason, Session};
 use futures_util::StreamExt;
-use quorate_actors::forward;
 use quorate_actors::messages::{BytesArrived, Introduced, Received, Silenced};
 use quorate_actors::peer::complaints::plain_end;
 use quorate_actors::peer::link::LONGEST_HANDSHAKE;
@@ -149,14 +148,7 @@ async fn serve(
         }
         Lane::Forward => {
             let is_member = || acceptor.judge_disk(&hello).is_ok();
-            forward::lane::serve(
-                &acceptor.reporter.shared,
-                peer,
-                &mut session,
-                &mut stream,
-                is_member,
-            )
-            .await
+            acceptor.reporter.gateway.serve_peer(peer, &mut session, &mut stream, is_member).await
         }
         Lane::Picture => acceptor.reporter.answer_peer(&mut session, &mut stream).await,
     };

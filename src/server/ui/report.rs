@@ -1,21 +1,18 @@
 //! A node's report about itself for the web UI. Other nodes fetch it over `/v1/picture`.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use actix_ws::{AggregatedMessageStream, Session};
-use quorate_actors::gateway::Shared;
-use quorate_actors::messages::reply::Reply;
-use quorate_actors::messages::{Query, Question};
+use quorate_actors::gateway::Gateway;
 use quorate_actors::runtime::clock::millis;
 use quorate_actors::settings::ProcessUse;
 use quorate_actors::sockets::next_frame;
 use quorate_actors::view::NOT_RECEIVING;
 use quorate_actors::view::events::Event;
-use quorate_core::types::Index;
-use quorate_core::wire::client::{Status, Success};
+use quorate_core::wire::client::Status;
 use quorate_core::wire::peer::{decode_picture, encode_picture};
 use serde::{Deserialize, Serialize};
-use tokio::sync::oneshot;
 
 /// The most events in one report, which keeps the message short.
 pub(super) const EVENTS: usize = 64;
@@ -66,7 +63,7 @@ pub struct Report {
 #[derive(Clone)]
 pub struct Reporter {
     /// Gives access to the node's state.
-    pub shared: Shared,
+    pub gateway: Arc<Gateway>,
     /// Returns the resource usage of the process.
     pub process: fn() -> ProcessUse,
 }
@@ -74,17 +71,14 @@ pub struct Reporter {
 impl Reporter {
     /// Builds a report. Returns `None` if the node is stopping.
     pub(super) async fn report(&self, ReportRequest { since }: ReportRequest) -> Option<Report> {
-        let (sender, answer) = oneshot::channel();
-        let question = Question::Figures { reply: Reply::once(sender) };
-        self.shared.state_machine.do_send(Query(vec![(Index(0), question)]));
-        let Ok(Success::Status(status)) = answer.await.ok()?.result else { return None };
-        let view = &self.shared.view;
-        let metrics = &self.shared.metrics;
+        let status = self.gateway.figures().await.ok()?;
+        let view = &self.gateway.view;
+        let metrics = &self.gateway.metrics;
         let used = (self.process)();
         let receiving = view.receiving.load(Ordering::Relaxed);
         Some(Report {
             now: view.clock.now().0,
-            status: *status,
+            status,
             terms: view.raft().newest_terms.iter().map(|term| term.0).collect(),
             contact_ms: view.contact_age().map(millis),
             receiving: (receiving < NOT_RECEIVING).then_some(receiving),

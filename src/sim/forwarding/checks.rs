@@ -1,13 +1,14 @@
-//! F1, and the forwarder's part of T1. Each call increments a key of its own, so that key's version
-//! is the number of its executions.
+//! F1, F2, and the forwarder's part of T1. Each call increments a key of its own, so that key's
+//! version is the number of its executions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_core::gateway::{ReadRoute, Way};
 use quorate_core::kv::{ReadOp, StateMachine};
-use quorate_core::types::{Moment, NodeId};
-use quorate_core::wire::client::{ErrorCode, Get, OpResult, Success};
+use quorate_core::types::{Index, Moment, NodeId};
+use quorate_core::wire::client::{Consistency, ErrorCode, Get, OpResult, Success};
 
 use super::faults::Faults;
 use super::replica::Replica;
@@ -20,9 +21,13 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const SLACK: Duration = Duration::from_millis(50);
 /// How long a call may take once its node knows a working leader.
 const PROMPT: Duration = Duration::from_millis(600);
+/// The maximum age that F2 asks for.
+const MAX_AGE_MS: u64 = 200;
 
 #[derive(Default)]
 pub(super) struct Checks {
+    /// When each index was first seen applied on any node.
+    applied: BTreeMap<Index, Moment>,
     calls: u64,
     /// The unanswered calls, each with its node and its start.
     waiting: BTreeMap<u64, (NodeId, Moment)>,
@@ -84,6 +89,26 @@ pub(super) fn answered(
         Ok(_) | Err(_) => return wrong("F1", "gets an impossible answer"),
     }
     Ok(())
+}
+
+/// F2: asks where a read with a maximum age would be answered now.
+pub(super) fn age_is_true(scene: &mut Scene, replica: &Replica) -> Checked {
+    let Scene { now, checks, coverage, .. } = scene;
+    let applied = replica.state.applied();
+    checks.applied.entry(applied).or_insert(*now);
+    let node = replica.freshness(*now);
+    if Way::Native.read_route(false, Consistency::Stale, Some(MAX_AGE_MS), &node) != ReadRoute::Here
+    {
+        return Ok(());
+    }
+    coverage.hit(Sometimes::RecentReadWasLocal);
+    let mut missing = checks.applied.range(applied.next()..);
+    match missing.find(|(_, at)| now.since(**at) > Duration::from_millis(MAX_AGE_MS)) {
+        Some((index, _)) => {
+            violated("F2", format!("node {} would read without index {index}", replica.status.id))
+        }
+        None => Ok(()),
+    }
 }
 
 impl Checks {

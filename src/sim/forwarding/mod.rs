@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `server.rs`, `replica.rs` | a node: its forwarder; its Raft core and state |
 //! | `disk.rs`, `links.rs`, `faults.rs`, `saboteur.rs` | the surroundings, and what goes wrong in them |
-//! | `checks.rs` | F1 |
+//! | `checks.rs` | F1, F2 |
 //! | `etcd/` | the clients of etcd's API, E1 and E2 |
 //! | `timers.rs` | Raft's part of T1 |
 
@@ -39,12 +39,13 @@ mod server;
 mod timers;
 
 /// The id and the sentence of each claim that only [`run`] checks.
-pub const CLAIMS: [(&str, &str); 4] = [
+pub const CLAIMS: [(&str, &str); 5] = [
     (
         "F1",
         "a forwarded write is executed at most once, its answer is true, and a failover or a \
          change of members only delays it",
     ),
+    ("F2", "a read with a maximum age misses no write that is older than that"),
     ("E1", "one moment during each call of etcd's API explains its whole answer and its effect"),
     (
         "E2",

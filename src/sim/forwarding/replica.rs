@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_core::gateway::Freshness;
 use quorate_core::kv::StateMachine;
 use quorate_core::raft::{
     Config, Effects, Fetch, Input, Message, Node, Refusal, Shortcut, Status, Surroundings,
@@ -22,6 +23,8 @@ use crate::invariants::Violation;
 const SNAPSHOT_PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) struct Replica {
+    /// See [`Freshness::confirmed`].
+    pub(super) confirmed: Moment,
     id: NodeId,
     node: Node,
     /// The status after the latest drain.
@@ -48,6 +51,10 @@ pub(super) struct Drained {
 }
 
 impl Replica {
+    pub(super) fn freshness(&self, now: Moment) -> Freshness<'_> {
+        Freshness { now, raft: &self.status, is_founding: false, confirmed: self.confirmed }
+    }
+
     pub(super) fn start(config: Config, bounds: Bounds, mut disk: Disk, now: Moment) -> Self {
         let (boot, mut state) = disk.recover();
         let timers = Timers::new(&config, now);
@@ -56,6 +63,7 @@ impl Replica {
         let surroundings = Surroundings { allows_priorities: true, ..Surroundings::default() };
         node.step(now, Input::Surroundings(surroundings));
         Self {
+            confirmed: Moment(0),
             id,
             status: node.status(),
             node,

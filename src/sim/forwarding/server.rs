@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_core::forward::{self, Call, Echoes, Forwarder, Route, out_of_space};
+use quorate_core::forward::{self, Call, Echoes, Forwarder, Route};
+use quorate_core::gateway::{check_forwarded, check_proposal};
 use quorate_core::kv::{ReadOp, WriteOp, drawn};
 use quorate_core::raft::{self, Input, Refusal, RoleKind};
 use quorate_core::types::{Index, Moment, NodeId, Ticket};
@@ -77,8 +78,8 @@ pub(super) struct Server {
     restarts: u64,
     last_ticket: u64,
     proposals: BTreeMap<Ticket, Sender>,
-    /// Linearizable reads, each with its tag and, once Raft has allowed it, its read index.
-    reads: BTreeMap<Ticket, (u64, ReadOp, Option<Index>)>,
+    /// Linearizable reads, each with its tag, its start and, once Raft allows it, its read index.
+    reads: BTreeMap<Ticket, (u64, ReadOp, Moment, Option<Index>)>,
     answers: Vec<(Sender, Index, OpResult)>,
 }
 
@@ -146,6 +147,7 @@ impl Server {
         self.start_calls(scene);
         self.etcd.step(&mut self.replica, &mut self.forwarder, scene)?;
         self.forward(scene)?;
+        checks::age_is_true(scene, &self.replica)?;
         scene.checks.nothing_is_late(now, self.id)
     }
 
@@ -188,7 +190,7 @@ impl Server {
         }
         for (tag, op) in effects.reads {
             let ticket = self.next_ticket();
-            self.reads.insert(ticket, (tag, op, None));
+            self.reads.insert(ticket, (tag, op, now, None));
             self.replica.feed(now, Input::Read(vec![ticket]));
         }
         if let Some(position) = effects.committed {
@@ -219,10 +221,13 @@ impl Server {
             Packet::Request(sender, _) if now < self.overloaded_until => {
                 self.refuse(sender, ErrorCode::Overloaded);
             }
-            Packet::Request(sender, _) if now < self.full_until => {
-                self.answers.push((sender, Index(0), Err(out_of_space("simulated"))));
-            }
             Packet::Request(sender, Request::Propose(command)) => {
+                let shortage = (now < self.full_until).then_some("simulated");
+                let checked =
+                    check_forwarded(&command).and(check_proposal(&command, shortage, None));
+                if let Err(failure) = checked {
+                    return self.answers.push((sender, Index(0), Err(failure)));
+                }
                 let ticket = self.next_ticket();
                 self.proposals.insert(ticket, sender);
                 self.replica.feed(now, Input::Propose(vec![(ticket, command)]));
@@ -258,7 +263,7 @@ impl Server {
             }
         }
         for (ticket, index) in drained.reads {
-            self.reads.entry(ticket).and_modify(|(_, _, allowed)| *allowed = Some(index));
+            self.reads.entry(ticket).and_modify(|(.., allowed)| *allowed = Some(index));
         }
         for (entry, result, ticket) in drained.applied {
             if let Some(tag) = self.echoes.applied(&entry, &result) {
@@ -273,9 +278,10 @@ impl Server {
     fn answer_reads(&mut self, now: Moment) {
         let state = &self.replica.state;
         let index = state.applied();
-        self.reads.retain(|_, (tag, op, allowed)| {
+        self.reads.retain(|_, (tag, op, asked, allowed)| {
             let is_due = allowed.is_some_and(|allowed| allowed <= index);
             if is_due {
+                self.replica.confirmed = self.replica.confirmed.max(*asked);
                 let answer = Answer { tag: *tag, index, result: state.read(op) };
                 self.forwarder.answered(now, answer, None);
             }

@@ -1,8 +1,10 @@
-//! The checks that a node makes before it executes a client's request.
+//! Asks the product's gateway whether a node executes a client's request.
 
-use quorate_core::kv::{WriteOp, check_write};
+use quorate_core::gateway::{Admission, Way};
+use quorate_core::kv::WriteOp;
 use quorate_core::types::NodeId;
-use quorate_core::wire::client::{Failure, Op};
+use quorate_core::wire::client::rights::Rights;
+use quorate_core::wire::client::{ErrorCode, Failure, Grant, Op, Role};
 
 use super::World;
 use crate::chance::Chance;
@@ -22,19 +24,53 @@ impl World {
         let mut chance = Chance::stream(self.plan.seed, "etcd", session, id);
         let is_etcd = chance.percent(self.plan.etcd_percent);
         let translated = if is_etcd { translate(op, &mut chance) } else { None };
-        let too_new = match &translated {
-            Some(write) => self.write_too_new(node, (session, id), write),
-            None => self.too_new(node, op),
+        let is_translated = translated.is_some();
+        let checked = match self.lacks_feature(node, op, is_translated) {
+            Some(failure) => Err(failure),
+            None => self.ask_gateway(conn, node, (session, id), op, translated),
         };
-        if let Some(failure) = too_new {
+        let is_too_new = checked.as_ref().is_err_and(|it| it.code == ErrorCode::Unsupported);
+        if is_too_new {
             self.observer.tell(self.now, &Fact::TooNew { session, id });
-            return Err(failure);
         }
-        self.denied(conn, op).map_or(Ok(()), Err)?;
+        checked
+    }
+
+    fn ask_gateway(
+        &mut self,
+        conn: u64,
+        node: NodeId,
+        request: (u64, u64),
+        op: &Op,
+        translated: Option<WriteOp>,
+    ) -> Result<Option<WriteOp>, Failure> {
+        let all = &Rights::Grant(Grant::of(Role::Admin));
+        let own = self.limited_token(conn).map(|token| Rights::Grant(token.grant.clone()));
+        let way = self.way(conn);
+        let limits = &self.limits();
+        // A node does not ask for the level again when it resends a write of etcd's API.
+        let is_resent = translated.is_some() && self.versions.was_admitted(request);
+        let upgrade = if is_resent || self.is_old(node) { None } else { self.levels(node) };
+        let rights = own.as_ref().unwrap_or(all);
+        let admission =
+            Admission { way, name: "client", rights, limits, upgrade, has_space_alarm: false };
+        let is_translated = translated.is_some();
         let write = translated.or_else(|| WriteOp::from_op(op));
-        // A translation may widen a comparison beyond the token's keys. That is left to the state
-        // machine here, so that the oracle sees its check at work.
-        write.iter().try_for_each(check_write)?;
-        Ok(write)
+        let checked = match &write {
+            // A translation may widen a comparison beyond the token's keys. That is left to the
+            // state machine here, so that the oracle sees its check at work.
+            Some(write) if is_translated => Admission { upgrade: None, ..admission }
+                .other(op)
+                .and_then(|()| Admission { rights: all, ..admission }.write(write)),
+            Some(write) => admission.write(write),
+            None => admission.other(op),
+        };
+        self.note_admission(request, op, is_translated, &checked);
+        checked.map(|()| write)
+    }
+
+    /// How a connection came.
+    pub(super) fn way(&mut self, conn: u64) -> Way {
+        if self.is_relayed(conn) { Way::Tunnel } else { Way::Native }
     }
 }

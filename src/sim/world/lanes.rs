@@ -135,7 +135,7 @@ impl World {
 
     fn execute_relayed(&mut self, node: NodeId, conn: u64, id: u64, request: Request) {
         match request {
-            Request::Relay { place, command, .. } => {
+            Request::Ordered { place, command, .. } => {
                 self.propose_encoded(node, command, Waiting::Write { conn, id, place });
             }
             Request::Renew(lease) => {

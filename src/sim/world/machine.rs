@@ -18,7 +18,7 @@ use quorate_core::watch::{Bounds, Publisher};
 use super::checkpoint::Checkpoint;
 use super::floor::FloorFile;
 use super::process::{Awaited, Process};
-use super::relays::Relays;
+use super::tunnels::Relays;
 use crate::chance::Chance;
 use crate::plan::{Knobs, Plan, Point, Power};
 

@@ -10,8 +10,8 @@ use quorate_core::types::{Index, Moment, NodeId, Ticket};
 use quorate_core::wal::Wal;
 use quorate_core::watch::Publisher;
 
-use super::relays::Relays;
 use super::snapshots::{Incoming, Sending};
+use super::tunnels::Relays;
 
 /// A running node.
 pub(super) struct Process {

@@ -146,7 +146,7 @@ impl World {
         if !self.is_relayed(conn) {
             return self.propose_encoded(node, command, waiting);
         }
-        let request = |place| forward::Request::Relay { connection: conn, place, command };
+        let request = |place| forward::Request::Ordered { connection: conn, place, command };
         if let Waiting::Write { id, place, .. } = waiting {
             return self.pass_on(node, conn, Some(id), request(place));
         }

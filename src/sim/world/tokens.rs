@@ -1,8 +1,9 @@
 //! Checks the tokens that clients present. This simulates the actors' `Caller`.
 
+use quorate_core::gateway::RenewalCheck;
 use quorate_core::kv::ReadOp;
 use quorate_core::types::NodeId;
-use quorate_core::wire::client::{ErrorCode, Failure, Op, OpResult, Success, Token};
+use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success, Token};
 
 use super::World;
 use super::process::Question;
@@ -27,16 +28,10 @@ impl World {
     }
 
     /// The token of a connection, in runs with limited tokens.
-    fn limited_token(&self, conn: u64) -> Option<&Token> {
+    pub(super) fn limited_token(&self, conn: u64) -> Option<&Token> {
         let known = self.conns.get(&conn).filter(|_| self.plan.workload.limited_tokens)?;
         let access = self.machine(known.node).process.as_ref()?.state.access();
         access.tokens().find(|(number, _)| *number == known.token).map(|(_, known)| &known.token)
-    }
-
-    /// Why a connection's token does not allow a request.
-    pub(super) fn denied(&self, conn: u64, op: &Op) -> Option<Failure> {
-        let token = self.limited_token(conn)?;
-        token.grant.permits(&token.name, op).err()
     }
 
     /// Renews a lease. If the token is limited to some keys, the lease's keys are checked first.
@@ -44,7 +39,8 @@ impl World {
     pub(super) fn renew_if_own(&mut self, node: NodeId, conn: u64, id: u64, lease: u64) {
         let is_limited = self.limited_token(conn).is_some_and(|it| !it.grant.is_for_all_keys());
         let has_token = self.conns.get(&conn).is_some_and(|known| known.token != 0);
-        let reads_first = is_limited || (has_token && self.is_relayed(conn));
+        let reads_first =
+            self.way(conn).renewal_check(has_token, is_limited) != RenewalCheck::Nothing;
         let question = Question { conn, id, op: ReadOp::Lease(lease, reads_first) };
         if !reads_first {
             return self.renew(node, lease, question);

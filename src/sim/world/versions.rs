@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use quorate_core::gateway::{Upgrade, check_proposal};
 use quorate_core::kv::{Command, WriteOp};
 use quorate_core::levels::{LEVEL, Levels, V0_1, V0_2, V0_3, of_command};
 use quorate_core::types::{Index, Membership, NodeId};
@@ -28,6 +29,12 @@ pub(super) struct Versions {
     levels: BTreeMap<NodeId, Levels>,
     /// The writes of etcd's API that have passed the check of levels, by session and id.
     admitted: BTreeSet<(u64, u64)>,
+}
+
+impl Versions {
+    pub(super) fn was_admitted(&self, request: (u64, u64)) -> bool {
+        self.admitted.contains(&request)
+    }
 }
 
 impl World {
@@ -105,52 +112,53 @@ impl World {
     }
 
     /// A node's current view of levels and members; `None` in runs without an upgrade.
-    fn levels(&mut self, node: NodeId) -> Option<(&Levels, &Membership)> {
+    pub(super) fn levels(&mut self, node: NodeId) -> Upgrade<'_> {
         let levels = self.versions.levels.get_mut(&node)?;
         let process = self.machines.get(&node)?.process.as_ref()?;
         levels.follow(process.state.store(), process.node.has_applied_earlier_terms());
         Some((levels, &process.status.membership))
     }
 
-    /// Why a node refuses a request because of its own version or another member's.
-    pub(super) fn too_new(&mut self, node: NodeId, op: &Op) -> Option<Failure> {
-        if self.is_old(node) {
-            let failure = || Failure::new(ErrorCode::Unsupported, "not in version 0.1.0");
-            return (!is_in_old_version(op)).then(failure);
-        }
-        let (levels, members) = self.levels(node)?;
-        let failure = levels.too_new(op, members)?;
-        assert!(!is_in_old_version(op), "an upgrade holds up what both versions can do: {op:?}");
-        self.observer.sometimes(Sometimes::RefusedDuringUpgrade);
-        Some(failure)
+    /// Why a node refuses a request because of its own version.
+    pub(super) fn lacks_feature(&self, node: NodeId, op: &Op, is_etcd: bool) -> Option<Failure> {
+        let is_lacking = if is_etcd {
+            self.level(node) < V0_3
+        } else {
+            self.is_old(node) && !is_in_old_version(op)
+        };
+        is_lacking.then(|| Failure::new(ErrorCode::Unsupported, "not in this version"))
     }
 
-    /// Like [`Self::too_new`], for a write of etcd's API. A node does not ask again when it
-    /// resends a write.
-    pub(super) fn write_too_new(
+    /// Checks and counts what the gateway has decided during an upgrade.
+    pub(super) fn note_admission(
         &mut self,
-        node: NodeId,
         request: (u64, u64),
-        op: &WriteOp,
-    ) -> Option<Failure> {
-        if self.level(node) < V0_3 {
-            return Some(Failure::new(ErrorCode::Unsupported, "not in this version"));
+        op: &Op,
+        is_etcd: bool,
+        checked: &Result<(), Failure>,
+    ) {
+        match checked.as_ref().map_err(|failure| failure.code) {
+            Err(ErrorCode::Unsupported) if is_etcd => {
+                self.observer.sometimes(Sometimes::EtcdWriteHeldBack)
+            }
+            Err(ErrorCode::Unsupported) => {
+                assert!(
+                    !is_in_old_version(op),
+                    "an upgrade holds up what both versions can do: {op:?}"
+                );
+                self.observer.sometimes(Sometimes::RefusedDuringUpgrade);
+            }
+            Ok(()) if is_etcd && !self.versions.levels.is_empty() => {
+                self.observer.sometimes(Sometimes::EtcdWriteAfterUpgrade);
+                self.versions.admitted.insert(request);
+            }
+            Ok(()) | Err(_) => {}
         }
-        let (levels, members) = self.levels(node)?;
-        let failure = levels.write_too_new(op, members);
-        if failure.is_some() && !self.versions.admitted.contains(&request) {
-            self.observer.sometimes(Sometimes::EtcdWriteHeldBack);
-            return failure;
-        }
-        self.observer.sometimes(Sometimes::EtcdWriteAfterUpgrade);
-        self.versions.admitted.insert(request);
-        None
     }
 
     /// Why a leader holds back a command.
     pub(super) fn postponed(&mut self, node: NodeId, command: &Bytes) -> Option<Failure> {
-        let (levels, members) = self.levels(node)?;
-        let failure = levels.postponed(command, members)?;
+        let failure = check_proposal(command, None, self.levels(node)).err()?;
         // A resent write of etcd's API waits until this leader, too, has heard from all members.
         if old_reader::read(V0_2, command).is_err() {
             return self.machine(node).leads().then_some(failure);

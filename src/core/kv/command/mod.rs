@@ -7,7 +7,6 @@
 //! A replica stops at a committed entry that it cannot read, such as an unknown kind of write.
 //! [`levels`](crate::levels) keeps such entries out of the log.
 
-pub(super) mod check;
 pub(super) mod write;
 
 use std::fmt;

@@ -1,11 +1,5 @@
 //! Reads from the applied state. The caller must make sure that the state is fresh enough.
 
-pub(super) mod counts;
-pub(super) mod overview;
-mod past;
-pub(super) mod selection;
-
-use std::ops::Bound;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,9 +10,13 @@ use super::keyed::PREFETCH_MIN_KEYS;
 use super::pacemaker::Timed;
 use super::state::StateMachine;
 use crate::types::Index;
-use crate::wire::client::{
-    Consistency, ErrorCode, Failure, Get, KeyRange, KeyValue, OpResult, Range, Success,
-};
+use crate::wire::client::{Consistency, ErrorCode, Failure, Get, OpResult, Range, Success};
+
+pub(super) mod counts;
+pub(super) mod overview;
+mod past;
+pub(super) mod selection;
+
 use counts::KnownCount;
 use past::Past;
 use selection::Selection;
@@ -41,6 +39,13 @@ pub enum ReadOp {
 }
 
 impl ReadOp {
+    /// A read of no key. Its result has only the revision and index, so it shows when a node has
+    /// caught up.
+    #[must_use]
+    pub fn catch_up() -> Self {
+        Self::Get(Get::default())
+    }
+
     /// The key, if this reads a single key.
     #[must_use]
     pub fn key(&self) -> Option<&Bytes> {
@@ -86,19 +91,6 @@ impl ReadOp {
             Self::Lease(..) | Self::Leases(_) | Self::Tokens => None,
         }
     }
-}
-
-/// A page of the keys of a prefix, in order.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listing {
-    /// The revision at which the entries were read.
-    pub revision: u64,
-    /// The applied index at the read.
-    pub index: Index,
-    /// The entries, ascending by key.
-    pub entries: Vec<KeyValue>,
-    /// Whether further keys of the prefix follow the last entry.
-    pub more: bool,
 }
 
 /// Statistics about the state.
@@ -256,52 +248,6 @@ impl StateMachine {
         };
         let entry = found.map(|item| item.entry(get.key.clone()));
         Ok(Success::Get { revision: self.revision(), index: self.applied.index.0, entry })
-    }
-
-    /// Lists one page of the entries whose keys start with `prefix`. If `after` is given, lists
-    /// only greater keys.
-    #[must_use]
-    pub fn list(&self, prefix: &[u8], after: Option<&[u8]>, page: Page) -> Listing {
-        let start = match after {
-            Some(after) if after >= prefix => Bound::Excluded(after),
-            Some(_) | None => Bound::Included(prefix),
-        };
-        let found = self.data.from(start).take_while(|(key, _)| key.starts_with(prefix));
-        let mut entries = Vec::new();
-        let mut bytes = 0;
-        let mut more = false;
-        for (key, item) in found {
-            let entry = item.entry(key.bytes());
-            bytes += entry.key.len() + entry.value.len();
-            // The first entry always fits, so that paging makes progress.
-            if entries.len() == page.entries || bytes > page.bytes && !entries.is_empty() {
-                more = true;
-                break;
-            }
-            entries.push(entry);
-        }
-        Listing { revision: self.revision(), index: self.applied.index, entries, more }
-    }
-
-    /// Like [`list`](Self::list), but reads at `revision`; 0 means the current revision.
-    ///
-    /// # Errors
-    /// See [`get`](Self::get).
-    pub fn list_at(
-        &self,
-        prefix: &[u8],
-        after: Option<&[u8]>,
-        page: Page,
-        revision: u64,
-    ) -> Result<Listing, Failure> {
-        let Some(past) = self.past(revision)? else { return Ok(self.list(prefix, after, page)) };
-        let keys = KeyRange::from(prefix);
-        let keys = match after {
-            Some(after) if after >= prefix => keys.behind(after),
-            Some(_) | None => keys,
-        };
-        let Scanned { entries, more, .. } = past.scan(&Scan::from(&Range::of(keys)), page, 0);
-        Ok(Listing { revision, index: self.applied.index, entries, more })
     }
 
     /// What the sessions and leases need of the cluster clock.

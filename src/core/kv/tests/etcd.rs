@@ -1,7 +1,9 @@
 //! The writes that only etcd's API has. The simulator also compares them with its own model.
 
 use super::*;
-use crate::kv::{MAX_NESTING, RangeCompare, Scan, Step, Transaction, check_write};
+use crate::gateway::tests::admit;
+use crate::gateway::{MAX_NESTING, Way};
+use crate::kv::{RangeCompare, Scan, Step, Transaction};
 use crate::wire::client::{
     AccessOp, Compare, Grant, KeyRange, Range, Relation, Role, Target, Token,
 };
@@ -138,17 +140,20 @@ fn by(token: u64, op: WriteOp) -> Command {
 #[test]
 fn the_deepest_write_that_passes_the_check_can_be_decoded() {
     let deepest = (1..MAX_NESTING).fold(all_of(vec![whole("a", 0)]), |op, _| nested(op));
-    assert_eq!(check_write(&deepest), Ok(()));
+    assert_eq!(admit(Way::EtcdGrpc, false, &deepest), Ok(()));
     let command = by(1, deepest.clone());
     assert_eq!(Command::decode(&command.encode()), Ok(command));
-    assert_eq!(check_write(&nested(deepest)).unwrap_err().code, ErrorCode::TooLarge);
+    assert_eq!(
+        admit(Way::EtcdGrpc, false, &nested(deepest)).unwrap_err().code,
+        ErrorCode::TooLarge
+    );
 }
 
 #[test]
 fn an_update_cannot_take_the_lease_from_a_place_in_a_line() {
     let place = "lock/job/0123456789abcdef";
-    assert!(check_write(&update(place, Some("v"), None)).is_ok());
-    assert!(check_write(&nested(update(place, None, Some(0)))).is_err());
+    assert!(admit(Way::EtcdGrpc, false, &update(place, Some("v"), None)).is_ok());
+    assert!(admit(Way::EtcdGrpc, false, &nested(update(place, None, Some(0)))).is_err());
 }
 
 #[test]

@@ -74,7 +74,7 @@ impl Replica {
 
     /// The entry of a key.
     fn entry(&self, key: &str) -> Option<KeyValue> {
-        let listing = self.state.list(key.as_bytes(), None, at_most(1));
+        let listing = self.list(key.as_bytes(), None, at_most(1));
         listing.entries.into_iter().find(|entry| entry.key == key)
     }
 
@@ -172,4 +172,25 @@ fn a_clone_is_a_point_in_time() {
 fn the_state_may_move_and_be_shared_between_threads() {
     fn assert_send_and_sync<T: Send + Sync>() {}
     assert_send_and_sync::<StateMachine>();
+}
+
+/// A page of the keys of a prefix.
+struct Listing {
+    revision: u64,
+    index: Index,
+    entries: Vec<KeyValue>,
+    more: bool,
+}
+
+impl Replica {
+    fn list(&self, prefix: &[u8], after: Option<&[u8]>, page: Page) -> Listing {
+        let all = crate::wire::client::KeyRange::from(prefix);
+        let keys = after.map_or(all.clone(), |key| all.after(key));
+        match self.state.range(&crate::wire::client::Range::of(keys), page) {
+            Ok(Success::Range { revision, index, entries, more, .. }) => {
+                Listing { revision, index: Index(index), entries, more }
+            }
+            other => panic!("{other:?}"),
+        }
+    }
 }

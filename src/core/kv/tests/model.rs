@@ -405,7 +405,7 @@ proptest! {
             prop_assert_eq!(summary.leases, model.leases.len() as u64);
         }
         let entries: Vec<_> = model.data.into_values().collect();
-        prop_assert_eq!(replica.state.list(b"", None, at_most(usize::MAX)).entries, entries);
+        prop_assert_eq!(replica.list(b"", None, at_most(usize::MAX)).entries, entries);
     }
 
     /// Increments sent in any order and any number of times, each acknowledged only once its

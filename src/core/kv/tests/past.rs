@@ -151,7 +151,7 @@ fn old_revisions_match_a_plain_model_through_compactions_restarts_and_snapshots(
             let replica = &mut node.replica;
             let _ = replica.write(any_write(random));
             hashes.insert(replica.revision(), replica.state.keys_hash(0));
-            model.insert(replica.revision(), replica.state.list(b"", None, at_most(100)).entries);
+            model.insert(replica.revision(), replica.list(b"", None, at_most(100)).entries);
             let revision = replica.revision().saturating_sub(random.below(200));
             match random.below(300) {
                 0 => drop(replica.write(WriteOp::Compact { revision })),

@@ -6,7 +6,7 @@ fn get(key: &str, revision: u64) -> Get {
 }
 
 fn keys(replica: &Replica, prefix: &str, after: Option<&str>, limit: usize) -> (String, bool) {
-    let listing = replica.state.list(prefix.as_bytes(), after.map(str::as_bytes), at_most(limit));
+    let listing = replica.list(prefix.as_bytes(), after.map(str::as_bytes), at_most(limit));
     let keys = listing.entries.iter().map(|entry| String::from_utf8_lossy(&entry.key));
     (keys.collect::<Vec<_>>().join(" "), listing.more)
 }
@@ -47,7 +47,7 @@ fn a_list_gives_the_keys_of_a_prefix_in_order() {
     assert_eq!(keys(&replica, "", None, 9), ("a b b/1 b/2 b/3 c".to_owned(), false));
     assert_eq!(keys(&replica, "b/", None, 9), ("b/1 b/2 b/3".to_owned(), false));
     assert_eq!(keys(&replica, "x", None, 9), (String::new(), false));
-    let listing = replica.state.list(b"b", None, at_most(9));
+    let listing = replica.list(b"b", None, at_most(9));
     assert_eq!((listing.revision, listing.index), (7, Index(6)));
 }
 
@@ -67,7 +67,7 @@ fn a_page_has_no_more_bytes_than_allowed_and_at_least_one_entry() {
     }
     let page = |after: Option<&str>, bytes| {
         let page = Page { entries: 9, bytes };
-        let listing = replica.state.list(b"", after.map(str::as_bytes), page);
+        let listing = replica.list(b"", after.map(str::as_bytes), page);
         let keys = listing.entries.iter().map(|entry| String::from_utf8_lossy(&entry.key));
         (keys.collect::<String>(), listing.more)
     };

@@ -72,7 +72,7 @@ fn a_failing_operation_takes_back_all_before_it_and_is_named() {
     let session = replica.open(1_000, 8);
     replica.write(put("name", "x")).unwrap();
     replica.write(put("gone", "y")).unwrap();
-    let before = replica.state.list(b"", None, at_most(9)).entries;
+    let before = replica.list(b"", None, at_most(9)).entries;
     let hash = replica.state.tally();
     let keys = KeyRange::prefix("gone");
     let delete = Op::DeleteRange(DeleteRange { keys, return_previous: false });
@@ -82,7 +82,7 @@ fn a_failing_operation_takes_back_all_before_it_and_is_named() {
     let message = failed.unwrap_err().message;
     assert!(message.starts_with("success[3]: "), "{message}");
     assert!(message.ends_with("nothing of the transaction was written"), "{message}");
-    assert_eq!(replica.state.list(b"", None, at_most(9)).entries, before);
+    assert_eq!(replica.list(b"", None, at_most(9)).entries, before);
     assert_eq!((replica.state.tally(), replica.revision()), (hash, 3));
     // A retry of this request gets the same failure.
     assert_eq!(code(&replica.write_as(session, 1, 0, all.clone())), Some(ErrorCode::BadRequest));

@@ -2,9 +2,9 @@
 //! fed a log by hand.
 
 use bytes::Bytes;
-use quorate_core::kv::{Command, Pacemaker, Page, StateMachine, WriteOp};
+use quorate_core::kv::{Command, Pacemaker, StateMachine, WriteOp};
 use quorate_core::types::{Entry, Index, Moment, Payload, Term};
-use quorate_core::wire::client::{ErrorCode, OpResult, Success};
+use quorate_core::wire::client::{ErrorCode, Get, OpResult, Success};
 
 const TTL_MS: u64 = 1_000;
 
@@ -47,8 +47,9 @@ impl Replica {
     }
 
     fn number(&self) -> u64 {
-        let listing = self.state.list(b"n", None, Page { entries: 1, bytes: 64 });
-        let value = listing.entries.first().map(|entry| entry.value.clone());
+        let get = self.state.get(&Get { key: Bytes::from_static(b"n"), ..Get::default() });
+        let Ok(Success::Get { entry, .. }) = get else { panic!("{get:?}") };
+        let value = entry.map(|entry| entry.value);
         value.map_or(0, |value| {
             String::from_utf8_lossy(&value).parse().expect("an increment writes a number")
         })

@@ -70,6 +70,16 @@ impl KeyRange {
         Self::Between { start: start.freeze(), end: self.end().unwrap_or_default() }
     }
 
+    /// The part of the range after `key`, which may be any key.
+    #[must_use]
+    pub fn after(&self, key: &[u8]) -> Self {
+        match self.end() {
+            _ if key < &self.start()[..] => self.clone(),
+            Some(end) if key >= &end[..] => Self::Between { start: end.clone(), end },
+            Some(_) | None => self.behind(key),
+        }
+    }
+
     /// The part of the range before `key`, which must be in the range.
     #[must_use]
     pub fn before(&self, key: &[u8]) -> Self {

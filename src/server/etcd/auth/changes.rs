@@ -134,8 +134,8 @@ pub(in crate::etcd) async fn revoke_permission(
 /// Refuses other callers before their request is examined or hashed. All changes need one right.
 async fn permit(call: &Call, what: &str) -> Result<(), Error> {
     let any_change = WriteOp::Users(Box::new(UserOp::Enable));
-    let allowed = call.permit(|caller| caller.may_write(&any_change)).await;
-    Ok(allowed.inspect_err(|failure| call.audit(what, Err(failure)))?)
+    let allowed = call.client.permit(|caller| caller.may_write(&any_change)).await;
+    Ok(allowed.inspect_err(|failure| call.client.audit(what, Err(failure)))?)
 }
 
 async fn hashed(call: &Call, password: String, clients_hash: &str) -> Result<Password, Error> {
@@ -146,9 +146,9 @@ async fn hashed(call: &Call, password: String, clients_hash: &str) -> Result<Pas
         let text = format!("quorate: a password has at most {} bytes", passwords::MAX_BYTES);
         return Err(Error::new(Code::InvalidArgument, text));
     }
-    let key = call.idempotency_key();
+    let key = call.idempotency;
     let stored =
-        call.api.passwords.run(call.address(), move || passwords::stored_form(&password, key));
+        call.api.passwords.run(call.client.from, move || passwords::stored_form(&password, key));
     stored.await?.ok_or_else(|| Error::new(Code::Internal, "quorate: cannot draw a random salt"))
 }
 

@@ -1,5 +1,6 @@
 //! Executes a change to users or roles, writes it to the audit log, and translates its refusal.
 
+use quorate_actors::gateway::unexpected;
 use quorate_core::kv::WriteOp;
 use quorate_core::kv::users::{Keys, Refusal, RoleChange, UserChange, UserOp};
 use quorate_core::wire::client::rights::shown;
@@ -7,15 +8,14 @@ use quorate_etcd::messages::Response;
 use quorate_etcd::{Code, Error};
 
 use super::{Call, lookups};
-use crate::etcd::reads::unexpected;
 
 /// The longest name of a user or role, in bytes.
 const NAME_BYTES: usize = 256;
 
 pub(super) async fn execute<T: Response + Default>(call: &Call, op: UserOp) -> Result<T, Error> {
     check(call, &op)?;
-    let result = call.write(WriteOp::Users(Box::new(op.clone()))).await;
-    call.audit(&describe(&op), result.as_ref().map(drop));
+    let result = call.execute(WriteOp::Users(Box::new(op.clone()))).await;
+    call.client.audit(&describe(&op), result.as_ref().map(drop));
     let success = result.map_err(|failure| match Refusal::of(&failure) {
         Some(refusal) => about_token(call, &op, refusal).unwrap_or_else(|| error(refusal)),
         None => failure.into(),
@@ -34,7 +34,7 @@ fn check(call: &Call, op: &UserOp) -> Result<(), Error> {
         }
         UserOp::Role(name, RoleChange::Grant(keys, _) | RoleChange::Revoke(keys)) => {
             let size = keys.key.len().max(keys.range_end.len()) as u64;
-            let limit = call.shared().limits.key_bytes;
+            let limit = call.gateway().limits.key_bytes;
             if size > limit {
                 let text = format!("quorate: a key has at most {limit} bytes: limits.key_bytes");
                 return Err(Error::new(Code::InvalidArgument, text));
@@ -80,7 +80,7 @@ fn about_token(call: &Call, op: &UserOp, refusal: Refusal) -> Option<Error> {
     else {
         return None;
     };
-    lookups::token(&call.shared().view.access.get()?.0, name)?;
+    lookups::token(&call.gateway().view.access.get()?.0, name)?;
     let text = format!("quorate: {name:?} is a token: manage it with `quorate token`");
     Some(Error::new(Code::FailedPrecondition, text))
 }

@@ -13,13 +13,13 @@ pub(in crate::etcd) async fn authenticate(
     call: &Call,
     request: AuthenticateRequest,
 ) -> Result<AuthenticateResponse, Error> {
-    let view = &call.shared().view;
-    let strangers = &call.shared().strangers;
+    let view = &call.gateway().view;
+    let strangers = &call.gateway().strangers;
     // `Hashing` limits the logins of users. They must work right after many refused tokens,
     // because that is what a password change causes.
     let has_users = view.access.get().is_some_and(|(access, _)| access.users().is_enabled);
     if !has_users && !is_named_token(call, &request) {
-        strangers.admit(call.address(), view.clock.now())?;
+        strangers.admit(call.client.from, view.clock.now())?;
     }
     let (access, revision) = newest(call).await?;
     if access.mode() == Mode::Off {
@@ -33,7 +33,7 @@ pub(in crate::etcd) async fn authenticate(
         }
     };
     let Some(token) = token else {
-        strangers.failed(call.address(), view.clock.now());
+        strangers.failed(call.client.from, view.clock.now());
         return Err(Error::AUTH_FAILED);
     };
     Ok(AuthenticateResponse { header: Some(call.header(revision)), token })
@@ -42,7 +42,7 @@ pub(in crate::etcd) async fn authenticate(
 /// Whether the request has the name of one of Quorate's own tokens, and that token as its password.
 fn is_named_token(call: &Call, request: &AuthenticateRequest) -> bool {
     let mut caller = Caller::with_token(Some(&request.password));
-    caller.authenticate(&call.shared().view).is_ok()
+    caller.authenticate(&call.gateway().view).is_ok()
         && caller.token() != 0
         && caller.name() == request.name
 }
@@ -59,9 +59,9 @@ async fn log_in(
     let stored = users.users.get(&request.name).and_then(|user| user.password.clone());
     let stored = stored.unwrap_or(passwords::NO_MATCH);
     // Waiting logins must not use up the slots of clients that are logged in.
-    call.release();
+    call.client.release_slot();
     call.api
         .passwords
-        .run(call.address(), move || passwords::verify(&request.password, &stored))
+        .run(call.client.from, move || passwords::verify(&request.password, &stored))
         .await
 }

@@ -24,7 +24,7 @@ pub(in crate::etcd) async fn status(
     _: AuthStatusRequest,
 ) -> Result<AuthStatusResponse, Error> {
     let (access, revision) = newest(call).await?;
-    call.may(&Op::Status).await?;
+    call.client.may(&Op::Status).await?;
     Ok(AuthStatusResponse {
         header: Some(call.header(revision)),
         enabled: access.mode() == Mode::Require,
@@ -37,7 +37,7 @@ pub(in crate::etcd) async fn users(
     _: AuthUserListRequest,
 ) -> Result<AuthUserListResponse, Error> {
     let (access, revision) = newest(call).await?;
-    call.may(&Op::Tokens).await?;
+    call.client.may(&Op::Tokens).await?;
     let users = with_tokens(&access, access.users().users.keys());
     Ok(AuthUserListResponse { header: Some(call.header(revision)), users })
 }
@@ -47,7 +47,7 @@ pub(in crate::etcd) async fn roles(
     _: AuthRoleListRequest,
 ) -> Result<AuthRoleListResponse, Error> {
     let (access, revision) = newest(call).await?;
-    call.may(&Op::Tokens).await?;
+    call.client.may(&Op::Tokens).await?;
     let roles = with_tokens(&access, access.users().roles.keys());
     Ok(AuthRoleListResponse { header: Some(call.header(revision)), roles })
 }
@@ -58,7 +58,7 @@ pub(in crate::etcd) async fn user(
     request: AuthUserGetRequest,
 ) -> Result<AuthUserGetResponse, Error> {
     let (access, revision) = newest(call).await?;
-    let caller = call.rights()?;
+    let caller = call.client.caller()?;
     let user = access.users().users.get(&request.name);
     if user.is_none_or(|user| user.number != caller.token()) {
         caller.may(&Op::Tokens)?;
@@ -76,7 +76,7 @@ pub(in crate::etcd) async fn role(
     request: AuthRoleGetRequest,
 ) -> Result<AuthRoleGetResponse, Error> {
     let (access, revision) = newest(call).await?;
-    let caller = call.rights()?;
+    let caller = call.client.caller()?;
     let user = access.users().users.get(caller.name()).filter(|user| user.number == caller.token());
     if user.is_none_or(|user| !user.roles.contains(&request.role)) {
         caller.may(&Op::Tokens)?;

@@ -24,7 +24,7 @@ pub(super) use lookups::{role, roles, status, user, users};
 
 /// The users and tokens with every change that the cluster has committed, and the revision.
 async fn newest(call: &Call) -> Result<(Arc<Access>, u64), Error> {
-    let revision = call.api.confirm().await?;
-    let (access, _) = call.shared().view.access.get().ok_or(Error::NO_LEADER)?;
+    let revision = call.gateway().catch_up().await?;
+    let (access, _) = call.gateway().view.access.get().ok_or(Error::NO_LEADER)?;
     Ok((access, revision))
 }

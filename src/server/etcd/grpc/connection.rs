@@ -10,6 +10,7 @@ use actix_web::dev::Extensions;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use h2::server::{Builder, Connection};
+use quorate_core::gateway::Way;
 use quorate_net::tls::certificate::common_name;
 use tokio::task::coop::unconstrained;
 use tokio::time::timeout;
@@ -53,7 +54,10 @@ pub(crate) async fn serve(
             certificate_name: data.get().and_then(|it: &PeerCertificate| common_name(&it.0)),
             from: from.map(|address| address.ip()),
             is_encrypted: socket.stream.is_encrypted(),
-            ..Credentials::default()
+            way: Way::EtcdGrpc,
+            token: None,
+            idempotency: None,
+            requires_leader: false,
         },
         surplus: data.get().and_then(Counted::surplus),
         backlog: Backlog::new(&api),
@@ -71,7 +75,8 @@ pub(crate) async fn serve(
 }
 
 fn builder(api: &Api) -> Builder {
-    let streams = api.shared.watches.watches + api.settings.queues.http_requests + SPARE_STREAMS;
+    let streams =
+        api.settings.queues.watches.watches + api.settings.queues.http_requests + SPARE_STREAMS;
     let mut builder = Builder::new();
     builder
         .max_concurrent_streams(u32::try_from(streams).unwrap_or(u32::MAX))

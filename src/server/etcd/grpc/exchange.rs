@@ -19,8 +19,9 @@ use super::metadata::{Metadata, is_grpc};
 use super::queue::Queue;
 use super::requests::Requests;
 use super::responses::{Piece, Responses};
+use crate::etcd::call::nearest_code;
 use crate::etcd::encoding::Messages;
-use crate::etcd::methods::{Handler, Method, Unary, nearest_code};
+use crate::etcd::methods::{Handler, Method, Unary};
 use crate::etcd::{Api, Call, Credentials, Encoding};
 
 /// What the calls of one connection share.
@@ -134,7 +135,7 @@ impl Exchange<'_> {
         if self.client.backlog.is_full() {
             return Err(Error::TOO_MANY_REQUESTS);
         }
-        if credentials.requires_leader && self.client.api.shared.view.leader().is_none() {
+        if credentials.requires_leader && self.client.api.gateway.view.leader().is_none() {
             return Err(Error::NO_LEADER);
         }
         method.admit(&self.client.api, credentials).await

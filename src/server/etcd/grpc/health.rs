@@ -48,7 +48,7 @@ impl Watchers {
 
     /// Waits until the status differs from the one that was sent last.
     async fn change(&self, api: &Api, is_known: bool, sent: Option<i32>) -> Result<i32, Error> {
-        while !api.shared.view.stopping.load(Ordering::Relaxed) {
+        while !api.gateway.view.stopping.load(Ordering::Relaxed) {
             let status = if is_known { self.status(api).await } else { SERVICE_UNKNOWN };
             if sent != Some(status) {
                 return Ok(status);
@@ -71,7 +71,7 @@ pub(in crate::etcd) async fn check(
 
 /// It needs no token, so it has its own limit instead of a slot that other calls would lack.
 pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, mut requests: Messages) -> Messages {
-    call.release();
+    call.client.release_slot();
     if Rc::strong_count(&call.api.grpc.health.0) > call.api.settings.queues.connections {
         return stream::once(ready(Err(Error::TOO_MANY_REQUESTS))).boxed_local();
     }

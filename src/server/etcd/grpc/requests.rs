@@ -28,7 +28,7 @@ pub(super) struct Requests {
 
 impl Api {
     pub(super) fn request_bytes(&self) -> usize {
-        usize::try_from(self.shared.limits.request_bytes).unwrap_or(usize::MAX)
+        usize::try_from(self.gateway.limits.request_bytes).unwrap_or(usize::MAX)
     }
 }
 
@@ -39,7 +39,7 @@ impl Requests {
             Handler::Unary(_) => api.request_bytes(),
             // No request of a stream has a value, so this is two keys and some room.
             Handler::Stream(_) => {
-                usize::try_from(2 * api.shared.limits.key_bytes + (16 << 10)).unwrap_or(usize::MAX)
+                usize::try_from(2 * api.gateway.limits.key_bytes + (16 << 10)).unwrap_or(usize::MAX)
             }
         };
         Self { body, unread: Bytes::new(), limit, arriving: api.arriving.clone() }

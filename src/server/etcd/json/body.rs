@@ -18,7 +18,7 @@ pub(super) const OPEN_BYTES: usize = 64 << 10;
 impl Api {
     /// The longest JSON request. Base64 and field names make it longer than what it carries.
     pub(super) fn body_bytes(&self) -> usize {
-        usize::try_from(self.shared.limits.request_bytes * 2).unwrap_or(usize::MAX)
+        usize::try_from(self.gateway.limits.request_bytes * 2).unwrap_or(usize::MAX)
     }
 }
 

@@ -9,6 +9,7 @@ use actix_web::http::{ConnectionType, StatusCode};
 use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
 use futures_util::stream;
+use quorate_core::gateway::Way;
 use quorate_etcd::{Code, Error, json};
 use quorate_net::tls::certificate::common_name;
 
@@ -46,6 +47,7 @@ fn credentials_of(
     let key = idempotency(&head.headers)
         .map_err(|failure| Error::new(Code::InvalidArgument, failure.message))?;
     Ok(Credentials {
+        way: Way::EtcdJson,
         token: header.and_then(|header| Credentials::token_of(&String::from_utf8_lossy(header))),
         certificate_name: certificate.and_then(|certificate| common_name(&certificate.0)),
         requires_leader: head.headers.get(HAS_LEADER).is_some_and(|value| value == "true"),

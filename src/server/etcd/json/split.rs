@@ -10,7 +10,8 @@ use crate::etcd::encoding::Messages;
 
 /// The requests in `pieces`. None has a value, so the limit is two keys in base64 and some room.
 pub(super) fn requests(api: &Api, pieces: Messages) -> Messages {
-    let limit = usize::try_from(3 * api.shared.limits.key_bytes + (16 << 10)).unwrap_or(usize::MAX);
+    let limit =
+        usize::try_from(3 * api.gateway.limits.key_bytes + (16 << 10)).unwrap_or(usize::MAX);
     let splitter = Splitter { limit, ..Splitter::default() };
     let objects = stream::try_unfold((splitter, pieces), async |(mut splitter, mut pieces)| {
         loop {

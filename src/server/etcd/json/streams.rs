@@ -10,7 +10,8 @@ use quorate_etcd::{Code, Error, json};
 
 use super::{chunked, credentials, refusal, split};
 use crate::accept::hangup::hangup;
-use crate::etcd::methods::{Method, Streaming, nearest_code};
+use crate::etcd::call::nearest_code;
+use crate::etcd::methods::{Method, Streaming};
 use crate::etcd::{Api, Encoding};
 
 /// The status waits for the first response. Clients take it to mean that their watch has started.

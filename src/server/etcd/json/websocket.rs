@@ -18,9 +18,10 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::{body, credentials, split, streams};
+use crate::etcd::call::nearest_code;
 use crate::etcd::credentials::Token;
 use crate::etcd::encoding::Messages;
-use crate::etcd::methods::{Handler, Method, nearest_code};
+use crate::etcd::methods::{Handler, Method};
 use crate::etcd::{Api, Call, Encoding};
 
 pub(super) fn is_requested(request: &HttpRequest) -> bool {
@@ -38,7 +39,7 @@ pub(super) async fn serve(
     credentials.token = protocol_token(request).map(Token::Bare).or(credentials.token);
     let timer = method.start(&api);
     let call = method.admit(&api, credentials).await;
-    let is_known = call.as_ref().is_ok_and(|call| call.check_token().is_ok());
+    let is_known = call.as_ref().is_ok_and(|call| call.client.caller().is_ok());
     let most = if is_known { api.body_bytes() } else { body::OPEN_BYTES };
     let limit = FrameLimit::among(most, api.arriving.clone());
     let invalid = |error| Error::new(Code::InvalidArgument, format!("quorate: {error}"));

@@ -7,7 +7,7 @@ use quorate_core::wire::client::{ErrorCode, Event, Watch, Watched};
 use quorate_etcd::Error;
 
 use crate::etcd::call::Call;
-use crate::etcd::streams::{Subscription, may_watch};
+use crate::etcd::streams::Subscription;
 
 pub(super) struct Changes {
     call: Call,
@@ -19,7 +19,7 @@ pub(super) struct Changes {
 impl Changes {
     pub(super) fn after(call: &Call, keys: Watched, revision: i64) -> Self {
         let watch = Watch { from_revision: revision.cast_unsigned() + 1, ..Watch::of(keys) };
-        let subscription = Subscription::new(&call.api);
+        let subscription = Subscription::new(call);
         subscription.ask(StreamOp::Begin(0, watch.clone()));
         Self { call: call.clone(), watch, subscription, events: VecDeque::new() }
     }
@@ -41,7 +41,7 @@ impl Changes {
                 }
             }
         }
-        may_watch(&self.call, &self.watch)?;
+        self.call.client.may_watch(&self.watch).map_err(|failure| self.call.error(failure))?;
         Ok(self.events.pop_front())
     }
 }

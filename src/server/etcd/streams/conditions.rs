@@ -46,7 +46,7 @@ pub(super) fn subscribe(api: &Rc<Api>) -> Receiver<Conditions> {
 
 async fn run(api: Rc<Api>) {
     let monitor = &api.streams.monitor;
-    let view = &api.shared.view;
+    let view = &api.gateway.view;
     let patience = api.settings.raft.election_timeout * ELECTION_TIMEOUTS;
     let mut had_leader = Instant::now();
     while monitor.sender.receiver_count() > 0 {

@@ -5,7 +5,6 @@ use std::cell::Cell;
 use std::future::ready;
 
 use futures_util::{Stream, StreamExt, stream};
-use quorate_core::wire::client::{Op, Watch, WatchOp};
 use quorate_etcd::{Code, Error};
 
 use super::call::Call;
@@ -13,12 +12,10 @@ use super::encoding::Messages;
 
 mod conditions;
 mod encode;
-mod keep_alive;
 mod subscription;
 mod watch;
 
 use conditions::{Conditions, Monitor};
-pub(super) use keep_alive::keep_alive;
 pub(super) use subscription::Subscription;
 pub(super) use watch::watch;
 
@@ -40,15 +37,15 @@ impl OpenStream {
     /// Refuses the call if the node has too many streams, or cannot serve this one.
     pub(super) fn new(call: Call) -> Result<Self, Error> {
         let streams = &call.api.streams;
-        let most = call.shared().watches.watches;
+        let most = call.api.settings.queues.watches.watches;
         if streams.open.get() >= most {
             let text = format!("this node has its {most} streams already (limits.watches)");
             return Err(Error::new(Code::ResourceExhausted, text));
         }
-        if call.requires_leader() && call.shared().view.leader().is_none() {
+        if call.requires_leader && call.gateway().view.leader().is_none() {
             return Err(Error::NO_LEADER);
         }
-        call.release();
+        call.client.release_slot();
         streams.open.set(streams.open.get() + 1);
         Ok(Self { conditions: conditions::subscribe(&call.api), call })
     }
@@ -60,7 +57,7 @@ impl OpenStream {
         if conditions.is_stopping {
             return Err(Error::STOPPED);
         }
-        if conditions.lacks_leader && self.call.requires_leader() {
+        if conditions.lacks_leader && self.call.requires_leader {
             return Err(Error::NO_LEADER);
         }
         Ok(())
@@ -108,20 +105,4 @@ pub(super) fn supervised(call: Call, responses: Messages) -> Messages {
             Ok(next.map(|response| (response, (open, responses))))
         })
     })
-}
-
-/// Checks that the caller has the right to a new watch.
-async fn may_begin_watch(call: &Call, watch: &Watch) -> Result<(), Error> {
-    call.authenticate()?;
-    Ok(call.may(&begin(watch)).await?)
-}
-
-/// Checks that the caller still has the right to a watch, as of the events that this node has.
-pub(super) fn may_watch(call: &Call, watch: &Watch) -> Result<(), Error> {
-    call.authenticate()?;
-    Ok(call.rights()?.may(&begin(watch))?)
-}
-
-fn begin(watch: &Watch) -> Op {
-    Op::Watch(WatchOp::Begin(watch.clone().into()))
 }

@@ -2,11 +2,12 @@
 
 use std::rc::Rc;
 
-use quorate_actors::messages::{Attention, Noticed, Watching};
+use quorate_actors::gateway::Watches;
+use quorate_actors::messages::{Attention, Noticed};
 use quorate_core::watch::{Notice, StreamNotice, StreamOp};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use crate::etcd::Api;
+use crate::etcd::{Api, Call};
 
 /// The websocket sessions have the connection numbers below this one.
 const FIRST_CONNECTION: u64 = 1_000_000_000_000;
@@ -14,59 +15,46 @@ const FIRST_CONNECTION: u64 = 1_000_000_000_000;
 /// Its watches end when it is dropped.
 pub(crate) struct Subscription {
     api: Rc<Api>,
-    connection: u64,
+    pub(super) watches: Watches,
     sender: UnboundedSender<Noticed>,
     receiver: UnboundedReceiver<Noticed>,
-    /// The number and size of the received events that still count as queued.
+    /// The number and size of the events that `next` has returned last.
     events: usize,
     bytes: usize,
 }
 
 impl Subscription {
-    pub(crate) fn new(api: &Rc<Api>) -> Self {
+    pub(crate) fn new(call: &Call) -> Self {
+        let api = &call.api;
         let count = &api.streams.subscriptions;
         let connection = FIRST_CONNECTION + count.replace(count.get() + 1);
         let (sender, receiver) = unbounded_channel();
-        Self { api: Rc::clone(api), connection, sender, receiver, events: 0, bytes: 0 }
+        Self {
+            api: Rc::clone(api),
+            watches: call.client.watches(connection),
+            sender,
+            receiver,
+            events: 0,
+            bytes: 0,
+        }
     }
 
     /// Sends a request. The caller has checked the rights.
     pub(crate) fn ask(&self, op: StreamOp) {
         let seen = self.api.newest_revision.get();
-        self.send(Attention::Streamed { op, seen, to: self.sender.clone() });
+        self.watches.ask(Attention::Streamed { op, seen, to: self.sender.clone() });
     }
 
     /// Waits for notices. This call declares the earlier ones as sent, so the node pauses the
     /// watches of a stream that does not make it.
     pub(crate) async fn next(&mut self) -> Vec<(u64, Notice)> {
-        self.report_taken();
+        self.watches.sent(std::mem::take(&mut self.events), std::mem::take(&mut self.bytes));
         let Noticed(notices) = self.receiver.recv().await.expect("this holds a sender");
         for bytes in notices.iter().filter_map(|(_, notice)| queued_bytes(notice)) {
             self.events += 1;
             self.bytes += bytes;
         }
         notices
-    }
-
-    /// Waits for a quarter of the limit, because a report costs as much as an event.
-    fn report_taken(&mut self) {
-        let bounds = &self.api.shared.watches;
-        let is_due = self.events >= bounds.lag_events / 4 || self.bytes >= bounds.lag_bytes / 4;
-        if is_due && self.events > 0 {
-            let events = std::mem::take(&mut self.events);
-            let bytes = std::mem::take(&mut self.bytes);
-            self.send(Attention::Taken { events, bytes });
-        }
-    }
-
-    fn send(&self, what: Attention) {
-        self.api.shared.state_machine.do_send(Watching { connection: self.connection, what });
-    }
-}
-
-impl Drop for Subscription {
-    fn drop(&mut self) {
-        self.send(Attention::Ended);
     }
 }
 

@@ -4,14 +4,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, Fuse, StreamExt};
+use quorate_actors::messages::WatchEnd;
+use quorate_core::wire::client::ErrorCode;
 use quorate_etcd::Error;
 use quorate_etcd::messages::Response;
 use quorate_etcd::watch::{Message, WatchStream};
 use tokio::time::{Instant, sleep_until};
 
 use super::encode::encode;
-use super::{OpenStream, Subscription, may_begin_watch, may_watch};
-use crate::etcd::call::Call;
+use super::{OpenStream, Subscription};
+use crate::etcd::call::{Call, nearest_code};
 use crate::etcd::encoding::{Encoding, Messages};
 
 /// How long a stream without a valid token stays open, so that its client can read the refusals.
@@ -21,8 +23,8 @@ const STRANGER_TIME: Duration = Duration::from_secs(5);
 pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, requests: Messages) -> Messages {
     super::open(call, |open| {
         let watching = Watching {
-            stream: WatchStream::new(open.call.shared().limits),
-            subscription: Subscription::new(&open.call.api),
+            stream: WatchStream::new(open.call.gateway().limits),
+            subscription: Subscription::new(&open.call),
             requests: requests.fuse(),
             token_changes: 0,
             opened: Instant::now(),
@@ -30,7 +32,10 @@ pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, requests: Messages)
             open,
         };
         stream::try_unfold(Box::new(watching), async |mut watching| {
-            Ok(Some((watching.next().await?, watching)))
+            let next = watching.next().await;
+            let next =
+                next.inspect_err(|error| watching.subscription.watches.end = reason(error))?;
+            Ok(Some((next, watching)))
         })
     })
 }
@@ -57,7 +62,7 @@ impl Watching {
             if let Some(op) = self.stream.own_request() {
                 self.subscription.ask(op);
             }
-            let is_stranger = self.open.call.check_token().is_err();
+            let is_stranger = self.open.call.client.caller().is_err();
             tokio::select! {
                 notices = self.subscription.next() => {
                     self.check_rights()?;
@@ -77,7 +82,10 @@ impl Watching {
     async fn request(&mut self, request: Bytes) -> Result<(), Error> {
         let request = self.encoding.decode(request)?;
         let allowed = match self.stream.watch_of(&request) {
-            Some(watch) => may_begin_watch(&self.open.call, &watch).await,
+            Some(watch) => {
+                let call = &self.open.call;
+                call.client.may_begin_watch(&watch).await.map_err(|failure| call.error(failure))
+            }
             None => Ok(()),
         };
         if let Some(op) = self.stream.request(request, |_| allowed) {
@@ -93,9 +101,9 @@ impl Watching {
             return Ok(());
         }
         call.authenticate()?;
-        let changes = call.shared().view.access.changes();
+        let changes = call.gateway().view.access.changes();
         if std::mem::replace(&mut self.token_changes, changes) != changes {
-            self.stream.watches().try_for_each(|watch| may_watch(call, watch))?;
+            self.stream.watches().try_for_each(|watch| call.client.may_watch(watch))?;
         }
         Ok(())
     }
@@ -104,5 +112,15 @@ impl Watching {
         let header = message.response.header_mut();
         *header = self.open.call.header(header.revision.cast_unsigned());
         encode(&message, self.encoding)
+    }
+}
+
+/// Why the watches of a stream end that fails with this error.
+fn reason(error: &Error) -> WatchEnd {
+    match nearest_code(error) {
+        _ if *error == Error::STOPPED => WatchEnd::Stopping,
+        ErrorCode::NoLeader => WatchEnd::Leader,
+        ErrorCode::Unauthenticated | ErrorCode::PermissionDenied => WatchEnd::Rights,
+        _ => WatchEnd::Closed,
     }
 }

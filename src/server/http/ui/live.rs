@@ -80,16 +80,16 @@ async fn show_until(
     };
     let greeting: Greeting = serde_json::from_str(&first)
         .map_err(|error| Failure::new(ErrorCode::BadRequest, error.to_string()))?;
-    let guest = web.guest_with_token(request.head(), greeting.token.as_deref()).await?;
-    let permit = guest.permit(&Op::Status)?;
+    let client = web.client_with_token(request.head(), greeting.token.as_deref()).await?;
+    client.may(&Op::Status).await?;
     let Some(mut feed) = Feed::open(&web.collector) else {
-        drop(session.text(refusal(&crowded(), &web.shared.view.members())).await);
+        drop(session.text(refusal(&crowded(), &web.gateway.view.members())).await);
         return Ok(());
     };
-    web.collector.await_first_reports(&web.shared.view).await;
+    web.collector.await_first_reports(&web.gateway.view).await;
     loop {
-        permit.holds(web)?;
-        let changes = feed.changes(&web.shared.view).unwrap_or_else(|| json!({}));
+        client.may(&Op::Status).await?;
+        let changes = feed.changes(&web.gateway.view).unwrap_or_else(|| json!({}));
         if session.text(changes.to_string()).await.is_err() {
             return Ok(());
         }

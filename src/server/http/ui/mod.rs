@@ -11,7 +11,6 @@ mod files;
 mod live;
 mod policy;
 mod requests;
-mod rights;
 
 /// The routes under `/ui/`.
 pub(super) fn routes() -> Vec<Resource> {
@@ -23,7 +22,7 @@ pub(super) fn routes() -> Vec<Resource> {
     routes.push(at("/ui/live", READ).get(live::live));
     routes.push(at("/ui/film", READ).get(requests::film));
     routes.push(at("/ui/held", READ).get(requests::held));
-    routes.push(at("/ui/rights", READ).get(rights::rights));
+    routes.push(at("/ui/rights", READ).get(requests::rights));
     routes.push(at("/ui/operate", "POST, OPTIONS").post(requests::operate));
     routes.push(at("/ui/do", "POST, OPTIONS").post(requests::act));
     routes

@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use actix_web::{HttpRequest, HttpResponse, web};
-use quorate_actors::forward::Call;
-use quorate_actors::messages::{Command, Holdings, Operation, Query, Question};
-use quorate_core::types::{Index, NodeId};
+use quorate_actors::messages::Holdings;
+use quorate_core::types::NodeId;
 use quorate_core::wire::client::rights::shown;
 use quorate_core::wire::client::{Admin, ErrorCode, Failure, LeaseOp, Op};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::crowded;
@@ -37,10 +35,10 @@ pub(super) async fn film(
 async fn film_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
     let term = Params::of(request.head(), &["term"])?.number("term")?;
     no_body(body.into_inner()).await?;
-    let guest = web.guest(request.head()).await?;
-    guest.permit(&Op::Status)?;
+    let client = web.client(request.head()).await?;
+    client.may(&Op::Status).await?;
     let mut feed = Feed::open(&web.collector).ok_or_else(crowded)?;
-    let view = &web.shared.view;
+    let view = &web.gateway.view;
     // Events arrive in small batches, so wait until no more come.
     let mut quiet = 0;
     for _ in 0..80 {
@@ -72,14 +70,10 @@ pub(super) async fn held(
 
 async fn held_by(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
     nothing(request, body).await?;
-    let guest = web.guest(request.head()).await?;
+    let client = web.client(request.head()).await?;
+    let held = web.gateway.holdings().await?;
     // Leases and watches can reveal any key, so this needs the right to read all keys.
-    let permit = guest.permit(&Op::Lease(LeaseOp::List(0)))?;
-    let (reply, answer) = oneshot::channel();
-    let question = (Index(0), Question::Holdings { reply });
-    web.shared.state_machine.do_send(Query(vec![question]));
-    let held = answer.await.map_err(|_| Failure::new(ErrorCode::Timeout, "the node stops"))?;
-    permit.holds(web)?;
+    client.may(&Op::Lease(LeaseOp::List(0))).await?;
     Ok(HttpResponse::Ok().json(to_json(&held)))
 }
 
@@ -143,26 +137,12 @@ pub(super) async fn operate(
 }
 
 async fn run_action(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
-    let mut guest = web.guest(request.head()).await?;
-    let action = web.body(&guest, body.into_inner()).await?;
+    let client = web.client(request.head()).await?;
+    let action = web.body(&client, body.into_inner()).await?;
     let action: Action = serde_json::from_slice(&action)
         .map_err(|error| Failure::new(ErrorCode::BadRequest, error.to_string()))?;
     let act = format!("{action:?}").to_lowercase();
-    let admin = Admin::from(action);
-    if admin != Admin::Snapshot {
-        web.confirm(&mut guest).await?;
-    }
-    let permit = guest.permit(&Op::Admin(admin.clone()));
-    guest.audit(&act, permit.as_ref().err());
-    let permit = permit?;
-    // Each node makes its own checkpoints.
-    if permit.is_forwarded() && admin != Admin::Snapshot {
-        web.shared.execute(Call::Admin(admin)).await.result?;
-    } else {
-        let what = Operation::from(admin);
-        let command = |reply| web.shared.raft.do_send(Command { what, reply });
-        web.ask(&permit, command).await?.result?;
-    }
+    client.admin(action.into()).await?;
     Ok(HttpResponse::Ok().json(json!({"done": act})))
 }
 
@@ -177,11 +157,34 @@ pub(super) async fn act(
 }
 
 async fn forward_command(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
-    let guest = web.guest(request.head()).await?;
-    let words = web.body(&guest, body.into_inner()).await?;
-    guest.permit(&Op::Admin(Admin::TransferLeadership { to: NodeId(0) }))?;
+    let client = web.client(request.head()).await?;
+    let words = web.body(&client, body.into_inner()).await?;
+    client.may(&Op::Admin(Admin::TransferLeadership { to: NodeId(0) })).await?;
     let none = || Failure::new(ErrorCode::NotFound, "this node is not part of a playground");
     let playground = web.collector.playground().ok_or_else(none)?;
     let reply = playground.send(&String::from_utf8_lossy(&words)).await?;
     Ok(HttpResponse::Ok().json(reply))
+}
+
+/// Reports what the page's own token allows, so that the page offers only what will work.
+pub(super) async fn rights(
+    request: HttpRequest,
+    web: web::Data<Web>,
+    body: web::Payload,
+) -> HttpResponse {
+    let answer = rights_of(&request, &web, body).await;
+    respond(&request, answer)
+}
+
+async fn rights_of(request: &HttpRequest, web: &Web, body: web::Payload) -> Answer {
+    nothing(request, body).await?;
+    let client = web.client(request.head()).await?;
+    client.may(&Op::Status).await?;
+    let caller = client.caller()?;
+    let grant = caller.grant();
+    // Lists of bytes, because a prefix need not be text.
+    let prefixes: Vec<&[u8]> =
+        grant.iter().flat_map(|grant| &grant.prefixes).map(AsRef::as_ref).collect();
+    let role = grant.map(|grant| grant.role.as_str());
+    Ok(HttpResponse::Ok().json(json!({"name": caller.name(), "role": role, "prefixes": prefixes})))
 }

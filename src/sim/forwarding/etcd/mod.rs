@@ -16,14 +16,14 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use quorate_core::forward::{Call, Forwarder};
+use quorate_core::gateway::{ReadRoute, Way};
 use quorate_core::kv::{ReadOp, StateMachine, WriteOp};
-use quorate_core::wire::client::{Consistency, Get, Limits, OpResult, Success};
+use quorate_core::wire::client::{Limits, OpResult, Success};
 use quorate_etcd::{Error, Store};
 
 use super::replica::Replica;
 use super::{Checked, Scene, Waiter, violated};
-use requests::{Request, Response};
-use stream::Stream;
+
 pub(super) use timeline::Timeline;
 
 mod model;
@@ -31,6 +31,9 @@ mod requests;
 mod stream;
 mod timeline;
 mod watcher;
+
+use requests::{Request, Response};
+use stream::Stream;
 
 /// The calls and the stream of one process.
 #[derive(Default)]
@@ -68,6 +71,8 @@ impl Api {
         scene: &mut Scene,
     ) -> Checked {
         let mut ended = Vec::new();
+        let node = replica.freshness(scene.now);
+        let route = |op: &ReadOp| Way::EtcdGrpc.read_route(false, op.consistency(), None, &node);
         for (&number, Running { port, call }) in &mut self.calls {
             if port.wants_state.get() && port.result.borrow().is_some() {
                 port.state.replace(Some(replica.state.point_in_time()));
@@ -78,7 +83,7 @@ impl Api {
                 ended.push(number);
             }
             match port.asked.take() {
-                Some(Call::Read(op)) if op.consistency() == Consistency::Stale => {
+                Some(Call::Read(op)) if route(&op) == ReadRoute::Here => {
                     port.answer(replica.state.read(&op));
                 }
                 Some(call) => forwarder.submit(scene.now, call, Waiter::Etcd(number)),
@@ -145,7 +150,7 @@ impl Store for Port {
     fn state(&self) -> impl Future<Output = Result<StateMachine, Error>> {
         self.wants_state.set(true);
         async {
-            self.read(ReadOp::Get(Get::default())).await??;
+            self.read(ReadOp::catch_up()).await??;
             self.wants_state.set(false);
             Ok(self.state.take().expect("the state comes with the result"))
         }

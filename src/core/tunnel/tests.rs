@@ -17,7 +17,7 @@ fn opened() -> Tunnels<()> {
 
 fn send(tunnels: &mut Tunnels<()>, place: Option<Place>, bytes: usize) -> Option<u64> {
     let command = Bytes::from(vec![0; bytes]);
-    tunnels.send(NOW, 1, &Request::Relay { connection: 1, place, command }, ())
+    tunnels.send(NOW, 1, &Request::Ordered { connection: 1, place, command }, ())
 }
 
 fn commit(tunnels: &mut Tunnels<()>, place: Option<Place>) {

@@ -1,38 +1,17 @@
-//! Refuses writes that must not enter the log.
+//! Refuses a key of a waiting line that has no lease.
 //!
 //! Places in locks and elections, and claims on queue items, form waiting lines. Without a lease,
-//! such a key would block its line forever. The rules are not checked when an entry is applied: old
+//! such a key would block its line forever. The rule is not checked when an entry is applied: old
 //! entries must replay with their old result, and replicas of different versions must agree.
 
-use super::write::{Step, WriteOp};
+use crate::kv::{Step, WriteOp};
 use crate::wire::client::{ErrorCode, Expect, Failure};
-
-/// The most transactions within each other. The log's decoder has a depth limit, and an entry
-/// beyond it would stop every replica.
-pub const MAX_NESTING: usize = 24;
 
 /// The number of hexadecimal digits in the `PLACE` part of a key.
 const PLACE_DIGITS: usize = 16;
 
 /// The number of decimal digits in the `ITEM` part of a key.
 const ITEM_DIGITS: usize = 19;
-
-/// Checks a write that did not pass the decoder of the client protocol.
-///
-/// # Errors
-/// `too_large` if it is nested too deeply; otherwise see [`require_leases`].
-pub fn check_write(op: &WriteOp) -> Result<(), Failure> {
-    if is_deeper_than(op, MAX_NESTING) {
-        let message = format!("transactions are nested more than {MAX_NESTING} deep");
-        return Err(Failure::new(ErrorCode::TooLarge, message));
-    }
-    require_leases(op)
-}
-
-fn is_deeper_than(op: &WriteOp, depth: usize) -> bool {
-    let WriteOp::Transaction(transaction) = op else { return false };
-    depth == 0 || transaction.writes().any(|op| is_deeper_than(op, depth - 1))
-}
 
 /// Whether a key is `lock/NAME/PLACE`, `election/NAME/PLACE` or `queue/NAME/ITEM/taker`, exactly
 /// as the clients write them. All other keys under these prefixes are ordinary keys.
@@ -50,10 +29,7 @@ pub fn is_line_key(key: &[u8]) -> bool {
 }
 
 /// Refuses a write that could leave a key of a line without a lease, in any branch at any depth.
-///
-/// # Errors
-/// `bad_request`, with the key.
-pub fn require_leases(op: &WriteOp) -> Result<(), Failure> {
+pub(super) fn require_leases(op: &WriteOp) -> Result<(), Failure> {
     match op {
         WriteOp::Put { key, lease: 0, .. }
         | WriteOp::Update { key, lease: Some(0), .. }

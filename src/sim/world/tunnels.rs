@@ -1,4 +1,4 @@
-//! Followers that serve clients through a tunnel to the leader ([`quorate_core::relay`]). This
+//! Followers that serve clients through a tunnel to the leader ([`quorate_core::tunnel`]). This
 //! simulates `TunnelActor` and the sessions' signs of life. `lanes.rs` has the way to the leader.
 
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_core::forward::{Echoes, Finished, Route, TIMEOUT};
 use quorate_core::levels::V0_3;
 use quorate_core::raft::Input;
-use quorate_core::relay::{Admission, SignsOfLife, Situation, Tunnels};
+use quorate_core::tunnel::{Admission, SignsOfLife, Situation, Tunnels};
 use quorate_core::types::{Entry, Moment, NodeId, Term};
 use quorate_core::wire::client::{OpResult, Relay};
 use quorate_core::wire::forward::{Answer, Request};
@@ -203,7 +203,7 @@ impl World {
         let Some((tag, route)) = tag.zip(relays.tunnels.route()) else {
             return self.answer_relayed(node);
         };
-        if let Request::Relay { command, .. } = &request {
+        if let Request::Ordered { command, .. } = &request {
             relays.echoes.expect(now, command, tag);
         }
         self.send_request(route.connection, conn, tag, request);

@@ -1,0 +1,129 @@
+//! Packs a connection's answers and watch events into messages for its socket.
+
+use std::collections::VecDeque;
+
+use bytes::{Bytes, BytesMut};
+use quorate_core::tunnel::SignsOfLife;
+use quorate_core::watch::Notice;
+use quorate_core::wire::client::{
+    OpResult, encode_answer, encode_hello_answer, encode_reply, encode_watch_answer,
+};
+use tokio::sync::mpsc::UnboundedSender;
+
+use super::socket::Outgoing;
+use crate::view::View;
+
+/// Replies are handed to the socket in messages of about this size.
+const MESSAGE_BYTES: usize = 64 << 10;
+/// Events are sent while fewer than this many bytes wait for the socket, so a slow client still gets
+/// its answers.
+const EVENT_BYTES: usize = 4 * MESSAGE_BYTES;
+
+/// What waits to be sent. Add to its queues, call both `flush` methods, and report what the socket
+/// has taken to [`Self::written`].
+pub(super) struct Output {
+    pub(super) answers: VecDeque<(u64, OpResult)>,
+    pub(super) notices: VecDeque<(u64, Notice)>,
+    pub(super) signs: SignsOfLife,
+    socket: UnboundedSender<Outgoing>,
+    /// Bytes handed to the socket's task and not yet written.
+    unsent: usize,
+    /// The length of the last message, used to size the next buffer.
+    usual: usize,
+}
+
+impl Output {
+    pub(super) fn new(socket: UnboundedSender<Outgoing>) -> Self {
+        let answers = VecDeque::new();
+        let notices = VecDeque::new();
+        Self { answers, notices, signs: SignsOfLife::default(), socket, unsent: 0, usual: 0 }
+    }
+
+    pub(super) fn unsent(&self) -> usize {
+        self.unsent
+    }
+
+    pub(super) fn written(&mut self, bytes: usize) {
+        self.unsent = self.unsent.saturating_sub(bytes);
+    }
+
+    /// Sends answers until `most` bytes wait for the socket, and calls `sent` for each.
+    pub(super) fn flush_answers(
+        &mut self,
+        most: usize,
+        view: &View,
+        mut sent: impl FnMut(u64, &OpResult),
+    ) {
+        while self.unsent < most && !self.answers.is_empty() {
+            let mut message = BytesMut::with_capacity(self.usual.min(512 * self.answers.len()));
+            while message.len() < MESSAGE_BYTES
+                && let Some((id, result)) = self.answers.pop_front()
+            {
+                if id == 0 {
+                    let members: Vec<_> = view.members().into_iter().map(|it| it.client).collect();
+                    encode_hello_answer(&mut message, &result, view.cluster(), &members);
+                } else {
+                    encode_answer(&mut message, id, &result);
+                }
+                sent(id, &result);
+            }
+            self.signs.answered();
+            self.send_replies(message);
+        }
+    }
+
+    /// Sends notices while little else waits, and calls `answered` for each answer among them.
+    /// Returns the number and the size of the events.
+    pub(super) fn flush_notices(
+        &mut self,
+        view: &View,
+        mut answered: impl FnMut(u64, &OpResult),
+    ) -> (usize, usize) {
+        let mut events = 0;
+        let mut bytes = 0;
+        while self.unsent < EVENT_BYTES && !self.notices.is_empty() {
+            let mut message = BytesMut::with_capacity(self.usual);
+            while message.len() < MESSAGE_BYTES
+                && let Some((id, notice)) = self.notices.pop_front()
+            {
+                match notice {
+                    Notice::Event(event) => {
+                        encode_reply(&mut message, id, &event);
+                        events += 1;
+                        bytes += event.len();
+                    }
+                    Notice::Answer(result) => {
+                        answered(id, &result);
+                        encode_watch_answer(&mut message, id, &result, view.store());
+                    }
+                    Notice::End(failure) => encode_answer(&mut message, id, &Err(failure)),
+                    Notice::Stream(_) => {}
+                }
+            }
+            self.send_replies(message);
+        }
+        (events, bytes)
+    }
+
+    fn send_replies(&mut self, message: BytesMut) {
+        self.unsent += message.len();
+        self.usual = message.len();
+        self.send(Outgoing::Replies(message.freeze()));
+    }
+
+    /// Sends a sign of life, which is an empty message.
+    pub(super) fn send_sign(&self) {
+        self.send(Outgoing::Replies(Bytes::new()));
+    }
+
+    pub(super) fn close(&self, code: Option<u16>, reason: &str) {
+        // A close frame's reason has at most 123 bytes (RFC 6455 §5.5).
+        let end = (0..=reason.len().min(123)).rev().find(|end| reason.is_char_boundary(*end));
+        let reason = reason.get(..end.unwrap_or(0)).unwrap_or_default().to_owned();
+        self.send(Outgoing::Close(code, reason));
+    }
+
+    pub(super) fn send(&self, outgoing: Outgoing) {
+        drop(self.socket.send(outgoing));
+    }
+}

@@ -1,0 +1,68 @@
+//! Hands requests to this node's own actors, whether they come from its clients or another node.
+
+use std::sync::Arc;
+
+use actix::Addr;
+use quorate_core::kv::ReadOp;
+use quorate_core::types::{Index, Position};
+use quorate_core::wire::forward::Request;
+
+use crate::messages::reply::Reply;
+use crate::messages::{Command, Committed, Proposal, Propose, Query, Question, Renew};
+use crate::raft::RaftActor;
+use crate::state_machine::StateMachineActor;
+use crate::view::View;
+use crate::view::refusals::not_leader;
+
+/// The actors that execute requests on this node.
+#[derive(Clone)]
+pub(crate) struct Local {
+    pub(crate) raft: Addr<RaftActor>,
+    pub(crate) state_machine: Addr<StateMachineActor>,
+    pub(crate) view: Arc<View>,
+}
+
+impl Local {
+    /// Starts requests for the leader. They are refused if that is another node.
+    pub(crate) fn execute(&self, requests: impl Iterator<Item = (Request, Reply)>) {
+        let mut proposals = Vec::with_capacity(requests.size_hint().0);
+        let mut renewals = Vec::new();
+        for (request, reply) in requests {
+            match request {
+                Request::Ordered { place, command, .. } => {
+                    proposals.push(Proposal { command, reply, place });
+                }
+                Request::Propose(command) => {
+                    proposals.push(Proposal { command, reply, place: None })
+                }
+                Request::Forget(_) => reply.succeed(Index(0)),
+                Request::Renew(lease) => {
+                    let op = ReadOp::Lease(lease, false);
+                    renewals.push((lease, Question::Read { op, asked: None, reply }));
+                }
+                Request::Status if self.view.leads() => self.query([Question::Status { reply }]),
+                Request::Status => reply.fail(not_leader(&self.view)),
+                Request::Admin(admin) => self.raft.do_send(Command { what: admin.into(), reply }),
+            }
+        }
+        if !proposals.is_empty() {
+            self.raft.do_send(Propose(proposals));
+        }
+        if !renewals.is_empty() {
+            self.raft.do_send(Renew(renewals));
+        }
+    }
+
+    /// Asks the state machine, which answers from what it has applied.
+    pub(crate) fn query(&self, questions: impl IntoIterator<Item = Question>) {
+        let questions = questions.into_iter().map(|question| (Index(0), question));
+        self.state_machine.do_send(Query(questions.collect()));
+    }
+
+    /// Applies the log up to a committed position, and then answers with the applied index.
+    pub(crate) fn apply_up_to(&self, position: Position, reply: Reply) {
+        self.raft.do_send(Committed(position));
+        let question = Question::Read { op: ReadOp::catch_up(), asked: None, reply };
+        self.state_machine.do_send(Query(vec![(position.index, question)]));
+    }
+}

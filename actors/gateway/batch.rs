@@ -1,0 +1,220 @@
+//! Admits a client's requests, sorts them by route, and sends each actor one message.
+
+use bytes::{Bytes, BytesMut};
+use quorate_core::gateway::{ReadRoute, WriteRoute};
+use quorate_core::kv::{Command, ReadOp, WriteOp};
+use quorate_core::order::Place;
+use quorate_core::types::Moment;
+use quorate_core::wire::client::{Admin, Op};
+use quorate_core::wire::forward::Request;
+
+use super::client::{Client, WriteId};
+use crate::access::audit;
+use crate::forward::Call;
+use crate::messages::reply::Reply;
+use crate::messages::{LeaseRead, PassOn, Question, Read, Submit};
+use crate::view::refusals::not_leader;
+
+/// The requests of one client that arrived together. Each is answered through its [`Reply`], also
+/// if it is refused. Nothing happens before [`Batch::send`].
+pub(crate) struct Batch<'a> {
+    client: &'a Client,
+    /// When the first request was handled.
+    at: Option<Moment>,
+    /// The encoded commands, concatenated.
+    encoded: BytesMut,
+    /// For each command: its reply handle, its place in the order of writes, and its end offset.
+    commands: Vec<(Reply, Option<Place>, usize)>,
+    /// The other requests for the leader that go the same way.
+    requests: Vec<(Request, Reply)>,
+    calls: Vec<(Call, Reply)>,
+    confirmed: Vec<Question>,
+    leased: Vec<Question>,
+    here: Vec<Question>,
+}
+
+impl<'a> Batch<'a> {
+    pub(crate) fn of(client: &'a Client) -> Self {
+        Self {
+            client,
+            at: None,
+            encoded: BytesMut::new(),
+            commands: Vec::new(),
+            requests: Vec::new(),
+            calls: Vec::new(),
+            confirmed: Vec::new(),
+            leased: Vec::new(),
+            here: Vec::new(),
+        }
+    }
+
+    /// The time, read once for the whole batch: reading the clock costs more than decoding a
+    /// request.
+    pub(crate) fn now(&mut self) -> Moment {
+        *self.at.get_or_insert_with(|| self.client.gateway.view.clock.now())
+    }
+
+    /// Adds a write. Those of one websocket take effect in the order in which they are added.
+    pub(crate) fn write(&mut self, op: WriteOp, id: WriteId, reply: Reply) {
+        let client = self.client;
+        let admitted = client.admit(|admission| admission.write(&op));
+        let reply = reply.audited(audit::describe(&op).map(|what| client.act(&what)));
+        if let Err(failure) = admitted {
+            return reply.fail(failure);
+        }
+        let WriteId { session, id, acked } = id;
+        if session == 0 && client.way().write_route() == WriteRoute::Forwarder {
+            return self.calls.push((Call::Write { token: client.token(), op }, reply));
+        }
+        let place = reply.connection().map(|_| Place { id, acked, in_session: session != 0 });
+        let value_bytes = client.gateway.limits.value_bytes;
+        self.add(Command::Write { session, id, acked, value_bytes, op }, place, reply);
+    }
+
+    /// Adds a command about a session. The log checks that the session is the caller's.
+    pub(crate) fn session(&mut self, command: Command, reply: Reply) {
+        self.add(command, None, reply);
+    }
+
+    fn add(&mut self, command: Command, place: Option<Place>, reply: Reply) {
+        let token = self.client.token();
+        if self.client.way().write_route() == WriteRoute::Forwarder {
+            return self.calls.push((Call::Command { token, command }, reply));
+        }
+        command.encode_by(token, &mut self.encoded);
+        self.commands.push((reply, place, self.encoded.len()));
+    }
+
+    /// Adds a read. Its result must pass [`Client::shown`].
+    pub(crate) fn read(&mut self, op: ReadOp, has_session: bool, reply: Reply) {
+        if let Err(failure) = self.client.admit(|admission| admission.read(&op)) {
+            return reply.fail(failure);
+        }
+        let way = self.client.way();
+        let route = self.client.gateway.view.freshness(self.now(), |node| {
+            way.read_route(has_session, op.consistency(), op.max_age_ms(), node)
+        });
+        self.route_read(op, route, reply);
+    }
+
+    /// Adds a read whose rights are checked, or that the node makes for itself.
+    pub(super) fn route_read(&mut self, op: ReadOp, route: ReadRoute, reply: Reply) {
+        let asked = (route == ReadRoute::Confirmed).then(|| self.now());
+        let questions = match route {
+            ReadRoute::Here => &mut self.here,
+            ReadRoute::Confirmed => &mut self.confirmed,
+            ReadRoute::Leased => &mut self.leased,
+            ReadRoute::Retried => return self.calls.push((Call::Read(op), reply)),
+            ReadRoute::Elsewhere => return reply.fail(not_leader(&self.client.gateway.view)),
+        };
+        questions.push(Question::Read { op, asked, reply });
+    }
+
+    /// Adds the renewal of a lease that is the caller's.
+    pub(super) fn renew(&mut self, lease: u64, reply: Reply) {
+        match self.client.way().write_route() {
+            WriteRoute::Direct | WriteRoute::Tunnel => {
+                self.requests.push((Request::Renew(lease), reply));
+            }
+            WriteRoute::Forwarder => self.calls.push((Call::Renew { lease }, reply)),
+        }
+    }
+
+    /// Adds an operator's command.
+    pub(super) fn admin(&mut self, admin: Admin, reply: Reply) {
+        let op = Op::Admin(admin.clone());
+        let admitted = self.client.admit(|admission| admission.other(&op));
+        let reply = reply.audited(Some(self.client.act(&format!("{} {admin:?}", op.name()))));
+        match (admitted, self.client.way().admin_route(&admin)) {
+            (Err(failure), _) => reply.fail(failure),
+            (Ok(()), WriteRoute::Direct) => self.requests.push((Request::Admin(admin), reply)),
+            (Ok(()), WriteRoute::Tunnel | WriteRoute::Forwarder) => {
+                self.calls.push((Call::Admin(admin), reply));
+            }
+        }
+    }
+
+    /// Asks for this node's status. A relayed websocket gets the leader's, as if it had gone there.
+    pub(crate) fn status(&mut self, reply: Reply) {
+        match self.client.tunnel() {
+            Some(_) => self.requests.push((Request::Status, reply)),
+            None => self.here.push(Question::Status { reply }),
+        }
+    }
+
+    /// Asks for a request id above all that a session has executed.
+    pub(crate) fn next_id(&mut self, session: u64, reply: Reply) {
+        self.here.push(Question::NextId { session, reply });
+    }
+
+    /// Whether the forwarder answers, which it does by a deadline.
+    pub(super) fn is_forwarded(&self) -> bool {
+        !self.calls.is_empty()
+    }
+
+    /// Sends the requests to the actors.
+    pub(crate) fn send(self) {
+        let gateway = &self.client.gateway;
+        let local = &gateway.local;
+        if !self.commands.is_empty() || !self.requests.is_empty() {
+            let bound = self.client.tunnel();
+            let connection = bound.map_or(0, |bound| bound.connection);
+            let requests = ordered(connection, &self.encoded, self.commands).chain(self.requests);
+            match bound {
+                None => local.execute(requests),
+                Some(bound) => {
+                    let counted = requests.map(|(request, reply)| {
+                        let share = gateway.tunnel_load.add(request.command_bytes());
+                        (request, reply, share)
+                    });
+                    let requests = counted.collect();
+                    gateway.tunnel.do_send(PassOn { tunnel: bound.tunnel, requests });
+                }
+            }
+        }
+        if !self.calls.is_empty() {
+            gateway.forward.do_send(Submit(self.calls));
+        }
+        if !self.confirmed.is_empty() {
+            local.raft.do_send(Read(self.confirmed));
+        }
+        if !self.leased.is_empty() {
+            local.raft.do_send(LeaseRead(self.leased));
+        }
+        if !self.here.is_empty() {
+            local.query(self.here);
+        }
+    }
+}
+
+/// Copies the commands into one allocation of the exact size. The log keeps and frees them together,
+/// and a small command must not pin a larger buffer.
+fn ordered(
+    connection: u64,
+    encoded: &[u8],
+    commands: Vec<(Reply, Option<Place>, usize)>,
+) -> impl Iterator<Item = (Request, Reply)> {
+    let all = Bytes::copy_from_slice(encoded);
+    let mut start = 0;
+    commands.into_iter().map(move |(reply, place, end)| {
+        let command = all.slice(std::mem::replace(&mut start, end)..end);
+        (Request::Ordered { connection, place, command }, reply)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_of_a_batch_share_one_allocation_and_are_themselves() {
+        let ends = [2, 3, 6].map(|end| (Reply::nobody(), None, end));
+        let commands = ordered(1, b"aabccc", ends.into()).map(|(request, _)| match request {
+            Request::Ordered { command, .. } => command,
+            other => panic!("{other:?}"),
+        });
+        let commands: Vec<Bytes> = commands.collect();
+        assert_eq!(commands, ["aa", "b", "ccc"]);
+        assert!(commands.is_sorted_by(|a, b| a.as_ptr_range().end == b.as_ptr()));
+    }
+}

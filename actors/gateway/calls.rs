@@ -1,0 +1,152 @@
+//! The calls that a [`Client`] makes one at a time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_core::gateway::{RenewalCheck, Way, WriteRoute};
+use quorate_core::kv::{Command, ReadOp, StateMachine, WriteOp};
+use quorate_core::wire::client::{
+    Admin, ErrorCode, Failure, KeyRange, LeaseOp, Op, OpResult, Range, Status, Success,
+};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
+
+use super::client::{Client, WriteId};
+use super::{BACKUPS, Batch, status_of};
+use crate::access::caller::Caller;
+use crate::messages::reply::{Outcome, Reply};
+
+/// After this time without an answer, an HTTP request's outcome is reported as unknown.
+const ANSWER_TIME: Duration = Duration::from_secs(10);
+
+impl Client {
+    /// Executes a write at most once.
+    pub async fn write(&self, op: WriteOp, id: WriteId) -> OpResult {
+        self.refresh(|caller| caller.may_write(&op)).await?;
+        self.send(|batch, reply| batch.write(op, id, reply)).await.result
+    }
+
+    /// Refuses a write as [`Self::write`] would, without executing it.
+    pub async fn check_write(&self, op: &WriteOp) -> Result<(), Failure> {
+        self.refresh(|caller| caller.may_write(op)).await?;
+        self.admit(|admission| admission.write(op))
+    }
+
+    /// Reads with the consistency that `op` asks for.
+    pub async fn read(&self, op: ReadOp) -> OpResult {
+        self.refresh(|caller| caller.may_read(&op)).await?;
+        let outcome = self.send(|batch, reply| batch.read(op.clone(), false, reply)).await;
+        // This node may have been behind at the first check.
+        self.caller()?.may_read(&op)?;
+        self.shown(outcome.result?)
+    }
+
+    /// The part of a read's result that the caller may see now.
+    pub(crate) fn shown(&self, mut success: Success) -> OpResult {
+        let caller = self.caller()?;
+        if let Success::Lease(lease) = &mut success {
+            caller.restrict(lease);
+        }
+        Ok(success)
+    }
+
+    /// Renews a lease, unless it has keys outside the caller's rights.
+    pub async fn renew(&self, lease: u64) -> OpResult {
+        let op = Op::Lease(LeaseOp::KeepAlive(lease));
+        let check = || self.caller().map(|caller| caller.renewal_check(self.way()));
+        self.may(&op).await?;
+        if check()? == RenewalCheck::Token {
+            self.catch_up().await?;
+        }
+        if check()? == RenewalCheck::Keys {
+            let found = self.confirm(ReadOp::Lease(lease, true)).await;
+            let caller = self.caller()?;
+            if let Success::Lease(mut found) = found?
+                && !caller.restrict(&mut found)
+            {
+                let text = format!("lease {lease} has keys that are not your token's");
+                return Err(Failure::new(ErrorCode::PermissionDenied, text));
+            }
+        }
+        self.admit(|admission| admission.other(&op))?;
+        self.send(|batch, reply| batch.renew(lease, reply)).await.result
+    }
+
+    /// Changes the members or the leader, or makes a checkpoint.
+    pub async fn admin(&self, admin: Admin) -> OpResult {
+        let is_trusted = self.way().admin_route(&admin) != WriteRoute::Direct;
+        if self.may(&Op::Admin(admin.clone())).await.is_ok() && is_trusted {
+            self.catch_up().await?;
+        }
+        self.send(|batch, reply| batch.admin(admin, reply)).await.result
+    }
+
+    /// This node's status. It needs no leader.
+    pub async fn status(&self) -> Result<Status, Failure> {
+        self.may(&Op::Status).await?;
+        status_of(self.send(|batch, reply| batch.status(reply)).await)
+    }
+
+    /// Opens a session, unless the state has `max_sessions` already. Returns its number.
+    pub async fn open_session(&self, max_sessions: u64) -> Result<u64, Failure> {
+        self.caller()?;
+        let (command, number) = self.gateway.new_session(max_sessions);
+        let outcome = self.send(|batch, reply| batch.session(command, reply)).await;
+        outcome.result.map(|_| if number == 0 { outcome.index.0 } else { number })
+    }
+
+    /// Closes a session. Closing a missing one succeeds.
+    pub async fn close_session(&self, session: u64) -> OpResult {
+        self.caller()?;
+        let command = Command::CloseSession { session };
+        self.send(|batch, reply| batch.session(command, reply)).await.result
+    }
+
+    /// The state with every acknowledged write, and a slot to hold while it is downloaded.
+    pub async fn backup(&self) -> Result<(StateMachine, OwnedSemaphorePermit), Failure> {
+        let needed = [Op::Range(Range::of(KeyRange::all())), Op::Admin(Admin::Snapshot)];
+        let check = |caller: &Caller| needed.iter().try_for_each(|op| caller.may(op));
+        if self.permit(check).await.is_ok() {
+            self.catch_up().await?;
+        }
+        let allowed = self.caller().and_then(|caller| check(&caller));
+        self.audit("backup", allowed.as_ref().copied());
+        allowed?;
+        let slot = Arc::clone(&self.gateway.backups).try_acquire_owned().map_err(|_| {
+            let text =
+                format!("{BACKUPS} backups are being taken from this node: retry after a pause");
+            Failure::new(ErrorCode::Overloaded, text)
+        })?;
+        Ok((self.gateway.state().await?, slot))
+    }
+
+    /// Waits until this node has applied all that the cluster has committed.
+    pub(super) async fn catch_up(&self) -> Result<(), Failure> {
+        // Boxed, so that the future of every request that does not need it stays small.
+        Box::pin(self.confirm(ReadOp::catch_up())).await.map(drop)
+    }
+
+    async fn confirm(&self, op: ReadOp) -> OpResult {
+        let route = self.way().catch_up_route();
+        self.send(|batch, reply| batch.route_read(op, route, reply)).await.result
+    }
+
+    /// Sends one request, and returns its outcome.
+    fn send(&self, add: impl FnOnce(&mut Batch<'_>, Reply)) -> impl Future<Output = Outcome> {
+        let (reply, outcome) = Reply::once();
+        let mut batch = Batch::of(self);
+        add(&mut batch, reply);
+        // The other clients have deadlines of their own.
+        let needs_timer =
+            matches!(self.way(), Way::Http | Way::RelayedHttp) && !batch.is_forwarded();
+        batch.send();
+        async move {
+            if !needs_timer {
+                return outcome.await;
+            }
+            let text = "no outcome within 10 s: the write may yet be executed";
+            let late = |_| Outcome::failed(Failure::new(ErrorCode::Timeout, text));
+            timeout(ANSWER_TIME, outcome).await.unwrap_or_else(late)
+        }
+    }
+}

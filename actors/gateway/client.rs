@@ -1,0 +1,177 @@
+//! One client of the gateway: who it is, how it came, and the calls that it can make.
+
+use std::cell::{Cell, Ref, RefCell};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use quorate_core::gateway::{Admission, Way, WriteRoute};
+use quorate_core::types::Index;
+use quorate_core::wire::client::{Admin, ErrorCode, Failure, Op};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::Gateway;
+use crate::access::audit::Act;
+use crate::access::caller::Caller;
+use crate::view::levels;
+
+/// A write's id in its client's session. The default is a write without a session.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WriteId {
+    /// The session; 0 for none.
+    pub session: u64,
+    /// The id within the session.
+    pub id: u64,
+    /// The client has the answers to all ids up to this one.
+    pub acked: u64,
+}
+
+/// A websocket's place in a tunnel.
+#[derive(Clone, Copy)]
+pub(crate) struct Bound {
+    pub(crate) connection: u64,
+    pub(crate) tunnel: u64,
+}
+
+/// The client of one websocket, request or stream. Each call checks its rights first.
+pub struct Client {
+    /// The node's gateway.
+    pub gateway: Arc<Gateway>,
+    /// The client's address.
+    pub from: Option<IpAddr>,
+    way: Way,
+    caller: RefCell<Caller>,
+    bound: Cell<Option<Bound>>,
+    slot: Cell<Option<OwnedSemaphorePermit>>,
+}
+
+impl Client {
+    /// Creates a client whose token is not checked yet.
+    pub fn new(gateway: &Arc<Gateway>, way: Way, caller: Caller, from: Option<IpAddr>) -> Self {
+        let gateway = Arc::clone(gateway);
+        let caller = RefCell::new(caller);
+        Self { gateway, from, way, caller, bound: Cell::new(None), slot: Cell::new(None) }
+    }
+
+    /// How the client came.
+    pub fn way(&self) -> Way {
+        if self.tunnel().is_some() { Way::Tunnel } else { self.way }
+    }
+
+    pub(crate) fn tunnel(&self) -> Option<Bound> {
+        self.bound.get()
+    }
+
+    /// Sends what needs the leader through this tunnel from now on. Returns the previous one.
+    pub(crate) fn bind(&self, bound: Option<Bound>) -> Option<Bound> {
+        self.bound.replace(bound)
+    }
+
+    /// Whether the client's writes get to the leader.
+    pub fn reaches_leader(&self) -> bool {
+        self.way().write_route() != WriteRoute::Direct || self.gateway.view.leads()
+    }
+
+    /// Takes one of `limits.http_requests`, until the client is dropped or gives it back.
+    pub fn take_slot(&self) -> Result<(), Failure> {
+        let text = "too many HTTP requests wait: nothing was done, retry after a pause";
+        let slot = Arc::clone(&self.gateway.slots).try_acquire_owned();
+        self.slot.set(Some(slot.map_err(|_| Failure::new(ErrorCode::Overloaded, text))?));
+        Ok(())
+    }
+
+    /// Gives the slot back. A call that waits without end needs a limit of its own.
+    pub fn release_slot(&self) {
+        self.slot.set(None);
+    }
+
+    /// Checks the token, and catches up before a refusal: it may be newer than this node's state.
+    pub async fn authenticate(&self) -> Result<(), Failure> {
+        if self.caller().is_ok() {
+            return Ok(());
+        }
+        let Gateway { strangers, view, .. } = &*self.gateway;
+        strangers.admit(self.from, view.clock.now())?;
+        self.catch_up().await?;
+        self.caller().map(drop).inspect_err(|_| strangers.failed(self.from, view.clock.now()))
+    }
+
+    /// The caller with the rights that it has now, if its token is still valid.
+    pub fn caller(&self) -> Result<Ref<'_, Caller>, Failure> {
+        self.caller.borrow_mut().authenticate(&self.gateway.view)?;
+        Ok(self.caller.borrow())
+    }
+
+    /// The token's number at the last check; 0 for none.
+    pub(super) fn token(&self) -> u64 {
+        self.caller.borrow().token()
+    }
+
+    /// Asks the core whether a request is executed.
+    pub(crate) fn admit(
+        &self,
+        ask: impl FnOnce(&Admission<'_>) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let caller = self.caller()?;
+        let rights = caller.rights()?;
+        let Gateway { view, limits, has_space_alarm, .. } = &*self.gateway;
+        let has_space_alarm = has_space_alarm.load(Ordering::Relaxed);
+        levels::with_upgrade(view, |upgrade| {
+            let name = caller.name();
+            ask(&Admission { way: self.way(), name, rights, limits, upgrade, has_space_alarm })
+        })
+    }
+
+    /// Catches up if the caller lacks a right that another node may just have granted it.
+    pub(super) async fn refresh(
+        &self,
+        check: impl Fn(&Caller) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let is_in_doubt = self.caller().is_ok_and(|it| it.may_gain_rights() && check(&it).is_err());
+        if is_in_doubt { self.catch_up().await } else { Ok(()) }
+    }
+
+    /// Checks a right without executing anything.
+    pub async fn permit(
+        &self,
+        check: impl Fn(&Caller) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        self.refresh(&check).await?;
+        check(&*self.caller()?)
+    }
+
+    /// Checks the right to an operation that is neither a read nor a write, such as a watch.
+    pub async fn may(&self, op: &Op) -> Result<(), Failure> {
+        self.permit(|caller| caller.may(op)).await
+    }
+
+    /// Checks that the caller is an operator, and writes a refusal to the audit log.
+    pub async fn may_operate(&self, what: &str) -> Result<(), Failure> {
+        let allowed = self.may(&Op::Admin(Admin::Snapshot)).await;
+        allowed.inspect_err(|failure| self.audit(what, Err(failure)))
+    }
+
+    /// Raises or clears etcd's NOSPACE alarm by `change`, which returns whether it holds afterwards.
+    pub async fn change_alarm(
+        &self,
+        what: &str,
+        change: impl FnOnce() -> Result<bool, Failure>,
+    ) -> Result<(), Failure> {
+        if self.token() != 0 {
+            self.catch_up().await?;
+        }
+        self.may_operate(what).await?;
+        self.gateway.has_space_alarm.store(change()?, Ordering::Relaxed);
+        self.audit(what, Ok(()));
+        Ok(())
+    }
+
+    /// Writes an action to the audit log.
+    pub fn audit(&self, what: &str, result: Result<(), &Failure>) {
+        self.act(what).ended(Index(0), result);
+    }
+
+    pub(super) fn act(&self, what: &str) -> Act {
+        Act::new(what, self.caller.borrow().name(), self.from)
+    }
+}

@@ -1,0 +1,71 @@
+//! A client's connection to the node's watches.
+
+use std::sync::Arc;
+
+use quorate_core::wire::client::{Failure, Op, Watch, WatchOp};
+
+use super::{Client, Gateway};
+use crate::messages::{Attention, WatchEnd, Watching};
+
+/// The watches of one websocket or stream. They end when it is dropped.
+///
+/// Call [`Client::may_begin_watch`] before a watch is asked for, and [`Client::may_watch`] when the
+/// rights have changed. Report sent events to [`Self::sent`]: the node pauses watches that lag.
+pub struct Watches {
+    gateway: Arc<Gateway>,
+    connection: u64,
+    /// The number and size of the sent events that still count as queued.
+    events: usize,
+    bytes: usize,
+    /// Why the watches end, if they are dropped now.
+    pub end: WatchEnd,
+}
+
+impl Client {
+    /// Connects to the watches. No other client of this node may have the number `connection`.
+    pub fn watches(&self, connection: u64) -> Watches {
+        let gateway = Arc::clone(&self.gateway);
+        Watches { gateway, connection, events: 0, bytes: 0, end: WatchEnd::Closed }
+    }
+
+    /// Checks that the caller has the right to a new watch.
+    pub async fn may_begin_watch(&self, watch: &Watch) -> Result<(), Failure> {
+        self.may(&begin(watch)).await
+    }
+
+    /// Checks that the caller still has the right to a watch, as of the events that this node has.
+    pub fn may_watch(&self, watch: &Watch) -> Result<(), Failure> {
+        self.caller()?.may(&begin(watch))
+    }
+}
+
+fn begin(watch: &Watch) -> Op {
+    Op::Watch(WatchOp::Begin(watch.clone().into()))
+}
+
+impl Watches {
+    /// Sends a request.
+    pub fn ask(&self, what: Attention) {
+        self.gateway.local.state_machine.do_send(Watching { connection: self.connection, what });
+    }
+
+    /// Counts events that have left. They are reported at a quarter of the limit, because a report
+    /// costs as much as an event.
+    pub fn sent(&mut self, events: usize, bytes: usize) {
+        self.events += events;
+        self.bytes += bytes;
+        let bounds = &self.gateway.settings.queues.watches;
+        let is_due = self.events >= bounds.lag_events / 4 || self.bytes >= bounds.lag_bytes / 4;
+        if is_due && self.events > 0 {
+            let events = std::mem::take(&mut self.events);
+            let bytes = std::mem::take(&mut self.bytes);
+            self.ask(Attention::Taken { events, bytes });
+        }
+    }
+}
+
+impl Drop for Watches {
+    fn drop(&mut self) {
+        self.ask(Attention::Ended(self.end));
+    }
+}

@@ -1,0 +1,201 @@
+//! Decides whether a request is executed or refused. A refused request has done nothing.
+
+#![expect(clippy::missing_errors_doc, reason = "each error is the refusal that the client gets")]
+
+use bytes::Bytes;
+
+use super::lines::require_leases;
+use super::routes::Way;
+use crate::kv::{Command, ReadOp, WriteOp};
+use crate::levels::{Levels, of_op, of_read, of_write};
+use crate::types::Membership;
+use crate::wire::client::rights::{Rights, needs};
+use crate::wire::client::{AccessOp, ErrorCode, Failure, Limits, Op};
+
+/// The most transactions within each other. The log's decoder has a depth limit, and an entry
+/// beyond it would stop every replica.
+pub const MAX_NESTING: usize = 24;
+
+/// Starts the message of a refusal for lack of disk space. It is part of the peer protocol.
+const OUT_OF_SPACE: &str = "out of space: ";
+
+/// What is known of the members' versions; `None` once they can all read everything.
+pub type Upgrade<'a> = Option<(&'a Levels, &'a Membership)>;
+
+/// A reason to refuse a write. `tests/gateway` tries each by every [`Way`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rule {
+    /// The caller lacks a right.
+    Rights,
+    /// A key or value is too long, or the write has a form that must not be stored.
+    Size,
+    /// A member's version could not read it.
+    Level,
+    /// It adds data, and there is no space for more.
+    Space,
+}
+
+impl Rule {
+    /// All rules, in the order in which they are checked.
+    pub const ALL: [Self; 4] = [Self::Rights, Self::Size, Self::Level, Self::Space];
+}
+
+/// What a node knows when a request arrives.
+#[derive(Clone, Copy, Debug)]
+pub struct Admission<'a> {
+    /// How the request arrived.
+    pub way: Way,
+    /// The caller's name, for messages.
+    pub name: &'a str,
+    /// The caller's rights, as applied on this node.
+    pub rights: &'a Rights,
+    /// This node's limits.
+    pub limits: &'a Limits,
+    /// The members' versions.
+    pub upgrade: Upgrade<'a>,
+    /// Whether an operator has raised etcd's NOSPACE alarm here. It holds for etcd's API only.
+    pub has_space_alarm: bool,
+}
+
+impl Admission<'_> {
+    /// Checks a write. Ask only before it is first sent: a node may not know yet that an upgrade is
+    /// complete, although an earlier leader has executed the write.
+    pub fn write(&self, op: &WriteOp) -> Result<(), Failure> {
+        Rule::ALL.into_iter().try_for_each(|rule| match rule {
+            Rule::Rights => self.rights.check(self.name, || op.needs()),
+            Rule::Size => {
+                check_sizes(op, self.limits, MAX_NESTING).and_then(|()| require_leases(op))
+            }
+            Rule::Level => self.level(|| of_write(op)),
+            Rule::Space if self.has_space_alarm && self.way.is_etcd() => {
+                check_space(op, "an operator has raised the NOSPACE alarm")
+            }
+            // Only the leader's disk counts: see `check_proposal`.
+            Rule::Space => Ok(()),
+        })
+    }
+
+    /// Checks a read.
+    pub fn read(&self, op: &ReadOp) -> Result<(), Failure> {
+        self.rights.check(self.name, || op.needs())?;
+        self.level(|| of_read(op))
+    }
+
+    /// Checks any other request.
+    pub fn other(&self, op: &Op) -> Result<(), Failure> {
+        self.rights.check(self.name, || needs(op))?;
+        self.level(|| of_op(op))
+    }
+
+    fn level(&self, needed: impl FnOnce() -> u64) -> Result<(), Failure> {
+        let refusal = self.upgrade.and_then(|(levels, members)| levels.too_new(needed(), members));
+        refusal.map_or(Ok(()), Err)
+    }
+}
+
+/// Refuses a key or value that is longer than its limit.
+pub fn check_size(what: &str, bytes: &[u8], limit: u64) -> Result<(), Failure> {
+    let size = bytes.len();
+    if size as u64 <= limit {
+        return Ok(());
+    }
+    let text = format!("the {what} is {size} bytes, the limit is {limit}");
+    Err(Failure::new(ErrorCode::TooLarge, text))
+}
+
+/// Checks what a write would store. A key may be deleted although the limit was lowered since.
+fn check_sizes(op: &WriteOp, limits: &Limits, depth: usize) -> Result<(), Failure> {
+    let (key, value) = match op {
+        WriteOp::Put { key, value, .. }
+        | WriteOp::Append { key, value }
+        | WriteOp::CompareAndSwap { key, value: Some(value), .. }
+        | WriteOp::Update { key, value: Some(value), .. } => (key, &value[..]),
+        WriteOp::Increment { key, .. } => (key, &[][..]),
+        WriteOp::Transaction(_) if depth == 0 => {
+            let text = format!("transactions are nested more than {MAX_NESTING} deep");
+            return Err(Failure::new(ErrorCode::TooLarge, text));
+        }
+        WriteOp::Transaction(transaction) => {
+            return transaction.writes().try_for_each(|op| check_sizes(op, limits, depth - 1));
+        }
+        WriteOp::CompareAndSwap { value: None, .. }
+        | WriteOp::Update { value: None, .. }
+        | WriteOp::Delete { .. }
+        | WriteOp::DeleteRange { .. }
+        | WriteOp::GrantLease { .. }
+        | WriteOp::RevokeLease { .. }
+        | WriteOp::Compact { .. }
+        | WriteOp::Access(_)
+        | WriteOp::Users(_) => return Ok(()),
+    };
+    check_size("key", key, limits.key_bytes)?;
+    check_size("value", value, limits.value_bytes)
+}
+
+/// Checks an encoded command just before the leader proposes it, whichever way it came. `shortage`
+/// describes the leader's disk while it is low on space. Clients retry these refusals.
+pub fn check_proposal(
+    command: &Bytes,
+    shortage: Option<&str>,
+    upgrade: Upgrade<'_>,
+) -> Result<(), Failure> {
+    if let Some(shortage) = shortage
+        && let Ok(Command::Write { op, .. }) = Command::decode(command).map(without_token)
+    {
+        check_space(&op, shortage)?;
+    }
+    upgrade.and_then(|(levels, members)| levels.postponed(command, members)).map_or(Ok(()), Err)
+}
+
+/// Checks a command from another node, which may be of a newer version. A committed entry that
+/// cannot be decoded would stop this node.
+pub fn check_forwarded(command: &Bytes) -> Result<(), Failure> {
+    let why = match Command::decode(command).map(without_token) {
+        Ok(
+            Command::Write { .. }
+            | Command::OpenSession { .. }
+            | Command::CloseSession { .. }
+            | Command::KeepAlive { .. }
+            | Command::Resolve { .. },
+        ) => return Ok(()),
+        Ok(_) => "this kind of command is not forwarded".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(Failure::new(ErrorCode::Unsupported, format!("the leader cannot execute that: {why}")))
+}
+
+fn without_token(command: Command) -> Command {
+    if let Command::By { command, .. } = command { *command } else { command }
+}
+
+fn check_space(op: &WriteOp, shortage: &str) -> Result<(), Failure> {
+    if !adds_data(op) {
+        return Ok(());
+    }
+    Err(Failure::new(ErrorCode::Overloaded, format!("{OUT_OF_SPACE}{shortage}")))
+}
+
+/// Whether a write was refused for lack of space.
+#[must_use]
+pub fn is_out_of_space(failure: &Failure) -> bool {
+    failure.code == ErrorCode::Overloaded && failure.message.starts_with(OUT_OF_SPACE)
+}
+
+/// Whether a write can make the state larger. The others free space, or take rights away.
+fn adds_data(op: &WriteOp) -> bool {
+    match op {
+        WriteOp::Put { .. }
+        | WriteOp::Append { .. }
+        | WriteOp::Update { .. }
+        | WriteOp::Increment { .. }
+        | WriteOp::GrantLease { .. } => true,
+        WriteOp::Delete { .. }
+        | WriteOp::DeleteRange { .. }
+        | WriteOp::RevokeLease { .. }
+        | WriteOp::Compact { .. } => false,
+        WriteOp::CompareAndSwap { value, .. } => value.is_some(),
+        WriteOp::Transaction(transaction) => transaction.writes().any(adds_data),
+        WriteOp::Access(op) => matches!(**op, AccessOp::Create { .. }),
+        WriteOp::Users(op) => op.adds(),
+    }
+}

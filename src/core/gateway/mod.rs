@@ -1,0 +1,30 @@
+//! The decisions that a node makes about a client's request, whichever protocol brought it.
+//!
+//! | question | answered by |
+//! |---|---|
+//! | May it be executed? | [`Admission`], at the node that the client asked |
+//! | May it enter the log now? | [`check_proposal`], at the leader |
+//! | How current must the rights be? | [`may_gain_rights`], [`Way::renewal_check`], [`Way::admin_route`] |
+//! | Where is a read answered? | [`Way::read_route`] |
+//! | How does a write reach the leader? | [`Way::write_route`] |
+//!
+//! `actors/gateway` and the simulator carry these decisions out, and make none of their own.
+//!
+//! Three words name how a node that does not lead serves a client:
+//!
+//! * it *relays* a client that it would otherwise redirect to the leader;
+//! * a [tunnel](crate::tunnel) carries a relayed websocket, and never sends anything twice;
+//! * the [forwarder](crate::forward) executes single calls, and repeats them after a failover.
+
+mod admission;
+mod lines;
+mod routes;
+#[cfg(test)]
+pub(crate) mod tests;
+
+pub use admission::{
+    Admission, MAX_NESTING, Rule, Upgrade, check_forwarded, check_proposal, check_size,
+    is_out_of_space,
+};
+pub use lines::is_line_key;
+pub use routes::{Freshness, ReadRoute, RenewalCheck, Way, WriteRoute, may_gain_rights};

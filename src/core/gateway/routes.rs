@@ -1,0 +1,189 @@
+//! Decides where a request is executed, and how current the caller's rights must be for that.
+//!
+//! A write's rights are checked again in the log, and a read's when it is answered. Renewals and
+//! operators' commands carry no token, so the leader trusts the check of the node that sends them.
+
+use std::time::Duration;
+
+use crate::levels::V0_3;
+use crate::raft::{RoleKind, Status};
+use crate::types::Moment;
+use crate::wire::client::rights::Rights;
+use crate::wire::client::{Admin, Consistency};
+
+/// A way into a node. `tests/gateway` tries every rule by each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Way {
+    /// A websocket of Quorate's own protocol. A follower redirects its writes.
+    Native,
+    /// Such a websocket that a follower relays.
+    Tunnel,
+    /// Plain HTTP. A follower redirects it.
+    Http,
+    /// Plain HTTP that a follower relays.
+    RelayedHttp,
+    /// etcd's API as JSON.
+    EtcdJson,
+    /// etcd's API as gRPC.
+    EtcdGrpc,
+}
+
+/// How a command reaches the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteRoute {
+    /// It goes to this node's Raft, which names the leader if that is another node.
+    Direct,
+    /// It goes through the [tunnel](crate::tunnel), once. The client retries.
+    Tunnel,
+    /// The [forwarder](crate::forward) sends it, and retries for the client.
+    Forwarder,
+}
+
+/// Where a read is answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadRoute {
+    /// Here, from the applied state.
+    Here,
+    /// Here, once this node has applied up to an index that a quorum confirms.
+    Confirmed,
+    /// Like `Confirmed`, but a leader with a read lease asks nobody.
+    Leased,
+    /// Like `Confirmed`, but the forwarder repeats it while no leader is known.
+    Retried,
+    /// On another node: the client is sent to the leader.
+    Elsewhere,
+}
+
+/// What a node does before it renews a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RenewalCheck {
+    /// Nothing.
+    Nothing,
+    /// It catches up, to learn whether the caller's token was revoked.
+    Token,
+    /// It also reads the lease's keys, which must all be the caller's.
+    Keys,
+}
+
+/// What a node knows about the age of its state.
+#[derive(Clone, Copy, Debug)]
+pub struct Freshness<'a> {
+    /// The time.
+    pub now: Moment,
+    /// The node's newest status.
+    pub raft: &'a Status,
+    /// Whether it is at its first start, and may not belong to the cluster.
+    pub is_founding: bool,
+    /// When the latest confirmed read arrived that it has answered; 0 if there was none.
+    pub confirmed: Moment,
+}
+
+impl Freshness<'_> {
+    /// Hearing the leader proves nothing: a lagging follower gets heartbeats too, and they do not
+    /// carry the leader's full commit index. A confirmed read does prove that everything committed
+    /// before it is applied.
+    fn stale_route(&self, max_age_ms: Option<u64>) -> ReadRoute {
+        // Such a node would report every key as missing.
+        if self.is_founding || self.raft.lacks_state {
+            return ReadRoute::Elsewhere;
+        }
+        let Some(most) = max_age_ms.map(Duration::from_millis) else { return ReadRoute::Here };
+        let is_recent = |moment: Moment| self.now.since(moment) <= most;
+        if !self.raft.leader_contact.is_some_and(is_recent) {
+            return ReadRoute::Elsewhere;
+        }
+        let is_current = self.confirmed > Moment(0) && is_recent(self.confirmed);
+        if is_current { ReadRoute::Here } else { ReadRoute::Confirmed }
+    }
+}
+
+impl Way {
+    /// All ways.
+    pub const ALL: [Self; 6] =
+        [Self::Native, Self::Tunnel, Self::Http, Self::RelayedHttp, Self::EtcdJson, Self::EtcdGrpc];
+
+    /// The way of an HTTP request that asks to be relayed. Older leaders accept nothing forwarded.
+    #[must_use]
+    pub fn of_relay_request(leads: bool, leader_level: Option<u64>) -> Self {
+        let is_old = leader_level.is_some_and(|level| level < V0_3);
+        if leads || is_old { Self::Http } else { Self::RelayedHttp }
+    }
+
+    /// Whether the client speaks etcd's API, which has no redirects.
+    #[must_use]
+    pub fn is_etcd(self) -> bool {
+        matches!(self, Self::EtcdJson | Self::EtcdGrpc)
+    }
+
+    /// The route of a write, a renewal, or a command about a session.
+    #[must_use]
+    pub fn write_route(self) -> WriteRoute {
+        match self {
+            Self::Native | Self::Http => WriteRoute::Direct,
+            Self::Tunnel => WriteRoute::Tunnel,
+            Self::RelayedHttp | Self::EtcdJson | Self::EtcdGrpc => WriteRoute::Forwarder,
+        }
+    }
+
+    /// The route of an operator's command. Unless it is direct, the node must catch up and check the
+    /// rights again first.
+    #[must_use]
+    pub fn admin_route(self, admin: &Admin) -> WriteRoute {
+        match self.write_route() {
+            // The web UI asks for a checkpoint of the node that serves it.
+            _ if self == Self::RelayedHttp && *admin == Admin::Snapshot => WriteRoute::Direct,
+            WriteRoute::Direct => WriteRoute::Direct,
+            // The command may change the leader, which would end a tunnel before the answer.
+            WriteRoute::Tunnel | WriteRoute::Forwarder => WriteRoute::Forwarder,
+        }
+    }
+
+    /// What must precede a renewal. `is_limited` says that the caller may write only some keys.
+    #[must_use]
+    pub fn renewal_check(self, has_token: bool, is_limited: bool) -> RenewalCheck {
+        match self.write_route() {
+            _ if is_limited => RenewalCheck::Keys,
+            WriteRoute::Tunnel | WriteRoute::Forwarder if has_token => RenewalCheck::Token,
+            WriteRoute::Direct | WriteRoute::Tunnel | WriteRoute::Forwarder => {
+                RenewalCheck::Nothing
+            }
+        }
+    }
+
+    /// The route of a read that the node makes for itself, to catch up.
+    #[must_use]
+    pub fn catch_up_route(self) -> ReadRoute {
+        if self.is_etcd() { ReadRoute::Retried } else { ReadRoute::Confirmed }
+    }
+
+    /// The route of a client's read.
+    #[must_use]
+    pub fn read_route(
+        self,
+        has_session: bool,
+        consistency: Consistency,
+        max_age_ms: Option<u64>,
+        node: &Freshness<'_>,
+    ) -> ReadRoute {
+        let needs_leader = match self {
+            // A follower could answer, but could not keep the session alive.
+            Self::Native => has_session,
+            Self::Http => true,
+            Self::Tunnel | Self::RelayedHttp | Self::EtcdJson | Self::EtcdGrpc => false,
+        };
+        let route = match consistency {
+            Consistency::Stale => node.stale_route(max_age_ms),
+            _ if needs_leader && node.raft.role != RoleKind::Leader => ReadRoute::Elsewhere,
+            Consistency::Lease => ReadRoute::Leased,
+            Consistency::Linearizable => ReadRoute::Confirmed,
+        };
+        if self.is_etcd() && route != ReadRoute::Here { ReadRoute::Retried } else { route }
+    }
+}
+
+/// Whether a node must catch up before it refuses this caller for lack of a right. Another node may
+/// just have granted a user a role; a token's rights never change.
+#[must_use]
+pub fn may_gain_rights(rights: &Rights) -> bool {
+    matches!(rights, Rights::Roles(_))
+}

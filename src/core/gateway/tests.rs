@@ -1,0 +1,97 @@
+//! The decisions that the table in `tests/gateway` cannot reach with real nodes.
+
+use bytes::{Bytes, BytesMut};
+
+use super::*;
+use crate::kv::{Command, Step, Transaction, WriteOp};
+use crate::raft::{Boot, Config, Node, Status};
+use crate::types::{Member, Membership, Moment, NodeId};
+use crate::wire::client::rights::Rights;
+use crate::wire::client::{AccessOp, Consistency, ErrorCode, Failure, Grant, Limits, Role};
+
+const NOW: Moment = Moment(3_600_000_000);
+
+fn ago(millis: u64) -> Moment {
+    Moment(NOW.0 - millis * 1_000)
+}
+
+/// The status of a follower that has just heard its leader.
+fn heard() -> Status {
+    let members = (1..=3).map(|id| Member::voter(NodeId(id), "peer:1", "client:1"));
+    let boot = Boot::first(Membership::of(members.collect()));
+    let status = Node::new(Config::new(NodeId(1), 1), boot, NOW).status();
+    Status { leader_contact: Some(NOW), ..status }
+}
+
+fn stale(way: Way, max_age_ms: Option<u64>, raft: &Status, confirmed: Moment) -> ReadRoute {
+    let node = Freshness { now: NOW, raft, is_founding: false, confirmed };
+    way.read_route(false, Consistency::Stale, max_age_ms, &node)
+}
+
+#[test]
+fn a_read_of_any_age_is_answered_here_unless_the_state_is_lost() {
+    let alone = Status { leader_contact: None, ..heard() };
+    let lost = Status { lacks_state: true, ..heard() };
+    for way in Way::ALL {
+        assert_eq!(stale(way, None, &alone, Moment(0)), ReadRoute::Here);
+        let expected = if way.is_etcd() { ReadRoute::Retried } else { ReadRoute::Elsewhere };
+        assert_eq!(stale(way, None, &lost, NOW), expected);
+    }
+}
+
+#[test]
+fn a_maximum_age_needs_a_recent_confirmation_and_a_recent_leader() {
+    let route = |raft: &Status, confirmed| stale(Way::Native, Some(1_000), raft, confirmed);
+    assert_eq!(route(&heard(), Moment(0)), ReadRoute::Confirmed);
+    assert_eq!(route(&heard(), ago(1_001)), ReadRoute::Confirmed);
+    assert_eq!(route(&heard(), ago(1_000)), ReadRoute::Here);
+    for leader_contact in [Some(ago(1_001)), None] {
+        assert_eq!(route(&Status { leader_contact, ..heard() }, NOW), ReadRoute::Elsewhere);
+    }
+    assert_eq!(route(&Status { lacks_state: true, ..heard() }, NOW), ReadRoute::Elsewhere);
+}
+
+pub(crate) fn admit(way: Way, has_space_alarm: bool, op: &WriteOp) -> Result<(), Failure> {
+    let rights = &Rights::Grant(Grant::of(Role::Admin));
+    let limits = &Limits::default();
+    Admission { way, name: "root", rights, limits, upgrade: None, has_space_alarm }.write(op)
+}
+
+fn append() -> WriteOp {
+    WriteOp::Append { key: "a".into(), value: "v".into() }
+}
+
+fn nested(op: WriteOp) -> WriteOp {
+    let failure = vec![Step::Write(op)];
+    WriteOp::Transaction(Box::new(Transaction { failure, ..Transaction::default() }))
+}
+
+fn encoded(op: WriteOp) -> Bytes {
+    let mut out = BytesMut::new();
+    Command::Write { session: 1, id: 1, acked: 0, value_bytes: 1, op }.encode_by(7, &mut out);
+    out.freeze()
+}
+
+#[test]
+fn a_leader_without_space_still_revokes_tokens_and_keeps_sessions() {
+    let check = |command: &Bytes| check_proposal(command, Some("full"), None);
+    let revoke = WriteOp::Access(Box::new(AccessOp::Revoke("app".into())));
+    assert_eq!(check(&encoded(revoke)), Ok(()));
+    assert_eq!(check(&Command::KeepAlive { session: 1 }.encode()), Ok(()));
+    let put = nested(append());
+    assert!(check(&encoded(put)).is_err_and(|failure| is_out_of_space(&failure)));
+}
+
+#[test]
+fn an_operators_alarm_holds_for_etcds_api_only() {
+    for way in Way::ALL {
+        assert_eq!(admit(way, true, &append()).is_err(), way.is_etcd());
+    }
+}
+
+#[test]
+fn a_leader_takes_neither_its_own_kinds_of_command_nor_unknown_ones_from_another_node() {
+    for command in [Command::KeepHistory { bytes: 1 }.encode(), Bytes::from_static(b"\xc1")] {
+        assert_eq!(check_forwarded(&command).unwrap_err().code, ErrorCode::Unsupported);
+    }
+}

@@ -1,0 +1,53 @@
+//! Turns a request into a client of the gateway, by its token (RFC 6750 §2.1) and its way.
+
+use actix_http::RequestHead;
+use actix_web::http::header::{AUTHORIZATION, HeaderName, ORIGIN};
+use quorate_actors::access::caller::Caller;
+use quorate_actors::gateway::Client;
+use quorate_core::gateway::Way;
+use quorate_core::wire::client::Failure;
+
+use super::Web;
+use super::params::bad_request;
+use crate::browsers::is_browser;
+
+/// The header by which a client asks not to be redirected.
+static RELAY: HeaderName = HeaderName::from_static("quorate-relay");
+
+impl Web {
+    /// Takes a slot for a request and authenticates it. Call this before reading the body.
+    pub(super) async fn client(&self, request: &RequestHead) -> Result<Client, Failure> {
+        self.client_with_token(request, bearer(request)).await
+    }
+
+    /// Like [`Self::client`], for a token that does not come from the request's headers.
+    pub(super) async fn client_with_token(
+        &self,
+        request: &RequestHead,
+        token: Option<&str>,
+    ) -> Result<Client, Failure> {
+        let way = if wants_relay(request)? { self.gateway.relayed_http() } else { Way::Http };
+        let from = request.peer_addr.map(|address| address.ip());
+        let client = Client::new(&self.gateway, way, Caller::with_token(token), from);
+        client.take_slot()?;
+        client.authenticate().await?;
+        Ok(client)
+    }
+}
+
+/// A browser would follow a redirect to another node without its token and with `Origin: null`,
+/// which is refused.
+fn wants_relay(request: &RequestHead) -> Result<bool, Failure> {
+    let headers = request.headers();
+    if !headers.get_all(&RELAY).all(|value| value == "always") {
+        return Err(bad_request("`Quorate-Relay` must be `always`, or be left out"));
+    }
+    Ok(headers.contains_key(&RELAY) || headers.contains_key(ORIGIN) || is_browser(headers))
+}
+
+/// The request's bearer token. Other schemes are meant for a proxy in front of the node.
+fn bearer(request: &RequestHead) -> Option<&str> {
+    let shown = request.headers().get(AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, token) = shown.trim().split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
