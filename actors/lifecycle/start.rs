@@ -20,9 +20,9 @@ use crate::gateway::Gateway;
 use crate::log_store::{self, LogStoreActor};
 use crate::messages::Tick;
 use crate::metrics::Metrics;
-use crate::peer::PeerActor;
+use crate::peer;
 use crate::peer::dial::Dialler;
-use crate::raft::{Below, PeerFactory, RaftActor};
+use crate::raft::{Below, PeerFactory, Peers, RaftActor};
 use crate::runtime::clock::Clock;
 use crate::runtime::pace::Pace;
 use crate::runtime::tasks;
@@ -47,7 +47,6 @@ pub fn start(start: Start, first_start: Option<FirstStart>) -> Actors {
     let mut node = raft::Node::new(settings.raft.clone(), start.boot, now);
     floor.replay().into_iter().for_each(|input| node.step(now, input));
     let status = node.status();
-    let members = status.membership.members.clone();
     let space = Space::new(start.disk, settings.min_free_bytes);
     let view = Arc::new(View::new(clock, &settings, status, space));
     let metrics = Metrics::default();
@@ -72,12 +71,14 @@ pub fn start(start: Start, first_start: Option<FirstStart>) -> Actors {
         incarnations: Arc::clone(&incarnations),
         view: Arc::clone(&view),
     };
-    let queue_bytes = settings.queues.peer_queue_bytes;
-    let peer_factory = PeerFactory { dialler: dialler.clone(), raft: raft.clone(), queue_bytes };
-    let others = members.into_iter().filter(|member| member.id != settings.id);
-    let peers: BTreeMap<NodeId, (String, Addr<PeerActor>)> =
-        others.map(|m| (m.id, (m.peer.clone(), peer_factory.to(m.id, m.peer)))).collect();
-    let log_store = start_log(start.log_store, &settings, &raft, &peers, &view, &metrics);
+    let log_store = start_log(start.log_store, &settings, &raft, &view, &metrics);
+    let above = peer::Above {
+        connected: raft.clone().recipient(),
+        disconnected: raft.clone().recipient(),
+        received: raft.clone().recipient(),
+    };
+    let factory = PeerFactory { dialler: dialler.clone(), above };
+    let peers = Peers::new(factory, log_store.clone(), node.status().membership);
     let states = States {
         store: start.checkpoints,
         state: start.state,
@@ -90,14 +91,8 @@ pub fn start(start: Start, first_start: Option<FirstStart>) -> Actors {
         state_machine: state_machine.clone(),
         snapshots: snapshots.clone(),
         peers,
-        peer_factory,
     };
-    let queues = &settings.queues;
-    let paced = Arc::clone(&pace);
-    tasks::run(
-        context,
-        RaftActor::new(node, below, Arc::clone(&view), metrics.clone(), queues, paced),
-    );
+    tasks::run(context, RaftActor::new(node, below, metrics.clone(), Arc::clone(&pace)));
     start_clock(raft.clone(), clock, pace);
     let forward = Context::<ForwardActor>::new();
     let tunnel = Context::<TunnelActor>::new();
@@ -146,14 +141,13 @@ fn start_log(
     store: Box<dyn LogStore>,
     settings: &Settings,
     raft: &Addr<RaftActor>,
-    peers: &BTreeMap<NodeId, (String, Addr<PeerActor>)>,
     view: &Arc<View>,
     metrics: &Metrics,
 ) -> Addr<LogStoreActor> {
     let above = log_store::Above {
         raft: raft.clone().recipient(),
         fetched: raft.clone().recipient(),
-        peers: peers.iter().map(|(id, (_, peer))| (*id, peer.clone().recipient())).collect(),
+        peers: BTreeMap::new(),
     };
     let view = Arc::clone(view);
     let metrics = metrics.clone();

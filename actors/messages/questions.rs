@@ -91,6 +91,11 @@ impl Question {
         }
     }
 
+    /// Answers all these questions with one failure.
+    pub fn refuse_all(questions: impl IntoIterator<Item = Self>, failure: &Failure) {
+        questions.into_iter().for_each(|question| question.refuse(failure.clone()));
+    }
+
     /// Answers the question with a failure.
     pub fn refuse(self, failure: Failure) {
         match self {

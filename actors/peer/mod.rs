@@ -45,6 +45,7 @@ pub struct PeerActor {
 }
 
 /// The recipients of a PeerActor's events.
+#[derive(Clone)]
 pub struct Above {
     /// Notified when the connection is established.
     pub connected: Recipient<Connected>,

@@ -1,5 +1,5 @@
-//! RaftActor's handlers, which turn each message into an input for the core. `Propose` is handled
-//! in `writes.rs`, and `Renew` in `upkeep.rs`.
+//! RaftActor's handlers for what peers, the other actors and the node report. Each turns its message
+//! into an input for the core.
 
 use actix::prelude::*;
 use quorate_core::raft::Input;
@@ -8,52 +8,29 @@ use quorate_core::types::Position;
 use super::{RaftActor, Waiting};
 use crate::messages::reply::Reply;
 use crate::messages::{
-    Applied, Captured, Command, Committed, Connected, CountWaiting, Disconnected, Drain, Fetched,
-    HandOver, Installed, Introduced, LeaseRead, Operation, Persisted, Read, Received, Silenced,
+    Applied, BytesArrived, Captured, Committed, Connected, CountWaiting, Disconnected, Drain,
+    Expedite, Fetched, HandOver, Installed, Introduced, Persisted, Received, Silenced,
     SnapshotComes, SnapshotFailed, SnapshotReceived, SnapshotSent, SnapshotStarted, Stop, Tick,
 };
-use crate::view::refusals::leaving;
 
 impl Handler<Drain> for RaftActor {
     type Result = ();
     fn handle(&mut self, _: Drain, ctx: &mut Self::Context) {
-        if self.should_tick_now() {
+        if self.upkeep.should_tick(&self.view.clock) {
             self.tick(ctx);
-        } else if self.renewals.are_waiting() {
+        } else if !self.upkeep.renewals.is_empty() {
             self.propose_clock(ctx);
         }
         self.absorbed = 0;
-        self.act();
+        self.act(ctx);
     }
 }
 
 impl Handler<Tick> for RaftActor {
     type Result = ();
     fn handle(&mut self, _: Tick, ctx: &mut Self::Context) {
-        self.pace.taken();
+        self.upkeep.pace.taken();
         self.tick(ctx);
-    }
-}
-
-impl Handler<Read> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, Read(questions): Read, ctx: &mut Self::Context) {
-        if self.stopping {
-            return questions.into_iter().for_each(|question| question.refuse(leaving()));
-        }
-        let ticket = self.ticket(Waiting::Reads(questions));
-        self.absorb(Input::Read(vec![ticket]), ctx);
-    }
-}
-
-impl Handler<LeaseRead> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, LeaseRead(questions): LeaseRead, ctx: &mut Self::Context) {
-        if self.stopping {
-            return questions.into_iter().for_each(|question| question.refuse(leaving()));
-        }
-        let ticket = self.ticket(Waiting::Reads(questions));
-        self.absorb(Input::LeaseRead(vec![ticket]), ctx);
     }
 }
 
@@ -64,6 +41,20 @@ impl Handler<Received> for RaftActor {
         for message in messages {
             self.absorb(Input::Received { from, message }, ctx);
         }
+    }
+}
+
+impl Handler<BytesArrived> for RaftActor {
+    type Result = ();
+    fn handle(&mut self, BytesArrived(from): BytesArrived, ctx: &mut Self::Context) {
+        self.absorb(Input::Arriving { from }, ctx);
+    }
+}
+
+impl Handler<Expedite> for RaftActor {
+    type Result = ();
+    fn handle(&mut self, _: Expedite, ctx: &mut Self::Context) {
+        self.absorb(Input::Expedite, ctx);
     }
 }
 
@@ -92,10 +83,10 @@ impl Handler<Fetched> for RaftActor {
 impl Handler<Applied> for RaftActor {
     type Result = ();
     fn handle(&mut self, applied: Applied, ctx: &mut Self::Context) {
-        self.timed = applied.timed;
+        self.upkeep.timed = applied.timed;
         let Position { term, index } = applied.position;
         if applied.clock {
-            self.pacemaker.applied_clock(self.view.clock.now(), term);
+            self.upkeep.pacemaker.applied_clock(self.view.clock.now(), term);
         }
         self.absorb(Input::Applied { index }, ctx);
     }
@@ -122,7 +113,7 @@ impl Handler<Stop> for RaftActor {
         self.report_surroundings(true, ctx);
         if now {
             self.absorb(Input::StepDown, ctx);
-            self.act();
+            self.act(ctx);
         }
     }
 }
@@ -137,27 +128,7 @@ impl Handler<CountWaiting> for RaftActor {
 impl Handler<Introduced> for RaftActor {
     type Result = ();
     fn handle(&mut self, Introduced { peer, address }: Introduced, _: &mut Self::Context) {
-        self.introduced(peer, &address);
-    }
-}
-
-impl Handler<Command> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, Command { what, reply }: Command, ctx: &mut Self::Context) {
-        if self.stopping {
-            return reply.fail(leaving());
-        }
-        match what {
-            Operation::Checkpoint => self.checkpoint(reply, ctx),
-            Operation::ChangeMembers { changes, force } => {
-                let ticket = self.ticket(Waiting::Write(reply));
-                self.absorb(Input::ChangeMembers { ticket, changes, force }, ctx);
-            }
-            Operation::TransferLeadership { to } => {
-                let ticket = self.ticket(Waiting::Write(reply));
-                self.absorb(Input::TransferLeadership { ticket, to }, ctx);
-            }
-        }
+        self.below.peers.introduced(peer, &address);
     }
 }
 
@@ -165,7 +136,7 @@ impl Handler<HandOver> for RaftActor {
     type Result = ();
     fn handle(&mut self, _: HandOver, ctx: &mut Self::Context) {
         self.report_surroundings(true, ctx);
-        let ticket = self.ticket(Waiting::Write(Reply::nobody()));
+        let ticket = self.tickets.add(Waiting::Write(Reply::nobody(), None));
         self.absorb(Input::TransferLeadership { ticket, to: None }, ctx);
     }
 }
@@ -219,9 +190,9 @@ impl Handler<SnapshotReceived> for RaftActor {
 impl Handler<Installed> for RaftActor {
     type Result = ();
     fn handle(&mut self, installed: Installed, ctx: &mut Self::Context) {
-        self.timed = installed.timed;
+        self.upkeep.timed = installed.timed;
         // The snapshot's clock already includes time that this node has not counted.
-        self.pacemaker.applied_clock(self.view.clock.now(), installed.position.term);
+        self.upkeep.pacemaker.applied_clock(self.view.clock.now(), installed.position.term);
         // An installed snapshot also counts as a checkpoint.
         self.answer_checkpoints();
         let Installed { position, rest, .. } = installed;
@@ -232,7 +203,7 @@ impl Handler<Installed> for RaftActor {
 impl Handler<Silenced> for RaftActor {
     type Result = ();
     fn handle(&mut self, Silenced { peer }: Silenced, ctx: &mut Self::Context) {
-        self.silenced(peer);
+        self.below.peers.silenced(peer);
         self.witness.lost(peer);
         self.absorb(Input::Silenced { peer }, ctx);
     }

@@ -1,71 +1,49 @@
-//! RaftActor wraps [`raft::Node`] in a mailbox. It tracks the waiting requests, and leaves all
-//! decisions to the core.
+//! RaftActor wraps [`raft::Node`] in a mailbox, and leaves all decisions to the core.
 //!
-//! Handlers feed inputs to the core. One drain then carries out all effects: messages to the peers,
-//! one `Persist` to the log store, one `Apply` to the state machine, and refusals to clients.
+//! `requests` and `handlers` feed inputs to the core, and `upkeep` what is due at a tick. One drain
+//! then carries out all effects: messages to the `peers`, one `Persist` to the log store, one `Apply`
+//! to the state machine, and refusals to the clients that wait under `tickets`.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use actix::prelude::*;
-use quorate_core::kv::{Pacemaker, Timed};
-use quorate_core::order::Place;
-use quorate_core::raft::{self, Input, Refusal};
-use quorate_core::types::{Index, Membership, Moment, NodeId, Ticket};
+use bytes::Bytes;
+use quorate_core::raft::{self, Effects, Input, Note, Refusal};
+use quorate_core::types::{Index, Moment, Ticket};
 
 use crate::log_store::LogStoreActor;
 use crate::messages::reply::{Answers, Outcome, Reply};
-use crate::messages::{Apply, Drain, Persist, Query, Question};
+use crate::messages::{
+    Apply, Capture, Drain, Fetch, Install, Persist, Proposal, Purpose, Query, Question, Recall,
+    Serve, Trim,
+};
 use crate::metrics::Metrics;
-use crate::peer::PeerActor;
 use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::pace::Pace;
-use crate::settings::Queues;
 use crate::snapshot::SnapshotActor;
 use crate::state_machine::StateMachineActor;
 use crate::view::View;
 use crate::view::refusals::failure;
 
 mod handlers;
-mod members;
-mod naming;
-mod narrow;
-mod outbound;
-mod shortcuts;
-mod surroundings;
+mod peers;
+mod requests;
+mod tickets;
 mod upkeep;
 mod witness;
-mod writes;
 
-pub use members::PeerFactory;
-use outbound::{log_note, transmit};
-use upkeep::Renewals;
+pub(crate) use peers::{PeerFactory, Peers};
+use tickets::{Tickets, Waiting};
+use upkeep::Upkeep;
 use witness::Witness;
-use writes::Awaited;
 
 /// The actors that RaftActor sends commands to.
-pub struct Below {
-    /// Writes the log.
-    pub log_store: Addr<LogStoreActor>,
-    /// Applies entries and answers reads.
-    pub state_machine: Addr<StateMachineActor>,
-    /// Sends and receives snapshots.
-    pub snapshots: Addr<SnapshotActor>,
-    /// The other members, and where they are dialled.
-    pub peers: BTreeMap<NodeId, (String, Addr<PeerActor>)>,
-    /// Creates the actors for new members.
-    pub peer_factory: PeerFactory,
-}
-
-enum Waiting {
-    Write(Reply),
-    /// A write from a websocket client, which resends it if it is refused.
-    Turn(Reply, Place),
-    /// The reads that arrived in one message.
-    Reads(Vec<Question>),
-    /// An advance of the cluster's clock, and the renewals that it carries.
-    Advance(Vec<Question>),
+pub(crate) struct Below {
+    pub(crate) log_store: Addr<LogStoreActor>,
+    pub(crate) state_machine: Addr<StateMachineActor>,
+    pub(crate) snapshots: Addr<SnapshotActor>,
+    pub(crate) peers: Peers,
 }
 
 /// The actor that runs Raft.
@@ -75,152 +53,142 @@ pub struct RaftActor {
     view: Arc<View>,
     witness: Witness,
     metrics: Metrics,
-    tickets: HashMap<Ticket, Waiting>,
-    next_ticket: u64,
-    awaited: Awaited,
-    pacemaker: Pacemaker,
-    /// A summary of the sessions and leases that can expire.
-    timed: Timed,
-    renewals: Renewals,
-    /// The history size that this node proposes when it leads.
-    history_bytes: u64,
+    tickets: Tickets,
+    upkeep: Upkeep,
+    /// The most inputs between two drains, and how many there were since the last.
     batch: usize,
     absorbed: usize,
-    pace: Arc<Pace>,
-    /// Whether a tick was handled since the last drain.
-    ticked: bool,
-    last_tick: Moment,
-    /// Whether ticks are slowed down because nothing is due.
-    rests: bool,
     /// Whether new requests are refused.
     stopping: bool,
-    /// The most recently adopted membership.
-    members: Membership,
-    /// Former members whose connections have yet to be closed.
-    leaving: BTreeSet<NodeId>,
-    /// The number of incoming connections from each peer.
-    incoming: BTreeMap<NodeId, usize>,
-    /// The value last reported to the core.
-    short_of_space: bool,
-    /// The write whose latency is being sampled, and its start time.
-    timed_write: Option<(Ticket, Moment)>,
     /// Requests that wait for the next checkpoint.
     checkpoint_asked: Vec<Reply>,
 }
 
 impl RaftActor {
     /// Creates the actor for a recovered node.
-    pub fn new(
-        node: raft::Node,
-        below: Below,
-        view: Arc<View>,
-        metrics: Metrics,
-        queues: &Queues,
-        pace: Arc<Pace>,
-    ) -> Self {
-        let members = node.status().membership;
+    pub(crate) fn new(node: raft::Node, below: Below, metrics: Metrics, pace: Arc<Pace>) -> Self {
+        let dialler = &below.peers.factory.dialler;
         Self {
             node,
-            below,
-            witness: Witness::new(Arc::clone(&view)),
-            view,
+            witness: Witness::new(Arc::clone(&dialler.view)),
+            view: Arc::clone(&dialler.view),
             metrics,
-            tickets: HashMap::new(),
-            next_ticket: 1,
-            awaited: Awaited::default(),
-            pacemaker: Pacemaker::default(),
-            timed: Timed::default(),
-            renewals: Renewals::default(),
-            history_bytes: queues.history_bytes as u64,
-            batch: queues.batch,
+            tickets: Tickets::default(),
+            upkeep: Upkeep::new(pace, dialler.settings.queues.history_bytes as u64),
+            batch: dialler.settings.queues.batch,
             absorbed: 0,
-            pace,
-            ticked: false,
-            last_tick: Moment(0),
-            rests: false,
             stopping: false,
-            members,
-            leaving: BTreeSet::new(),
-            incoming: BTreeMap::new(),
-            short_of_space: false,
-            timed_write: None,
             checkpoint_asked: Vec::new(),
+            below,
         }
     }
 
     fn absorb(&mut self, input: Input, ctx: &mut Context<Self>) {
         self.node.step(self.view.clock.now(), input);
-        self.awaited.note(self.node.refused(), &self.tickets);
+        self.tickets.note_refusals(self.node.refused());
         self.absorbed += 1;
         if self.absorbed == 1 {
             ctx.notify(Drain);
         } else if self.absorbed > self.batch {
-            self.act();
+            self.act(ctx);
             self.absorbed = 1;
         }
     }
 
-    fn ticket(&mut self, waiting: Waiting) -> Ticket {
-        let ticket = Ticket(self.next_ticket);
-        self.next_ticket += 1;
-        self.tickets.insert(ticket, waiting);
-        ticket
-    }
-
-    fn act(&mut self) {
+    fn act(&mut self, ctx: &mut Context<Self>) {
         let now = self.view.clock.now();
         let mut effects = self.node.drain(now);
         self.view.read_index.store(self.node.read_index().0, Ordering::Release);
-        if self.ticked || self.rests {
-            self.schedule_tick(now);
-        }
-        self.awaited.note(&effects.refused, &self.tickets);
+        self.upkeep.schedule_tick(now, &self.node);
+        self.tickets.note_refusals(&effects.refused);
+        let has_news = effects.membership.is_some() || !effects.notes.is_empty();
         // This comes first, because the messages below may be for new members.
         if let Some(membership) = effects.membership.take() {
-            self.follow_members(membership);
+            self.below.peers.follow(membership);
         }
-        if !effects.notes.is_empty() {
+        if has_news {
             self.view.update(self.node.status());
         }
         for note in &effects.notes {
-            log_note(note);
             self.metrics.elections.count(note);
             self.witness.note(note);
-            self.drop_backlogs_after(note);
+            if matches!(note, Note::SteppedDown { .. }) {
+                self.below.peers.drop_backlogs();
+            }
         }
-        transmit(std::mem::take(&mut effects.messages), &self.below.peers, &self.view.return_paths);
+        self.below.peers.transmit(std::mem::take(&mut effects.messages));
         if let Some(persist) = effects.persist.take() {
             self.below.log_store.do_send(Persist(persist));
         }
         if let Some(apply) = effects.apply.take() {
-            let mut waiting = Vec::new();
-            let mut questions = Vec::new();
-            for (index, ticket) in apply.waiting {
-                if let Some((_, since)) = self.timed_write.take_if(|(timed, _)| *timed == ticket) {
-                    let now = self.view.clock.now();
-                    self.view.pulses.writes.beat(now, now.since(since));
-                }
-                match self.tickets.remove(&ticket) {
-                    Some(Waiting::Write(reply) | Waiting::Turn(reply, _)) => {
-                        waiting.push((index, reply));
-                    }
-                    Some(Waiting::Advance(asked)) => {
-                        self.pacemaker.settled();
-                        questions.extend(asked.into_iter().map(|question| (index, question)));
-                    }
-                    Some(Waiting::Reads(_)) | None => {}
-                }
-            }
-            self.below.state_machine.do_send(Apply { entries: apply.entries, waiting });
-            if !questions.is_empty() {
-                self.below.state_machine.do_send(Query(questions));
-            }
+            self.apply(apply);
         }
         self.compact(&mut effects);
-        self.recall(effects.repeats);
+        self.recall(effects.repeats, ctx);
         self.release_reads(effects.reads, now);
         self.refuse(effects.refused);
-        self.finish(effects.done);
+        for ticket in effects.done {
+            if let Some(Waiting::Write(reply, _)) = self.tickets.take(ticket) {
+                reply.succeed(Index(0));
+            }
+        }
+    }
+
+    fn apply(&mut self, apply: raft::Apply) {
+        let mut waiting = Vec::new();
+        let mut questions = Vec::new();
+        for (index, ticket) in apply.waiting {
+            if let Some(since) = self.tickets.timed_since(ticket) {
+                let now = self.view.clock.now();
+                self.view.pulses.writes.beat(now, now.since(since));
+            }
+            match self.tickets.take(ticket) {
+                Some(Waiting::Write(reply, _)) => waiting.push((index, reply)),
+                Some(Waiting::Advance(asked)) => {
+                    self.upkeep.pacemaker.settled();
+                    questions.extend(asked.into_iter().map(|question| (index, question)));
+                }
+                Some(Waiting::Reads(_)) | None => {}
+            }
+        }
+        self.below.state_machine.do_send(Apply { entries: apply.entries, waiting });
+        if !questions.is_empty() {
+            self.below.state_machine.do_send(Query(questions));
+        }
+    }
+
+    /// Passes on the core's orders about checkpoints and snapshots.
+    fn compact(&self, effects: &mut Effects) {
+        if effects.capture {
+            self.below.state_machine.do_send(Capture { purpose: Purpose::Checkpoint });
+        }
+        if let Some(through) = effects.trim.take() {
+            self.below.log_store.do_send(Trim(through));
+        }
+        for fetch in effects.fetches.drain(..) {
+            self.below.log_store.do_send(Fetch(fetch));
+        }
+        if let Some(followers) = effects.snapshots.take() {
+            let address = |id| Some((id, self.below.peers.address(id)?));
+            let followers = followers.into_iter().filter_map(address).collect();
+            self.below.snapshots.do_send(Serve(followers));
+        }
+        if let Some(verdict) = effects.install.take() {
+            self.below.snapshots.do_send(Install(verdict));
+        }
+    }
+
+    /// Has the state machine answer repeated writes.
+    fn recall(&mut self, repeats: Vec<(Ticket, Bytes)>, ctx: &Context<Self>) {
+        if repeats.is_empty() {
+            return;
+        }
+        let repeats = repeats.into_iter().filter_map(|(ticket, command)| {
+            let Waiting::Write(reply, place) = self.tickets.take(ticket)? else { return None };
+            Some(Proposal { command, reply, place })
+        });
+        let otherwise = ctx.address().recipient();
+        self.below.state_machine.do_send(Recall { repeats: repeats.collect(), otherwise });
     }
 
     fn release_reads(&mut self, reads: Vec<(Ticket, Index)>, now: Moment) {
@@ -229,7 +197,7 @@ impl RaftActor {
         }
         let mut ready = Vec::with_capacity(reads.len());
         for (ticket, index) in reads {
-            if let Some(Waiting::Reads(questions)) = self.tickets.remove(&ticket) {
+            if let Some(Waiting::Reads(questions)) = self.tickets.take(ticket) {
                 if let Some(Question::Read { asked: Some(asked), .. }) = questions.first() {
                     self.metrics.confirm_seconds.observe(now.since(*asked).as_secs_f64());
                 }
@@ -242,24 +210,23 @@ impl RaftActor {
     fn refuse(&mut self, refused: Vec<(Ticket, Refusal)>) {
         let mut answers = Answers::default();
         for (ticket, refusal) in refused {
-            self.timed_write.take_if(|(timed, _)| *timed == ticket);
             let failure = failure(refusal, &self.view);
-            let waiting = self.tickets.remove(&ticket);
-            if matches!(waiting, Some(Waiting::Advance(_))) {
-                self.pacemaker.settled();
-            }
-            match waiting {
-                Some(Waiting::Write(reply) | Waiting::Turn(reply, _)) => {
-                    answers.add(reply, Outcome { index: Index(0), result: Err(failure) });
-                }
-                Some(Waiting::Reads(questions) | Waiting::Advance(questions)) => {
-                    questions.into_iter().for_each(|question| question.refuse(failure.clone()));
+            match self.tickets.take(ticket) {
+                Some(Waiting::Write(reply, _)) => answers.add(reply, Outcome::failed(failure)),
+                Some(Waiting::Reads(questions)) => Question::refuse_all(questions, &failure),
+                Some(Waiting::Advance(questions)) => {
+                    self.upkeep.pacemaker.settled();
+                    Question::refuse_all(questions, &failure);
                 }
                 None => {}
             }
         }
-        self.awaited.answer(&mut answers);
+        self.tickets.answer_own_refusals(&mut answers);
         answers.send();
+    }
+
+    fn answer_checkpoints(&mut self) {
+        self.checkpoint_asked.drain(..).for_each(|reply| reply.succeed(Index(0)));
     }
 }
 

@@ -100,6 +100,7 @@ impl Witness {
 
     /// Records a note of the core, together with what this node knew at the time.
     pub(super) fn note(&mut self, note: &Note) {
+        log_note(note);
         let now = self.view.clock.now();
         let mut event = Event::of(note);
         match note {
@@ -128,5 +129,27 @@ impl Witness {
         let why = if other == NodeId(0) { String::new() } else { format!("n{other}") };
         let event = Event { since: since.map(|since| since.0), why, ..Event::about(what, other) };
         self.view.events.add(self.view.clock.now(), event);
+    }
+}
+
+/// Logs a note from the core at the appropriate level.
+fn log_note(note: &Note) {
+    match note {
+        Note::Dropped { .. } | Note::NeedsSnapshot { .. } => log::warn!("raft: {note}"),
+        Note::Voted { .. }
+        | Note::AsksPreVotes { .. }
+        | Note::WouldVote { .. }
+        | Note::NoVote { .. }
+        | Note::Serves { .. } => log::debug!("raft: {note}"),
+        Note::Follows { .. }
+        | Note::Campaigns { .. }
+        | Note::Leads { .. }
+        | Note::SteppedDown { .. }
+        | Note::SnapshotSent { .. }
+        | Note::Members { .. }
+        | Note::Transfers { .. }
+        | Note::TransferFailed { .. }
+        | Note::Installed { .. }
+        | Note::Truncated { .. } => log::info!("raft: {note}"),
     }
 }
