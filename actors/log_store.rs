@@ -25,7 +25,7 @@ use crate::runtime::logging::trace;
 use crate::view::View;
 
 /// The actor that owns the log on disk.
-pub struct LogStoreActor {
+pub(crate) struct LogStoreActor {
     store: Box<dyn LogStore>,
     raft: Recipient<Persisted>,
     fetched: Recipient<Fetched>,
@@ -56,7 +56,7 @@ const VOUCH_AFTER: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The recipients of a LogStoreActor's events.
-pub struct Above {
+pub(crate) struct Above {
     /// Notified when writes are durable.
     pub raft: Recipient<Persisted>,
     /// Receives the entries that were read from disk.
@@ -67,7 +67,7 @@ pub struct Above {
 
 impl LogStoreActor {
     /// Creates the actor for an open log.
-    pub fn new(
+    pub(crate) fn new(
         store: Box<dyn LogStore>,
         above: Above,
         view: Arc<View>,

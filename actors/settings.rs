@@ -1,4 +1,4 @@
-//! A node's settings, which `src/cli/node/settings.rs` builds from config.toml.
+//! A node's settings, which `src/node/settings.rs` builds from config.toml.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -69,10 +69,15 @@ fn the_core_has_no_clock_disk_socket_thread_or_unordered_map() {
     }
 }
 
+/// Whether a file belongs to the actors or the server, and is not a test.
+fn is_of_a_node(name: &str) -> bool {
+    (name.starts_with("actors/") || name.starts_with("src/server/")) && !name.contains("tests")
+}
+
 #[test]
 fn files_are_short_and_actor_files_shorter() {
     for (name, text) in all() {
-        let most = if name.starts_with("actors/") && !name.contains("tests") { 260 } else { 500 };
+        let most = if is_of_a_node(&name) { 260 } else { 500 };
         let lines = code(&text).count();
         assert!(lines <= most, "{name} has {lines} lines of code; the limit is {most}");
     }
@@ -142,12 +147,27 @@ fn every_message_is_in_the_table_of_messages() {
 
 #[test]
 fn actors_below_raft_do_not_know_raft() {
-    for below in ["actors/log_store.rs", "actors/state_machine/", "actors/peer/", "actors/shared/"]
+    for below in ["log_store.rs", "state_machine/", "peer/", "view/", "metrics/", "runtime/"]
+        .map(|it| format!("actors/{it}"))
     {
-        let files: Vec<_> = all().into_iter().filter(|(name, _)| name.starts_with(below)).collect();
+        let files: Vec<_> =
+            all().into_iter().filter(|(name, _)| name.starts_with(&below)).collect();
         assert!(!files.is_empty(), "{below} is not there");
         for (name, text) in files {
             assert!(!text.contains("crate::raft"), "{name} imports raft");
+        }
+    }
+}
+
+/// The server passes on the messages of peers and sockets. All else must pass the gateway.
+#[test]
+fn no_protocol_sends_to_an_actor() {
+    for (name, text) in all() {
+        if ["etcd", "http", "ui"].iter().any(|it| name.starts_with(&format!("src/server/{it}/"))) {
+            assert!(
+                !text.contains("do_send") && !text.contains("Addr<"),
+                "{name}: use the gateway"
+            );
         }
     }
 }
@@ -169,13 +189,13 @@ fn actors_start_tasks_and_threads_only_under_the_guard() {
         "::create(",
     ];
     for (name, text) in all() {
-        let guards = ["actors/shared/tasks.rs", "actors/shared/threads.rs", "actors/build.rs"];
-        if !name.starts_with("actors/") || name.contains("tests") || guards.contains(&&*name) {
+        let guards = ["actors/runtime/tasks.rs", "src/server/build.rs"];
+        if !is_of_a_node(&name) || guards.contains(&&*name) {
             continue;
         }
         for line in code(&text).take_while(|line| !line.starts_with("mod tests {")) {
             let found = unguarded.iter().find(|word| line.contains(**word));
-            assert_eq!(found, None, "{name}: use actors/shared/tasks.rs");
+            assert_eq!(found, None, "{name}: use actors/runtime/tasks.rs");
         }
     }
 }
@@ -184,8 +204,15 @@ fn actors_start_tasks_and_threads_only_under_the_guard() {
 fn the_libraries_take_nothing_that_belongs_to_the_process() {
     let taken =
         ["process::exit", "process::abort", "set_hook", "setrlimit", "set_logger", "set_var"];
-    let libraries =
-        ["actors/", "src/client/", "src/config/", "src/net/", "src/node/", "src/store/"];
+    let libraries = [
+        "actors/",
+        "src/client/",
+        "src/config/",
+        "src/net/",
+        "src/node/",
+        "src/server/",
+        "src/store/",
+    ];
     for (name, text) in all() {
         if libraries.iter().any(|folder| name.starts_with(folder)) && !name.contains("tests") {
             let found = taken.iter().find(|word| code(&text).any(|line| line.contains(**word)));

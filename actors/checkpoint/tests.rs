@@ -4,11 +4,11 @@ use std::sync::Mutex;
 
 use quorate_core::kv::{Changes, StateMachine};
 use quorate_core::raft;
-use quorate_core::store::StoreError;
+use quorate_core::store::{FreeSpace, StoreError};
 use quorate_core::types::{Entry, Index, Moment, Payload, Position, Term};
 
 use super::*;
-use crate::view::space::{FreeSpace, Space};
+use crate::view::space::Space;
 
 type SavedPositions = Arc<Mutex<Vec<Position>>>;
 

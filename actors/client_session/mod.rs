@@ -17,9 +17,7 @@ use actix::prelude::*;
 use quorate_core::gateway::Way;
 use quorate_core::tunnel::SignsOfLife;
 use quorate_core::types::Moment;
-use quorate_core::wire::client::{
-    Decoded, ErrorCode, Failure, Malformed, Op, OpResult, Relay, Request, Requests,
-};
+use quorate_core::wire::client::{Decoded, Failure, Malformed, OpResult, Relay, Requests};
 use tokio::sync::mpsc;
 
 use crate::access::caller::Caller;
@@ -173,27 +171,6 @@ impl ClientSessionActor {
         }
         self.gate.set(self.frames.is_empty() && !self.full());
         self.close_when_answered(ctx);
-    }
-
-    fn route(&mut self, request: Request, batch: &mut Batch<'_>, ctx: &mut Context<Self>) {
-        let Request { id, ref op, .. } = request;
-        let name = op.name();
-        self.timers.start(id, name, batch.now());
-        match (self.phase, op) {
-            (Phase::New, Op::Hello(hello)) => self.greet(hello, ctx),
-            (Phase::Open(session), op) if !matches!(op, Op::Hello(_)) => {
-                log::trace!(
-                    "request {session}:{id} {name} came in on connection {}",
-                    self.connection
-                );
-                self.take(session, request, batch, ctx);
-            }
-            _ => {
-                let text = "`hello` is the first request on a connection, and comes once";
-                let failure = Failure::new(ErrorCode::BadRequest, text);
-                self.answer(id, Err(self.hello_failure.clone().unwrap_or(failure)), ctx);
-            }
-        }
     }
 
     /// Starts the timer for signs of life if the client waits. An idle connection has no timer.

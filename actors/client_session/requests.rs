@@ -18,8 +18,34 @@ use crate::view::levels::draw;
 use crate::view::refusals::not_leader;
 
 impl ClientSessionActor {
+    pub(super) fn route(
+        &mut self,
+        request: Request,
+        batch: &mut Batch<'_>,
+        ctx: &mut Context<Self>,
+    ) {
+        let Request { id, ref op, .. } = request;
+        let name = op.name();
+        self.timers.start(id, name, batch.now());
+        match (self.phase, op) {
+            (Phase::New, Op::Hello(hello)) => self.greet(hello, ctx),
+            (Phase::Open(session), op) if !matches!(op, Op::Hello(_)) => {
+                log::trace!(
+                    "request {session}:{id} {name} came in on connection {}",
+                    self.connection
+                );
+                self.take(session, request, batch, ctx);
+            }
+            _ => {
+                let text = "`hello` is the first request on a connection, and comes once";
+                let failure = Failure::new(ErrorCode::BadRequest, text);
+                self.answer(id, Err(self.hello_failure.clone().unwrap_or(failure)), ctx);
+            }
+        }
+    }
+
     /// Takes a request of an open session.
-    pub(super) fn take(
+    fn take(
         &mut self,
         session: u64,
         Request { id, op, acked }: Request,

@@ -33,7 +33,7 @@ impl Local {
                     proposals.push(Proposal { command, reply, place });
                 }
                 Request::Propose(command) => {
-                    proposals.push(Proposal { command, reply, place: None })
+                    proposals.push(Proposal { command, reply, place: None });
                 }
                 Request::Forget(_) => reply.succeed(Index(0)),
                 Request::Renew(lease) => {

@@ -44,7 +44,7 @@ pub(crate) fn return_address(answers: Recipient<Answered>) -> Arc<Connection> {
 }
 
 /// The actor that executes calls through the current leader.
-pub struct ForwardActor {
+pub(crate) struct ForwardActor {
     forwarder: Forwarder<Reply>,
     local: Local,
     links: Links,

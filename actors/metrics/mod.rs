@@ -1,8 +1,8 @@
 //! The metrics of `GET /metrics`. Names follow the Prometheus conventions: base units, and `_total`
 //! for counters.
 //!
-//! A metric added here does not appear in the web UI. A figure for the page goes through
-//! `ui/report.rs`, `node` in `ui/live.rs`, `Member` in `ui/page/main.js`, and `ui/page/tables.js`.
+//! A metric added here does not appear in the web UI. A figure for the page starts in
+//! `src/server/ui/report.rs`.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -133,6 +133,9 @@ impl Default for Metrics {
 
 impl Metrics {
     /// Counts and times the request that `work` serves.
+    ///
+    /// # Errors
+    /// Those of `work`.
     pub async fn measure<T>(
         &self,
         operation: &str,

@@ -107,6 +107,9 @@ pub(crate) async fn keep_connected(
 }
 
 /// Connects and completes the handshake within `patience`.
+///
+/// # Errors
+/// If the peer cannot be reached in time, or refuses this node.
 pub async fn connect(dial: &mut Dial, patience: Duration) -> Result<Socket, NoConnection> {
     dial.begin();
     match timeout(patience, connect_now(dial)).await {

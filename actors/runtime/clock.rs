@@ -40,6 +40,12 @@ impl Clock {
     }
 }
 
+/// A duration in whole milliseconds.
+#[must_use]
+pub fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Reads the kernel's clock.
 fn since_boot() -> Duration {
     let now = clock_gettime(EVEN);
@@ -81,10 +87,4 @@ mod tests {
         let told: u64 = told.parse().unwrap();
         assert!(told >= since_boot().as_secs() + NAP - 60, "{told} s since boot");
     }
-}
-
-/// A duration in whole milliseconds.
-#[must_use]
-pub fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

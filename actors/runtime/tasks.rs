@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use super::fatal::{Fate, exit, fatal, guard, park_if_halted};
 use super::threads::Thread;
 
-/// actix's default (`mailbox.rs`). `do_send` ignores it.
+/// actix's default (`actix:src/mailbox.rs`). `do_send` ignores it.
 const MAILBOX: usize = 16;
 
 /// Polls `future` under [`guard`].

@@ -9,6 +9,9 @@ pub mod keepalive;
 pub mod tls;
 
 /// Returns the next binary message, or the reason why the connection ended.
+///
+/// # Errors
+/// The reason why the connection has ended.
 pub async fn next_frame(
     session: &mut Session,
     stream: &mut AggregatedMessageStream,

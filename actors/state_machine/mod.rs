@@ -28,7 +28,7 @@ mod reads;
 mod selections;
 mod watchers;
 
-pub use floor::Gate;
+pub(crate) use floor::Gate;
 use selections::Selections;
 use watchers::Watchers;
 

@@ -105,8 +105,8 @@ fn overloaded() -> Failure {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
     use quorate_core::wire::client::{KeyRange, Range};
-    use tokio::sync::oneshot;
 
     use super::*;
 
@@ -115,14 +115,14 @@ mod tests {
         let mut selections = Selections::default();
         let start = Moment::default();
         let queue = |_| {
-            let (sender, answer) = oneshot::channel();
+            let (reply, answer) = Reply::once();
             let selection = Box::new(Selection::of(Range::of(KeyRange::all())));
-            selections.queue(selection, start, Reply::once(sender));
-            answer
+            selections.queue(selection, start, reply);
+            Box::pin(answer.fuse())
         };
         let mut answers: Vec<_> = (0..=MOST_WAITING).map(queue).collect();
         let mut newly_refused = || {
-            let outcomes = answers.iter_mut().filter_map(|answer| answer.try_recv().ok());
+            let outcomes = answers.iter_mut().filter_map(|answer| answer.now_or_never());
             outcomes.filter(|outcome| outcome.result == Err(overloaded())).count()
         };
         assert_eq!(newly_refused(), 1);

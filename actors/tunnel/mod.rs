@@ -32,7 +32,7 @@ const REST: Duration = Duration::from_secs(1);
 const UNTAGGED: u64 = 0;
 
 /// The actor that carries relayed connections to the leader.
-pub struct TunnelActor {
+pub(crate) struct TunnelActor {
     tunnels: Tunnels<(Reply, Share)>,
     local: Local,
     links: Links,

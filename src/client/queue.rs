@@ -10,7 +10,7 @@ use crate::pages::Pages;
 use crate::runtime::sleep;
 use crate::waiting::{Limit, PAUSE, is_temporary};
 use crate::watching::watched;
-use crate::{Client, Committed, Error, Event, EventKind, Lease, Txn};
+use crate::{Client, Committed, Error, ErrorCode, Event, EventKind, Lease, Txn};
 
 /// The number of digits of an item's number in its key, enough for any `i64`.
 const NUMBER: usize = 19;
@@ -86,7 +86,9 @@ impl Queue {
             .await
             .map_err(Error::before_main_write)?
             .number;
-        let number = u64::try_from(number).unwrap_or(0);
+        let negative =
+            |_| Error::refused(ErrorCode::BadRequest, &format!("{} is negative", self.name));
+        let number = u64::try_from(number).map_err(negative)?;
         self.client.put(format!("{}/{number:0NUMBER$}", self.name), value).await?;
         Ok(number)
     }

@@ -21,9 +21,9 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
+mod connection;
 pub mod frame;
 mod pump;
-mod relay;
 mod rules;
 
 pub use rules::{Counts, Delay, Rules};
@@ -66,7 +66,7 @@ impl Way {
     }
 }
 
-/// One relayed connection.
+/// One connection through the proxy.
 #[derive(Debug)]
 struct Connection {
     /// The direction in which the connection was opened.
@@ -160,7 +160,7 @@ impl Net {
             while let Ok((socket, _)) = listener.accept().await {
                 let number = shared.next.fetch_add(1, Ordering::Relaxed);
                 let target = target.clone();
-                tokio::spawn(relay::relay(Arc::clone(&shared), number, way, socket, target));
+                tokio::spawn(connection::carry(Arc::clone(&shared), number, way, socket, target));
             }
         });
         address

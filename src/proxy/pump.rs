@@ -1,4 +1,4 @@
-//! Relays one direction of one connection: reads frames, applies the rules to each, and writes them
+//! Carries one direction of one connection: reads frames, applies the rules to each, and writes them
 //! when they are due.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -53,7 +53,7 @@ enum Treatment {
     Reply,
 }
 
-/// The relay for one direction of a connection.
+/// Carries one direction of a connection.
 pub(super) struct Pump {
     shared: Arc<Shared>,
     way: Way,

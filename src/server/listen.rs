@@ -1,5 +1,6 @@
-//! Builds each listener's service like `actix_web::HttpServer::listen` (4.18, `server.rs`), with a
-//! `Door` in front. `HttpServer` itself accepts either only plain TCP, or only TLS with HTTP/2.
+//! Builds each listener's service like `actix_web::HttpServer::listen` (`actix-web:src/server.rs`,
+//! 4.18), with a `Door` in front. `HttpServer` accepts either only plain TCP, or only TLS with HTTP/2.
+//! Here a connection's first bytes choose between HTTP/1.1 and gRPC, with or without TLS.
 
 use std::future::ready;
 use std::io;

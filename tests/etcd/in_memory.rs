@@ -4,10 +4,12 @@ use std::cell::{Cell, RefCell};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use quorate_core::gateway::{Admission, Way};
 use quorate_core::kv::{Command, ReadOp, StateMachine, WriteOp};
 use quorate_core::levels;
 use quorate_core::types::{Entry, Index, Payload, Term};
-use quorate_core::wire::client::{Limits, OpResult};
+use quorate_core::wire::client::rights::Rights;
+use quorate_core::wire::client::{Grant, Limits, OpResult, Role};
 use quorate_etcd::messages::LeaseKeepAliveRequest;
 use quorate_etcd::{Error, Store, json, kv, lease};
 use serde::Serialize;
@@ -111,6 +113,11 @@ impl Store for InMemory {
     }
 
     async fn write(&self, op: WriteOp) -> Result<OpResult, Error> {
+        let rights = &Rights::Grant(Grant::of(Role::Admin));
+        let way = Way::EtcdGrpc;
+        let limits = &self.limits();
+        Admission { way, name: "root", rights, limits, upgrade: None, has_space_alarm: false }
+            .write(&op)?;
         assert_eq!(self.level.replace(Some(levels::of_write(&op))), None, "a second write");
         Ok(self.execute(op))
     }

@@ -73,6 +73,9 @@ fn rights() -> Stage {
     user_rights(&mut stage);
     let revoke = |stage: &Stage| drop(token_command(stage, &["revoke", "app"]));
     revoked(&mut stage, "a token was just revoked", &token, |_| None, revoke);
+    // At the leader, four revocations ended a watch by each of etcd's ways, and two a native one.
+    let log = || std::fs::read_to_string(stage.cluster.log_of(stage.leader)).unwrap();
+    wait_until("ten ended watches", || log().matches("ended: rights").count() == 10);
     stage
 }
 

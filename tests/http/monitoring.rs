@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
-use quorate_harness::bare::http;
+use quorate_core::wire::client::{Op, Watch, WatchOp, Watched};
+use quorate_harness::bare::{Socket, http};
 use quorate_harness::disk::Shim;
 use quorate_harness::{Cluster, Setup, run, run_with_input, split, wait_for, wait_until};
 use serde_json::Value;
@@ -94,6 +95,39 @@ async fn a_leader_exports_every_metric_of_the_alerts_and_the_dashboard() {
     for file in [ALERTS, DASHBOARD] {
         assert_eq!(&metric_names(file) - &exported, BTreeSet::new());
     }
+}
+
+#[tokio::test]
+async fn every_end_of_a_watch_is_counted_and_logged_with_its_reason() {
+    let mut cluster = Cluster::start(quorate(), 1, "");
+    let client = cluster.client().await;
+    let begin = |prefix: &'static str| {
+        let watch = Watch { return_previous: true, ..Watch::of(Watched::Prefix(prefix.into())) };
+        Op::Watch(WatchOp::Begin(watch.into()))
+    };
+    let (mut socket, _) = Socket::in_session(cluster.endpoint(1), Some(0)).await;
+    for (id, op) in (1..).zip([begin("a"), begin("b"), begin("c"), Op::Watch(WatchOp::End(1))]) {
+        socket.send(&[(id, op)]).await;
+        socket.reply(id).await.unwrap();
+    }
+    drop(socket);
+    for number in 0..17 {
+        client.put(format!("long/{number}"), vec![0; 1 << 20]).await.unwrap();
+    }
+    let (mut socket, _) = Socket::in_session(cluster.endpoint(1), Some(0)).await;
+    for (id, op) in [(1, begin("long/")), (2, begin("other/"))] {
+        socket.send(&[(id, op)]).await;
+        socket.reply(id).await.unwrap();
+    }
+    client.delete_range("long/".into()).await.unwrap();
+    for (reason, count) in [("cancelled", 1.0), ("closed", 2.0), ("compacted", 1.0)] {
+        let series = format!("watch_ends_total{{reason=\"{reason}\"}}");
+        wait_until(&series, || value(&cluster, 1, &series) == Some(count));
+    }
+    assert_eq!(value(&cluster, 1, "client_watches"), Some(1.0));
+    cluster.stop(1);
+    let log = std::fs::read_to_string(cluster.log_of(1)).unwrap();
+    assert!(log.contains("ended: compacted") && log.contains("ended: stopping"), "{log}");
 }
 
 #[tokio::test]

@@ -80,6 +80,15 @@ async fn stored_places_without_a_lease_last_only_as_long_as_their_owner() {
 }
 
 #[tokio::test]
+async fn a_queue_with_a_negative_counter_takes_no_item() {
+    let cluster = cluster(1);
+    let client = cluster.client().await;
+    client.put("queue/mail", "-5").await.unwrap();
+    let error = client.queue("mail").put("x").await.unwrap_err();
+    assert!(error.to_string().contains("queue/mail is negative"), "{error}");
+}
+
+#[tokio::test]
 async fn a_future_that_is_dropped_at_any_step_leaves_nothing() {
     let cluster = cluster(1);
     let client = cluster.client().await;

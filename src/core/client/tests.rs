@@ -246,7 +246,7 @@ fn the_window_spans_from_the_oldest_unanswered_write() {
     rig.run();
     assert_eq!(rig.ids(), [1, 2, 3]);
     rig.reply(2, &Ok(put_ok()));
-    assert_eq!(rig.ids(), [], "1 is not answered, so 4 could push its reply out");
+    assert_eq!(rig.ids(), [0_u64; 0], "1 is not answered, so 4 could push its reply out");
     rig.reply(1, &Ok(put_ok()));
     assert_eq!(rig.ids(), [4, 5]);
 }

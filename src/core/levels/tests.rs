@@ -1,6 +1,7 @@
 use super::*;
+use crate::kv::WriteOp;
 use crate::types::{Member, StoreId};
-use crate::wire::client::{Put, Transaction};
+use crate::wire::client::{Op, Put, Transaction};
 
 fn members() -> Membership {
     let member = |id| Member::voter(NodeId(id), String::new(), String::new());

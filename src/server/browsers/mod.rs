@@ -3,6 +3,9 @@
 //!
 //! Browsers mark these with `Sec-Fetch-Site`, but only for HTTPS and loopback addresses. Marked
 //! requests are refused. For the others, response headers make the browser withhold the answer.
+//!
+//! It also adds the CORS headers (Fetch standard, "HTTP CORS protocol") for the web UI of other members
+//! and for `http.allowed_origins`. [`origin`] has already refused all other origins.
 
 use actix_web::body::BoxBody;
 use actix_web::dev::{ServiceRequest, ServiceResponse};

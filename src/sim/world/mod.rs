@@ -14,7 +14,7 @@
 //! | `network.rs`, `handshake.rs`, `snapshots.rs` | links and transfers between nodes |
 //! | `connections.rs`, `requests.rs`, `answers.rs`, `watches.rs` | the node's side of clients |
 //! | `admission.rs`, `order.rs`, `tokens.rs` | what a node checks before it takes a request |
-//! | `relays.rs`, `lanes.rs` | followers that serve clients through the leader |
+//! | `tunnels.rs`, `lanes.rs` | followers that serve clients through the leader |
 //! | `ends.rs`, `races.rs` | the client's side of connections |
 //! | `clients.rs`, `workload.rs`, `puzzles.rs`, `deadlines.rs` | clients that make and resolve calls |
 //! | `watchers.rs` | clients that watch |

@@ -139,7 +139,7 @@ impl World {
     ) {
         match checked.as_ref().map_err(|failure| failure.code) {
             Err(ErrorCode::Unsupported) if is_etcd => {
-                self.observer.sometimes(Sometimes::EtcdWriteHeldBack)
+                self.observer.sometimes(Sometimes::EtcdWriteHeldBack);
             }
             Err(ErrorCode::Unsupported) => {
                 assert!(

@@ -197,7 +197,7 @@ fn no_more_is_sent_again_than_a_node_has_room_for() {
     assert_eq!(rig.ids().len(), 12);
     (5..=12).for_each(|id| rig.refuse(id, ErrorCode::Overloaded));
     rig.after(50);
-    assert_eq!(rig.ids(), [], "four are under way");
+    assert_eq!(rig.ids(), [0_u64; 0], "four are under way");
     (1..=2).for_each(|id| rig.reply(id, &Ok(put_ok())));
     assert_eq!(rig.ids(), [5, 6]);
     (3..=12).for_each(|id| rig.reply(id, &Ok(put_ok())));

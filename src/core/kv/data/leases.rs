@@ -11,7 +11,7 @@
 //! # How a lease expires
 //!
 //! 1. The leader proposes a `Clock` command (`pacemaker.rs`).
-//! 2. Every replica applies the command in `StateMachine::advance` (`state.rs`).
+//! 2. Every replica applies the command in `StateMachine::advance` (`state/mod.rs`).
 //! 3. [`Leases::advance`] returns the expired leases.
 //! 4. `Data::end_lease` (`data.rs`) removes each of them and deletes its keys.
 

@@ -142,7 +142,7 @@ fn start(
         let listeners = Listeners::bind(client_address, peer_address).unwrap();
         let stopped = async { drop(stopped.await) };
         actix_rt::System::new()
-            .block_on(run::run(start, None, listeners, &node::Probe::default(), stopped))
+            .block_on(run::run(start, None, listeners, &run::Probe::default(), stopped))
             .unwrap();
         fate.join_threads();
     });

@@ -1,4 +1,4 @@
-//! Relays one connection: connects to the target, and pumps both directions until either ends.
+//! Carries one connection: connects to the target, and pumps both directions until either ends.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use tokio::sync::watch;
 use super::pump::Pump;
 use super::{Connection, Shared, Way};
 
-/// Relays an accepted connection until it ends.
-pub(super) async fn relay(
+/// Carries an accepted connection until it ends.
+pub(super) async fn carry(
     shared: Arc<Shared>,
     number: u64,
     way: Way,
