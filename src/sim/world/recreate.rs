@@ -59,6 +59,8 @@ impl World {
         }
         self.is_restored = true;
         self.replace_store(Some(restored));
+        // A newcomer asks for watches "from now" while the revision is still the backup's.
+        self.add_watcher();
         self.until(self.now + self.patience(), |world| world.leader().is_some());
         self.until(self.now + chance.below(10_000), |_| false);
         if let Some(leader) = self.leader().filter(|_| chance.percent(60)) {

@@ -45,23 +45,26 @@ struct Followed {
 
 impl World {
     pub(super) fn add_watchers(&mut self) {
-        for number in 0..self.plan.workload.watchers {
-            let id = WATCHERS + number;
-            let seed = self.plan.seed;
-            let mut chance = Chance::stream(seed, STREAM, number, 0);
-            let config = Config {
-                endpoints: (1..=self.plan.machines()).map(|id| format!("n{id}")).collect(),
-                silence: Duration::from_millis(self.plan.workload.silence_ms),
-                seed: chance.draw(),
-                ..Config::default()
-            };
-            let watcher = Watcher::new(config, Moment(self.now));
-            let watching = Watching { watcher, chance, watches: BTreeMap::new(), next_token: 1 };
-            self.watchers.insert(id, watching);
-            self.add_end(id, Chance::stream(seed, STREAM, number, 1));
-            for _ in 0..=number {
-                self.follow(id, 0);
-            }
+        (0..self.plan.workload.watchers).for_each(|_| self.add_watcher());
+    }
+
+    pub(super) fn add_watcher(&mut self) {
+        let number = self.watchers.len() as u64;
+        let id = WATCHERS + number;
+        let seed = self.plan.seed;
+        let mut chance = Chance::stream(seed, STREAM, number, 0);
+        let config = Config {
+            endpoints: (1..=self.plan.machines()).map(|id| format!("n{id}")).collect(),
+            silence: Duration::from_millis(self.plan.workload.silence_ms),
+            seed: chance.draw(),
+            ..Config::default()
+        };
+        let watcher = Watcher::new(config, Moment(self.now));
+        let watching = Watching { watcher, chance, watches: BTreeMap::new(), next_token: 1 };
+        self.watchers.insert(id, watching);
+        self.add_end(id, Chance::stream(seed, STREAM, number, 1));
+        for _ in 0..=number {
+            self.follow(id, 0);
         }
     }
 
