@@ -77,9 +77,12 @@ fn is_of_a_node(name: &str) -> bool {
 #[test]
 fn files_are_short_and_actor_files_shorter() {
     for (name, text) in all() {
-        let most = if is_of_a_node(&name) { 260 } else { 500 };
-        let lines = code(&text).count();
-        assert!(lines <= most, "{name} has {lines} lines of code; the limit is {most}");
+        let lines = text.lines().count();
+        assert!(lines <= 500, "{name} has {lines} lines; the limit is 500");
+        if is_of_a_node(&name) {
+            let lines = code(&text).count();
+            assert!(lines <= 260, "{name} has {lines} lines of code; the limit is 260");
+        }
     }
 }
 
