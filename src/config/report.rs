@@ -103,7 +103,7 @@ impl Source<'_> {
         }
     }
 
-    /// The only problem to report if the file may hold a secret, so that its lines must not be quoted.
+    /// The only problem to report if the file may hold a secret, so that no line may be quoted.
     pub(super) fn unquotable(&self) -> Option<Problem> {
         let text = self.text;
         let is_comment =

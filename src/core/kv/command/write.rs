@@ -1,5 +1,5 @@
-//! Writes and transactions, as they are stored in the log within a [`Command`](super::Command). Each
-//! can contain the other. `kv/data/` executes them.
+//! Writes and transactions, as they are stored in the log within a [`Command`](super::Command).
+//! Each can contain the other. `kv/data/` executes them.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

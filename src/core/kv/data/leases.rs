@@ -13,7 +13,7 @@
 //! 1. The leader proposes a `Clock` command (`pacemaker.rs`).
 //! 2. Every replica applies the command in `StateMachine::advance` (`state/mod.rs`).
 //! 3. [`Leases::advance`] returns the expired leases.
-//! 4. `Data::end_lease` (`data.rs`) removes each of them and deletes its keys.
+//! 4. `Data::end_lease` (`data/mod.rs`) removes each of them and deletes its keys.
 
 use std::ops::Bound;
 

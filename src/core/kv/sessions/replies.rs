@@ -21,8 +21,8 @@ pub(in crate::kv) struct Reply {
     pub(in crate::kv) request: RequestHash,
     pub(in crate::kv) result: OpResult,
     pub(in crate::kv) tally: Tally,
-    /// The period in which the reply was cached (see [`Changes`](crate::kv::Changes)), or 0 if it was
-    /// loaded from a checkpoint.
+    /// The period in which the reply was cached (see [`Changes`](crate::kv::Changes)), or 0 if it
+    /// was loaded from a checkpoint.
     pub(in crate::kv) period: u64,
 }
 

@@ -100,7 +100,7 @@ impl Node {
         }
     }
 
-    /// Sends the commit index to the followers that have the whole log, once all of it is committed.
+    /// Sends the commit index to the followers that have the whole log, once that is committed.
     ///
     /// After the last of a series of writes, their watches would otherwise wait for the next
     /// heartbeat. This repeats the latest one with the new commit index. It starts no round, and so
