@@ -1,4 +1,4 @@
-//! ForwardActor wraps a [`Forwarder`], by which any node executes calls that need the leader.
+//! ForwardActor wraps a [`Forwarder`], which sends calls to the leader and retries them.
 //!
 //! `link` is the connection to another node that leads, and `lane` is its accepting side. `local`
 //! hands requests to this node's actors. The [tunnel](crate::tunnel) uses the same three.

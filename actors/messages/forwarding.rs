@@ -76,11 +76,6 @@ pub struct PassOn {
     pub requests: Vec<(Request, Reply, Share)>,
 }
 
-/// A part of a long message has arrived from the client.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub struct PartArrived;
-
 /// At this size, only connections without unanswered requests may add more.
 const MOST_BYTES: usize = 16 << 20;
 

@@ -22,7 +22,8 @@
 //! | [`Answered`] | raft, state machine → client session, forward |
 //! | [`Frame`], [`PartArrived`], [`SocketClosed`], [`Written`] | socket tasks → client session |
 //! | [`Close`] | node → client session |
-//! | [`Stop`], [`CountWaiting`], [`HandOver`] | node → raft, forward |
+//! | [`Stop`], [`HandOver`] | node → raft |
+//! | [`CountWaiting`] | node → raft, forward, tunnel |
 //! | [`Flush`] | node → log store |
 //! | [`SendProgress`] | node → state machine |
 //! | [`Command`] | gateway, forward → raft |
@@ -183,6 +184,11 @@ pub struct Answered(pub Vec<(u64, Outcome)>);
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Frame(pub Bytes);
+
+/// A part of a long message has arrived from the client.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct PartArrived;
 
 /// Nothing more is read from the client's socket.
 #[derive(Message)]

@@ -1,4 +1,5 @@
-//! The gauges that are computed anew for each scrape, so that former peers leave no series behind.
+//! The metrics that are computed at each scrape: the node's gauges, the process's use of resources,
+//! and the cluster's health. Former peers therefore leave no series behind.
 
 use std::fmt;
 use std::sync::atomic::AtomicU64;

@@ -1,8 +1,8 @@
 //! RaftActor wraps [`raft::Node`] in a mailbox, and leaves all decisions to the core.
 //!
-//! `requests` and `handlers` feed inputs to the core, and `upkeep` what is due at a tick. One drain
-//! then carries out all effects: messages to the `peers`, one `Persist` to the log store, one `Apply`
-//! to the state machine, and refusals to the clients that wait under `tickets`.
+//! The modules `requests` and `handlers` feed messages to the core; `upkeep` adds periodic work. One
+//! drain then carries out all effects: messages to the `peers`, one `Persist` to the log store, one
+//! `Apply` to the state machine, and refusals to the clients that wait in `tickets`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,5 @@
-//! The members' levels ([`quorate_core::levels`]), shared between the actors.
+//! The members' levels ([`quorate_core::levels`]), shared between the actors, and the random numbers
+//! of sessions, leases and stores, which depend on them.
 //!
 //! Each side of a connection between nodes sends its level in a header of the websocket's upgrade.
 //! Version 0.1.0 neither sends nor reads it, so a node without the header is at level 0.

@@ -1,4 +1,4 @@
-//! The connections to the peers: their round trips, and the way back on incoming ones.
+//! The round trip to each peer, and the means to send on the connections that peers have dialled.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

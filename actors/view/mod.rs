@@ -1,8 +1,8 @@
 //! What all parts of a node can read without asking an actor.
 //!
-//! Raft's status may be a few milliseconds old here, so it only decides what the core checks again.
-//! The tokens, the store and the read index are exact: each is published before anything is answered
-//! that depends on it.
+//! Raft's status may be a few milliseconds old here, so use it only for decisions that the core checks
+//! again. The tokens, the store and the read index are exact: each is published before anything is
+//! answered that depends on it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

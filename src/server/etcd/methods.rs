@@ -174,6 +174,8 @@ impl Method {
         Self { refuses_inside: true, ..self }
     }
 
+    /// A name that is neither in `Op::NAMES` nor in `MORE_NAMES` (`actors/metrics/requests.rs`) counts
+    /// as `other`.
     const fn counted(self, operation: &'static str) -> Self {
         Self { operation, ..self }
     }

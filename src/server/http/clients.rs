@@ -1,4 +1,5 @@
-//! Turns a request into a client of the gateway, by its token (RFC 6750 §2.1) and its way.
+//! Makes a client of the gateway for a request, from its token (RFC 6750 §2.1) and from whether it
+//! asks to be relayed.
 
 use actix_http::RequestHead;
 use actix_web::http::header::{AUTHORIZATION, HeaderName, ORIGIN};

@@ -1,4 +1,4 @@
-//! The HTTP interface for curl and scripts, served on the client address.
+//! The HTTP interface on the client address: its routes, and status, metrics and backups.
 //!
 //! Each handler gets a client of the gateway from `Web::client`, and makes its calls through that.
 

@@ -1,4 +1,5 @@
-//! Writes over HTTP: set, append, remove. Each may have a condition on its key.
+//! Writes over HTTP: put, append, delete. Each may have a condition, and a put with `ttl_ms` gets its
+//! own lease.
 
 use actix_http::{Payload, RequestHead};
 use actix_web::http::header::{

@@ -44,7 +44,7 @@ struct Inner {
 struct Cache {
     viewers: usize,
     is_polling: bool,
-    states: BTreeMap<NodeId, NodeState>,
+    states: Nodes,
     /// The latest result of the playground's checks.
     proof: Option<PlaygroundReply>,
 }
@@ -254,3 +254,6 @@ impl NodeState {
         at.saturating_add_signed(-self.ahead)
     }
 }
+
+/// What is known of each node.
+pub(super) type Nodes = BTreeMap<NodeId, NodeState>;

@@ -1,7 +1,5 @@
 //! The header of the page: the cluster's health as this node sees it.
 
-use std::collections::BTreeMap;
-
 use quorate_actors::runtime::clock::millis;
 use quorate_actors::view::View;
 use quorate_core::health::{Condition, Health, Verdict, assess, election_timeout, names, quorum};
@@ -9,11 +7,9 @@ use quorate_core::types::NodeId;
 use quorate_core::wire::client::{LOW_SPACE, Status};
 use serde_json::{Value, json};
 
-use super::collector::NodeState;
+use super::collector::{NodeState, Nodes};
 use super::pace::{has_alarm, has_contact};
 use super::signs;
-
-pub(super) type Nodes = BTreeMap<NodeId, NodeState>;
 
 /// A shorter gap between writes is not shown.
 const STALL_MS: u64 = 1_000;

@@ -6,8 +6,7 @@ use quorate_core::types::NodeId;
 use quorate_core::wire::client::{DISK_HANGS, LOW_SPACE, Status};
 use serde_json::{Value, json};
 
-use super::collector::{NodeState, PAUSE};
-use super::health::Nodes;
+use super::collector::{NodeState, Nodes, PAUSE};
 use super::pace::has_alarm;
 use super::report::Report;
 

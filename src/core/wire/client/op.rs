@@ -3,7 +3,8 @@
 //! # To add an operation
 //!
 //! Use `increment` as a model: `git grep -il increment` lists its files. Start with step 1, and the
-//! compiler will point out most of the Rust code to change. It cannot do so for steps 7 and 10.
+//! compiler will point out most of the Rust code to change. It cannot do so for decoding,
+//! `any_success`, `reply_bytes`, `QUICK`, the simulator's workload, or steps 7 and 10.
 //! Paths in steps 1 to 4 are relative to `src/core`.
 //!
 //! 1. **Protocol.** Add variants to `Op` and `Success` in `wire/client.rs`. In `wire/client/`,
@@ -11,14 +12,15 @@
 //!    write also needs a case in `any_success` (`replies/resolve.rs`), which `resolve` uses.
 //!    To allow the operation in transactions, extend `names.rs` and `decode/multi_key.rs`.
 //! 2. **State machine.** In `kv/`, define a write in `command/`, execute it in `data/`, store its
-//!    reply in `record.rs`, and hash its reply in `digest.rs`. If its reply contains keys or values, count them in `reply_bytes`
-//!    (`sessions/session.rs`). A read goes in `read/` instead.
+//!    reply in `record.rs`, and hash its reply in `digest.rs`. If its reply contains keys or
+//!    values, count them in `reply_bytes` (`sessions/session.rs`). A read goes in `read/` instead.
 //! 3. **Admission.** Extend `wire/client/rights.rs`, and `kv/state/authorize.rs` for leases. Say in
 //!    `gateway/admission.rs` what a write stores, and in `gateway/lines.rs` if it can create a key.
 //! 4. **Upgrades.** A new write raises `LEVEL` in `levels.rs`, and gets that level in
 //!    `levels/needs.rs`. Otherwise older nodes would stop at its log entry.
 //! 5. **Node.** Route the request in `actors/client_session/requests.rs`, and decide in
-//!    `actors/access/audit.rs` whether it belongs in the audit log.
+//!    `actors/access/audit.rs` whether it belongs in the audit log. Unless it waits by design, add
+//!    it to `QUICK` in `actors/metrics/requests.rs`.
 //! 6. **Rust client and command line.** Extend `src/client/answers.rs`, `src/client/handle.rs`,
 //!    `src/client/store.rs` and `src/client/txn.rs`; then `src/cli/args.rs`, `src/cli/keys.rs` and
 //!    `src/cli/txn/`.
