@@ -10,6 +10,8 @@ use quorate_client::{
     Client, Error, ErrorCode, Grant, KeyRange, LeaseOp, Mode, Op, Range, Role, Success, Txn, Watch,
     Watched,
 };
+use quorate_core::wire::client::Put;
+use quorate_harness::bare::Socket;
 use quorate_harness::{Cluster, Finished, run, wait_for, wait_until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -234,6 +236,33 @@ async fn a_cluster_is_moved_to_tokens_while_it_serves() {
     assert_eq!(code(new.revoke_token("root").await), ErrorCode::BadRequest);
     new.set_access(Mode::Off).await.unwrap();
     old.put("a", "5").await.expect("nobody is asked any more");
+}
+
+#[tokio::test]
+async fn a_list_that_begins_after_the_tokens_prefix_is_empty() {
+    let guarded = Guarded::start("").await;
+    let secret = guarded.create(&["app", "--role", "reader", "--prefix", "app/"]);
+    let leader = guarded.cluster.leader().await;
+    let (status, page) =
+        guarded.http(leader, "GET /v1/kv?prefix=app/&after=b", Some(&secret)).await;
+    assert!(status == 200 && page.contains(r#""entries":[]"#), "{page}");
+}
+
+#[tokio::test]
+async fn refused_writes_do_not_keep_pings_from_renewing_the_session() {
+    let cluster =
+        Cluster::start(Path::new(env!("CARGO_BIN_EXE_quorate")), 1, "[session]\nttl_ms = 5000\n");
+    cluster.leader().await;
+    let put = |key: &'static str| Op::Put(Put { key: key.into(), ..Put::default() });
+    let (mut busy, _) = Socket::in_session(cluster.endpoint(1), None).await;
+    let (_idle, _) = Socket::in_session(cluster.endpoint(1), None).await;
+    let mut ids = 1..;
+    while cluster.status(1).await.unwrap().sessions == 2 {
+        // A place in a lock's line needs a lease.
+        busy.ask(ids.next().unwrap(), put("lock/job/0123456789abcdef")).await.unwrap_err();
+        busy.ask(ids.next().unwrap(), Op::Ping).await.unwrap();
+    }
+    busy.ask(ids.next().unwrap(), put("a")).await.unwrap();
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorate_core::gateway::{self, RenewalCheck, Way};
+use quorate_core::gateway;
 use quorate_core::kv::users::ROOT;
 use quorate_core::kv::{Access, ReadOp, WriteOp};
 use quorate_core::types::StoreId;
@@ -186,11 +186,6 @@ impl Caller {
     /// See [`gateway::may_gain_rights`].
     pub(crate) fn may_gain_rights(&self) -> bool {
         self.rights.as_ref().is_some_and(gateway::may_gain_rights)
-    }
-
-    /// See [`Way::renewal_check`].
-    pub(crate) fn renewal_check(&self, way: Way) -> RenewalCheck {
-        way.renewal_check(self.token != 0, self.is_limited())
     }
 
     /// How often the caller's rights have shrunk from all keys to some, as when tokens begin to count.

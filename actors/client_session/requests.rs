@@ -5,6 +5,7 @@
 use std::rc::Rc;
 
 use actix::prelude::*;
+use quorate_core::gateway::RenewalCheck;
 use quorate_core::kv::{Command, ReadOp, WriteOp};
 use quorate_core::types::{Index, Moment};
 use quorate_core::wire::client::{ErrorCode, Failure, LeaseOp, Op, OpResult, Request, Success};
@@ -65,6 +66,11 @@ impl ClientSessionActor {
             Op::Tokens => ReadOp::Tokens,
             Op::Lease(LeaseOp::Info(lease)) => ReadOp::Lease(lease, true),
             Op::Lease(LeaseOp::List(after)) => ReadOp::Leases(after),
+            Op::Lease(LeaseOp::KeepAlive(lease))
+                if self.client.renewal_check() == Ok(RenewalCheck::Nothing) =>
+            {
+                return batch.renew(lease, self.reply(id, ctx));
+            }
             Op::Lease(LeaseOp::KeepAlive(lease)) => {
                 return self.spawn(id, async move |client| client.renew(lease).await, ctx);
             }
@@ -82,12 +88,10 @@ impl ClientSessionActor {
             | Op::DeleteRange(_)
             | Op::Transaction(_) => {
                 let Some(op) = WriteOp::from_op(&op) else { return };
-                self.kept_alive = batch.now();
-                return batch.write(
-                    numbered(op),
-                    WriteId { session, id, acked },
-                    self.reply(id, ctx),
-                );
+                if batch.write(numbered(op), WriteId { session, id, acked }, self.reply(id, ctx)) {
+                    self.kept_alive = batch.now();
+                }
+                return;
             }
             Op::Hello(_)
             | Op::Ping

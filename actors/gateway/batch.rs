@@ -5,7 +5,7 @@ use quorate_core::gateway::{ReadRoute, WriteRoute};
 use quorate_core::kv::{Command, ReadOp, WriteOp};
 use quorate_core::order::Place;
 use quorate_core::types::Moment;
-use quorate_core::wire::client::{Admin, Op};
+use quorate_core::wire::client::{Admin, LeaseOp, Op};
 use quorate_core::wire::forward::Request;
 
 use super::client::{Client, WriteId};
@@ -54,21 +54,25 @@ impl<'a> Batch<'a> {
         *self.at.get_or_insert_with(|| self.client.gateway.view.clock.now())
     }
 
-    /// Adds a write. Those of one websocket take effect in the order in which they are added.
-    pub(crate) fn write(&mut self, op: WriteOp, id: WriteId, reply: Reply) {
+    /// Adds a write, and returns whether it was admitted. Those of one websocket take effect in the
+    /// order in which they are added.
+    pub(crate) fn write(&mut self, op: WriteOp, id: WriteId, reply: Reply) -> bool {
         let client = self.client;
         let admitted = client.admit(|admission| admission.write(&op));
         let reply = reply.audited(audit::describe(&op).map(|what| client.act(&what)));
         if let Err(failure) = admitted {
-            return reply.fail(failure);
+            reply.fail(failure);
+            return false;
         }
         let WriteId { session, id, acked } = id;
         if session == 0 && client.way().write_route() == WriteRoute::Forwarder {
-            return self.calls.push((Call::Write { token: client.token(), op }, reply));
+            self.calls.push((Call::Write { token: client.token(), op }, reply));
+        } else {
+            let place = reply.connection().map(|_| Place { id, acked, in_session: session != 0 });
+            let value_bytes = client.gateway.limits.value_bytes;
+            self.add(Command::Write { session, id, acked, value_bytes, op }, place, reply);
         }
-        let place = reply.connection().map(|_| Place { id, acked, in_session: session != 0 });
-        let value_bytes = client.gateway.limits.value_bytes;
-        self.add(Command::Write { session, id, acked, value_bytes, op }, place, reply);
+        true
     }
 
     /// Adds a command about a session. The log checks that the session is the caller's.
@@ -110,8 +114,12 @@ impl<'a> Batch<'a> {
         questions.push(Question::Read { op, asked, reply });
     }
 
-    /// Adds the renewal of a lease that is the caller's.
-    pub(super) fn renew(&mut self, lease: u64, reply: Reply) {
+    /// Adds the renewal of a lease. [`Client::renewal_check`] must have nothing left to check.
+    pub(crate) fn renew(&mut self, lease: u64, reply: Reply) {
+        let op = Op::Lease(LeaseOp::KeepAlive(lease));
+        if let Err(failure) = self.client.admit(|admission| admission.other(&op)) {
+            return reply.fail(failure);
+        }
         match self.client.way().write_route() {
             WriteRoute::Direct | WriteRoute::Tunnel => {
                 self.requests.push((Request::Renew(lease), reply));

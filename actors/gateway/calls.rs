@@ -23,7 +23,7 @@ impl Client {
     /// Executes a write at most once.
     pub async fn write(&self, op: WriteOp, id: WriteId) -> OpResult {
         self.refresh(|caller| caller.may_write(&op)).await?;
-        self.send(|batch, reply| batch.write(op, id, reply)).await.result
+        self.send(|batch, reply| _ = batch.write(op, id, reply)).await.result
     }
 
     /// Refuses a write as [`Self::write`] would, without executing it.
@@ -50,15 +50,19 @@ impl Client {
         Ok(success)
     }
 
+    /// What must precede the renewal of a lease.
+    pub(crate) fn renewal_check(&self) -> Result<RenewalCheck, Failure> {
+        let caller = self.caller()?;
+        Ok(self.way().renewal_check(caller.token() != 0, caller.is_limited()))
+    }
+
     /// Renews a lease, unless it has keys outside the caller's rights.
     pub async fn renew(&self, lease: u64) -> OpResult {
-        let op = Op::Lease(LeaseOp::KeepAlive(lease));
-        let check = || self.caller().map(|caller| caller.renewal_check(self.way()));
-        self.may(&op).await?;
-        if check()? == RenewalCheck::Token {
+        self.may(&Op::Lease(LeaseOp::KeepAlive(lease))).await?;
+        if self.renewal_check()? == RenewalCheck::Token {
             self.catch_up().await?;
         }
-        if check()? == RenewalCheck::Keys {
+        if self.renewal_check()? == RenewalCheck::Keys {
             let found = self.confirm(ReadOp::Lease(lease, true)).await;
             let caller = self.caller()?;
             if let Success::Lease(mut found) = found?
@@ -68,7 +72,6 @@ impl Client {
                 return Err(Failure::new(ErrorCode::PermissionDenied, text));
             }
         }
-        self.admit(|admission| admission.other(&op))?;
         self.send(|batch, reply| batch.renew(lease, reply)).await.result
     }
 

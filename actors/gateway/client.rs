@@ -80,7 +80,7 @@ impl Client {
         Ok(())
     }
 
-    /// Gives the slot back. A call that waits without end needs a limit of its own.
+    /// Gives the slot back. A call that may wait indefinitely needs a limit of its own.
     pub fn release_slot(&self) {
         self.slot.set(None);
     }

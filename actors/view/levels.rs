@@ -150,8 +150,9 @@ pub(crate) fn with_upgrade<T>(view: &View, ask: impl FnOnce(Upgrade<'_>) -> T) -
 
 /// The number of a new session; 0 if it must be named by its log index.
 pub(crate) fn session_number(view: &View) -> u64 {
+    let leads = view.leads();
     let is_random = with_upgrade(view, |upgrade| {
-        upgrade.is_none_or(|(known, members)| known.numbers_sessions(members))
+        upgrade.is_none_or(|(known, members)| known.numbers_sessions(leads, members))
     });
     if is_random { draw() } else { 0 }
 }

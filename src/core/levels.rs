@@ -156,10 +156,11 @@ impl Levels {
         Some(Failure::new(ErrorCode::Unsupported, text))
     }
 
-    /// Whether a new session gets a random number. Otherwise it gets the index of its entry.
+    /// Whether a new session gets a random number. Otherwise it gets the index of its entry. A
+    /// follower must be sure: it would draw a number again for each attempt that the leader refuses.
     #[must_use]
-    pub fn numbers_sessions(&self, members: &Membership) -> bool {
-        self.first_below(V0_2, members).is_none()
+    pub fn numbers_sessions(&self, leads: bool, members: &Membership) -> bool {
+        if leads { self.first_below(V0_2, members).is_none() } else { self.reach(V0_2, members) }
     }
 
     /// Why an encoded command must not be proposed now. The client resends its request, which is
@@ -184,7 +185,12 @@ impl Levels {
         let text = "the leader does not know yet whether all members can read that: nothing was \
                     done, retry after a pause";
         let is_readable = level <= self.store || self.reach(level, members);
-        (!is_readable).then(|| Failure::new(ErrorCode::Overloaded, text))
+        // A current state shows that no entry of this level was ever executed, so the refusal can be
+        // final. The follower that forwarded the request may not know that.
+        let is_final = level == V0_2 && self.is_current;
+        let refusal = || is_final.then(|| self.too_new(level, members)).flatten();
+        (!is_readable)
+            .then(|| refusal().unwrap_or_else(|| Failure::new(ErrorCode::Overloaded, text)))
     }
 
     fn level_of(&self, node: NodeId) -> u64 {

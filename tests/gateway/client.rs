@@ -34,6 +34,8 @@ pub(crate) enum Request {
     Watch,
     /// Waits for the next event of a watch that the client has opened before.
     NextEvent,
+    /// Promotes node 1. It votes already, so the leader's refusal for that reason counts as done.
+    Operate,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -51,6 +51,9 @@ impl Etcd {
             Request::RenewLease => ("/lease/keepalive", json!({"ID": self.own.lease})),
             Request::RevokeLease => ("/lease/revoke", json!({"ID": self.own.lease})),
             Request::Watch => ("/watch", json!({"create_request": {"key": key}})),
+            Request::Operate => {
+                ("/cluster/member/promote", json!({"ID": (1_u64 << 60 | 1).to_string()}))
+            }
             Request::NextEvent => return Ok(None),
         }))
     }
@@ -88,6 +91,9 @@ fn start_grpc(to: &Target, path: &str, request: &Value) -> Responses {
         "/lease/revoke" => ("Lease/LeaseRevoke", grpc::<LeaseRevokeRequest, LeaseRevokeResponse>),
         "/lease/keepalive" => {
             ("Lease/LeaseKeepAlive", grpc::<LeaseKeepAliveRequest, LeaseKeepAliveResponse>)
+        }
+        "/cluster/member/promote" => {
+            ("Cluster/MemberPromote", grpc::<MemberPromoteRequest, MemberPromoteResponse>)
         }
         "/watch" => ("Watch/Watch", grpc::<WatchRequest, WatchResponse>),
         _ => panic!("unknown path {path}"),
@@ -130,6 +136,7 @@ fn refusal(text: &str) -> Answer {
         ("invalid auth token", Answer::Denied),
         ("request is too large", Answer::TooLarge),
         ("bytes in a key", Answer::TooLarge),
+        ("only promote a learner", Answer::Done),
         ("0.1.0", Answer::TooNew),
         ("database space exceeded", Answer::NoSpace),
         ("too many requests", Answer::Busy),

@@ -20,6 +20,7 @@ fn parts(request: Request) -> Result<(&'static str, String, usize), &'static str
         Request::PutLongerKey => ("PUT", "x".to_owned(), 1),
         Request::Delete => ("DELETE", String::new(), 0),
         Request::GrantLease => ("PUT", "?ttl_ms=600000".to_owned(), 1),
+        Request::Operate => ("POST", String::new(), 0),
         Request::ReadInTransaction
         | Request::PutInTransaction(_)
         | Request::DeleteInTransaction => {
@@ -46,7 +47,10 @@ impl Protocol for Http {
         }
         let (method, rest, bytes) = parts(request).unwrap();
         let path = format!("/v1/kv/{}{rest}", self.0.key);
-        let (status, body) = node.send(method, &path, &"v".repeat(bytes)).unwrap();
+        let (status, body) = match request {
+            Request::Operate => node.send(method, "/ui/operate", r#"{"promote": 1}"#).unwrap(),
+            _ => node.send(method, &path, &"v".repeat(bytes)).unwrap(),
+        };
         match (status, body["code"].as_str().and_then(ErrorCode::parse), &body) {
             (200, _, Value::String(value)) => Answer::of_value(value.as_bytes()),
             (200, ..) => Answer::Done,

@@ -3,9 +3,10 @@
 use std::collections::VecDeque;
 
 use futures_util::{SinkExt, StreamExt};
+use quorate_core::types::NodeId;
 use quorate_core::wire::client::{
-    Consistency, Delete, DeleteRange, ErrorCode, Failure, Get, Hello, KeyRange, LeaseOp, Op, Put,
-    RawReply, Relay, Replies, Success, Transaction, Watch, WatchOp, Watched, decode_success,
+    Admin, Consistency, Delete, DeleteRange, ErrorCode, Failure, Get, Hello, KeyRange, LeaseOp, Op,
+    Put, RawReply, Relay, Replies, Success, Transaction, Watch, WatchOp, Watched, decode_success,
 };
 use quorate_harness::bare::{Socket, encoded};
 use quorate_harness::wait_until;
@@ -63,6 +64,7 @@ impl Native {
             Request::RenewLease => Op::Lease(LeaseOp::KeepAlive(lease)),
             Request::RevokeLease => Op::Lease(LeaseOp::Revoke(lease)),
             Request::Watch => Op::Watch(WatchOp::Begin(Watch::of(Watched::Key(key.into())).into())),
+            Request::Operate => Op::Admin(Admin::PromoteMember { id: NodeId(1), force: false }),
             Request::NextEvent => return None,
         })
     }
@@ -158,6 +160,7 @@ pub(crate) fn refusal(failure: &Failure) -> Answer {
         ErrorCode::Unauthenticated | ErrorCode::PermissionDenied | ErrorCode::SessionExpired => {
             Answer::Denied
         }
+        ErrorCode::BadRequest if failure.message.contains("nothing was changed") => Answer::Done,
         ErrorCode::TooLarge => Answer::TooLarge,
         ErrorCode::Unsupported if failure.message.contains("0.1.0") => Answer::TooNew,
         ErrorCode::Overloaded if failure.message.contains("min_free_bytes") => Answer::NoSpace,

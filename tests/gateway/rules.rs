@@ -7,8 +7,9 @@ use quorate_harness::{proxy, wait_until};
 use serde_json::{Value, json};
 
 use crate::client::Request::{
-    Delete, DeleteInTransaction, DeleteRange, GrantLease, NextEvent, Put, PutInTransaction,
-    PutLongerKey, Read, ReadInTransaction, RecentRead, RenewLease, RevokeLease, StaleRead, Watch,
+    Delete, DeleteInTransaction, DeleteRange, GrantLease, NextEvent, Operate, Put,
+    PutInTransaction, PutLongerKey, Read, ReadInTransaction, RecentRead, RenewLease, RevokeLease,
+    StaleRead, Watch,
 };
 use crate::client::{Answer, MAX_AGE_MS, Request};
 use crate::columns::{At, Column};
@@ -65,7 +66,19 @@ fn rights() -> Stage {
     stage.outdate(&mut scene);
     stage.play(scene, served);
 
-    let mut scene = stage.scene("a token lacks the right", &NEW);
+    let mut scene = stage.scene("an operator's token was just created", &[Operate]);
+    stage.lag(&mut scene);
+    let operator = token_command(&stage, &["create", "ops", "--role", "operator"]);
+    scene.show(&operator);
+    stage.play(scene, served);
+
+    let mut scene = stage.scene("an operator's token was just revoked", &[Operate]);
+    scene.show(&operator);
+    stage.lag(&mut scene);
+    token_command(&stage, &["revoke", "ops"]);
+    stage.play(scene, |_, _| Answer::Denied);
+
+    let mut scene = stage.scene("a token lacks the right", &[&NEW[..], &[Operate]].concat());
     scene.show(&create_token(&stage, "other"));
     stage.lag(&mut scene);
     stage.play(scene, |_, _| Answer::Denied);

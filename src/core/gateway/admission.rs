@@ -103,7 +103,8 @@ pub fn check_size(what: &str, bytes: &[u8], limit: u64) -> Result<(), Failure> {
     Err(Failure::new(ErrorCode::TooLarge, text))
 }
 
-/// Checks what a write would store. A key may be deleted although the limit was lowered since.
+/// Checks what a write would store. The decoders of the native protocol and of HTTP also refuse a
+/// long key that is only named; etcd's clients expect that such a key is simply not found.
 fn check_sizes(op: &WriteOp, limits: &Limits, depth: usize) -> Result<(), Failure> {
     let (key, value) = match op {
         WriteOp::Put { key, value, .. }

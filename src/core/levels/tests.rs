@@ -31,7 +31,7 @@ fn a_member_that_is_down_during_an_upgrade_counts_as_old() {
     let mut levels = restarted();
     levels.follow(StoreId::UNKNOWN, true);
     assert!(!levels.reach(V0_2, &members()));
-    assert!(!levels.numbers_sessions(&members()));
+    assert!(!levels.numbers_sessions(true, &members()));
     assert_eq!(levels.too_new(of_op(&put(0)), &members()), None);
     let failure = levels.too_new(of_op(&put(7)), &members()).unwrap();
     assert_eq!(failure.code, ErrorCode::Unsupported);
@@ -103,4 +103,13 @@ fn a_restarted_node_assumes_the_common_level_until_a_member_reports_less() {
     levels.learn(NodeId(2), V0_2);
     assert_eq!(levels.common(), V0_2);
     assert!(levels.too_new(of_write(&update()), &members()).is_some());
+}
+
+#[test]
+fn a_follower_that_is_unsure_gets_its_writes_through_or_refused_for_good() {
+    let mut levels = restarted();
+    assert!(!levels.numbers_sessions(false, &members()));
+    levels.follow(StoreId::UNKNOWN, true);
+    let command = Command::Resolve { session: 1, id: 1 }.encode();
+    assert_eq!(levels.postponed(&command, &members()).unwrap().code, ErrorCode::Unsupported);
 }

@@ -184,8 +184,11 @@ impl World {
 
     /// Whether a node gives random numbers to new sessions.
     pub(super) fn numbers_sessions(&mut self, node: NodeId) -> bool {
+        let leads = self.machine(node).leads();
         !self.is_old(node)
-            && self.levels(node).is_none_or(|(levels, members)| levels.numbers_sessions(members))
+            && self
+                .levels(node)
+                .is_none_or(|(levels, members)| levels.numbers_sessions(leads, members))
     }
 
     /// Whether a node may propose this command of the store's initialization.

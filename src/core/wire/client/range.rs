@@ -75,7 +75,12 @@ impl KeyRange {
     pub fn after(&self, key: &[u8]) -> Self {
         match self.end() {
             _ if key < &self.start()[..] => self.clone(),
-            Some(end) if key >= &end[..] => Self::Between { start: end.clone(), end },
+            // The empty range stays within this one, which may be all that the caller can read.
+            Some(end) if key >= &end[..] => {
+                let start =
+                    Some(self.start().clone()).filter(|start| !start.is_empty()).unwrap_or(end);
+                Self::Between { start: start.clone(), end: start }
+            }
             Some(_) | None => self.behind(key),
         }
     }

@@ -115,7 +115,7 @@ impl Watching {
     }
 }
 
-/// Why the watches of a stream end that fails with this error.
+/// The reason that the watches report if their stream fails with this error.
 fn reason(error: &Error) -> WatchEnd {
     match nearest_code(error) {
         _ if *error == Error::STOPPED => WatchEnd::Stopping,

@@ -1,8 +1,6 @@
 //! Whole nodes over real sockets, with a log in memory.
 
-#[path = "cluster/guests.rs"]
 mod guests;
-#[path = "cluster/limits.rs"]
 mod limits;
 mod support;
 
