@@ -137,16 +137,19 @@ async fn upgrade_in_each_order(level: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binaries that tests/released/build makes"]
 async fn no_write_fails_in_any_order_of_upgrading_0_1_0() {
     upgrade_in_each_order(0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binaries that tests/released/build makes"]
 async fn no_write_fails_in_any_order_of_upgrading_0_2_0() {
     upgrade_in_each_order(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binaries that tests/released/build makes"]
 async fn no_write_fails_in_any_order_of_upgrading_0_3_0() {
     upgrade_in_each_order(2).await;
 }

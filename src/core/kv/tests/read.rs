@@ -71,11 +71,12 @@ fn a_page_has_no_more_bytes_than_allowed_and_at_least_one_entry() {
         let keys = listing.entries.iter().map(|entry| String::from_utf8_lossy(&entry.key));
         (keys.collect::<String>(), listing.more)
     };
-    assert_eq!(page(None, 20), ("ab".to_owned(), true));
-    assert_eq!(page(None, 19), ("a".to_owned(), true));
+    // Each entry counts 64 bytes beside its key and value.
+    assert_eq!(page(None, 2 * (10 + 64)), ("ab".to_owned(), true));
+    assert_eq!(page(None, 2 * (10 + 64) - 1), ("a".to_owned(), true));
     assert_eq!(page(Some("b"), 20), ("c".to_owned(), true), "larger than a page, and alone in it");
     assert_eq!(page(Some("c"), 0), ("d".to_owned(), false));
-    assert_eq!(page(None, 81), ("abcd".to_owned(), false));
+    assert_eq!(page(None, 81 + 4 * 64), ("abcd".to_owned(), false));
 }
 
 #[test]

@@ -161,7 +161,10 @@ async fn a_leader_that_is_low_on_space_refuses_writes_until_there_is_more() {
             Err(failure) => break failure,
         }
     };
-    assert!(refused.starts_with("overloaded: node 1 has 0 MiB of disk left"), "{refused}");
+    assert!(
+        refused.starts_with("overloaded: out of space: node 1 has 0 MiB of disk left"),
+        "{refused}"
+    );
     assert!(socket.ask(100_000, get("a", Consistency::Linearizable)).await.is_ok());
     // Sessions can still be resumed and opened, because readers need them.
     for session in [Some(session), None] {
