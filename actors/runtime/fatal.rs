@@ -102,7 +102,7 @@ impl Fate {
         });
     }
 
-    /// Like [`Self::adopt_thread`], for the web server's worker.
+    /// Makes the calling thread, the web server's worker, a thread of this node.
     pub fn adopt_worker(&self) {
         self.adopt_thread();
         if self.0.worker.set((thread::current().id(), Arbiter::current())).is_ok() {
