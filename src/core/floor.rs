@@ -51,7 +51,7 @@ impl Floor {
         if let Some(entry) = recorded {
             return Self { entry, is_committed: true };
         }
-        // No leader is elected in term 1, so a log that ends there was never served.
+        // No leader is elected in term 1, so a log that ends there has members and no data.
         let entry = Some(boot.last()).filter(|last| last.term > Term(1)).unwrap_or_default();
         Self { entry, is_committed: false }
     }
