@@ -2,11 +2,14 @@
 
 #[path = "../benches/side_by_side/table.rs"]
 mod table;
+#[path = "../benches/side_by_side/threads.rs"]
+mod threads;
 
 use table::{
     LOADS, LONG, LONG_SECONDS, Runs, SHORT_HISTORY, Sample, markdown, median, memory, quantile,
     report, verdicts,
 };
+use threads::{Costs, Thread, Threads};
 
 fn runs(ours: f64, theirs: f64) -> Runs {
     let sample = |per_second| Sample {
@@ -88,4 +91,45 @@ fn the_table_and_the_report_have_a_line_for_each_load() {
     let line = "| put | 64 | 20, 5.0 ms | 10, 10.0 ms, **2.0** | 20, 5.0 ms, **1.0** |";
     assert!(table.contains(line), "{table}");
     assert_eq!(report(&all)[7]["stores"]["etcd"][2]["per_second"], 10.0);
+}
+
+/// Threads from their IDs, names and microseconds of processor time.
+fn threads(all: &[(u32, &str, f64)]) -> Threads {
+    let thread = |name: &str, micros| Thread { name: name.to_owned(), micros };
+    all.iter().map(|(id, name, micros)| (*id, thread(name, *micros))).collect()
+}
+
+#[test]
+fn the_ceiling_follows_from_the_busiest_thread_that_cannot_be_multiplied() {
+    let before = threads(&[(1, "raft", 1_000.0), (2, "clients", 50.0), (3, "tokio-rt", 70.0)]);
+    let after = threads(&[
+        (1, "raft", 1_400.0),
+        (2, "clients", 550.0),
+        (4, "tokio-rt", 500.0),
+        // Two threads with one name can run on two cores.
+        (5, "acceptor", 300.0),
+        (6, "acceptor", 300.0),
+        (7, "clock", 0.0),
+    ]);
+    let table = threads::markdown(&[("get", &[Costs::between(&before, &after, 100.0)])]);
+    let each = "acceptor (2) 6.0, clients 5.0, tokio-rt 5.0, raft 4.0";
+    let line = format!("| get | 20.0 µs | {each} | raft, **20 %** | 250000 |");
+    assert_eq!(table.lines().last(), Some(line.as_str()));
+}
+
+#[test]
+fn the_round_with_the_median_share_is_shown() {
+    let round = |raft| {
+        let after = threads(&[(1, "raft", raft), (2, "clients", 100.0 - raft)]);
+        Costs::between(&Threads::new(), &after, 1.0)
+    };
+    let table = threads::markdown(&[("put", &[round(90.0), round(10.0), round(30.0)])]);
+    assert!(table.contains("raft, **30 %**"), "{table}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_threads_of_a_process_are_read() {
+    let id = std::process::id();
+    assert!(threads::read(id).contains_key(&id));
 }

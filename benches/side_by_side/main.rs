@@ -6,29 +6,39 @@
 //! $ cargo bench --features jemalloc --bench side_by_side                       # 5 rounds of 5 seconds
 //! $ cargo bench --features jemalloc --bench side_by_side -- 1 2 --json out.json
 //! $ cargo bench --features jemalloc --bench side_by_side -- etcd-api 3 2       # etcd's clients on both
+//! $ cargo bench --features jemalloc --bench side_by_side -- lists 3 5 1000     # puts beside lists of 1,000 MB
+//! $ cargo bench --features jemalloc --bench side_by_side -- baseline 3 2       # two builds of Quorate
 //! $ cargo bench --features jemalloc --bench side_by_side -- memory
 //! ```
 //!
 //! In each round, all stores run and are loaded one at a time. etcd's load comes from a program
 //! that uses its Go client (`etcd_load/`) and mimics its own load tool. Quorate's comes from
 //! `quorate bench`, and the others' over plain sockets (`wire/`). Data goes under `TMPDIR`.
-//! `BENCH_BINARY` names another build of Quorate to measure.
+//!
+//! | variable | names |
+//! |---|---|
+//! | `BENCH_BINARY` | another build of Quorate to measure |
+//! | `BENCH_BASELINE` | the build that `baseline` compares it with |
+//! | `BENCH_ETCD` | another etcd than the one on the `PATH` |
 
 #![expect(clippy::print_stdout, reason = "it prints what it measures")]
 
+mod baseline;
 mod etcd_api;
+mod lists;
 mod servers;
 mod stores;
 mod table;
+mod threads;
 mod wire;
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
-use servers::Servers;
+use servers::{Servers, Used};
 use stores::Store;
 use table::{LOADS, LONG, LONG_SECONDS, Load, Runs, Sample};
 use wire::Ask;
@@ -42,17 +52,28 @@ fn quorate() -> PathBuf {
     std::env::var_os("BENCH_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into()).into()
 }
 
+fn etcd() -> PathBuf {
+    std::env::var_os("BENCH_ETCD").unwrap_or_else(|| "etcd".into()).into()
+}
+
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> io::Result<()> {
     let words: Vec<String> = std::env::args().skip(1).filter(|word| word != "--bench").collect();
-    let number = |place: usize| words.get(place).and_then(|word| word.parse().ok()).unwrap_or(5);
+    let given = |place: usize| words.get(place).and_then(|word| word.parse().ok());
+    let number = |place: usize| given(place).unwrap_or(5);
     let mode = words.first().map(String::as_str);
     if mode == Some("wire") {
         return ask_over_the_wire(&words[1..]).await;
     }
     println!("{}", machine());
+    print_version(&quorate());
+    if mode != Some("baseline") {
+        print_version(&etcd());
+    }
     match mode {
         Some("etcd-api") => etcd_api::compare(number(1), number(2)).await,
+        Some("lists") => lists::compare(number(1), number(2), given(3).unwrap_or(1_000)).await,
+        Some("baseline") => baseline::compare(number(1), number(2)).await,
         Some("memory") => compare_memory().await,
         _ => compare_all(&words, number(0), number(1)).await,
     }
@@ -133,7 +154,11 @@ fn loaded(store: Store, servers: &Servers, load: Load, seconds: u64, first: bool
 fn sample(servers: &Servers, generator: Command, seconds: u64) -> Sample {
     let before = servers.used();
     let found = json_of(generator);
-    let after = servers.used();
+    sample_of(&found, before, servers.used(), seconds)
+}
+
+/// Combines a load generator's result with what the servers had used before and after it.
+fn sample_of(found: &Value, before: Used, after: Used, seconds: u64) -> Sample {
     let number = |place: &str| {
         let number = found.pointer(place).and_then(Value::as_f64);
         number.unwrap_or_else(|| panic!("no {place} in {found}"))
@@ -171,7 +196,12 @@ async fn ask_over_the_wire(words: &[String]) -> io::Result<()> {
     let [connections, outstanding, seconds] = numbers[..] else {
         return Err(io::Error::other("three numbers"));
     };
-    let what = if operation == "put" { Ask::Put } else { Ask::Get };
+    let what = match operation.as_str() {
+        "put" => Ask::Put,
+        "page" => Ask::Page,
+        "list" => Ask::List,
+        _ => Ask::Get,
+    };
     let length = Duration::from_secs(seconds as u64);
     let found = match store.as_str() {
         "ZooKeeper" => {
@@ -191,6 +221,13 @@ async fn ask_over_the_wire(words: &[String]) -> io::Result<()> {
     };
     println!("{}", found?);
     Ok(())
+}
+
+/// Prints a program's path and version, if it is installed.
+fn print_version(program: &Path) {
+    let Ok(output) = Command::new(program).arg("--version").output() else { return };
+    let text = String::from_utf8_lossy(&output.stdout);
+    println!("{}: {}", program.display(), text.lines().next().unwrap_or_default());
 }
 
 /// Describes the machine in one line.

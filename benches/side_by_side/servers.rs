@@ -1,5 +1,6 @@
 //! The server processes under test. They use fresh directories on one disk, and stop when dropped.
 
+use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -8,10 +9,14 @@ use std::time::{Duration, Instant};
 use quorate_harness::Cluster;
 use tempfile::TempDir;
 
+use crate::wire::Gateway;
+
 /// The processes of one store.
 pub(crate) struct Servers {
     /// The addresses that receive the load.
     pub(crate) endpoints: Vec<String>,
+    /// The address of each process, in the order of `pids`.
+    addresses: Vec<String>,
     pids: Vec<u32>,
     _processes: Processes,
 }
@@ -60,7 +65,8 @@ impl Servers {
         let pid = |id: u64| u32::try_from(cluster.pid(id).as_raw_nonzero().get()).unwrap_or(0);
         let pids = cluster.ids().into_iter().map(pid).collect();
         let endpoints = cluster.endpoints();
-        Self { endpoints, pids, _processes: Processes::Quorate { _cluster: Box::new(cluster) } }
+        let processes = Processes::Quorate { _cluster: Box::new(cluster) };
+        Self { addresses: endpoints.clone(), endpoints, pids, _processes: processes }
     }
 
     /// Wraps another store's processes, after waiting until they all listen.
@@ -68,7 +74,15 @@ impl Servers {
         endpoints.iter().for_each(|address| await_port(address));
         let pids = children.iter().map(|child| child.0.id()).collect();
         let processes = Processes::Others { _children: children, _directory: directory };
-        Self { endpoints, pids, _processes: processes }
+        Self { addresses: endpoints.clone(), endpoints, pids, _processes: processes }
+    }
+
+    /// Directs the load to the node that leads now, and returns its process ID. The store must
+    /// serve etcd's API.
+    pub(crate) async fn choose_leader(&mut self) -> io::Result<u32> {
+        let leader = Gateway::leader(&self.addresses).await?;
+        self.endpoints = vec![self.addresses[leader].clone()];
+        Ok(self.pids[leader])
     }
 
     pub(crate) fn used(&self) -> Used {

@@ -1,5 +1,6 @@
 //! The compared stores: their prerequisites, how to start them, and their load generators.
 
+use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -48,17 +49,12 @@ impl Store {
 
     /// The reason why the store cannot run on this machine, if any.
     pub(crate) fn missing(self) -> Option<&'static str> {
-        let lacks = |program: &str| {
-            let version = Command::new(program)
-                .arg("--version")
-                .stdout(Stdio::null())
-                .stderr(Stdio::null())
-                .status();
-            version.is_err()
-        };
         match self {
-            Self::Etcd if lacks("etcd") || !etcd_load_is_built() => {
-                Some("apt-get install etcd-server golang-go golang-etcd-server-dev")
+            Self::Etcd if lacks(crate::etcd()) => {
+                Some("apt-get install etcd-server, or set BENCH_ETCD to the path of an etcd")
+            }
+            Self::Etcd if !etcd_load_is_built() => {
+                Some("apt-get install golang-go golang-etcd-server-dev")
             }
             Self::ZooKeeper if lacks("java") || !Path::new(ZOOKEEPER).exists() => {
                 Some("apt-get install libzookeeper-java default-jre-headless")
@@ -141,6 +137,11 @@ pub(crate) fn wire_load(protocol: &str, servers: &Servers, load: Load, seconds: 
     command
 }
 
+fn lacks(program: impl AsRef<OsStr>) -> bool {
+    let mut command = Command::new(program);
+    command.arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status().is_err()
+}
+
 fn etcd_load() -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join("etcd_load")
 }
@@ -176,7 +177,7 @@ fn etcd() -> io::Result<Servers> {
         let peer = format!("http://{}", peers[n]);
         let name = format!("n{n}");
         spawn(
-            Command::new("etcd")
+            Command::new(crate::etcd())
                 .args(["--name", &name, "--initial-cluster-state", "new", "--data-dir"])
                 .arg(directory.path().join(&name))
                 .args(["--initial-cluster", &all.join(",")])

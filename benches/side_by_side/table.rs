@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 /// A load and its target.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
-    /// `put` or `get`.
+    /// `put` or `get`. Through etcd's API also `page`, `list` or `event`.
     pub(crate) operation: &'static str,
     /// Requests under way.
     pub(crate) outstanding: usize,

@@ -21,15 +21,15 @@ impl Default for Gateway {
 }
 
 impl Gateway {
-    /// The address of the node that leads.
-    pub(crate) async fn leader(addresses: &[String]) -> io::Result<String> {
-        for address in addresses {
+    /// The position of the address of the node that leads.
+    pub(crate) async fn leader(addresses: &[String]) -> io::Result<usize> {
+        for (position, address) in addresses.iter().enumerate() {
             let mut line = Line::to(address).await?;
             post(&mut line, "maintenance/status", "{}");
             line.flush().await?;
             let status: Value = serde_json::from_slice(&response(&mut line).await?)?;
             if status["leader"] == status["header"]["member_id"] {
-                return Ok(address.clone());
+                return Ok(position);
             }
         }
         Err(refused("no node leads"))

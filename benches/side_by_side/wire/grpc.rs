@@ -8,8 +8,10 @@ use std::io;
 
 use prost::Message as _;
 use quorate_etcd::messages::{PutRequest, RangeRequest};
+use quorate_harness::grpc::{PUT, RANGE};
 use tokio::io::AsyncReadExt as _;
 
+use super::prefixes::{PAGE_ENTRIES, list};
 use super::{Ask, Line, Speaks, refused, value};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -31,8 +33,10 @@ const INDEXED: u8 = 0x80;
 const NEW_ENTRY: u8 = 0x40;
 const NEWEST_ENTRY: u8 = 62;
 
-/// How many bytes of responses the server may send ahead.
-const WINDOW: u32 = 1 << 20;
+/// How many bytes of responses the server may send ahead. Go's client grows its window to this size.
+const WINDOW: u32 = 1 << 24;
+/// The setting `INITIAL_WINDOW_SIZE` at its maximum, so that no stream needs a window update.
+const LARGEST_STREAM_WINDOW: [u8; 6] = [0, 4, 0x7f, 0xff, 0xff, 0xff];
 
 /// A connection whose calls all have the same method.
 #[derive(Default)]
@@ -54,7 +58,7 @@ impl Speaks for Grpc {
     async fn hello(&mut self, line: &mut Line) -> io::Result<()> {
         self.put.value = value().into();
         line.out.extend(PREFACE);
-        frame(line, SETTINGS, 0, 0, &[]);
+        frame(line, SETTINGS, 0, 0, &LARGEST_STREAM_WINDOW);
         frame(line, WINDOW_UPDATE, 0, 0, &WINDOW.to_be_bytes());
         line.flush().await
     }
@@ -90,11 +94,14 @@ impl Speaks for Grpc {
 impl Grpc {
     fn request(&mut self, what: Ask, key: u64) -> Vec<u8> {
         let key = format!("{key:08}").into();
-        let message = if what == Ask::Get {
-            RangeRequest { key, ..RangeRequest::default() }.encode_to_vec()
-        } else {
-            self.put.key = key;
-            self.put.encode_to_vec()
+        let message = match what {
+            Ask::Get => RangeRequest { key, ..RangeRequest::default() }.encode_to_vec(),
+            Ask::Page => RangeRequest { limit: PAGE_ENTRIES.into(), ..list() }.encode_to_vec(),
+            Ask::List => list().encode_to_vec(),
+            Ask::Create | Ask::Put => {
+                self.put.key = key;
+                self.put.encode_to_vec()
+            }
         };
         [&[0][..], &length_of(&message), &message].concat()
     }
@@ -123,7 +130,10 @@ impl Grpc {
 
 /// The first call adds its headers to the server's table, and the others refer to them.
 fn headers(what: Ask, is_first: bool) -> Vec<u8> {
-    let path = if what == Ask::Get { "/etcdserverpb.KV/Range" } else { "/etcdserverpb.KV/Put" };
+    let path = match what {
+        Ask::Get | Ask::Page | Ask::List => RANGE,
+        Ask::Create | Ask::Put => PUT,
+    };
     let headers = [
         [":method", "POST"],
         [":scheme", "http"],

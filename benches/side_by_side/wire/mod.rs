@@ -5,6 +5,7 @@
 mod gateway;
 mod grpc;
 mod nats;
+mod prefixes;
 mod resp;
 mod zookeeper;
 
@@ -21,6 +22,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 pub(crate) use gateway::Gateway;
 pub(crate) use grpc::Grpc;
 pub(crate) use nats::Nats;
+pub(crate) use prefixes::{PAGE_ENTRIES, Watchers, fill_list};
 pub(crate) use resp::{Redis, Valkey};
 pub(crate) use zookeeper::ZooKeeper;
 
@@ -36,6 +38,10 @@ pub(crate) enum Ask {
     Put,
     /// A linearizable read.
     Get,
+    /// Reads the first page of what [`fill_list`] wrote. Only over gRPC.
+    Page,
+    /// Reads everything that [`fill_list`] wrote. Only over gRPC.
+    List,
 }
 
 /// One store's protocol, on one connection.
@@ -79,10 +85,14 @@ impl Line {
     }
 }
 
-/// An incompressible value.
+/// The value of a small put.
 fn value() -> Vec<u8> {
+    incompressible(256)
+}
+
+fn incompressible(bytes: usize) -> Vec<u8> {
     let mut chance = Random::new(7);
-    (0..256).map(|_| u8::try_from(chance.below(256)).unwrap_or(0)).collect()
+    (0..bytes).map(|_| u8::try_from(chance.below(256)).unwrap_or(0)).collect()
 }
 
 fn refused(said: impl Into<String>) -> io::Error {
@@ -118,15 +128,20 @@ pub(crate) async fn load<S: Speaks>(
     let depth = outstanding / connections;
     let all =
         (1..).zip(0..connections).map(|(seed, _)| drive::<S>(address, what, depth, seed, until));
-    let mut took: Vec<f64> = try_join_all(all).await?.concat();
+    let took = try_join_all(all).await?.concat();
+    Ok(result(took, length, used(std::process::id()).0 - cpu))
+}
+
+/// Summarizes a run. `took` has each answer's latency in milliseconds.
+fn result(mut took: Vec<f64>, length: Duration, cpu_seconds: f64) -> Value {
     took.sort_by(f64::total_cmp);
     #[expect(clippy::cast_precision_loss, reason = "a count of requests")]
     let completed = took.len() as f64;
-    Ok(json!({
+    json!({
         "completed": completed, "failed": 0, "per_second": completed / length.as_secs_f64(),
         "latency_ms": { "p99": quantile(&took, 0.99), "max": quantile(&took, 1.0) },
-        "generator": { "cpu_seconds": used(std::process::id()).0 - cpu },
-    }))
+        "generator": { "cpu_seconds": cpu_seconds },
+    })
 }
 
 /// Drives one connection and returns each answer's latency in milliseconds.
