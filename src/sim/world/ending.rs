@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_core::client::Outcome;
 use quorate_core::raft::{Follower, ProgressState, Status};
 use quorate_core::types::{Entry, Index, MemberRole, Membership, NodeId};
-use quorate_core::wire::client::{Get, Op, Put};
+use quorate_core::wire::client::{ErrorCode, Get, Op, Put};
 
 use super::World;
 use super::clients::Client;
@@ -321,7 +321,8 @@ impl World {
     }
 
     /// Makes one call that must succeed. Retries if the session expires, which a slow disk can
-    /// cause.
+    /// cause. It also retries if a single advance of the clock fills the leader's queue: with slow
+    /// links, one is in flight nearly all the time. No real node can have so low a limit.
     pub(super) fn ask(&mut self, op: &Op) {
         let patience = self.patience();
         let mut outcome = None;
@@ -340,7 +341,10 @@ impl World {
             outcome = self.clients.get(&PROBE).and_then(|client| client.newest.clone());
             let expired = matches!(&outcome, Some(Outcome::Unknown { reason, .. })
                 if reason.contains("session has expired"));
-            if !expired {
+            let had_no_room = self.plan.knobs.uncommitted_bytes == 1
+                && matches!(&outcome, Some(Outcome::NotExecuted(failure))
+                    if failure.code == ErrorCode::Overloaded);
+            if !expired && !had_no_room {
                 break;
             }
         }
