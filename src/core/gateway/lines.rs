@@ -48,7 +48,8 @@ pub(super) fn require_leases(op: &WriteOp) -> Result<(), Failure> {
                 | Step::Scan(_)
                 | Step::WholeScan(_)
                 | Step::Abort(_)
-                | Step::Require(_) => Ok(()),
+                | Step::Require(_)
+                | Step::LiftLimits => Ok(()),
             })
         }
         // A swap of a key that exists keeps its lease.

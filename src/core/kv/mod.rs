@@ -62,7 +62,8 @@
 //! * **Unlimited history.** The [`History`] keeps only recently replaced values, for reads at an
 //!   old revision and for [watches](crate::watch).
 //! * **Deletes of large ranges.** A `delete_range` is one log entry, and nothing else is applied
-//!   while it runs. So it may remove at most 10,000 keys, or 250,000 for etcd's API.
+//!   while it runs. So it may remove at most 10,000 keys. etcd's clients do not delete in parts, so
+//!   their transactions can lift that limit.
 //! * **Request limits.** The lengths of keys and values are checked before a command is proposed.
 //!   The exception is the result of an append, whose length is known only here.
 //! * **A size limit for cached replies.** The session's window limits only their number. Their size

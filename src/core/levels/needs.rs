@@ -112,7 +112,7 @@ fn of_step(step: &Step) -> u64 {
         Step::Write(op) => of_write(op),
         Step::Get(_) => V0_1,
         Step::WholeScan(_) | Step::Abort(_) => V0_3,
-        Step::Require(_) => V0_4,
+        Step::Require(_) | Step::LiftLimits => V0_4,
         Step::Scan(Scan { keys, limit: _, reverse: _, keys_only: _, count_only: _ }) => {
             of_range(keys)
         }

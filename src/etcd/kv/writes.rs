@@ -1,6 +1,7 @@
 //! Puts and deletes, alone or within a transaction.
 
 use quorate_core::kv::{Step, Transaction, WriteOp};
+use quorate_core::levels::V0_4;
 use quorate_core::wire::client::{ErrorCode, OpResult, Success};
 
 use crate::errors::Error;
@@ -13,10 +14,10 @@ use crate::store::{Store, mismatch, write};
 /// Checks the rules that hold for every client interface, and executes the write.
 pub(super) async fn execute(store: &impl Store, op: WriteOp) -> Result<OpResult, Error> {
     let needs_key = contains(&op, |op| matches!(op, WriteOp::Update { .. }));
-    let larger = with_larger_deletes(&op);
+    let limited = contains(&op, is_limited).then(|| op.clone());
     let mut result = write(store, op).await?;
-    if let Some(larger) = larger
-        && result.as_ref().is_err_and(|failure| failure.code == ErrorCode::TooLarge)
+    if result.as_ref().is_err_and(|failure| failure.code == ErrorCode::TooLarge)
+        && let Some(larger) = limited.and_then(|op| with_higher_limits(op, store.has_level(V0_4)))
     {
         match write(store, larger).await {
             // An `Idempotency-Key` allows one write only.
@@ -32,18 +33,41 @@ pub(super) async fn execute(store: &impl Store, op: WriteOp) -> Result<OpResult,
     }
 }
 
-/// The same write in the form that may delete more keys, if that makes a difference. It is only the
-/// second choice, because it is refused during an upgrade.
-fn with_larger_deletes(op: &WriteOp) -> Option<WriteOp> {
-    if !contains(op, |op| matches!(op, WriteOp::DeleteRange { .. })) {
+/// Whether the store limits the keys that the write removes, or that its lease has.
+fn is_limited(op: &WriteOp) -> bool {
+    matches!(
+        op,
+        WriteOp::DeleteRange { .. }
+            | WriteOp::Put { lease: 1.., .. }
+            | WriteOp::Update { lease: Some(1..), .. }
+    )
+}
+
+/// The same write without those limits, or with the higher one that version 0.3.0 has for deletes.
+/// It is only the second choice, because older versions cannot read it.
+fn with_higher_limits(op: WriteOp, can_lift: bool) -> Option<WriteOp> {
+    let deletes = contains(&op, |op| matches!(op, WriteOp::DeleteRange { .. }));
+    let mut txn = match op {
+        WriteOp::Transaction(txn) => txn,
+        op => Box::new(Transaction { success: vec![Step::Write(op)], ..Transaction::default() }),
+    };
+    if can_lift {
+        txn.success.insert(0, Step::LiftLimits);
+        txn.failure.insert(0, Step::LiftLimits);
+    } else if deletes && txn.upfront.is_none() {
+        txn.upfront = Some(Vec::new());
+    } else {
         return None;
     }
-    let txn = match op {
-        WriteOp::Transaction(txn) if txn.upfront.is_some() => return None,
-        WriteOp::Transaction(txn) => Transaction::clone(txn),
-        _ => Transaction { success: vec![Step::Write(op.clone())], ..Transaction::default() },
-    };
-    Some(WriteOp::Transaction(Box::new(Transaction { upfront: Some(Vec::new()), ..txn })))
+    Some(WriteOp::Transaction(txn))
+}
+
+/// The result of a single write, also if [`with_higher_limits`] has wrapped it.
+fn only(result: Success) -> Success {
+    match result {
+        Success::Transaction { mut results, .. } if results.len() == 1 => results.remove(0),
+        result => result,
+    }
 }
 
 fn contains(op: &WriteOp, is_wanted: fn(&WriteOp) -> bool) -> bool {
@@ -65,7 +89,7 @@ pub(super) fn put(request: &PutRequest) -> WriteOp {
 }
 
 pub(super) fn put_response(result: Success) -> Result<PutResponse, Error> {
-    let Success::Put { revision, previous, .. } = result else { return Err(mismatch()) };
+    let Success::Put { revision, previous, .. } = only(result) else { return Err(mismatch()) };
     let prev_kv = previous.flatten().map(KeyValue::from);
     Ok(PutResponse { header: Some(ResponseHeader::at(revision)), prev_kv })
 }
@@ -79,16 +103,12 @@ pub(super) fn delete(request: &DeleteRangeRequest) -> WriteOp {
 }
 
 pub(super) fn delete_response(result: Success) -> Result<DeleteRangeResponse, Error> {
-    let (revision, deleted, previous) = match result {
+    let (revision, deleted, previous) = match only(result) {
         Success::Delete { revision, deleted, previous, .. } => {
             (revision, deleted, Vec::from_iter(previous.flatten()))
         }
         Success::DeleteRange { revision, deleted, previous, .. } => {
             (revision, deleted, previous.unwrap_or_default())
-        }
-        // See `with_larger_deletes`.
-        Success::Transaction { mut results, .. } if results.len() == 1 => {
-            return delete_response(results.remove(0));
         }
         _ => return Err(mismatch()),
     };

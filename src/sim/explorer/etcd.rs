@@ -40,6 +40,9 @@ fn transaction(mut all: Transaction, chance: &mut Chance) -> Transaction {
     for steps in [&mut all.success, &mut all.failure] {
         compare_written_key(steps);
         *steps = steps.drain(..).map(|one| step(one, chance)).collect();
+        if all.upfront.is_some() && steps.len() == 1 {
+            steps.insert(0, Step::LiftLimits);
+        }
     }
     all
 }

@@ -59,6 +59,7 @@ impl Oracle {
     pub(super) fn without_met_requirements(&self, transaction: &Transaction) -> Transaction {
         let readable = self.compacted()..=self.writes + 1;
         let left = |step: &Step| match step {
+            Step::LiftLimits => None,
             Step::Require(revision) if readable.contains(revision) => None,
             Step::Write(WriteOp::Transaction(inner)) => {
                 let inner = self.without_met_requirements(inner);

@@ -145,7 +145,7 @@ impl Oracle {
                     Success::Get { revision: 0, index, entry: self.data.get(key).cloned() }
                 }
                 // The requirements that are met were removed before.
-                Step::Abort(_) | Step::Require(_) => Success::Empty,
+                Step::Abort(_) | Step::Require(_) | Step::LiftLimits => Success::Empty,
                 Step::Scan(asked) | Step::WholeScan(asked) => scan(&self.data, asked, index),
             });
             *has_written |= self.writes > writes;

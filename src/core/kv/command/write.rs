@@ -288,6 +288,10 @@ pub enum Step {
     /// [`COMPACTED_REVISION`] or [`FUTURE_REVISION`]. It has no result.
     #[serde(rename = "r")]
     Require(u64),
+    /// The later steps may remove any number of keys, and attach any number to a lease. It has no
+    /// result.
+    #[serde(rename = "l")]
+    LiftLimits,
 }
 
 /// The arguments of a range read.
@@ -324,7 +328,8 @@ impl Transaction {
             | Step::Scan(_)
             | Step::WholeScan(_)
             | Step::Abort(_)
-            | Step::Require(_) => None,
+            | Step::Require(_)
+            | Step::LiftLimits => None,
         })
     }
 
@@ -359,7 +364,11 @@ impl Step {
         match self {
             Self::Write(op) => op.key(),
             Self::Get(key) => Some(key),
-            Self::Scan(_) | Self::WholeScan(_) | Self::Abort(_) | Self::Require(_) => None,
+            Self::Scan(_)
+            | Self::WholeScan(_)
+            | Self::Abort(_)
+            | Self::Require(_)
+            | Self::LiftLimits => None,
         }
     }
 
@@ -367,7 +376,7 @@ impl Step {
         match self {
             Self::Write(op) => op.payload_bytes(),
             Self::Get(key) => key.len(),
-            Self::Abort(_) | Self::Require(_) => 0,
+            Self::Abort(_) | Self::Require(_) | Self::LiftLimits => 0,
             Self::Scan(scan) | Self::WholeScan(scan) => scan.keys.start().len(),
         }
     }

@@ -28,8 +28,8 @@ use crate::wire::client::{ErrorCode, Failure, Grant, Lease};
 /// The estimated memory of a lease, including its share of the maps.
 const OVERHEAD_BYTES: u64 = 192;
 
-/// The most keys that one lease may have. They are deleted at one revision, while nothing else is
-/// applied. Replicas must agree on this constant and the next, so they must never change.
+/// The most keys that one lease may have, unless a transaction lifts the limit. They are deleted at
+/// one revision, while nothing else is applied. Replicas must agree on this constant and the next, so they must never change.
 const MOST_KEYS: u64 = 10_000;
 
 /// Once this many keys have expired in one log entry, further leases wait for the next advance.
@@ -243,11 +243,24 @@ impl Leases {
         granted.or_else(|| self.queue.get_min().map(|(at, _)| at.saturating_sub(clock_ms)))
     }
 
-    /// Checks that the lease exists and has room for a key. A key that `is_attached` already needs
-    /// no room.
-    pub(super) fn check_attach(&self, number: u64, is_attached: bool) -> Result<(), Failure> {
-        let Some(lease) = self.map.get(&number) else { return Err(no_lease(number)) };
-        if lease.keys < MOST_KEYS || is_attached {
+    /// Whether a lease may end when the cluster's clock reaches `clock_ms`.
+    pub(super) fn may_end_by(&self, clock_ms: u64) -> bool {
+        self.queue.get_min().is_some_and(|(at, _)| *at <= clock_ms)
+    }
+
+    /// How many keys a lease has; 0 if it does not exist.
+    pub(super) fn key_count(&self, number: u64) -> u64 {
+        self.map.get(&number).map_or(0, |lease| lease.keys)
+    }
+
+    /// Checks that the lease exists. A lease of 0 means none.
+    pub(super) fn check_exists(&self, number: u64) -> Result<(), Failure> {
+        if number == 0 || self.map.contains_key(&number) { Ok(()) } else { Err(no_lease(number)) }
+    }
+
+    /// Checks that the lease has room for another key.
+    pub(super) fn check_room(&self, number: u64) -> Result<(), Failure> {
+        if self.key_count(number) < MOST_KEYS {
             return Ok(());
         }
         let message = format!("lease {number} has its {MOST_KEYS} keys already: grant another one");

@@ -16,6 +16,7 @@ use crate::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpResult, Succes
 use leases::{Leases, no_lease};
 
 mod conditions;
+mod effort;
 mod leases;
 pub(super) mod ranges;
 pub(super) mod reply_size;
@@ -141,13 +142,25 @@ impl Data {
         index: Index,
         changes: &mut Changes,
     ) -> OpResult {
+        self.check_lease_room(&op)?;
+        self.execute_unlimited(op, value_bytes, index, changes)
+    }
+
+    /// Like [`Self::execute`], without the limit on the keys of a lease.
+    fn execute_unlimited(
+        &mut self,
+        op: WriteOp,
+        value_bytes: u64,
+        index: Index,
+        changes: &mut Changes,
+    ) -> OpResult {
         match op {
             WriteOp::Put { key, value, return_previous, lease } => {
-                self.check_attach(&key, lease)?;
+                self.leases.check_exists(lease)?;
                 Ok(self.put(&key, &value, lease, return_previous, index, changes))
             }
             WriteOp::Update { key, value, lease, return_previous } => {
-                self.check_attach(&key, lease.unwrap_or(0))?;
+                self.leases.check_exists(lease.unwrap_or(0))?;
                 let item = self.existing(&key)?;
                 let value = value.unwrap_or_else(|| item.value.bytes());
                 let lease = lease.unwrap_or(item.lease);
@@ -197,13 +210,17 @@ impl Data {
         self.map.get(key).ok_or_else(|| Failure::new(ErrorCode::BadRequest, message))
     }
 
-    /// Checks that `key` can be attached to `lease`. A lease of 0 means none.
-    fn check_attach(&self, key: &[u8], lease: u64) -> Result<(), Failure> {
-        if lease == 0 {
+    /// Refuses a write that attaches one more key to a lease that is full.
+    fn check_lease_room(&self, op: &WriteOp) -> Result<(), Failure> {
+        let (WriteOp::Put { key, lease, .. } | WriteOp::Update { key, lease: Some(lease), .. }) =
+            op
+        else {
+            return Ok(());
+        };
+        if *lease == 0 || self.map.get(key).is_some_and(|item| item.lease == *lease) {
             return Ok(());
         }
-        let is_attached = self.map.get(key).is_some_and(|item| item.lease == lease);
-        self.leases.check_attach(lease, is_attached)
+        self.leases.check_room(*lease)
     }
 
     /// Ends a lease and deletes all its keys at one revision. Returns the number of deleted keys,

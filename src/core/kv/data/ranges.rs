@@ -177,7 +177,7 @@ impl Data {
         let most = limit.saturating_sub(used);
         let end = keys.end();
         let found = self.map.keys_between(keys.start(), end.as_deref());
-        let found: Vec<Bytes> = found.take(most + 1).map(SmallBytes::bytes).collect();
+        let found: Vec<Bytes> = found.take(most.saturating_add(1)).map(SmallBytes::bytes).collect();
         if found.len() <= most {
             return Ok(found);
         }

@@ -45,6 +45,8 @@ struct Run {
     removed: usize,
     /// The most keys that the transaction may remove.
     most_removed: usize,
+    /// Whether a [`Step::LiftLimits`] was reached.
+    is_unlimited: bool,
     /// The undo log: the key and its old item for each write, in order.
     before: Vec<(Bytes, Option<Item>)>,
     verdicts: Verdicts,
@@ -87,6 +89,7 @@ impl Data {
             room: answer_bytes(value_bytes),
             removed: changes.removed_keys(),
             most_removed: if transaction.upfront.is_some() { REMOVED_FOR_ETCD } else { REMOVED },
+            is_unlimited: false,
             before: Vec::new(),
             verdicts: Verdicts::default(),
             oldest: changes.history.oldest_everywhere(revision),
@@ -171,6 +174,10 @@ impl Data {
                 run.aborted = run.aborted.or(run.lacks(revision));
                 return Ok(None);
             }
+            Step::LiftLimits => {
+                run.is_unlimited = true;
+                return Ok(None);
+            }
         };
         let bytes = success_bytes(&result);
         let left = run.room.checked_sub(bytes).ok_or_else(|| answer_too_large(bytes, run.room));
@@ -190,13 +197,17 @@ impl Data {
             (key, item)
         };
         let result = if let WriteOp::DeleteRange { keys, return_previous } = op {
-            let found = self.keys_of(&keys, run.most_removed, run.before.len())?;
+            let most = if run.is_unlimited { usize::MAX } else { run.most_removed };
+            let found = self.keys_of(&keys, most, run.before.len())?;
             run.before.extend(found.iter().cloned().map(known));
             let room = answer_bytes(run.value_bytes);
             self.delete_keys(&found, return_previous, room, run.index, changes)
         } else {
+            if !run.is_unlimited {
+                self.check_lease_room(&op)?;
+            }
             run.before.extend(op.key().cloned().map(known));
-            self.execute(op, run.value_bytes, run.index, changes)
+            self.execute_unlimited(op, run.value_bytes, run.index, changes)
         };
         run.has_written |= self.revision > run.revision;
         self.revision = run.revision;

@@ -1,5 +1,5 @@
 //! Bounds the keys that a transaction's comparisons and exact counts visit. Every node applies the
-//! transaction on its main thread, so hundreds of passes over a large store would stall them all.
+//! transaction, so hundreds of passes over a large store would hold up the writes of all.
 
 use super::Data;
 use crate::kv::command::write::{Step, Transaction, WriteOp};
@@ -41,7 +41,12 @@ fn collect_ranges<'a>(transaction: &'a Transaction, ranges: &mut Vec<&'a KeyRang
         match step {
             Step::WholeScan(scan) => ranges.push(&scan.keys),
             Step::Write(WriteOp::Transaction(inner)) => collect_ranges(inner, ranges),
-            Step::Write(_) | Step::Get(_) | Step::Scan(_) | Step::Abort(_) | Step::Require(_) => {}
+            Step::Write(_)
+            | Step::Get(_)
+            | Step::Scan(_)
+            | Step::Abort(_)
+            | Step::Require(_)
+            | Step::LiftLimits => {}
         }
     }
 }

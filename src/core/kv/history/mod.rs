@@ -392,6 +392,12 @@ impl History {
         self.first += 1;
     }
 
+    /// Whether [`StateMachine::trim_history`](super::StateMachine::trim_history) has anything to do.
+    #[must_use]
+    pub fn needs_trim(&self) -> bool {
+        self.evicted > 0 || self.here_after != self.complete_after
+    }
+
     /// Drops evicted chunks. Call this after their events were published. What a large compaction
     /// evicted is dropped over several calls, so that none of them takes long.
     pub(crate) fn trim(&mut self) {

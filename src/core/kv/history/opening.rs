@@ -13,7 +13,17 @@ use crate::wire::client::EventKind;
 /// Items that later changes replaced, by the revision that wrote them and their key.
 type Replaced = BTreeMap<(u64, SmallBytes), Box<Item>>;
 
+/// Opening more chunks than this takes over a millisecond.
+const BRIEF_CHUNKS: usize = 8;
+
 impl History {
+    /// Whether it takes long to open the history for a watch from this revision; 0 means from now.
+    #[must_use]
+    pub fn opening_takes_long(&self, from: u64) -> bool {
+        let open_from = if self.is_open { self.open_from } else { u64::MAX };
+        from > 0 && self.chunk_with(from) + BRIEF_CHUNKS < self.chunk_with(open_from)
+    }
+
     /// Fills in the new items of all changes since revision `from`, so that they can be converted
     /// to events. `state` holds the current items. Chunks that are open already are not visited.
     pub(in crate::kv) fn open(&mut self, from: u64, state: &Keyed<Item>) {

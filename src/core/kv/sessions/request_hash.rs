@@ -67,7 +67,7 @@ fn as_asked(op: WriteOp) -> WriteOp {
         let asked = steps.into_iter().filter_map(|step| match step {
             Step::Write(op) => Some(Step::Write(as_asked(op))),
             Step::Get(_) | Step::Scan(_) | Step::WholeScan(_) => Some(step),
-            Step::Abort(_) | Step::Require(_) => None,
+            Step::Abort(_) | Step::Require(_) | Step::LiftLimits => None,
         });
         asked.collect()
     };

@@ -123,19 +123,48 @@ impl StateMachine {
     ///
     /// # Panics
     /// See [`apply`](Self::apply).
-    pub fn apply_all(&mut self, entries: &[Entry], mut done: impl FnMut(&Entry, Option<OpResult>)) {
-        if self.data.map().len() < PREFETCH_MIN_KEYS_FOR_WRITES {
-            return entries.iter().for_each(|entry| done(entry, self.apply(entry)));
-        }
+    pub fn apply_all(&mut self, entries: &[Entry], done: impl FnMut(&Entry, Option<OpResult>)) {
+        self.apply_until(entries, |_, _| false, done);
+    }
+
+    /// Like [`apply_all`](Self::apply_all), but stops before an entry that may take long. Unless an
+    /// entry writes one key, it also asks `has_time`. Returns how many entries it has applied.
+    pub fn apply_brief(
+        &mut self,
+        entries: &[Entry],
+        has_time: impl Fn() -> bool,
+        done: impl FnMut(&Entry, Option<OpResult>),
+    ) -> usize {
+        let stops = |state: &Self, command: &Command| {
+            command.key().is_none()
+                && (!has_time() || state.data.takes_long(command, state.sessions.clock_ms()))
+        };
+        self.apply_until(entries, stops, done)
+    }
+
+    fn apply_until(
+        &mut self,
+        entries: &[Entry],
+        stops: impl Fn(&Self, &Command) -> bool,
+        mut done: impl FnMut(&Entry, Option<OpResult>),
+    ) -> usize {
+        let mut applied = 0;
         let mut commands = Vec::with_capacity(AHEAD.min(entries.len()));
         for entries in entries.chunks(AHEAD) {
             commands.extend(entries.iter().map(read));
-            let read = commands.iter().filter_map(|read| read.as_ref()?.as_ref().ok());
-            self.data.fetch(read.filter_map(Command::key));
+            if self.data.map().len() >= PREFETCH_MIN_KEYS_FOR_WRITES {
+                let read = commands.iter().filter_map(|read| read.as_ref()?.as_ref().ok());
+                self.data.fetch(read.filter_map(Command::key));
+            }
             for (entry, command) in entries.iter().zip(commands.drain(..)) {
+                if matches!(&command, Some(Ok(command)) if stops(self, command)) {
+                    return applied;
+                }
                 done(entry, self.apply_read(entry, command));
+                applied += 1;
             }
         }
+        applied
     }
 
     fn apply_read(

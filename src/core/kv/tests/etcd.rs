@@ -4,6 +4,7 @@ use super::*;
 use crate::gateway::tests::admit;
 use crate::gateway::{MAX_NESTING, Way};
 use crate::kv::{RangeCompare, Scan, Step, Transaction};
+use crate::types::Position;
 use crate::wire::client::{
     AccessOp, Compare, Grant, KeyRange, Range, Relation, Role, Target, Token,
 };
@@ -177,4 +178,53 @@ fn rights_are_checked_again_when_the_entry_is_applied() {
     for op in on("a").into_iter().chain([update("b", None, Some(7))]) {
         assert_eq!(code(&replica.apply(&by(token, nested(op)))), Some(ErrorCode::PermissionDenied));
     }
+}
+
+fn lifted(op: WriteOp) -> WriteOp {
+    all_of(vec![Step::LiftLimits, Step::Write(op)])
+}
+
+#[test]
+fn only_a_transaction_that_lifts_the_limits_exceeds_them() {
+    let mut replica = with_lease();
+    for key in 1..10_000 {
+        replica.write(lend(&format!("a{key}"), 7)).unwrap();
+    }
+    let delete = || WriteOp::DeleteRange { keys: "a".into(), return_previous: false };
+    for op in [lend("ab", 7), nested(lend("ab", 7))] {
+        assert_eq!(code(&replica.write(op)), Some(ErrorCode::TooLarge));
+    }
+    assert_eq!(code(&replica.write(lifted(lend("ab", 8)))), Some(ErrorCode::NotFound));
+    replica.write(lifted(lend("ab", 7))).unwrap();
+    replica.write(lend("ab", 7)).unwrap();
+    assert_eq!(code(&replica.write(nested(delete()))), Some(ErrorCode::TooLarge));
+    replica.write(lifted(delete())).unwrap();
+    assert_eq!(replica.state.summary().keys, 0);
+    assert_eq!(replica.state.hash(), replica.state.recompute_hash());
+}
+
+#[test]
+fn a_brief_apply_stops_before_an_entry_that_visits_many_keys() {
+    let mut replica = with_lease();
+    replica.advance(1);
+    for key in 0..2_000 {
+        replica.write(lend(&format!("k{key}"), 7)).unwrap();
+    }
+    let write = |op| Command::Write { session: 0, id: 0, acked: 0, value_bytes: 1 << 20, op };
+    let delete =
+        |prefix: &str| WriteOp::DeleteRange { keys: prefix.into(), return_previous: false };
+    let clock = |advance_ms| Command::Clock { advance_ms, renewed: Vec::new() };
+    let is_brief = |command: Command, has_time: bool| {
+        let Position { term, index } = replica.state.position();
+        let entry =
+            Entry { term, index: index.next(), payload: Payload::Command(command.encode()) };
+        replica.state.clone().apply_brief(&[entry], || has_time, |_, _| {}) == 1
+    };
+    for long in [delete("k"), nested(delete("k")), all_of(vec![whole("k", 1)])] {
+        assert!(!is_brief(write(long), true));
+    }
+    assert!(!is_brief(write(WriteOp::RevokeLease { lease: 7 }), true));
+    assert!(!is_brief(clock(1_000), true) && is_brief(clock(10), true));
+    assert!(is_brief(write(delete("k19")), true) && !is_brief(write(delete("k19")), false));
+    assert!(is_brief(write(lend("b", 7)), false));
 }

@@ -295,7 +295,7 @@ impl Model {
                     Success::Get { revision, index, entry: self.data.get(key).cloned() }
                 }
                 Step::Scan(scan) => self.scan(scan),
-                Step::WholeScan(_) | Step::Abort(_) | Step::Require(_) => {
+                Step::WholeScan(_) | Step::Abort(_) | Step::Require(_) | Step::LiftLimits => {
                     unreachable!("`etcd.rs` has those")
                 }
             };

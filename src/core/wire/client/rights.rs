@@ -134,7 +134,7 @@ fn add_transaction(transaction: &Transaction, all: &mut Vec<Need>) {
             Step::Write(op) => add_write(op, all),
             Step::Get(key) => all.push(Need::ReadKey(key.clone())),
             Step::Scan(scan) | Step::WholeScan(scan) => all.push(Need::Read(scan.keys.clone())),
-            Step::Abort(_) | Step::Require(_) => {}
+            Step::Abort(_) | Step::Require(_) | Step::LiftLimits => {}
         }
     }
 }

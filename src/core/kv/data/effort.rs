@@ -1,0 +1,62 @@
+//! Foresees whether a command takes long, so that a node can serve reads from a copy meanwhile. The
+//! answer changes no result, so replicas and versions need not agree on it.
+
+use super::Data;
+use crate::kv::budget::Budget;
+use crate::kv::command::Command;
+use crate::kv::command::write::{Step, WriteOp};
+use crate::wire::client::KeyRange;
+
+/// A command that may visit this many keys takes long: about a millisecond.
+const BRIEF_KEYS: u64 = 1_024;
+
+impl Data {
+    /// Whether `command` may take long if it is executed now, at `clock_ms` of the cluster's clock.
+    pub(in crate::kv) fn takes_long(&self, command: &Command, clock_ms: u64) -> bool {
+        match command {
+            Command::By { command, .. } => self.takes_long(command, clock_ms),
+            Command::Clock { advance_ms, .. } => {
+                self.leases.may_end_by(clock_ms.saturating_add(*advance_ms))
+            }
+            Command::Write { op, .. } => {
+                let budget = Budget::of(BRIEF_KEYS);
+                self.visit(op, &budget);
+                budget.is_spent()
+            }
+            Command::OpenSession { .. }
+            | Command::KeepAlive { .. }
+            | Command::CloseSession { .. }
+            | Command::NameStore { .. }
+            | Command::KeepHistory { .. }
+            | Command::Resolve { .. } => false,
+        }
+    }
+
+    fn visit(&self, op: &WriteOp, budget: &Budget) {
+        budget.spend(1);
+        if let WriteOp::DeleteRange { keys, .. } = op {
+            self.visit_range(keys, budget);
+        } else if let WriteOp::RevokeLease { lease } = op {
+            budget.spend(self.leases.key_count(*lease));
+        } else if let WriteOp::Transaction(transaction) = op {
+            for compare in transaction.upfront.iter().flatten() {
+                self.visit_range(&compare.keys, budget);
+            }
+            for step in transaction.success.iter().chain(&transaction.failure) {
+                match step {
+                    Step::Write(op) => self.visit(op, budget),
+                    Step::Scan(scan) | Step::WholeScan(scan) => {
+                        self.visit_range(&scan.keys, budget)
+                    }
+                    Step::Get(_) | Step::Abort(_) | Step::Require(_) | Step::LiftLimits => {
+                        budget.spend(1);
+                    }
+                }
+            }
+        }
+    }
+
+    fn visit_range(&self, keys: &KeyRange, budget: &Budget) {
+        budget.limit(self.map.slots_between(keys.start(), keys.end().as_deref())).for_each(drop);
+    }
+}
