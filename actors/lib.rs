@@ -1,13 +1,13 @@
 //! Internal to Quorate: the actors around the core, and the gateway to them.
 //!
 //! ```text
-//! client_session ─┐               ┌─► tunnel ──┬─ ws ─► the leader's forward::lane ─► its raft
-//! HTTP, etcd ─────┴─► gateway ────┼─► forward ─┘
-//! (quorate-server)       │        │      │ (on the leader)
-//!                        │        └──────┴─► raft ─┬─► log_store       the log on disk
-//!                        │                         ├─► peer ── ws ──► another node's raft
-//!                        │ stale reads, watches    ├─► snapshot        for followers far behind
-//!                        └────────────────────────►└─► state_machine ─► checkpoint
+//! client_session ─┐             ┌─► tunnel ──┬─ ws ─► the leader's forward::lane ─► its raft
+//! HTTP, etcd ─────┴─► gateway ──┼─► forward ─┤ (on the leader)
+//! (quorate-server)       │      └─► dispatch ┴─► raft ─┬─► log_store       the log on disk
+//!                        │             │ reads         ├─► peer ── ws ──► another node's raft
+//!                        │             ▼               ├─► snapshot        for followers far behind
+//!                        │ watches  view::state ◄──┐   │
+//!                        └─────────────────────────┴───┴─► state_machine ─► checkpoint
 //! ```
 //!
 //! | way to the leader | used by | who retries |
@@ -15,6 +15,8 @@
 //! | redirect | websockets and HTTP, by default | the client, at the leader |
 //! | `tunnel` | a websocket that a follower relays | the client, after it has reconnected |
 //! | `forward` | etcd's API, and HTTP that a follower relays | this node |
+//!
+//! Each thread that serves clients has its own gateway, `dispatch` and `forward`.
 //!
 //! Commands go down to an `Addr` that the sender owns. Events come up through a `Recipient` that the
 //! receiver provided. Handlers only record their input and schedule one drain, which runs when the
@@ -26,13 +28,16 @@
 //! | [`lifecycle`] | their start, their threads and their stop |
 //! | [`view`], [`settings`] | what can be read without asking an actor |
 //! | [`access`] | tokens, users and the audit log |
+//! | [`budget`] | each client's share of what can run out |
 //! | [`metrics`] | the counters of `/metrics` |
 //! | [`runtime`] | tasks, threads, the clock, and the end after a fatal error |
 //! | [`sockets`] | TLS, limits on memory, keepalive |
 
 pub mod access;
+pub mod budget;
 mod checkpoint;
 pub mod client_session;
+mod dispatch;
 mod forward;
 pub mod gateway;
 pub mod lifecycle;

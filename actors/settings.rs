@@ -53,8 +53,8 @@ pub struct Settings {
     pub web: Web,
     /// Whether `GET /metrics` answers.
     pub metrics: bool,
-    /// Whether the state machine has a thread of its own.
-    pub own_state_thread: bool,
+    /// How many threads serve clients.
+    pub client_threads: usize,
     /// How long a stopping leader tries to transfer leadership; zero disables the transfer.
     pub transfer_on_stop: Duration,
     /// A leader with less space left than this on its disk refuses writes; 0: never.

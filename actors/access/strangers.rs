@@ -1,4 +1,4 @@
-//! Rate-limits addresses that send wrong tokens, since each attempt costs a linearizable read.
+//! Slows down addresses that send wrong tokens, since each attempt costs a linearizable read.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -6,12 +6,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use quorate_core::types::Moment;
-use quorate_core::wire::client::{ErrorCode, Failure};
 
 use crate::runtime::logging::Repeated;
 use crate::sockets::tls::complain;
 
-/// How many wrong tokens an address may send in a second.
+/// How many wrong tokens an address may send in a second without waiting.
 const MOST: u32 = 20;
 const SPAN: Duration = Duration::from_secs(1);
 /// Above this many addresses, expired counts are removed.
@@ -48,18 +47,19 @@ impl Strangers {
         }
     }
 
-    /// Checks that this address may try another unknown token.
-    ///
-    /// # Errors
-    /// If it has sent too many wrong tokens in the last second.
-    pub fn admit(&self, from: Option<IpAddr>, now: Moment) -> Result<(), Failure> {
-        let all = self.lately.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_over = |lately: &Lately| lately.count >= MOST && now.since(lately.since) < SPAN;
-        if !all.get(&from).is_some_and(is_over) {
-            return Ok(());
+    /// Waits until this address may try another unknown token. It is not refused: behind a proxy, a
+    /// client whose token is outdated must hear exactly that, so that it logs in again.
+    pub async fn slow_down(&self, from: Option<IpAddr>, now: Moment) {
+        if let Some(pause) = self.pause(from, now) {
+            tokio::time::sleep(pause).await;
         }
-        let text = format!("{MOST} wrong tokens came from your address in a second: wait a second");
-        Err(Failure::new(ErrorCode::Overloaded, text))
+    }
+
+    /// The rest of the second in which the address has sent too many wrong tokens.
+    fn pause(&self, from: Option<IpAddr>, now: Moment) -> Option<Duration> {
+        let all = self.lately.lock().unwrap_or_else(PoisonError::into_inner);
+        let lately = all.get(&from).filter(|lately| lately.count >= MOST)?;
+        SPAN.checked_sub(now.since(lately.since)).filter(|rest| !rest.is_zero())
     }
 }
 
@@ -68,16 +68,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_address_that_sends_wrong_tokens_is_throttled() {
+    fn an_address_with_many_wrong_tokens_waits_for_the_next_second_and_no_other_does() {
         let strangers = Strangers::default();
-        let at = |ms: u64| Moment(ms * 1_000);
         let [one, other] = [1, 2].map(|last| Some(IpAddr::from([10, 0, 0, last])));
+        let at = |millis: u64| Moment(millis * 1_000);
         for _ in 0..MOST {
-            assert!(strangers.admit(one, at(5)).is_ok());
+            assert_eq!(strangers.pause(one, at(5)), None);
             strangers.failed(one, at(5));
         }
-        assert!(strangers.admit(one, at(1_000)).is_err());
-        assert!(strangers.admit(other, at(1_000)).is_ok());
-        assert!(strangers.admit(one, at(1_005)).is_ok());
+        assert_eq!(strangers.pause(one, at(1_000)), Some(Duration::from_millis(5)));
+        assert_eq!(strangers.pause(other, at(1_000)), None);
+        assert_eq!(strangers.pause(one, at(1_005)), None);
     }
 }

@@ -13,7 +13,7 @@ use quorate_core::wire::client::{ErrorCode, Failure, LeaseOp, Op, OpResult, Requ
 use super::{ClientSessionActor, Phase};
 use crate::gateway::{Batch, Client, WriteId};
 use crate::messages::reply::{Outcome, Reply};
-use crate::messages::{Attention, WatchEnd};
+use crate::messages::{Inbox, WatchEnd};
 use crate::runtime::tasks;
 use crate::view::levels::draw;
 use crate::view::refusals::not_leader;
@@ -128,9 +128,9 @@ impl ClientSessionActor {
             Op::Watch(op) => {
                 // The answer arrives in order with the watch's events.
                 self.unanswered += 1;
-                let watches =
-                    self.watches.get_or_insert_with(|| self.client.watches(self.connection));
-                return watches.ask(Attention::Asked { id, op, to: ctx.address().recipient() });
+                let inbox = || Inbox::Session(ctx.address().recipient());
+                let connect = || self.client.watches(self.connection, inbox());
+                return self.watches.get_or_insert_with(connect).ask(id, op);
             }
             Op::Resolve { session, id } => Some(Command::Resolve { session, id }),
             Op::Bye => {

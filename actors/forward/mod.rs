@@ -1,4 +1,5 @@
-//! ForwardActor wraps a [`Forwarder`], which sends calls to the leader and retries them.
+//! ForwardActor wraps a [`Forwarder`], which sends calls to the leader and retries them. Each thread
+//! that serves clients has its own.
 //!
 //! `link` is the connection to another node that leads, and `lane` is its accepting side. `local`
 //! hands requests to this node's actors. The [tunnel](crate::tunnel) uses the same three.
@@ -29,7 +30,8 @@ use link::Links;
 use local::Local;
 pub(crate) use quorate_core::forward::Call;
 
-/// How many calls may wait in addition to `limits.http_requests`, for streams and locks.
+/// How many calls may wait in addition to `limits.http_requests`, for renewals and locks. The
+/// gateway makes callers wait before that.
 const STREAM_CALLS: usize = 16_384;
 /// How many replies one of the node's sessions may cache.
 const WINDOW: u64 = 8_192;
@@ -64,7 +66,7 @@ impl ForwardActor {
         let queues = dialler.settings.queues;
         let config = Config {
             calls: queues.http_requests.saturating_add(STREAM_CALLS),
-            bytes: usize::try_from(queues.arriving_bytes).unwrap_or(usize::MAX),
+            bytes: usize::try_from(queues.arriving_bytes.saturating_mul(2)).unwrap_or(usize::MAX),
             window: WINDOW,
             session_ttl_ms: SESSION_TTL_MS,
             max_sessions: queues.sessions,
@@ -152,7 +154,7 @@ impl ForwardActor {
             let reply = Reply::session(&self.connection, tag);
             Question::Read { op, asked: Some(now), reply }
         });
-        self.local.raft.do_send(Read(questions.collect()));
+        self.local.raft.do_send(Read { questions: questions.collect(), may_use_lease: false });
     }
 
     fn set_timer(&mut self, ctx: &mut Context<Self>) {

@@ -5,14 +5,14 @@ use quorate_core::gateway::{ReadRoute, WriteRoute};
 use quorate_core::kv::{Command, ReadOp, WriteOp};
 use quorate_core::order::Place;
 use quorate_core::types::Moment;
-use quorate_core::wire::client::{Admin, LeaseOp, Op};
+use quorate_core::wire::client::{Admin, Failure, LeaseOp, Op};
 use quorate_core::wire::forward::Request;
 
 use super::client::{Client, WriteId};
 use crate::access::audit;
 use crate::forward::Call;
 use crate::messages::reply::Reply;
-use crate::messages::{LeaseRead, PassOn, Question, Read, Submit};
+use crate::messages::{Dispatch, PassOn, Question, Submit};
 use crate::view::refusals::not_leader;
 
 /// The requests of one client that arrived together. Each is answered through its [`Reply`], also
@@ -28,9 +28,7 @@ pub(crate) struct Batch<'a> {
     /// The other requests for the leader that go the same way.
     requests: Vec<(Request, Reply)>,
     calls: Vec<(Call, Reply)>,
-    confirmed: Vec<Question>,
-    leased: Vec<Question>,
-    here: Vec<Question>,
+    questions: Vec<(ReadRoute, Question)>,
 }
 
 impl<'a> Batch<'a> {
@@ -42,9 +40,7 @@ impl<'a> Batch<'a> {
             commands: Vec::new(),
             requests: Vec::new(),
             calls: Vec::new(),
-            confirmed: Vec::new(),
-            leased: Vec::new(),
-            here: Vec::new(),
+            questions: Vec::new(),
         }
     }
 
@@ -91,27 +87,30 @@ impl<'a> Batch<'a> {
 
     /// Adds a read. Its result must pass [`Client::shown`].
     pub(crate) fn read(&mut self, op: ReadOp, has_session: bool, reply: Reply) {
-        if let Err(failure) = self.client.admit(|admission| admission.read(&op)) {
-            return reply.fail(failure);
+        match self.admit_read(&op, has_session) {
+            Ok(route) => self.route_read(op, route, reply),
+            Err(failure) => reply.fail(failure),
         }
+    }
+
+    pub(super) fn admit_read(
+        &mut self,
+        op: &ReadOp,
+        has_session: bool,
+    ) -> Result<ReadRoute, Failure> {
+        self.client.admit(|admission| admission.read(op))?;
         let way = self.client.way();
-        let route = self.client.gateway.view.freshness(self.now(), |node| {
+        Ok(self.client.gateway.view.freshness(self.now(), |node| {
             way.read_route(has_session, op.consistency(), op.max_age_ms(), node)
-        });
-        self.route_read(op, route, reply);
+        }))
     }
 
     /// Adds a read whose rights are checked, or that the node makes for itself.
     pub(super) fn route_read(&mut self, op: ReadOp, route: ReadRoute, reply: Reply) {
-        let asked = (route == ReadRoute::Confirmed).then(|| self.now());
-        let questions = match route {
-            ReadRoute::Here => &mut self.here,
-            ReadRoute::Confirmed => &mut self.confirmed,
-            ReadRoute::Leased => &mut self.leased,
-            ReadRoute::Retried => return self.calls.push((Call::Read(op), reply)),
-            ReadRoute::Elsewhere => return reply.fail(not_leader(&self.client.gateway.view)),
-        };
-        questions.push(Question::Read { op, asked, reply });
+        if route == ReadRoute::Elsewhere {
+            return reply.fail(not_leader(&self.client.gateway.view));
+        }
+        self.questions.push((route, Question::Read { op, asked: None, reply }));
     }
 
     /// Adds the renewal of a lease. [`Client::renewal_check`] must have nothing left to check.
@@ -146,13 +145,13 @@ impl<'a> Batch<'a> {
     pub(crate) fn status(&mut self, reply: Reply) {
         match self.client.tunnel() {
             Some(_) => self.requests.push((Request::Status, reply)),
-            None => self.here.push(Question::Status { reply }),
+            None => self.questions.push((ReadRoute::Here, Question::Status { reply })),
         }
     }
 
     /// Asks for a request id above all that a session has executed.
     pub(crate) fn next_id(&mut self, session: u64, reply: Reply) {
-        self.here.push(Question::NextId { session, reply });
+        self.questions.push((ReadRoute::Here, Question::NextId { session, reply }));
     }
 
     /// Whether the forwarder answers, which it does by a deadline.
@@ -163,34 +162,22 @@ impl<'a> Batch<'a> {
     /// Sends the requests to the actors.
     pub(crate) fn send(self) {
         let gateway = &self.client.gateway;
-        let local = &gateway.local;
-        if !self.commands.is_empty() || !self.requests.is_empty() {
-            let bound = self.client.tunnel();
-            let connection = bound.map_or(0, |bound| bound.connection);
-            let requests = ordered(connection, &self.encoded, self.commands).chain(self.requests);
-            match bound {
-                None => local.execute(requests),
-                Some(bound) => {
-                    let counted = requests.map(|(request, reply)| {
-                        let share = gateway.tunnel_load.add(request.command_bytes());
-                        (request, reply, share)
-                    });
-                    let requests = counted.collect();
-                    gateway.tunnel.do_send(PassOn { tunnel: bound.tunnel, requests });
-                }
-            }
+        let bound = self.client.tunnel();
+        let connection = bound.map_or(0, |bound| bound.connection);
+        let requests = ordered(connection, &self.encoded, self.commands).chain(self.requests);
+        let mut requests: Vec<_> = requests.collect();
+        if let Some(bound) = bound.filter(|_| !requests.is_empty()) {
+            let counted = requests.drain(..).map(|(request, reply)| {
+                let share = gateway.tunnel_load.add(request.command_bytes());
+                (request, reply, share)
+            });
+            gateway.tunnel.do_send(PassOn { tunnel: bound.tunnel, requests: counted.collect() });
         }
         if !self.calls.is_empty() {
-            gateway.forward.do_send(Submit(self.calls));
+            gateway.own.forward.do_send(Submit(self.calls));
         }
-        if !self.confirmed.is_empty() {
-            local.raft.do_send(Read(self.confirmed));
-        }
-        if !self.leased.is_empty() {
-            local.raft.do_send(LeaseRead(self.leased));
-        }
-        if !self.here.is_empty() {
-            local.query(self.here);
+        if !requests.is_empty() || !self.questions.is_empty() {
+            gateway.own.dispatch.do_send(Dispatch { requests, questions: self.questions });
         }
     }
 }

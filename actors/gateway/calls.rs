@@ -35,10 +35,13 @@ impl Client {
     /// Reads with the consistency that `op` asks for.
     pub async fn read(&self, op: ReadOp) -> OpResult {
         self.refresh(|caller| caller.may_read(&op)).await?;
-        let outcome = self.send(|batch, reply| batch.read(op.clone(), false, reply)).await;
+        let result = match &op {
+            ReadOp::Select(selection) => self.select(&op, selection).await,
+            _ => self.send(|batch, reply| batch.read(op.clone(), false, reply)).await.result,
+        };
         // This node may have been behind at the first check.
         self.caller()?.may_read(&op)?;
-        self.shown(outcome.result?)
+        self.shown(result?)
     }
 
     /// The part of a read's result that the caller may see now.
@@ -135,7 +138,10 @@ impl Client {
     }
 
     /// Sends one request, and returns its outcome.
-    fn send(&self, add: impl FnOnce(&mut Batch<'_>, Reply)) -> impl Future<Output = Outcome> {
+    pub(super) fn send(
+        &self,
+        add: impl FnOnce(&mut Batch<'_>, Reply),
+    ) -> impl Future<Output = Outcome> {
         let (reply, outcome) = Reply::once();
         let mut batch = Batch::of(self);
         add(&mut batch, reply);

@@ -4,16 +4,20 @@ use std::cell::{Cell, Ref, RefCell};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use quorate_core::gateway::{Admission, Way, WriteRoute};
 use quorate_core::types::Index;
-use quorate_core::wire::client::{Admin, ErrorCode, Failure, Op};
-use tokio::sync::OwnedSemaphorePermit;
+use quorate_core::wire::client::{Admin, Failure, Op};
 
 use super::Gateway;
 use crate::access::audit::Act;
 use crate::access::caller::Caller;
+use crate::budget::{Budget, Owner, Turn};
 use crate::view::levels;
+
+/// How long a request by HTTP waits for a turn. A call by gRPC waits until its own deadline.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A write's id in its client's session. The default is a write without a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,15 +46,36 @@ pub struct Client {
     way: Way,
     caller: RefCell<Caller>,
     bound: Cell<Option<Bound>>,
-    slot: Cell<Option<OwnedSemaphorePermit>>,
+    /// The number of the client's socket, which may serve many clients.
+    pub(super) socket: u64,
+    slot: Cell<Option<Turn>>,
+    large_read: RefCell<Option<Turn>>,
 }
 
 impl Client {
     /// Creates a client whose token is not checked yet.
     pub fn new(gateway: &Arc<Gateway>, way: Way, caller: Caller, from: Option<IpAddr>) -> Self {
-        let gateway = Arc::clone(gateway);
-        let caller = RefCell::new(caller);
-        Self { gateway, from, way, caller, bound: Cell::new(None), slot: Cell::new(None) }
+        Self::on_socket(gateway, gateway.new_number(), way, caller, from)
+    }
+
+    /// Like [`Self::new`], for one of several clients of a socket. They have one share together.
+    pub fn on_socket(
+        gateway: &Arc<Gateway>,
+        socket: u64,
+        way: Way,
+        caller: Caller,
+        from: Option<IpAddr>,
+    ) -> Self {
+        Self {
+            gateway: Arc::clone(gateway),
+            from,
+            way,
+            caller: RefCell::new(caller),
+            bound: Cell::new(None),
+            socket,
+            slot: Cell::new(None),
+            large_read: RefCell::new(None),
+        }
     }
 
     /// How the client came.
@@ -72,17 +97,39 @@ impl Client {
         self.way().write_route() != WriteRoute::Direct || self.gateway.view.leads()
     }
 
-    /// Takes one of `limits.http_requests`, until the client is dropped or gives it back.
-    pub fn take_slot(&self) -> Result<(), Failure> {
-        let text = "too many HTTP requests wait: nothing was done, retry after a pause";
-        let slot = Arc::clone(&self.gateway.slots).try_acquire_owned();
-        self.slot.set(Some(slot.map_err(|_| Failure::new(ErrorCode::Overloaded, text))?));
+    /// Whose share of the budgets this client uses.
+    pub fn owner(&self) -> Owner {
+        Owner { token: self.token(), connection: self.socket }
+    }
+
+    /// Waits for the client's turn to take `amount` of a budget.
+    pub async fn take(&self, budget: &Budget, amount: usize) -> Result<Turn, Failure> {
+        let patience = (self.way != Way::EtcdGrpc).then_some(PATIENCE);
+        budget.take_within(patience, self.owner(), amount).await
+    }
+
+    /// Waits for one of `limits.http_requests`, and keeps it until the client is dropped or gives it
+    /// back. Callers without a valid token have a few slots of their own.
+    pub async fn take_slot(&self) -> Result<(), Failure> {
+        let budgets = &self.gateway.budgets;
+        let budget = if self.caller().is_ok() { &budgets.calls } else { &budgets.strangers };
+        self.slot.set(Some(self.take(budget, 1).await?));
+        Ok(())
+    }
+
+    /// Waits until the client may hold many entries in memory, which it may until it is dropped.
+    pub async fn take_large_read(&self) -> Result<(), Failure> {
+        if self.large_read.borrow().is_none() {
+            let turn = self.take(&self.gateway.budgets.large_reads, 1).await?;
+            self.large_read.replace(Some(turn));
+        }
         Ok(())
     }
 
     /// Gives the slot back. A call that may wait indefinitely needs a limit of its own.
     pub fn release_slot(&self) {
         self.slot.set(None);
+        self.large_read.take();
     }
 
     /// Checks the token, and catches up before a refusal: it may be newer than this node's state.
@@ -91,7 +138,7 @@ impl Client {
             return Ok(());
         }
         let Gateway { strangers, view, .. } = &*self.gateway;
-        strangers.admit(self.from, view.clock.now())?;
+        Box::pin(strangers.slow_down(self.from, view.clock.now())).await;
         self.catch_up().await?;
         self.caller().map(drop).inspect_err(|_| strangers.failed(self.from, view.clock.now()))
     }

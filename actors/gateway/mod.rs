@@ -5,7 +5,7 @@
 //! this crate the actors' addresses are private, so a protocol has no other way.
 //!
 //! ```text
-//! native ──────────────┐            ┌─► raft, state_machine    on this node
+//! native ──────────────┐            ┌─► dispatch ─► raft, the state    on this node
 //! HTTP, etcd ─► Client ┴─► Batch ───┼─► tunnel ──┬─► the leader's `forward::lane` ─► its raft
 //!                                   └─► forward ─┘
 //! ```
@@ -15,25 +15,29 @@
 
 #![expect(clippy::missing_errors_doc, reason = "each error is the failure that the client gets")]
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use actix::Addr;
+use actix::{Addr, AsyncContext, Context};
 use actix_ws::{AggregatedMessageStream, Session};
-use quorate_core::gateway::Way;
+use quorate_core::gateway::{ReadRoute, Way};
 use quorate_core::kv::{
     Command, DEFAULT_CLOCK_INTERVAL, ReadOp, StateMachine, session_lifetime_ms,
 };
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{ErrorCode, Failure, Limits, Status, Success};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 
 use crate::access::strangers::Strangers;
+use crate::budget::Budgets;
+use crate::dispatch::DispatchActor;
 use crate::forward::local::Local;
 use crate::forward::{Call, ForwardActor, lane};
-use crate::messages::reply::{Outcome, Reply};
-use crate::messages::{Holdings, Load, Question, Submit};
+use crate::messages::reply::{ClientThread, Outcome, Reply};
+use crate::messages::{Dispatch, Holdings, ListHoldings, Load, Question, Submit};
 use crate::metrics::Metrics;
+use crate::peer::dial::Dialler;
+use crate::runtime::tasks;
 use crate::settings::Settings;
 use crate::tunnel::TunnelActor;
 use crate::view::View;
@@ -43,6 +47,7 @@ use crate::view::refusals::leaving;
 mod batch;
 mod calls;
 mod client;
+mod selections;
 mod watches;
 
 pub(crate) use batch::Batch;
@@ -53,7 +58,8 @@ pub use watches::Watches;
 /// The most backups that are downloaded at a time. Each keeps its own copy of the state in memory.
 const BACKUPS: usize = 2;
 
-/// What all clients of a node share. Its own methods check no rights.
+/// What the clients of one thread share. Its own methods check no rights.
+#[derive(Clone)]
 pub struct Gateway {
     /// The node's newest state.
     pub view: Arc<View>,
@@ -65,40 +71,82 @@ pub struct Gateway {
     pub limits: Limits,
     /// The addresses that recently sent wrong tokens.
     pub strangers: Strangers,
+    /// What all clients of the node share.
+    pub budgets: Arc<Budgets>,
     /// Whether an operator has raised etcd's NOSPACE alarm on this node.
-    pub has_space_alarm: AtomicBool,
+    has_space_alarm: Arc<AtomicBool>,
     pub(crate) local: Local,
-    pub(crate) forward: Addr<ForwardActor>,
     pub(crate) tunnel: Addr<TunnelActor>,
     /// What waits in the tunnel.
     pub(crate) tunnel_load: Load,
-    /// The slots of `limits.http_requests`.
-    slots: Arc<Semaphore>,
     backups: Arc<Semaphore>,
+    last_number: Arc<AtomicU64>,
+    own: ThreadActors,
+    all: Arc<Mutex<Vec<ThreadActors>>>,
+}
+
+/// The actors that each thread with a gateway has.
+#[derive(Clone)]
+pub(crate) struct ThreadActors {
+    pub(crate) forward: Addr<ForwardActor>,
+    pub(crate) dispatch: Addr<DispatchActor>,
+    thread: Arc<ClientThread>,
+}
+
+impl ThreadActors {
+    fn start(number: usize, local: &Local, dialler: &Dialler) -> Self {
+        let context = Context::<ForwardActor>::new();
+        let forward = context.address();
+        tasks::run(context, ForwardActor::new(forward.clone(), local.clone(), dialler.clone()));
+        let (dispatch, thread) = DispatchActor::start(number, local.clone(), forward.clone());
+        Self { forward, dispatch, thread }
+    }
 }
 
 impl Gateway {
+    /// Creates a node's first gateway, for the calling thread.
     pub(crate) fn new(
         local: Local,
-        forward: Addr<ForwardActor>,
         tunnel: Addr<TunnelActor>,
-        settings: Arc<Settings>,
+        dialler: &Dialler,
         metrics: Metrics,
     ) -> Self {
+        let own = ThreadActors::start(0, &local, dialler);
+        let settings = Arc::clone(&dialler.settings);
         Self {
             view: Arc::clone(&local.view),
             limits: settings.limits,
             strangers: Strangers::default(),
-            has_space_alarm: AtomicBool::new(false),
+            budgets: Arc::new(Budgets::of(&settings.queues)),
+            has_space_alarm: Arc::default(),
             tunnel_load: Load::default(),
-            slots: Arc::new(Semaphore::new(settings.queues.http_requests)),
             backups: Arc::new(Semaphore::new(BACKUPS)),
+            last_number: Arc::default(),
+            all: Arc::new(Mutex::new(vec![own.clone()])),
+            own,
             metrics,
             settings,
             local,
-            forward,
             tunnel,
         }
+    }
+
+    /// Creates another gateway of this node, for the calling thread.
+    pub(crate) fn for_this_thread(&self, dialler: &Dialler) -> Self {
+        let mut all = self.threads();
+        let own = ThreadActors::start(all.len(), &self.local, dialler);
+        all.push(own.clone());
+        Self { own, ..self.clone() }
+    }
+
+    /// The actors of all the node's gateways.
+    pub(crate) fn threads(&self) -> MutexGuard<'_, Vec<ThreadActors>> {
+        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A number for a socket or a stream, which no other on this node gets.
+    pub fn new_number(&self) -> u64 {
+        self.last_number.fetch_add(1, Ordering::Relaxed) + 1
     }
 
     /// The way of an HTTP request that asks to be relayed.
@@ -112,18 +160,27 @@ impl Gateway {
 
     /// Waits until this node has applied all that the cluster has committed. Returns the revision.
     pub async fn catch_up(&self) -> Result<u64, Failure> {
-        revision_of(self.forward(Call::Read(ReadOp::catch_up())).await)
+        self.revision_by(ReadRoute::Retried).await
     }
 
-    /// The revision on this node. It needs no leader.
+    /// The revision on this node, once that is above its floor. It needs no leader.
     pub async fn revision(&self) -> Result<u64, Failure> {
-        let op = ReadOp::catch_up();
-        revision_of(self.ask(|reply| Question::Read { op, asked: None, reply }).await)
+        let mark = self.view.state.mark();
+        if mark.is_above_floor {
+            return Ok(mark.summary.revision);
+        }
+        self.revision_by(ReadRoute::Here).await
+    }
+
+    /// The revision on this node, for a client that has just had an answer from its state.
+    pub fn applied_revision(&self) -> u64 {
+        self.view.state.mark().summary.revision
     }
 
     /// This node's status for metrics, health checks and pages. It waits for nothing.
-    pub async fn figures(&self) -> Result<Status, Failure> {
-        status_of(self.ask(|reply| Question::Figures { reply }).await)
+    pub fn figures(&self) -> Status {
+        self.metrics.record_state(&self.view.state.mark().summary);
+        self.view.status()
     }
 
     /// The leader's status.
@@ -133,16 +190,14 @@ impl Gateway {
 
     /// A copy of the whole state as it is on this node. Taking it is cheap.
     pub async fn state(&self) -> Result<StateMachine, Failure> {
-        let (reply, state) = oneshot::channel();
-        self.local.query([Question::State { reply }]);
-        state.await.map_err(|_| leaving())?
+        self.revision().await?;
+        Ok(self.view.state.read().point_in_time())
     }
 
     /// The first sessions, leases and watches.
     pub async fn holdings(&self) -> Result<Holdings, Failure> {
-        let (reply, holdings) = oneshot::channel();
-        self.local.query([Question::Holdings { reply }]);
-        holdings.await.map_err(|_| leaving())
+        self.revision().await?;
+        self.local.state_machine.send(ListHoldings).await.map_err(|_| leaving())
     }
 
     /// Executes the requests that another member forwards. Returns why its connection ended.
@@ -159,14 +214,17 @@ impl Gateway {
     /// Executes a call of the node itself. It is answered by its deadline.
     pub(crate) async fn forward(&self, call: Call) -> Outcome {
         let (reply, outcome) = Reply::once();
-        self.forward.do_send(Submit(vec![(call, reply)]));
+        self.own.forward.do_send(Submit(vec![(call, reply)]));
         outcome.await
     }
 
-    async fn ask(&self, question: impl FnOnce(Reply) -> Question) -> Outcome {
+    async fn revision_by(&self, route: ReadRoute) -> Result<u64, Failure> {
         let (reply, outcome) = Reply::once();
-        self.local.query([question(reply)]);
-        outcome.await
+        let question = Question::Read { op: ReadOp::catch_up(), asked: None, reply };
+        self.own
+            .dispatch
+            .do_send(Dispatch { requests: Vec::new(), questions: vec![(route, question)] });
+        outcome.await.result?.place().map(|(revision, _)| revision).ok_or_else(unexpected)
     }
 
     /// Returns the command that opens a session, and the session's number. While a member is too
@@ -176,10 +234,6 @@ impl Gateway {
         let ttl_ms = session_lifetime_ms(self.limits.session_ttl_ms, DEFAULT_CLOCK_INTERVAL);
         (Command::OpenSession { ttl_ms, window: self.limits.window, max_sessions, number }, number)
     }
-}
-
-fn revision_of(outcome: Outcome) -> Result<u64, Failure> {
-    outcome.result?.place().map(|(revision, _)| revision).ok_or_else(unexpected)
 }
 
 fn status_of(outcome: Outcome) -> Result<Status, Failure> {

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use quorate_core::watch::StreamOp;
 use quorate_core::wire::client::{Failure, Op, Watch, WatchOp};
 
 use super::{Client, Gateway};
-use crate::messages::{Attention, WatchEnd, Watching};
+use crate::messages::{Attention, Inbox, Listener, WatchEnd, Watching};
 
 /// The watches of one websocket or stream. They end when it is dropped.
 ///
@@ -14,6 +15,7 @@ use crate::messages::{Attention, WatchEnd, Watching};
 pub struct Watches {
     gateway: Arc<Gateway>,
     connection: u64,
+    listener: Arc<Listener>,
     /// The number and size of the sent events that still count as queued.
     events: usize,
     bytes: usize,
@@ -23,9 +25,11 @@ pub struct Watches {
 
 impl Client {
     /// Connects to the watches. No other client of this node may have the number `connection`.
-    pub fn watches(&self, connection: u64) -> Watches {
+    pub fn watches(&self, connection: u64, inbox: Inbox) -> Watches {
         let gateway = Arc::clone(&self.gateway);
-        Watches { gateway, connection, events: 0, bytes: 0, end: WatchEnd::Closed }
+        let thread = Arc::clone(&gateway.own.thread);
+        let listener = Arc::new(Listener { thread, socket: self.socket, inbox });
+        Watches { gateway, connection, listener, events: 0, bytes: 0, end: WatchEnd::Closed }
     }
 
     /// Checks that the caller has the right to a new watch.
@@ -44,8 +48,17 @@ fn begin(watch: &Watch) -> Op {
 }
 
 impl Watches {
-    /// Sends a request.
-    pub fn ask(&self, what: Attention) {
+    /// Sends a websocket's request.
+    pub(crate) fn ask(&self, id: u64, op: WatchOp) {
+        self.send(Attention::Asked(id, op, Arc::clone(&self.listener)));
+    }
+
+    /// Sends a stream's request.
+    pub fn ask_for_stream(&self, op: StreamOp) {
+        self.send(Attention::Streamed(op, Arc::clone(&self.listener)));
+    }
+
+    fn send(&self, what: Attention) {
         self.gateway.local.state_machine.do_send(Watching { connection: self.connection, what });
     }
 
@@ -59,13 +72,13 @@ impl Watches {
         if is_due && self.events > 0 {
             let events = std::mem::take(&mut self.events);
             let bytes = std::mem::take(&mut self.bytes);
-            self.ask(Attention::Taken { events, bytes });
+            self.send(Attention::Taken { events, bytes });
         }
     }
 }
 
 impl Drop for Watches {
     fn drop(&mut self) {
-        self.ask(Attention::Ended(self.end));
+        self.send(Attention::Ended(self.end));
     }
 }

@@ -3,9 +3,10 @@
 //! | thread | owns | may block |
 //! |---|---|---|
 //! | the program's own | start and stop | yes |
-//! | node (the web server's one worker) | RaftActor, PeerActors, ClientSessionActors, HTTP, and StateMachineActor unless it has a thread of its own | never |
+//! | raft (the worker of the peers' server) | RaftActor, PeerActors, TunnelActor, the peers' sockets | never |
+//! | clients (the workers of the clients' server) | each: its sockets, their ClientSessionActors, a DispatchActor, a ForwardActor | for a change of the state: milliseconds |
 //! | log | LogStoreActor | yes: the sync |
-//! | state (optional) | StateMachineActor | briefly |
+//! | state | StateMachineActor | yes: for a large delete |
 //! | checkpoint | CheckpointActor | yes: for seconds |
 //! | snapshot | SnapshotActor, the tasks that send snapshots | briefly |
 //! | space | nothing; measures free disk space every 200 ms | yes |
@@ -36,7 +37,7 @@ use crate::snapshot::SnapshotActor;
 
 mod start;
 
-pub use start::start;
+pub use start::{start, state_thread};
 
 /// How often a stopping node checks whether it can proceed.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -69,7 +70,7 @@ pub struct Start {
 /// The actors of a running node.
 #[derive(Clone)]
 pub struct Actors {
-    /// The clients' way to them.
+    /// The way to them for the clients of one thread.
     pub gateway: Arc<Gateway>,
     /// Prepares connections to the peers.
     pub dialler: Dialler,
@@ -81,6 +82,12 @@ pub struct Actors {
 }
 
 impl Actors {
+    /// The same actors, with a gateway for the clients of the calling thread.
+    #[must_use]
+    pub fn for_this_thread(&self) -> Self {
+        Self { gateway: Arc::new(self.gateway.for_this_thread(&self.dialler)), ..self.clone() }
+    }
+
     /// Whether the Raft loop answers. It never returns while that loop is stuck.
     pub async fn are_running(&self) -> bool {
         self.raft.send(CountWaiting).await.is_ok()
@@ -91,8 +98,10 @@ impl Actors {
         self.hand_over().await;
         self.gateway.view.stopping.store(true, Ordering::SeqCst);
         // Raft must still run: these calls need to find the leader, and to see their writes applied.
-        let Gateway { forward, tunnel, local, .. } = &*self.gateway;
-        let waiting = [forward.clone().recipient(), tunnel.clone().recipient()];
+        let Gateway { tunnel, local, .. } = &*self.gateway;
+        let threads = self.gateway.threads().clone();
+        let forwarders = threads.iter().map(|thread| thread.forward.clone().recipient());
+        let waiting: Vec<_> = forwarders.chain([tunnel.clone().recipient()]).collect();
         await_answers("forwarded calls", &waiting).await;
         self.raft.do_send(Stop { now: false });
         await_answers("requests", &[self.raft.clone().recipient()]).await;
@@ -100,6 +109,9 @@ impl Actors {
         let _ = self.log_store.send(Flush).await;
         // Awaited, so that the progress reaches the connections before they close.
         let _ = local.state_machine.send(SendProgress).await;
+        for thread in threads {
+            let _ = thread.dispatch.send(Flush).await;
+        }
     }
 
     /// Transfers leadership, so that clients do not wait for an election.

@@ -14,7 +14,6 @@ use quorate_core::types::{Index, NodeId};
 
 use super::{Actors, Start};
 use crate::checkpoint::{self, CheckpointActor};
-use crate::forward::ForwardActor;
 use crate::forward::local::Local;
 use crate::gateway::Gateway;
 use crate::log_store::{self, LogStoreActor};
@@ -25,7 +24,7 @@ use crate::peer::dial::Dialler;
 use crate::raft::{Below, PeerFactory, Peers, RaftActor};
 use crate::runtime::clock::Clock;
 use crate::runtime::pace::Pace;
-use crate::runtime::tasks;
+use crate::runtime::tasks::{self, OwnThread};
 use crate::settings::Settings;
 use crate::snapshot::{self, SnapshotActor};
 use crate::sockets::tls;
@@ -35,9 +34,16 @@ use crate::view::View;
 use crate::view::first_start::FirstStart;
 use crate::view::space::Space;
 
+/// Starts the state machine's thread. It must be the first thread after the one that has loaded the
+/// state: glibc then gives it the same arena, so that it reuses the memory of the values it replaces.
+#[must_use]
+pub fn state_thread() -> OwnThread {
+    OwnThread::named("state")
+}
+
 /// Starts all actors. Those that may block get their own threads; the rest use the calling thread.
 #[must_use]
-pub fn start(start: Start, first_start: Option<FirstStart>) -> Actors {
+pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThread) -> Actors {
     let settings = Arc::new(start.settings);
     let clock = Clock::start();
     let now = clock.now();
@@ -83,6 +89,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>) -> Actors {
         store: start.checkpoints,
         state: start.state,
         floor: Gate::new(floor, start.floor),
+        thread: state_thread,
     };
     let (state_machine, snapshots) =
         start_states(states, &settings, &raft, dialler.clone(), &view, &metrics);
@@ -94,14 +101,10 @@ pub fn start(start: Start, first_start: Option<FirstStart>) -> Actors {
     };
     tasks::run(context, RaftActor::new(node, below, metrics.clone(), Arc::clone(&pace)));
     start_clock(raft.clone(), clock, pace);
-    let forward = Context::<ForwardActor>::new();
     let tunnel = Context::<TunnelActor>::new();
     let local = Local { raft: raft.clone(), state_machine, view };
-    let forwarder = ForwardActor::new(forward.address(), local.clone(), dialler.clone());
     let tunnels = TunnelActor::new(tunnel.address(), local.clone(), dialler.clone());
-    let gateway = Gateway::new(local, forward.address(), tunnel.address(), settings, metrics);
-    let gateway = Arc::new(gateway);
-    tasks::run(forward, forwarder);
+    let gateway = Arc::new(Gateway::new(local, tunnel.address(), &dialler, metrics));
     tasks::run(tunnel, tunnels);
     if gateway.settings.joined {
         tasks::spawn(super::announce(Arc::clone(&gateway)));
@@ -153,7 +156,8 @@ fn start_log(
     let metrics = metrics.clone();
     let batch = settings.queues.batch;
     let slow = settings.slow_sync;
-    tasks::start_on_own_thread(move || LogStoreActor::new(store, above, view, metrics, batch, slow))
+    OwnThread::named("log")
+        .start(move || LogStoreActor::new(store, above, view, metrics, batch, slow))
 }
 
 /// The recovered state and its checkpoint store.
@@ -161,11 +165,12 @@ struct States {
     store: Box<dyn CheckpointStore>,
     state: StateMachine,
     floor: Gate,
+    thread: OwnThread,
 }
 
 /// Starts and connects the state machine, checkpoint and snapshot actors.
 fn start_states(
-    States { store, state, floor }: States,
+    States { store, state, floor, thread }: States,
     settings: &Settings,
     raft: &Addr<RaftActor>,
     dialler: Dialler,
@@ -180,17 +185,16 @@ fn start_states(
         received: raft.clone().recipient(),
     };
     let for_snapshots = Arc::clone(view);
-    let snapshots =
-        tasks::start_on_own_thread(move || SnapshotActor::new(above, dialler, for_snapshots));
+    let snapshots = OwnThread::named("snapshot")
+        .start(move || SnapshotActor::new(above, dialler, for_snapshots));
     let above = checkpoint::Above {
         captured: raft.clone().recipient(),
         saved: snapshots.clone().recipient(),
     };
     let for_checkpoints = Arc::clone(view);
     let counted = metrics.clone();
-    let checkpoint = tasks::start_on_own_thread(move || {
-        CheckpointActor::new(store, above, for_checkpoints, counted)
-    });
+    let checkpoint = OwnThread::named("checkpoint")
+        .start(move || CheckpointActor::new(store, above, for_checkpoints, counted));
     let above = state_machine::Above {
         applied: raft.clone().recipient(),
         installed: vec![raft.clone().recipient(), snapshots.clone().recipient()],
@@ -199,13 +203,10 @@ fn start_states(
     let view = Arc::clone(view);
     let metrics = metrics.clone();
     let saving = checkpoint.clone();
-    let queues = settings.queues;
-    let make = move || StateMachineActor::new(state, floor, above, saving, view, metrics, &queues);
-    let state_machine = if settings.own_state_thread {
-        tasks::start_on_own_thread(make)
-    } else {
-        tasks::start(make())
-    };
+    // It is created here, so that the state is shared before any client connects.
+    let actor =
+        StateMachineActor::new(state, floor, above, saving, view, metrics, &settings.queues);
+    let state_machine = thread.start(|| actor);
     snapshots.do_send(snapshot::Below { state_machine: state_machine.clone(), checkpoint });
     (state_machine, snapshots)
 }

@@ -3,8 +3,10 @@
 //! | message | from → to |
 //! |---|---|
 //! | [`Tick`] | clock → raft |
-//! | [`Propose`], [`Read`], [`LeaseRead`], [`Renew`] | gateway, forward → raft |
-//! | [`Submit`] | gateway → forward |
+//! | `Dispatch` | gateway → dispatch |
+//! | [`Propose`], [`Read`], [`Renew`] | dispatch, forward → raft |
+//! | `Deliver` | raft, state machine → dispatch |
+//! | [`Submit`] | gateway, dispatch → forward |
 //! | [`Returned`] | connection to the leader → forward, tunnel |
 //! | [`Bind`], [`Unbind`] | client session → tunnel |
 //! | [`PassOn`] | gateway → tunnel |
@@ -16,17 +18,17 @@
 //! | [`Persisted`], [`Fetched`] | log store → raft |
 //! | [`Transmit`] | raft, log store → peer |
 //! | [`LinkUp`], [`LinkDown`] | dialling task → peer |
-//! | [`Apply`], [`Query`] | raft → state machine (stale reads: gateway) |
+//! | [`Apply`], [`Query`] | raft → state machine (reads that must wait: dispatch) |
 //! | [`Recall`] | raft → state machine |
 //! | [`Applied`], [`ProposeAgain`] | state machine → raft |
-//! | [`Answered`] | raft, state machine → client session, forward |
+//! | [`Answered`] | raft, state machine → dispatch, forward; dispatch → client session |
 //! | [`Frame`], [`PartArrived`], [`SocketClosed`], [`Written`] | socket tasks → client session |
 //! | [`Close`] | node → client session |
 //! | [`Stop`], [`HandOver`] | node → raft |
 //! | [`CountWaiting`] | node → raft, forward, tunnel |
-//! | [`Flush`] | node → log store |
+//! | [`Flush`] | node → log store, dispatch |
 //! | [`SendProgress`] | node → state machine |
-//! | [`Command`] | gateway, forward → raft |
+//! | [`Command`] | dispatch, forward → raft |
 //! | [`Introduced`] | accepted peer connection → raft |
 //! | [`Peers`], [`Trim`] | raft → log store |
 //! | [`Retire`], [`DropBacklog`] | raft → peer |
@@ -44,16 +46,19 @@
 //! | [`Saved`] | checkpoint → snapshot |
 //! | [`Replace`] | snapshot → state machine |
 //! | [`Installed`] | state machine → raft, snapshot |
-//! | [`Watching`] | gateway → state machine |
-//! | [`Noticed`] | state machine → client session |
+//! | [`Watching`], [`ListHoldings`] | gateway → state machine |
+//! | `Notify` | state machine → dispatch |
+//! | [`Noticed`] | dispatch → client session |
 //! | [`Drain`], [`CatchUp`], `Reclaim`, `Vouch` | an actor → itself |
 
 use actix::{Message, Recipient};
 use bytes::Bytes;
+use quorate_core::gateway::ReadRoute;
 use quorate_core::kv::Timed;
 use quorate_core::order::Place;
 use quorate_core::raft;
 use quorate_core::types::{Entry, Index, NodeId, Position};
+use quorate_core::wire::forward::Request;
 use tokio::sync::mpsc;
 
 mod compaction;
@@ -95,15 +100,30 @@ pub struct Proposal {
     pub place: Option<Place>,
 }
 
-/// Answer these reads linearizably.
+/// Answer these questions linearizably.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct Read(pub Vec<Question>);
+pub struct Read {
+    /// The questions.
+    pub questions: Vec<Question>,
+    /// Whether a leader with a read lease may answer without asking anybody.
+    pub may_use_lease: bool,
+}
 
-/// Answer these reads under the read lease if the leader has one, otherwise linearizably.
+/// Pass these requests of a thread's client on, together with those of its other clients.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct LeaseRead(pub Vec<Question>);
+pub(crate) struct Dispatch {
+    /// What goes to this node's Raft.
+    pub(crate) requests: Vec<(Request, Reply)>,
+    /// What the thread answers from the state.
+    pub(crate) questions: Vec<(ReadRoute, Question)>,
+}
+
+/// Hand these outcomes to the thread's clients.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct Deliver(pub(crate) Vec<(Reply, Outcome)>);
 
 /// Renew these leases with the next advance of the cluster's clock, and answer each question then.
 #[derive(Message)]
@@ -230,7 +250,7 @@ pub struct CountWaiting;
 #[rtype(result = "()")]
 pub(crate) struct Vouch;
 
-/// Sync all staged writes.
+/// Finish what is pending: sync all staged writes, or deliver all notices.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Flush;

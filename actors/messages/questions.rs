@@ -1,15 +1,20 @@
-//! The queries that the state machine answers.
+//! The questions that a node answers from its state.
 
+use actix::Message;
 use bytes::Bytes;
 use quorate_core::kv::{Holder, ReadOp, StateMachine};
 use quorate_core::types::Moment;
 use quorate_core::wire::client::{Failure, Lease};
-use tokio::sync::oneshot;
 
 use super::reply::Reply;
 
 /// For each watch, its connection's number and a description of its keys.
 pub type Watches = Vec<(u64, String)>;
+
+/// List the first sessions, leases and watches.
+#[derive(Message)]
+#[rtype(result = "Holdings")]
+pub struct ListHoldings;
 
 /// The first sessions, leases and watches, for display in the web UI.
 #[derive(Debug)]
@@ -36,7 +41,7 @@ impl Holdings {
     }
 }
 
-/// A query with its reply handle.
+/// A question with its reply handle.
 pub enum Question {
     /// A client's read.
     Read {
@@ -47,26 +52,10 @@ pub enum Question {
         /// Receives the answer.
         reply: Reply,
     },
-    /// The whole state, for a backup.
-    State {
-        /// Receives the answer.
-        reply: oneshot::Sender<Result<StateMachine, Failure>>,
-    },
     /// This node's status.
     Status {
         /// Receives the answer.
         reply: Reply,
-    },
-    /// The status for the node's own metrics, health checks and page. Unlike a client's, it does not
-    /// wait for the [floor](quorate_core::floor).
-    Figures {
-        /// Receives the answer.
-        reply: Reply,
-    },
-    /// The sessions, leases and watches.
-    Holdings {
-        /// Receives the answer.
-        reply: oneshot::Sender<Holdings>,
     },
     /// A request id above all that a session has executed. It is returned as the outcome's index.
     NextId {
@@ -83,11 +72,7 @@ impl Question {
     pub fn key(&self) -> Option<&Bytes> {
         match self {
             Question::Read { op, .. } => op.key(),
-            Question::State { .. }
-            | Question::Status { .. }
-            | Question::Figures { .. }
-            | Question::Holdings { .. }
-            | Question::NextId { .. } => None,
+            Question::Status { .. } | Question::NextId { .. } => None,
         }
     }
 
@@ -98,14 +83,9 @@ impl Question {
 
     /// Answers the question with a failure.
     pub fn refuse(self, failure: Failure) {
-        match self {
-            Question::Read { reply, .. }
-            | Question::Status { reply }
-            | Question::Figures { reply }
-            | Question::NextId { reply, .. } => reply.fail(failure),
-            Question::State { reply } => drop(reply.send(Err(failure))),
-            // The receiver sees the channel close.
-            Question::Holdings { reply } => drop(reply),
-        }
+        let (Question::Read { reply, .. }
+        | Question::Status { reply }
+        | Question::NextId { reply, .. }) = self;
+        reply.fail(failure);
     }
 }

@@ -10,7 +10,7 @@ use quorate_core::types::Index;
 use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success};
 use tokio::sync::oneshot;
 
-use super::Answered;
+use super::{Answered, Deliver, Notify};
 use crate::access::audit::Act;
 
 /// A request's result, and the log index at which it took effect (0 for none).
@@ -41,9 +41,22 @@ pub struct Connection {
     pub answers: Recipient<Answered>,
 }
 
+/// The return address of a client thread. What another thread has for its clients goes there in
+/// one message, because waking each of their tasks would take a system call.
+#[derive(Debug)]
+pub(crate) struct ClientThread {
+    pub(crate) number: usize,
+    pub(crate) answers: Recipient<Deliver>,
+    pub(crate) notices: Recipient<Notify>,
+}
+
 /// The handle through which one request is answered.
 #[derive(Debug)]
-pub struct Reply(Option<Waiter>);
+pub struct Reply {
+    waiter: Option<Waiter>,
+    /// The waiter's thread, while the handle is on another.
+    thread: Option<Arc<ClientThread>>,
+}
 
 #[derive(Debug)]
 enum Waiter {
@@ -58,23 +71,33 @@ enum Waiter {
 }
 
 impl Reply {
+    fn to(waiter: Waiter) -> Self {
+        Self { waiter: Some(waiter), thread: None }
+    }
+
+    /// Has the answer travel with the others for this thread.
+    pub(crate) fn through(mut self, thread: &Arc<ClientThread>) -> Self {
+        self.thread = Some(Arc::clone(thread));
+        self
+    }
+
     /// A handle for a request on a websocket connection.
     #[must_use]
     pub fn session(to: &Arc<Connection>, id: u64) -> Self {
-        Self(Some(Waiter::Session { to: Arc::clone(to), id }))
+        Self::to(Waiter::Session { to: Arc::clone(to), id })
     }
 
     /// A handle for a single waiter, such as an HTTP request, and what that waiter awaits.
     pub fn once() -> (Self, impl Future<Output = Outcome>) {
         let (to, outcome) = oneshot::channel();
         let outcome = outcome.unwrap_or_else(|_| Outcome::failed(dropped()));
-        (Self(Some(Waiter::Once(to))), outcome)
+        (Self::to(Waiter::Once(to)), outcome)
     }
 
     /// Also writes the answer to the audit log, if the request is an operator's action.
     pub(crate) fn audited(self, act: Option<Act>) -> Self {
         match act {
-            Some(act) => Self(Some(Waiter::Audited(Box::new((act, self))))),
+            Some(act) => Self::to(Waiter::Audited(Box::new((act, self)))),
             None => self,
         }
     }
@@ -82,13 +105,13 @@ impl Reply {
     /// A handle that discards the answer, for the node's own proposals.
     #[must_use]
     pub fn nobody() -> Self {
-        Self(Some(Waiter::Nobody))
+        Self::to(Waiter::Nobody)
     }
 
     /// The websocket connection that waits for the answer, if any.
     #[must_use]
     pub fn connection(&self) -> Option<&Arc<Connection>> {
-        match &self.0 {
+        match &self.waiter {
             Some(Waiter::Session { to, .. }) => Some(to),
             Some(Waiter::Audited(audited)) => audited.1.connection(),
             Some(Waiter::Once(_) | Waiter::Nobody) | None => None,
@@ -115,8 +138,8 @@ impl Reply {
 
 impl Drop for Reply {
     fn drop(&mut self) {
-        if let Some(waiter) = self.0.take() {
-            Reply(Some(waiter)).fail(dropped());
+        if let Some(waiter) = self.waiter.take() {
+            Reply { waiter: Some(waiter), thread: self.thread.take() }.fail(dropped());
         }
     }
 }
@@ -126,24 +149,31 @@ fn dropped() -> Failure {
     Failure::new(ErrorCode::UnknownOutcome, text)
 }
 
-/// A connection, and its answers by id.
-type Addressed = (Arc<Connection>, Vec<(u64, Outcome)>);
+/// A return address, and the answers that go there.
+type Addressed<To, Key> = (Arc<To>, Vec<(Key, Outcome)>);
 
-/// Collects answers so that each connection gets one message.
+/// Collects answers so that each thread or connection gets one message. Nobody gets an answer before
+/// [`Answers::send`].
 #[derive(Debug, Default)]
 pub struct Answers {
-    sessions: BTreeMap<u64, Addressed>,
+    threads: BTreeMap<usize, Addressed<ClientThread, Reply>>,
+    sessions: BTreeMap<u64, Addressed<Connection, u64>>,
+    single: Vec<(oneshot::Sender<Outcome>, Outcome)>,
 }
 
 impl Answers {
-    /// Adds an answer; a single waiter gets it at once.
+    /// Adds an answer.
     pub fn add(&mut self, mut reply: Reply, outcome: Outcome) {
-        match reply.0.take() {
+        if let Some(to) = reply.thread.take() {
+            let (_, list) = self.threads.entry(to.number).or_insert((to, Vec::new()));
+            return list.push((reply, outcome));
+        }
+        match reply.waiter.take() {
             Some(Waiter::Session { to, id }) => {
                 let (_, list) = self.sessions.entry(to.number).or_insert((to, Vec::new()));
                 list.push((id, outcome));
             }
-            Some(Waiter::Once(to)) => drop(to.send(outcome)),
+            Some(Waiter::Once(to)) => self.single.push((to, outcome)),
             Some(Waiter::Audited(audited)) => {
                 let (act, reply) = *audited;
                 act.ended(outcome.index, outcome.result.as_ref().map(drop));
@@ -155,8 +185,12 @@ impl Answers {
 
     /// Sends the collected answers.
     pub fn send(self) {
+        for (to, list) in self.threads.into_values() {
+            to.answers.do_send(Deliver(list));
+        }
         for (to, list) in self.sessions.into_values() {
             to.answers.do_send(Answered(list));
         }
+        self.single.into_iter().for_each(|(to, outcome)| drop(to.send(outcome)));
     }
 }

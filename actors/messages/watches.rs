@@ -1,9 +1,13 @@
 //! Messages about watches.
 
+use std::sync::Arc;
+
 use actix::{Message, Recipient};
 use quorate_core::watch::{Notice, StreamOp};
 use quorate_core::wire::client::WatchOp;
 use tokio::sync::mpsc::UnboundedSender;
+
+use super::reply::ClientThread;
 
 /// A message from a connection about its watches.
 #[derive(Message)]
@@ -12,29 +16,15 @@ pub struct Watching {
     /// The connection's number.
     pub connection: u64,
     /// The request or event.
-    pub what: Attention,
+    pub(crate) what: Attention,
 }
 
 /// A request or event that concerns a connection's watches.
-pub enum Attention {
-    /// A request.
-    Asked {
-        /// The request's id.
-        id: u64,
-        /// Whether a watch begins or ends.
-        op: WatchOp,
-        /// Receives the answer and the watch's events.
-        to: Recipient<Noticed>,
-    },
+pub(crate) enum Attention {
+    /// A websocket's request, with its id.
+    Asked(u64, WatchOp, Arc<Listener>),
     /// A request from a stream of etcd's API.
-    Streamed {
-        /// The request.
-        op: StreamOp,
-        /// The highest revision that this node has reported to clients.
-        seen: u64,
-        /// Receives the answer and the events. The watches bound what waits in it.
-        to: UnboundedSender<Noticed>,
-    },
+    Streamed(StreamOp, Arc<Listener>),
     /// Events have been handed to the socket.
     Taken {
         /// The number of replies that carried events.
@@ -45,6 +35,27 @@ pub enum Attention {
     /// All watches of the connection end.
     Ended(WatchEnd),
 }
+
+/// Where the answers and events of some watches go.
+pub(crate) struct Listener {
+    pub(crate) thread: Arc<ClientThread>,
+    /// The socket's number. All streams of a gRPC connection have the same.
+    pub(crate) socket: u64,
+    pub(crate) inbox: Inbox,
+}
+
+/// What receives notices. The watches bound what waits there.
+pub enum Inbox {
+    /// A websocket's actor.
+    Session(Recipient<Noticed>),
+    /// A stream of etcd's API.
+    Stream(UnboundedSender<Noticed>),
+}
+
+/// Hand these notices to the thread's clients.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(crate) struct Notify(pub(crate) Vec<(Arc<Listener>, Noticed)>);
 
 /// Why a watch has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +100,7 @@ pub struct Noticed(pub Vec<(u64, Notice)>);
 #[rtype(result = "()")]
 pub struct SendProgress;
 
-/// Send the next part of the history to the watches that are behind.
+/// Go on with the work that a slice of time had no room for.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct CatchUp;

@@ -65,7 +65,7 @@ pub struct Metrics {
     pub(crate) elections: Arc<Elections>,
     slow_syncs: Counter,
     leases: Gauge,
-    watch_lag: Gauge,
+    pub(crate) watch_lag: Gauge,
     history: Arc<Mutex<History>>,
     /// Open client connections.
     pub connections: Gauge<i64, AtomicI64>,
@@ -159,10 +159,9 @@ impl Metrics {
         self.history().hashes.record(index, hash);
     }
 
-    /// Records what only the state machine knows. Each scrape asks it for the status first.
-    pub(crate) fn record_state(&self, summary: &Summary, watch_lag: u64) {
+    /// Records the figures of the state. Each scrape asks for the status first, which calls this.
+    pub(crate) fn record_state(&self, summary: &Summary) {
         self.leases.set(summary.leases.cast_signed());
-        self.watch_lag.set(watch_lag.cast_signed());
         self.record_hash(summary.applied, summary.hash);
     }
 

@@ -23,6 +23,7 @@ use crate::runtime::fatal::{exit, fatal};
 use crate::runtime::pace::Pace;
 use crate::snapshot::SnapshotActor;
 use crate::state_machine::StateMachineActor;
+use crate::state_machine::reads::answer_from_mark;
 use crate::view::View;
 use crate::view::refusals::failure;
 
@@ -204,7 +205,10 @@ impl RaftActor {
                 ready.extend(questions.into_iter().map(|question| (index, question)));
             }
         }
-        self.below.state_machine.do_send(Query(ready));
+        let unanswered = answer_from_mark(&self.view, ready);
+        if !unanswered.is_empty() {
+            self.below.state_machine.do_send(Query(unanswered));
+        }
     }
 
     fn refuse(&mut self, refused: Vec<(Ticket, Refusal)>) {

@@ -7,9 +7,7 @@ use quorate_core::raft::{Input, Node, RoleKind};
 use quorate_core::types::Index;
 
 use super::{RaftActor, Waiting};
-use crate::messages::{
-    Command, LeaseRead, Operation, Proposal, Propose, ProposeAgain, Question, Read, Renew,
-};
+use crate::messages::{Command, Operation, Proposal, Propose, ProposeAgain, Question, Read, Renew};
 use crate::view::levels::with_upgrade;
 use crate::view::refusals::{leaving, not_leader};
 
@@ -64,23 +62,13 @@ impl Handler<ProposeAgain> for RaftActor {
 
 impl Handler<Read> for RaftActor {
     type Result = ();
-    fn handle(&mut self, Read(questions): Read, ctx: &mut Self::Context) {
+    fn handle(&mut self, Read { questions, may_use_lease }: Read, ctx: &mut Self::Context) {
         if self.stopping {
             return Question::refuse_all(questions, &leaving());
         }
-        let ticket = self.tickets.add(Waiting::Reads(questions));
-        self.absorb(Input::Read(vec![ticket]), ctx);
-    }
-}
-
-impl Handler<LeaseRead> for RaftActor {
-    type Result = ();
-    fn handle(&mut self, LeaseRead(questions): LeaseRead, ctx: &mut Self::Context) {
-        if self.stopping {
-            return Question::refuse_all(questions, &leaving());
-        }
-        let ticket = self.tickets.add(Waiting::Reads(questions));
-        self.absorb(Input::LeaseRead(vec![ticket]), ctx);
+        let tickets = vec![self.tickets.add(Waiting::Reads(questions))];
+        let input = if may_use_lease { Input::LeaseRead } else { Input::Read };
+        self.absorb(input(tickets), ctx);
     }
 }
 

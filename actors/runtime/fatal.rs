@@ -7,7 +7,7 @@
 //!    (`tasks.rs`), and its thread then parks for ever. No actor is dropped, because
 //!    dropping one runs its code.
 //! 2. The listeners close, so that waiting connections cannot use up the process's descriptors.
-//! 3. Once the thread that serves the connections has parked, the node's owner hears the reason.
+//! 3. Once the threads that serve connections have parked, the node's owner hears the reason.
 //!
 //! Panics are caught around each task instead of in a panic hook. The hook belongs to the program,
 //! which may replace it at any time. A thread that parked inside the hook would also hold the
@@ -18,13 +18,14 @@ use std::cell::OnceCell;
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use actix_rt::{Arbiter, ArbiterHandle};
 use actix_web::dev::ServerHandle;
 
+use super::tasks::name_thread;
 use super::threads::Threads;
 
 /// The node's exit codes.
@@ -39,7 +40,7 @@ pub mod exit {
     pub const DISK: i32 = 74;
 }
 
-/// How long a report waits for the worker to park. The worker may instead be blocked on a lock
+/// How long a report waits for the workers to park. A worker may instead be blocked on a lock
 /// that a parked thread holds, which silences it too.
 const PARK_WAIT: Duration = Duration::from_secs(1);
 
@@ -63,11 +64,16 @@ pub struct Fate(Arc<Inner>);
 struct Inner {
     has_halted: AtomicBool,
     report: Box<dyn Fn(Halted) + Send + Sync>,
-    server: OnceLock<ServerHandle>,
-    /// The thread that serves the connections.
-    worker: OnceLock<(ThreadId, ArbiterHandle)>,
-    worker_is_parked: (Mutex<bool>, Condvar),
+    serving: Mutex<Serving>,
+    worker_parked: Condvar,
     threads: Threads,
+}
+
+#[derive(Default)]
+struct Serving {
+    servers: Vec<ServerHandle>,
+    /// The threads that serve connections, unless they have parked.
+    workers: Vec<(ThreadId, ArbiterHandle)>,
 }
 
 impl Fate {
@@ -78,9 +84,8 @@ impl Fate {
         let fate = Self(Arc::new(Inner {
             has_halted: AtomicBool::new(false),
             report: Box::new(report),
-            server: OnceLock::new(),
-            worker: OnceLock::new(),
-            worker_is_parked: Default::default(),
+            serving: Mutex::default(),
+            worker_parked: Condvar::new(),
             threads: Threads::default(),
         }));
         fate.adopt_thread();
@@ -102,24 +107,26 @@ impl Fate {
         });
     }
 
-    /// Makes the calling thread, the web server's worker, a thread of this node.
-    pub fn adopt_worker(&self) {
+    /// Makes the calling thread, a web server's worker, a thread of this node.
+    pub fn adopt_worker(&self, name: &str) {
         self.adopt_thread();
-        if self.0.worker.set((thread::current().id(), Arbiter::current())).is_ok() {
-            self.0.threads.add_current();
-        }
+        name_thread(name);
+        self.serving().workers.push((thread::current().id(), Arbiter::current()));
+        self.0.threads.add_current();
     }
 
-    /// Names the server whose listeners close if the node halts.
+    /// Adds a server whose listener closes if the node halts.
     pub fn close_on_halt(&self, server: ServerHandle) {
-        let _ = self.0.server.set(server);
+        self.serving().servers.push(server);
     }
 
-    /// Drops the connections and the actors of the web server's worker.
-    pub fn stop_worker(&self) {
-        if let Some((_, worker)) = self.0.worker.get() {
-            worker.stop();
-        }
+    /// Drops the connections and the actors of the web servers' workers.
+    pub fn stop_workers(&self) {
+        self.serving().workers.iter().for_each(|(_, worker)| _ = worker.stop());
+    }
+
+    fn serving(&self) -> MutexGuard<'_, Serving> {
+        self.0.serving.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn threads(&self) -> &Threads {
@@ -129,7 +136,7 @@ impl Fate {
     /// Ends the other threads of a node that has stopped, and waits for them. That includes the
     /// rest of a checkpoint that is being written.
     pub fn join_threads(&self) {
-        self.stop_worker();
+        self.stop_workers();
         self.0.threads.join();
         self.park_if_halted();
     }
@@ -146,32 +153,28 @@ impl Fate {
         }
         // The logger is the program's. If it panics, the owner must still hear of the end.
         drop(catch_unwind(|| log::error!("{}", halted.why)));
-        if let Some(server) = self.0.server.get() {
+        for server in &self.serving().servers {
             // The command is sent at once; the future only waits for it to be carried out.
             drop(server.stop(false));
         }
-        self.await_parked_worker();
+        self.await_parked_workers();
         (self.0.report)(halted);
         self.park()
     }
 
-    fn await_parked_worker(&self) {
-        let Some((id, worker)) = self.0.worker.get() else { return };
-        let fate = self.clone();
-        if *id == thread::current().id() || !worker.spawn_fn(move || fate.park()) {
-            return;
-        }
-        let (is_parked, changed) = &self.0.worker_is_parked;
-        let is_parked = is_parked.lock().unwrap_or_else(PoisonError::into_inner);
-        drop(changed.wait_timeout_while(is_parked, PARK_WAIT, |is_parked| !*is_parked));
+    fn await_parked_workers(&self) {
+        let mut serving = self.serving();
+        serving.workers.retain(|(id, worker)| {
+            let fate = self.clone();
+            *id != thread::current().id() && worker.spawn_fn(move || fate.park())
+        });
+        let runs = |serving: &mut Serving| !serving.workers.is_empty();
+        drop(self.0.worker_parked.wait_timeout_while(serving, PARK_WAIT, runs));
     }
 
     fn park(&self) -> ! {
-        if self.0.worker.get().is_some_and(|(id, _)| *id == thread::current().id()) {
-            let (is_parked, changed) = &self.0.worker_is_parked;
-            *is_parked.lock().unwrap_or_else(PoisonError::into_inner) = true;
-            changed.notify_all();
-        }
+        self.serving().workers.retain(|(id, _)| *id != thread::current().id());
+        self.0.worker_parked.notify_all();
         loop {
             thread::park();
         }

@@ -4,5 +4,6 @@ pub mod clock;
 pub mod fatal;
 pub mod logging;
 pub mod pace;
+pub mod slice;
 pub mod tasks;
 mod threads;

@@ -27,13 +27,27 @@ pub fn spawn<F: Future + 'static>(future: F) -> JoinHandle<F::Output> {
     actix_rt::spawn(guarded(future))
 }
 
-/// Runs blocking work on the pool of the calling thread's runtime.
+/// Sends an actor a message after the thread's other tasks and sockets have had a turn. A message
+/// that the actor sends itself would be handled before them (`actix:src/context_impl.rs`).
+pub(crate) fn send_after_others<A, M>(actor: Addr<A>, message: M)
+where
+    A: Actor<Context = Context<A>> + Handler<M>,
+    M: Message<Result = ()> + Send + 'static,
+{
+    spawn(async move {
+        tokio::task::yield_now().await;
+        actor.do_send(message);
+    });
+}
+
+/// Runs long work on the pool of the calling thread's runtime, at a lower priority.
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
     let fate = Fate::current();
     tokio::task::spawn_blocking(move || {
         fate.adopt_thread();
+        lower_priority(LONG_WORK);
         guard(work)
     })
 }
@@ -51,15 +65,47 @@ pub(crate) fn run<A: Actor<Context = Context<A>>>(context: Context<A>, actor: A)
     spawn(context.into_future(actor));
 }
 
-/// Starts an actor on a thread of its own.
-pub(crate) fn start_on_own_thread<A: Actor<Context = Context<A>>>(
-    make: impl FnOnce() -> A + Send + 'static,
-) -> Addr<A> {
-    let (sender, receiver) = channel(MAILBOX);
-    arbiter().spawn_fn(move || guard(|| run(Context::with_receiver(receiver), make())));
-    Addr::new(sender)
+/// A thread for one actor of the calling thread's node.
+pub struct OwnThread(ArbiterHandle);
+
+impl OwnThread {
+    /// Starts the thread.
+    pub(crate) fn named(name: &'static str) -> Self {
+        let fate = Fate::current();
+        let arbiter = Arbiter::new();
+        let handle = arbiter.handle();
+        let own = fate.clone();
+        handle.spawn_fn(move || {
+            own.adopt_thread();
+            name_thread(name);
+        });
+        fate.threads().add(Thread::Arbiter(arbiter));
+        Self(handle)
+    }
+
+    /// Starts the actor.
+    pub(crate) fn start<A: Actor<Context = Context<A>>>(
+        self,
+        make: impl FnOnce() -> A + Send + 'static,
+    ) -> Addr<A> {
+        let (sender, receiver) = channel(MAILBOX);
+        self.0.spawn_fn(move || guard(|| run(Context::with_receiver(receiver), make())));
+        Addr::new(sender)
+    }
 }
 
+/// Gives a thread that a library has started the name that `top` and profilers show.
+pub(crate) fn name_thread(name: &str) {
+    #[cfg(target_os = "linux")]
+    if let Ok(name) = std::ffi::CString::new(name) {
+        let _ = rustix::thread::set_name(&name);
+    }
+    #[cfg(not(target_os = "linux"))]
+    let _ = name;
+}
+
+/// The nice value of large reads and password hashes.
+const LONG_WORK: i32 = 5;
 /// The nice value of the snapshot thread. It still gets a share of a busy processor.
 pub(crate) const SNAPSHOTS: i32 = 10;
 /// The nice value of the checkpoint thread. It must not starve, or the log keeps growing.
@@ -88,17 +134,6 @@ pub(crate) fn spawn_thread(name: &str, work: impl FnOnce() + Send + 'static) {
         fatal(exit::INTERNAL, format_args!("cannot start the {name} thread: {error}"))
     });
     fate.threads().add(Thread::Plain(handle));
-}
-
-/// Starts a thread for actors of the calling thread's node.
-fn arbiter() -> ArbiterHandle {
-    let fate = Fate::current();
-    let arbiter = Arbiter::new();
-    let handle = arbiter.handle();
-    let own = fate.clone();
-    handle.spawn_fn(move || own.adopt_thread());
-    fate.threads().add(Thread::Arbiter(arbiter));
-    handle
 }
 
 /// Whether the calling thread's node still needs it. Never returns if the node has halted.

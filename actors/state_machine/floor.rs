@@ -1,5 +1,5 @@
-//! Keeps the node's answers above its [floor](quorate_core::floor). Every answer from the local
-//! state passes through StateMachineActor, so this one gate serves all protocols.
+//! Keeps the node's answers above its [floor](quorate_core::floor). While the state is below it, the
+//! client threads send their questions to StateMachineActor, so this one gate serves all protocols.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use quorate_core::watch::Notice;
 
 use super::StateMachineActor;
 use crate::log_store::fail;
-use crate::messages::{Attention, Noticed, Query, Question, Watching};
+use crate::messages::{Attention, Noticed, Notify, Query, Question, Watching};
 use crate::runtime::tasks;
 
 /// How long a request waits for the floor before its client is sent elsewhere.
@@ -23,14 +23,13 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Gate {
     floor: Floor,
     store: Arc<dyn FloorStore>,
-    is_open: bool,
     /// The waiting requests, each with its deadline.
     questions: VecDeque<(Moment, Question)>,
     watches: Vec<(Moment, Watching)>,
 }
 
 impl Gate {
-    /// Creates a closed gate, and starts the thread that syncs its record.
+    /// Creates the gate, and starts the thread that syncs its record.
     #[must_use]
     pub fn new(floor: Floor, store: Arc<dyn FloorStore>) -> Self {
         let synced = Arc::clone(&store);
@@ -41,13 +40,16 @@ impl Gate {
                 synced.sync().unwrap_or_else(|error| fail(&error));
             }
         });
-        Self { floor, store, is_open: false, questions: VecDeque::new(), watches: Vec::new() }
+        Self { floor, store, questions: VecDeque::new(), watches: Vec::new() }
     }
 
-    /// Call it before anything is answered from a new state.
-    pub(super) fn advance(&mut self, applied: Position) {
-        self.is_open = self.floor.is_reached_by(applied);
-        if self.is_open {
+    pub(super) fn is_reached_by(&self, applied: Position) -> bool {
+        self.floor.is_reached_by(applied)
+    }
+
+    /// Call it before the state advances to `applied`. Readers then never wait for the disk.
+    pub(super) fn record(&self, applied: Position) {
+        if self.is_reached_by(applied) {
             self.store.record(applied).unwrap_or_else(|error| fail(&error));
         }
     }
@@ -56,7 +58,7 @@ impl Gate {
 impl StateMachineActor {
     /// Keeps the questions that must wait for the floor, and returns the others.
     pub(super) fn pass_questions(&mut self, all: Vec<(Index, Question)>) -> Vec<(Index, Question)> {
-        if self.gate.is_open {
+        if self.view.state.mark().is_above_floor {
             return all;
         }
         // The status is how a node reports that its state is lost.
@@ -64,7 +66,6 @@ impl StateMachineActor {
         // A question with an index waits for a commit that is newer than the floor.
         let (held, passed): (Vec<_>, _) =
             all.into_iter().partition(|(index, question)| match question {
-                Question::Figures { .. } => false,
                 Question::Status { .. } if is_lost => false,
                 _ => *index == Index(0),
             });
@@ -76,7 +77,8 @@ impl StateMachineActor {
     /// A new member is about to get all earlier writes, which a watch would take for new ones. A
     /// restored store is about to skip revisions, which it would take for a gap.
     fn admits_watches(&self) -> bool {
-        self.gate.is_open && self.state.answerable() > Index(0)
+        let mark = self.view.state.mark();
+        mark.is_above_floor && mark.answerable > Index(0)
     }
 
     /// Keeps a message about watches if it must wait.
@@ -94,11 +96,11 @@ impl StateMachineActor {
 
     /// Handles the waiting requests once the floor is reached.
     pub(super) fn release_held(&mut self, ctx: &mut Context<Self>) {
-        if self.gate.is_open && !self.gate.questions.is_empty() {
+        if !self.gate.questions.is_empty() && self.view.state.mark().is_above_floor {
             let held = std::mem::take(&mut self.gate.questions).into_iter();
             self.handle(Query(held.map(|(_, question)| (Index(0), question)).collect()), ctx);
         }
-        if self.admits_watches() {
+        if !self.gate.watches.is_empty() && self.admits_watches() {
             for (_, message) in std::mem::take(&mut self.gate.watches) {
                 self.handle(message, ctx);
             }
@@ -118,8 +120,9 @@ impl StateMachineActor {
             question.refuse(failure.clone());
         }
         self.gate.watches.retain(|(deadline, message)| match &message.what {
-            Attention::Asked { id, to, .. } if *deadline <= now => {
-                to.do_send(Noticed(vec![(*id, Notice::Answer(Err(failure.clone())))]));
+            Attention::Asked(id, _, to) if *deadline <= now => {
+                let refusal = Noticed(vec![(*id, Notice::Answer(Err(failure.clone())))]);
+                to.thread.notices.do_send(Notify(vec![(Arc::clone(to), refusal)]));
                 false
             }
             _ => true,

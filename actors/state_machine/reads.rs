@@ -1,77 +1,85 @@
-//! Answers a client's read from the applied state.
+//! Answers questions from the applied state, on whichever thread has them.
 
 use std::sync::atomic::Ordering;
 
-use actix::prelude::*;
-use quorate_core::kv::ReadOp;
+use quorate_core::kv::{ReadOp, StateMachine};
 use quorate_core::types::Index;
-use quorate_core::wire::client::{Consistency, ErrorCode, Failure};
+use quorate_core::wire::client::{Consistency, ErrorCode, Failure, OpResult, Success};
 
-use super::StateMachineActor;
-use crate::messages::reply::{Answers, Outcome, Reply};
-use crate::messages::{ProposeAgain, Question, Recall};
+use crate::messages::Question;
+use crate::messages::reply::{Answers, Outcome};
+use crate::view::View;
+use crate::view::state::Mark;
 
-impl StateMachineActor {
-    /// Answers a read, or queues it for [`start_large_read`](Self::start_large_read).
-    pub(super) fn read(&mut self, op: ReadOp, reply: Reply, answers: &mut Answers) {
-        let behind = op.min_revision() > self.state.revision();
-        let result = if op.consistency() == Consistency::Stale && behind {
-            Err(self.too_old(op.min_revision()))
-        } else if let ReadOp::Select(selection) = op {
-            match self.selections.read_small(&self.state, &selection) {
-                Some(result) => result,
-                None => return self.selections.queue(selection, self.view.clock.now(), reply),
-            }
-        } else {
-            self.state.read(&op)
-        };
-        if let Err(failure) = &result {
-            self.watchers.compacted.note(failure);
+/// Answers a question. `state` must be new enough for it.
+pub(crate) fn answer(view: &View, state: &StateMachine, question: Question, answers: &mut Answers) {
+    let index = state.applied();
+    match question {
+        Question::Read { op, asked, reply } => {
+            asked.inspect(|asked| view.note_confirmed(*asked));
+            answers.add(reply, Outcome { index, result: read(view, state, &op) });
         }
-        answers.add(reply, Outcome { index: self.state.applied(), result });
-    }
-
-    /// What a leader must apply before it may say that a revision does not exist. The client may
-    /// have it from a follower that committed it first.
-    pub(super) fn index_for_min_revision(&self, question: &Question) -> Index {
-        let Question::Read { op, .. } = question else { return Index(0) };
-        let exact = match op {
-            ReadOp::Get(get) => get.revision,
-            ReadOp::Range(range, _) => range.revision,
-            ReadOp::Select(selection) => selection.range.revision,
-            ReadOp::Lease(..) | ReadOp::Leases(_) | ReadOp::Tokens => 0,
-        };
-        let waits = op.min_revision().max(exact) > self.state.revision() && self.view.leads();
-        Index(if waits { self.view.read_index.load(Ordering::Acquire) } else { 0 })
-    }
-
-    fn too_old(&self, wanted: u64) -> Failure {
-        let here = self.state.revision();
-        let node = self.view.node();
-        if self.view.leads() {
-            let text = format!("min_revision is {wanted}, and the store is only at {here}");
-            return Failure::new(ErrorCode::BadRequest, text);
+        Question::NextId { session, reply } => {
+            let next_id = state.next_id(session);
+            let index = Index(next_id.as_ref().map_or(0, |id| *id));
+            answers.add(reply, Outcome { index, result: next_id.map(|_| Success::Empty) });
         }
-        let message = format!("node {node} is at revision {here}, before {wanted}: ask the leader");
-        Failure { code: ErrorCode::NotLeader, message, leader: self.view.leader(), revision: None }
+        Question::Status { reply } => {
+            let result = Ok(Success::Status(Box::new(view.status())));
+            answers.add(reply, Outcome { index, result });
+        }
     }
 }
 
-impl Handler<Recall> for StateMachineActor {
-    type Result = ();
-    fn handle(&mut self, Recall { repeats, otherwise }: Recall, _: &mut Self::Context) {
-        let index = self.state.applied();
-        let mut answers = Answers::default();
-        let mut unanswered = Vec::new();
-        for repeat in repeats {
-            match self.state.recall(&repeat.command, repeat.place.is_some()) {
-                Some(result) => answers.add(repeat.reply, Outcome { index, result }),
-                None => unanswered.push(repeat),
-            }
+/// Answers the confirmed questions that only ask whether their index is applied, if it is. They then
+/// wait for nothing that the state machine does meanwhile. Returns the other questions.
+pub(crate) fn answer_from_mark(view: &View, all: Vec<(Index, Question)>) -> Vec<(Index, Question)> {
+    let Mark { summary, answerable, .. } = view.state.mark();
+    let mut answers = Answers::default();
+    let others = all.into_iter().filter_map(|(index, question)| match question {
+        Question::Read { op, asked, reply }
+            if (Index(1)..=answerable).contains(&index) && op == ReadOp::catch_up() =>
+        {
+            asked.inspect(|asked| view.note_confirmed(*asked));
+            let index = summary.applied;
+            let found = Success::Get { revision: summary.revision, index: index.0, entry: None };
+            answers.add(reply, Outcome { index, result: Ok(found) });
+            None
         }
-        answers.send();
-        if !unanswered.is_empty() {
-            otherwise.do_send(ProposeAgain(unanswered));
-        }
+        question => Some((index, question)),
+    });
+    let others = others.collect();
+    answers.send();
+    others
+}
+
+/// What a leader must apply before it may say that a revision does not exist. The client may have
+/// it from a follower that committed it first.
+pub(crate) fn index_for_revision(view: &View, applied: u64, question: &Question) -> Index {
+    let Question::Read { op, .. } = question else { return Index(0) };
+    let exact = match op {
+        ReadOp::Get(get) => get.revision,
+        ReadOp::Range(range, _) => range.revision,
+        ReadOp::Select(selection) => selection.range.revision,
+        ReadOp::Lease(..) | ReadOp::Leases(_) | ReadOp::Tokens => 0,
+    };
+    let waits = op.min_revision().max(exact) > applied && view.leads();
+    Index(if waits { view.read_index.load(Ordering::Acquire) } else { 0 })
+}
+
+fn read(view: &View, state: &StateMachine, op: &ReadOp) -> OpResult {
+    if op.consistency() == Consistency::Stale && op.min_revision() > state.revision() {
+        return Err(too_old(view, state.revision(), op.min_revision()));
     }
+    state.read(op).inspect_err(|failure| view.state.note_failure(failure))
+}
+
+fn too_old(view: &View, here: u64, wanted: u64) -> Failure {
+    let node = view.node();
+    if view.leads() {
+        let text = format!("min_revision is {wanted}, and the store is only at {here}");
+        return Failure::new(ErrorCode::BadRequest, text);
+    }
+    let message = format!("node {node} is at revision {here}, before {wanted}: ask the leader");
+    Failure { code: ErrorCode::NotLeader, message, leader: view.leader(), revision: None }
 }

@@ -1,93 +1,63 @@
-//! Connects the node's watches to the client sessions that receive their events.
+//! Connects the node's watches to the client threads that receive their events. This thread only
+//! finds out who gets which events; those threads encode and send them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::prelude::*;
 use quorate_core::kv::StateMachine;
-use quorate_core::types::Moment;
-use quorate_core::watch::{Notice, Notices, Publisher};
-use quorate_core::wire::client::{ErrorCode, Failure};
-use tokio::sync::mpsc::UnboundedSender;
+use quorate_core::watch::{Notice, Notices, Publisher, StreamOp};
+use quorate_core::wire::client::WatchOp;
 
 use super::StateMachineActor;
-use crate::messages::{Attention, CatchUp, Noticed, SendProgress, WatchEnd, Watching};
+use crate::messages::{
+    Attention, CatchUp, Holdings, ListHoldings, Listener, Noticed, Notify, SendProgress, WatchEnd,
+    Watching,
+};
 use crate::metrics::Metrics;
-use crate::runtime::logging::Repeated;
+use crate::runtime::slice::Slice;
+use crate::runtime::tasks;
 use crate::settings::Queues;
+use crate::view::View;
 
 /// How often to check whether progress notices are due.
 const PROGRESS: Duration = Duration::from_millis(100);
 
-/// Where a connection's notices go.
-enum Listener {
-    Session(Recipient<Noticed>),
-    Stream(UnboundedSender<Noticed>),
-}
-
 /// The watches, and the recipient for each connection that has any.
-pub(crate) struct Watchers {
+pub(super) struct Watchers {
     publisher: Publisher,
+    view: Arc<View>,
     metrics: Metrics,
-    listeners: BTreeMap<u64, Listener>,
+    listeners: HashMap<u64, Arc<Listener>>,
     /// Whether a `CatchUp` is scheduled.
     catching_up: bool,
     /// Whether the periodic check is scheduled.
     tended: bool,
-    /// Reads use it too, so that there is one line a minute in all.
-    pub(super) compacted: CompactedLog,
 }
 
 impl Watchers {
     /// Starts without watches, and makes the state keep its recent events.
-    pub(crate) fn of(state: &mut StateMachine, queues: &Queues, metrics: Metrics) -> Self {
-        Self {
-            publisher: Publisher::of(state, queues.watches, queues.history_bytes),
-            metrics,
-            listeners: BTreeMap::new(),
-            catching_up: false,
-            tended: false,
-            compacted: CompactedLog::default(),
-        }
+    pub(super) fn of(
+        state: &mut StateMachine,
+        queues: &Queues,
+        view: Arc<View>,
+        metrics: Metrics,
+    ) -> Self {
+        let publisher = Publisher::of(state, queues.watches, queues.history_bytes);
+        let listeners = HashMap::new();
+        Self { publisher, view, metrics, listeners, catching_up: false, tended: false }
     }
 
     /// Prepares a state that replaces the current one.
-    pub(crate) fn replaced(&self, state: &mut StateMachine) {
+    pub(super) fn replaced(&self, state: &mut StateMachine) {
         self.publisher.replaced(state);
     }
 
-    /// Sends new events to the watches.
-    pub(crate) fn publish(&mut self, state: &mut StateMachine) {
-        let notices = self.publisher.publish(state);
-        self.send(notices);
-    }
-
-    /// Sends the current revision to the watches that asked for progress notices.
-    fn progress(&mut self, now: Moment) {
-        let notices = self.publisher.progress(now);
-        self.send(notices);
-    }
-
-    /// Describes up to `most` watches for display.
-    pub(crate) fn listed(&self, most: usize) -> Vec<(u64, String)> {
-        self.publisher.listed(most)
-    }
-
-    /// How many revisions the slowest watch has yet to get.
-    pub(crate) fn lag(&self) -> u64 {
-        self.publisher.lag()
-    }
-
-    /// Sends the final progress notices before the node stops.
-    fn leave(&mut self) {
-        let notices = self.publisher.leave();
-        self.send(notices);
-    }
-
-    fn attend(&mut self, message: Watching, state: &mut StateMachine, now: Moment) {
-        let Watching { connection, what } = message;
+    fn attend(&mut self, Watching { connection, what }: Watching) {
         let before = self.publisher.count();
         let why = if let Attention::Ended(why) = what { why } else { WatchEnd::Cancelled };
+        let now = self.view.clock.now();
         let notices = match what {
             Attention::Taken { events, bytes } => {
                 return self.publisher.taken(connection, events, bytes);
@@ -97,13 +67,13 @@ impl Watchers {
                 self.listeners.remove(&connection);
                 Notices::default()
             }
-            Attention::Streamed { op, seen, to } => {
-                self.listeners.entry(connection).or_insert(Listener::Stream(to));
-                self.publisher.stream_request(connection, op, seen, now, state)
+            Attention::Streamed(op, to) => {
+                self.listeners.entry(connection).or_insert(to);
+                self.publisher.stream_request(connection, op, now, &mut self.view.state.write())
             }
-            Attention::Asked { id, op, to } => {
-                self.listeners.entry(connection).or_insert(Listener::Session(to));
-                self.publisher.request(connection, id, &op, now, state)
+            Attention::Asked(id, op, to) => {
+                self.listeners.entry(connection).or_insert(to);
+                self.publisher.request(connection, id, &op, now, &mut self.view.state.write())
             }
         };
         self.ended(connection, before.saturating_sub(self.publisher.count()), why);
@@ -122,28 +92,70 @@ impl Watchers {
         }
     }
 
-    fn send(&mut self, notices: Notices) {
+    /// Sends each client thread one message.
+    fn send(&self, notices: Notices) {
+        let mut threads: BTreeMap<usize, (_, Vec<_>)> = BTreeMap::new();
         for (connection, notices) in notices {
-            for (_, notice) in &notices {
-                if let Notice::End(failure) | Notice::Answer(Err(failure)) = notice {
-                    self.compacted.note(failure);
-                }
+            self.note_failures(connection, &notices);
+            let Some(to) = self.listeners.get(&connection) else { continue };
+            let (_, list) = threads.entry(to.thread.number).or_insert((&to.thread, Vec::new()));
+            list.push((Arc::clone(to), Noticed(notices)));
+        }
+        threads.into_values().for_each(|(thread, list)| thread.notices.do_send(Notify(list)));
+    }
+
+    fn note_failures(&self, connection: u64, notices: &[(u64, Notice)]) {
+        let mut ends = 0;
+        for (_, notice) in notices {
+            if let Notice::End(failure) | Notice::Answer(Err(failure)) = notice {
+                self.view.state.note_failure(failure);
+                ends += usize::from(matches!(notice, Notice::End(_)));
             }
-            let ends =
-                notices.iter().filter(|(_, notice)| matches!(notice, Notice::End(_))).count();
-            if ends > 0 {
-                self.ended(connection, ends, WatchEnd::Compacted);
-            }
-            match self.listeners.get(&connection) {
-                Some(Listener::Session(to)) => to.do_send(Noticed(notices)),
-                Some(Listener::Stream(to)) => drop(to.send(Noticed(notices))),
-                None => {}
-            }
+        }
+        if ends > 0 {
+            self.ended(connection, ends, WatchEnd::Compacted);
         }
     }
 }
 
 impl StateMachineActor {
+    /// Sends new events to the watches, for one slice of time.
+    pub(super) fn publish_events(&mut self, ctx: &mut Context<Self>) {
+        let slice = Slice::start();
+        let state = self.view.state.read();
+        let notices = self.watchers.publisher.publish(&state, || slice.has_time());
+        let needs_trim = state.history().needs_trim();
+        drop(state);
+        self.watchers.send(notices);
+        if needs_trim {
+            self.view.state.write().trim_history();
+        }
+        self.catch_up_later(ctx);
+    }
+
+    fn catch_up_later(&mut self, ctx: &mut Context<Self>) {
+        let Watchers { publisher, catching_up, .. } = &mut self.watchers;
+        if publisher.has_work() && !std::mem::replace(catching_up, true) {
+            tasks::send_after_others(ctx.address(), CatchUp);
+        }
+    }
+
+    /// Prepares the history for a watch that starts long ago, without holding up the readers.
+    fn open_history(&self, what: &Attention) {
+        let from = match what {
+            Attention::Asked(_, WatchOp::Begin(begin), _) => begin.watch.from_revision,
+            Attention::Streamed(StreamOp::Begin(_, watch), _) => watch.from_revision,
+            _ => return,
+        };
+        let state = self.view.state.read();
+        let takes_long =
+            from >= state.history().oldest() && state.history().opening_takes_long(from);
+        drop(state);
+        if takes_long {
+            self.aside(|state| state.open_history(from));
+        }
+    }
+
     /// Runs the periodic check while there are watches, and for a while after the last one ends.
     fn tend_watches(&mut self, ctx: &mut Context<Self>) {
         if self.watchers.publisher.is_at_rest()
@@ -152,11 +164,14 @@ impl StateMachineActor {
             return;
         }
         ctx.run_later(PROGRESS, |actor, ctx| {
-            actor.watchers.tended = false;
-            actor.watchers.publisher.rest(&mut actor.state);
+            let Self { watchers, view, metrics, .. } = actor;
+            watchers.tended = false;
+            watchers.publisher.rest(&mut view.state.write());
+            metrics.watch_lag.set(watchers.publisher.lag().cast_signed());
             // A node that is cut off does not know how stale its state is.
-            if actor.view.is_kept_up() {
-                actor.watchers.progress(actor.view.clock.now());
+            if view.is_kept_up() {
+                let notices = watchers.publisher.progress(view.clock.now());
+                watchers.send(notices);
             }
             actor.tend_watches(ctx);
         });
@@ -167,48 +182,37 @@ impl Handler<Watching> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, message: Watching, ctx: &mut Self::Context) {
         let Some(message) = self.pass_watching(message) else { return };
-        self.watchers.attend(message, &mut self.state, self.view.clock.now());
-        if !self.watchers.catching_up {
-            self.handle(CatchUp, ctx);
-        }
+        self.open_history(&message.what);
+        self.watchers.attend(message);
+        self.catch_up_later(ctx);
         self.tend_watches(ctx);
+    }
+}
+
+impl Handler<CatchUp> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, _: CatchUp, ctx: &mut Self::Context) {
+        let slice = Slice::start();
+        let notices =
+            self.watchers.publisher.catch_up(&self.view.state.read(), || slice.has_time());
+        self.watchers.send(notices);
+        self.watchers.catching_up = false;
+        self.catch_up_later(ctx);
     }
 }
 
 impl Handler<SendProgress> for StateMachineActor {
     type Result = ();
     fn handle(&mut self, _: SendProgress, _: &mut Self::Context) {
-        self.watchers.leave();
-    }
-}
-
-/// Sends one part at a time, so that other messages are handled in between.
-impl Handler<CatchUp> for StateMachineActor {
-    type Result = ();
-    fn handle(&mut self, _: CatchUp, ctx: &mut Self::Context) {
-        let (notices, more) = self.watchers.publisher.catch_up(&self.state);
+        let notices = self.watchers.publisher.leave(&self.view.state.read());
         self.watchers.send(notices);
-        self.watchers.catching_up = more;
-        if more {
-            ctx.notify(CatchUp);
-        }
     }
 }
 
-/// Logs which setting helps when clients ask for revisions that are gone, once a minute. etcd's
-/// clients match the text of that error, so the error itself cannot name the setting.
-#[derive(Default)]
-pub(super) struct CompactedLog(Repeated);
-
-impl CompactedLog {
-    /// Logs a failure if it is `compacted` and a line is due.
-    pub(super) fn note(&mut self, failure: &Failure) {
-        if failure.code == ErrorCode::Compacted && self.0.is_due("compacted") {
-            log::warn!(
-                "history: a client was refused ({}); unless the history was compacted on purpose, \
-                 raise storage.history_bytes",
-                failure.message
-            );
-        }
+impl Handler<ListHoldings> for StateMachineActor {
+    type Result = MessageResult<ListHoldings>;
+    fn handle(&mut self, _: ListHoldings, _: &mut Self::Context) -> Self::Result {
+        let watches = |most| self.watchers.publisher.listed(most);
+        MessageResult(Holdings::of(&self.view.state.read(), watches))
     }
 }

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use quorate_core::gateway::Freshness;
 use quorate_core::health::member_rows;
-use quorate_core::kv::StateMachine;
 use quorate_core::raft::{RoleKind, Status};
 use quorate_core::types::{ClusterId, Index, Membership, Moment, NodeId, StoreId};
 use quorate_core::wire::client::{Leader, MemberInfo};
@@ -30,6 +29,7 @@ pub mod links;
 pub mod pulse;
 pub mod refusals;
 pub mod space;
+pub(crate) mod state;
 mod status;
 pub mod tokens;
 
@@ -40,6 +40,7 @@ use levels::Levels;
 use links::{ReturnPaths, RoundTrips};
 use pulse::Pulses;
 use space::Space;
+use state::SharedState;
 use status::leader_of;
 
 /// How far this node can rely on its current membership.
@@ -77,9 +78,7 @@ pub struct View {
     pub first_start: Gate,
     /// The feature levels that the other nodes support.
     pub levels: Levels,
-    store: AtomicU64,
-    /// See [`View::backup_revision`]; 0 for none.
-    backup_revision: AtomicU64,
+    pub(crate) state: SharedState,
     /// The cluster-wide history size; `u64::MAX` if each node uses its own setting.
     pub history_bytes: AtomicU64,
     /// The tokens and their rights, as applied here.
@@ -125,8 +124,7 @@ impl View {
             access: tokens::AppliedAccess::default(),
             first_start: Gate::default(),
             levels: Levels::default(),
-            store: AtomicU64::new(0),
-            backup_revision: AtomicU64::new(0),
+            state: SharedState::default(),
             history_bytes: AtomicU64::new(u64::MAX),
             events: EventLog::default(),
             pulses: Pulses::default(),
@@ -280,7 +278,7 @@ impl View {
 
     /// The store's number, as applied here.
     pub fn store(&self) -> StoreId {
-        StoreId(self.store.load(Ordering::Relaxed))
+        self.state.mark().store
     }
 
     /// The number in entity tags and etcd's headers, which cannot leave it out. The cluster's id
@@ -291,13 +289,7 @@ impl View {
 
     /// The revision of a restored store, until its first leader has raised it.
     pub(crate) fn backup_revision(&self) -> Option<u64> {
-        Some(self.backup_revision.load(Ordering::Relaxed)).filter(|revision| *revision != 0)
-    }
-
-    /// Publishes the store of the applied state.
-    pub(crate) fn show_store(&self, state: &StateMachine) {
-        self.store.store(state.store().0, Ordering::Relaxed);
-        let revision = if state.awaits_revision() { state.revision() } else { 0 };
-        self.backup_revision.store(revision, Ordering::Relaxed);
+        let mark = self.state.mark();
+        mark.awaits_revision.then_some(mark.summary.revision)
     }
 }

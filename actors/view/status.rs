@@ -4,7 +4,6 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use quorate_core::health::report;
-use quorate_core::kv::Summary;
 use quorate_core::raft::Status;
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{self, Leader, PeerStatus, StateHash};
@@ -26,7 +25,8 @@ impl View {
     }
 
     /// The complete answer to `status`.
-    pub fn status(&self, summary: &Summary) -> client::Status {
+    pub fn status(&self) -> client::Status {
+        let summary = self.state.mark().summary;
         let mut raft = report(&self.raft(), self.clock.now());
         self.show_snapshots(&mut raft.peers);
         raft.disconnected.extend(self.round_trips.silent());

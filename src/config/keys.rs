@@ -46,6 +46,9 @@ pub enum Kind {
     },
 }
 
+/// The most threads for clients. Each has its own connection to the leader, and its own sessions.
+pub const MOST_THREADS: u64 = 16;
+
 const fn int(default: u64, min: u64, max: u64, unit: &'static str) -> Kind {
     Kind::Integer { default, min, max, unit }
 }
@@ -164,7 +167,7 @@ pub const KEYS: &[Key] = &[
     key(
         "raft.apply_bytes",
         int(256 * KIB, 64 * KIB, GIB, "bytes"),
-        "How many bytes of committed entries the state machine may be given at a time. Applying them blocks the node's thread: 256 KiB of small entries take two or three milliseconds. The limit also holds while a long log is replayed.",
+        "How many bytes of committed entries the state machine may be given at a time. 256 KiB of small entries take two or three milliseconds. The limit also holds while a long log is replayed.",
     ),
     key(
         "storage.log",
@@ -230,7 +233,7 @@ pub const KEYS: &[Key] = &[
     key(
         "limits.arriving_bytes",
         int(256 * MIB, MIB, 64 * GIB, "bytes"),
-        "The most bytes of partly received client messages, over all connections. Beyond this, a connection that starts a message of more than 64 KiB is closed with code 1013. There is always room for four requests.",
+        "The most bytes of partly received websocket messages, over all connections. Beyond this, a connection that starts a message of more than 64 KiB is closed with code 1013. There is always room for four requests. In etcd's API, large requests and large responses may each take as much, and further ones wait for their turn.",
     ),
     key(
         "limits.reply_bytes",
@@ -250,7 +253,7 @@ pub const KEYS: &[Key] = &[
     key(
         "limits.http_requests",
         int(1_024, 1, 65_536, "requests"),
-        "How many HTTP requests may wait for an answer. Further requests get status 503.",
+        "How many requests by HTTP and gRPC are executed at a time. One connection gets at most half. Further ones wait for their turn: by gRPC until their deadline, and by HTTP for 5 s, after which they get status 503.",
     ),
     key(
         "limits.range_page_entries",
@@ -358,9 +361,14 @@ pub const KEYS: &[Key] = &[
         "The version that the node reports to etcd's clients. Some of them choose features by it.",
     ),
     key(
+        "runtime.threads",
+        int(0, 0, MOST_THREADS, "threads"),
+        "How many threads serve clients. With 0, one less than the cores that the process may use, and at least one. Raft and the state machine always have their own.",
+    ),
+    key(
         "runtime.state_machine",
         Kind::Choice(&["node", "own"]),
-        "Whether the state machine runs on the node's thread or on its own. Sharing the thread is faster on machines with few cores.",
+        "Has no effect: the state machine always has its own thread. It is accepted because older files have it.",
     ),
     key(
         "log.level",

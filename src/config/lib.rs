@@ -37,6 +37,7 @@ pub mod this_machine;
 use check::Check;
 pub use environment::environment;
 pub use hosts::host_fault;
+pub use keys::MOST_THREADS;
 use keys::{Kind, find};
 pub use print::{explain, print, shipped};
 pub use quorate_net::address_of;
@@ -124,7 +125,7 @@ section!(
 );
 section!(
     /// The `[runtime]` section.
-    Runtime, "runtime" { state_machine: text }
+    Runtime, "runtime" { threads: integer, state_machine: text }
 );
 section!(
     /// The `[log]` section.

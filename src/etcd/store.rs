@@ -30,12 +30,12 @@ pub trait Store {
     /// If a right is missing.
     fn permit(&self, op: &WriteOp) -> impl Future<Output = Result<(), Error>>;
 
-    /// Checks that the node has memory for a response of this size. By default it has.
+    /// Waits until the node has memory to go on with a response of this size. By default it has.
     ///
     /// # Errors
-    /// If too many other responses wait for their clients.
-    fn admit_response(&self, _bytes: usize) -> Result<(), Error> {
-        Ok(())
+    /// If too many other calls wait for that.
+    fn admit_response(&self, _bytes: usize) -> impl Future<Output = Result<(), Error>> {
+        std::future::ready(Ok(()))
     }
 
     /// Executes a read, with the consistency that it asks for.

@@ -34,11 +34,11 @@ pub fn prepare(
     share: Share,
 ) -> Result<Start, Error> {
     // glibc reuses freed memory only within an arena, and hands an exited thread's arena to the
-    // next new thread (`arena_thread_freeres`), which here is the node's thread.
+    // next new thread (`arena_thread_freeres`), which here is the state machine's.
     // If the main thread loaded the state, memory use would double as the state is overwritten.
     let loaded = std::thread::scope(|scope| scope.spawn(|| load(config, node, joins)).join());
     let mut start = loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-    open_files::fit(&mut start.settings.queues, share);
+    open_files::fit(&mut start.settings.queues, start.settings.client_threads, share);
     Ok(start)
 }
 

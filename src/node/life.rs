@@ -95,6 +95,10 @@ async fn prepare(resolved: &mut Resolved) -> Result<Prepared, Error> {
     }
     if *layout != Layout::Configured {
         start.settings.close_wait = SHORT_CLOSE_WAIT;
+        // Tests start many such nodes at once, and each has few clients.
+        if config.runtime.threads == 0 {
+            start.settings.client_threads = 1;
+        }
     }
     let address = match security {
         Security::Clear => from_this_machine(loopback::address_of(&listeners.clients)?).to_string(),

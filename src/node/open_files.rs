@@ -6,9 +6,11 @@ use rustix::process::{Resource, getrlimit};
 
 /// Descriptors reserved for files, peer connections and HTTP requests.
 const RESERVED: usize = 160;
-/// The part of the reserve for everything but accepted sockets. An idle node uses 35, the log and
+/// The part of the reserve for everything but accepted sockets. An idle node uses 50, the log and
 /// sled open a few more, and each peer needs two outgoing connections.
 const FILES: usize = 96;
+/// What each further client thread needs: its runtime, and its connections to leaders.
+const PER_THREAD: usize = 6;
 /// The most sockets to accept, however high the system limit is.
 const MAX_SOCKETS: usize = 1 << 20;
 /// The number of client connections that is allowed however low the system limit is.
@@ -33,9 +35,10 @@ impl Share {
 }
 
 /// Lowers the limits in `queues`, so that the node stays within its share of the descriptors.
-pub(crate) fn fit(queues: &mut Queues, share: Share) {
+pub(crate) fn fit(queues: &mut Queues, client_threads: usize, share: Share) {
     let limit = limit();
-    let allowed = limit / share.divisor();
+    let of_threads = PER_THREAD * (client_threads - 1);
+    let allowed = (limit / share.divisor()).saturating_sub(of_threads);
     let most = allowed.saturating_sub(RESERVED).max(MIN_CONNECTIONS);
     queues.sockets = allowed.saturating_sub(FILES).clamp(2 * MIN_CONNECTIONS, MAX_SOCKETS);
     if queues.connections > most {
@@ -43,7 +46,7 @@ pub(crate) fn fit(queues: &mut Queues, share: Share) {
             "node: the system allows {limit} open files, so {most} connections are accepted instead of {} \
              (limits.connections). To accept them all, raise the limit (ulimit -n) to {}",
             queues.connections,
-            (queues.connections + RESERVED) * share.divisor()
+            (queues.connections + RESERVED + of_threads) * share.divisor()
         );
         queues.connections = most;
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_actors::settings::{Queues, Settings, Web};
-use quorate_config::{Config, Node};
+use quorate_config::{Config, MOST_THREADS, Node};
 use quorate_core::kv::Page;
 use quorate_core::raft;
 use quorate_core::types::{ClusterId, Member, Membership, NodeId};
@@ -75,7 +75,7 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
             allowed_origins: config.http.allowed_origins.clone(),
         },
         metrics: config.metrics.enabled,
-        own_state_thread: config.runtime.state_machine == "own",
+        client_threads: client_threads(config.runtime.threads),
         transfer_on_stop: Duration::from_millis(config.raft.transfer_on_stop_ms),
         min_free_bytes: config.storage.min_free_bytes,
         slow_sync: Duration::from_millis(config.log.slow_sync_ms),
@@ -83,6 +83,15 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
         playground: None,
         process: crate::process::used,
     }
+}
+
+/// The configured number, or one for each core but Raft's. `available_parallelism` counts the cores
+/// that the process may use, including the quota of its cgroup.
+fn client_threads(configured: u64) -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads =
+        if configured == 0 { (cores as u64 - 1).clamp(1, MOST_THREADS) } else { configured };
+    usize::try_from(threads).unwrap_or(1)
 }
 
 /// The allowed `Host` headers: `http.allowed_hosts` plus the hosts of all client addresses.

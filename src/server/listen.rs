@@ -33,6 +33,7 @@ use crate::accept::hangup::Observed;
 use crate::etcd::{Api, grpc, json};
 use crate::http::{Shortcut, Web, middleware};
 use crate::routes::{Parts, Routes, configure};
+use crate::run::Listeners;
 
 /// How long a connection may take to shut down.
 const DISCONNECT: Duration = Duration::from_secs(1);
@@ -42,29 +43,29 @@ const REQUEST: Duration = Duration::from_secs(5);
 /// 90 s, and a request fails if the server closes the connection just then.
 const IDLE: Duration = Duration::from_secs(100);
 
-/// Builds the server for both listeners, with one worker. The first call of `start` creates the
-/// actors.
+/// Builds the server for the peers and the one for the clients, in that order. The first has one
+/// worker, so no client can hold it up. Each worker calls its function when it starts.
 ///
 /// # Errors
 /// If a listener cannot be used.
-pub(crate) fn server(
-    clients: TcpListener,
-    peers: TcpListener,
+pub(crate) fn servers(
+    Listeners { clients, peers }: Listeners,
     settings: &Settings,
-    start: impl Fn() -> Parts + Clone + Send + 'static,
-) -> io::Result<Server> {
+    raft_thread: impl Fn() -> Parts + Send + Sync + 'static,
+    client_thread: impl Fn() -> Parts + Send + Sync + 'static,
+) -> io::Result<[Server; 2]> {
     let connections = Connections::new(peers.local_addr()?, &settings.queues);
-    let most = connections.most().min(settings.queues.sockets);
-    let mut server = Server::build()
-        .workers(1)
-        .disable_signals()
-        .shutdown_timeout(1)
-        .max_concurrent_connections(most);
-    for (listener, for_peers) in [(clients, false), (peers, true)] {
-        let door = Door::new(&settings.tls, for_peers, connections.clone());
-        server = listen(server, listener, for_peers, (door, connections.clone()), start.clone())?;
-    }
-    Ok(server.run())
+    let (most_peers, most_clients) = connections.most(settings.queues.sockets);
+    let server = |workers: usize, most: usize| {
+        let server = Server::build().workers(workers).disable_signals().shutdown_timeout(1);
+        server.max_concurrent_connections(most.div_ceil(workers))
+    };
+    let door =
+        |for_peers| (Door::new(&settings.tls, for_peers, connections.clone()), connections.clone());
+    let peers = listen(server(1, most_peers), peers, true, door(true), Arc::new(raft_thread))?;
+    let threads = server(settings.client_threads, most_clients);
+    let clients = listen(threads, clients, false, door(false), Arc::new(client_thread))?;
+    Ok([peers.run(), clients.run()])
 }
 
 fn listen(
@@ -72,7 +73,7 @@ fn listen(
     listener: TcpListener,
     for_peers: bool,
     (door, connections): (Door, Connections),
-    start: impl Fn() -> Parts + Clone + Send + 'static,
+    start: Arc<dyn Fn() -> Parts + Send + Sync>,
 ) -> io::Result<ServerBuilder> {
     let address = listener.local_addr()?;
     let stops = server.graceful_shutdown_signal();
@@ -80,7 +81,7 @@ fn listen(
     server.listen(name, listener, move || {
         let parts = start();
         let web = Web { gateway: parts.actors.gateway.clone(), collector: parts.collector.clone() };
-        let api = Rc::new(Api::new(Arc::clone(&web.gateway), parts.arriving.clone()));
+        let api = Rc::new(Api::new(Arc::clone(&web.gateway), Arc::clone(&parts.etcd)));
         let grpc = (parts.settings.web.etcd && !for_peers).then(|| Rc::clone(&api));
         let http = http(&parts, web, api, for_peers, address, stops.clone());
         let entrance = Entrance {

@@ -47,6 +47,11 @@ impl Clients {
         Self { gateway, settings, arriving, open: Arc::default() }
     }
 
+    /// The same websockets, for a thread whose new ones use this gateway.
+    pub(crate) fn through(&self, gateway: Arc<Gateway>) -> Self {
+        Self { gateway, ..self.clone() }
+    }
+
     fn open(&self) -> MutexGuard<'_, Open> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -18,7 +18,7 @@ use quorate_core::wire::peer::{PICTURE_PATH, RAFT_PATH, SNAPSHOT_PATH};
 use crate::accept::Counted;
 use crate::browsers;
 use crate::browsers::origin::{self, client_addresses};
-use crate::etcd::{Api, json};
+use crate::etcd::{self, Api, json};
 use crate::http::{self, Web, overloaded};
 use crate::native::{self, Clients};
 use crate::peers::{self, Acceptor, Lane};
@@ -37,8 +37,8 @@ pub(crate) struct Parts {
     pub collector: Collector,
     /// The connections of clients.
     pub clients: Clients,
-    /// The shared limit on partly received client messages.
-    pub arriving: Arriving,
+    /// What the calls of etcd's API share.
+    pub etcd: Arc<etcd::Shared>,
 }
 
 impl Parts {
@@ -61,8 +61,15 @@ impl Parts {
             },
             settings,
             actors,
-            arriving,
+            etcd: Arc::new(etcd::Shared::new(arriving)),
         }
+    }
+
+    /// The same parts, for another thread that serves clients.
+    pub(crate) fn for_this_thread(&self) -> Self {
+        let actors = self.actors.for_this_thread();
+        let clients = self.clients.through(Arc::clone(&actors.gateway));
+        Self { actors, clients, ..self.clone() }
     }
 }
 

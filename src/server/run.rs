@@ -7,7 +7,8 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use actix_web::dev::ServerHandle;
+use actix_web::dev::{Server, ServerHandle};
+use futures_util::future::{join_all, try_join};
 use quorate_actors::lifecycle::{self, Start};
 use quorate_actors::runtime::fatal::{Fate, guard, park_if_halted};
 use quorate_actors::view::first_start::FirstStart;
@@ -15,6 +16,7 @@ use quorate_core::wire::client::Failure;
 use socket2::{Domain, Socket, Type};
 use tokio::time::timeout;
 
+use crate::listen;
 use crate::routes::Parts;
 
 /// The reason that a node failed to start or to keep serving.
@@ -48,28 +50,37 @@ pub enum NodeError {
 pub async fn run(
     start: Start,
     first_start: Option<FirstStart>,
-    Listeners { clients, peers }: Listeners,
+    listeners: Listeners,
     probe: &Probe,
     stop: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
     let settings = Arc::new(start.settings.clone());
-    let starting = Arc::new(Mutex::new(Some((start, first_start))));
+    let starting = Mutex::new(Some((start, first_start, lifecycle::state_thread())));
     let running = Arc::clone(&probe.0);
-    let for_workers = Arc::clone(&running);
     let fate = Fate::current();
-    let factory = move || {
-        fate.adopt_worker();
-        let start_actors = || {
+    let raft_thread = {
+        let running = Arc::clone(&running);
+        let fate = fate.clone();
+        move || {
+            fate.adopt_worker("raft");
             let start = starting.lock().unwrap_or_else(PoisonError::into_inner).take();
-            let (start, first_start) = start.expect("the one worker starts the actors once");
-            Parts::of(lifecycle::start(start, first_start))
-        };
-        for_workers.get_or_init(|| guard(start_actors)).clone()
+            let (start, first_start, thread) = start.expect("the one worker starts once");
+            let start_actors = || Parts::of(lifecycle::start(start, first_start, thread));
+            running.get_or_init(|| guard(start_actors)).clone()
+        }
     };
-    let server =
-        crate::listen::server(clients, peers, &settings, factory).map_err(NodeError::Server)?;
-    let handle = server.handle();
-    Fate::current().close_on_halt(handle.clone());
+    let client_thread = {
+        let running = Arc::clone(&running);
+        let fate = fate.clone();
+        move || {
+            fate.adopt_worker("clients");
+            guard(|| running.wait().for_this_thread())
+        }
+    };
+    let servers = listen::servers(listeners, &settings, raft_thread, client_thread);
+    let servers = servers.map_err(NodeError::Server)?;
+    let handles = servers.each_ref().map(Server::handle);
+    handles.iter().for_each(|handle| fate.close_on_halt(handle.clone()));
     log::info!(
         "node: node {} serves clients at {} and peers at {}",
         settings.id,
@@ -78,13 +89,14 @@ pub async fn run(
     );
     let stopping = async {
         stop.await;
-        end(&running, &handle, settings.close_wait).await;
+        end(&running, &handles, settings.close_wait).await;
     };
-    // The server is not guarded, because it must close the listeners of a node that has halted.
+    let [peers, clients] = servers;
+    // The servers are not guarded, because they must close the listeners of a node that has halted.
     let ended = tokio::select! {
-        // Its first poll starts the actors.
+        // The first poll of the peers' server starts the actors, which the other waits for.
         biased;
-        ended = server => ended.map_err(NodeError::Server),
+        ended = try_join(peers, clients) => ended.map(drop).map_err(NodeError::Server),
         () = stopping => Ok(()),
     };
     park_if_halted();
@@ -92,15 +104,15 @@ pub async fn run(
     ended
 }
 
-async fn end(running: &OnceLock<Parts>, server: &ServerHandle, close_wait: Duration) {
+async fn end(running: &OnceLock<Parts>, servers: &[ServerHandle], close_wait: Duration) {
     log::info!("node: stopping");
     if let Some(parts) = running.get() {
         parts.actors.stop().await;
         parts.clients.close_all();
     }
-    let mut stopped = pin!(server.stop(true));
+    let mut stopped = pin!(join_all(servers.iter().map(|server| server.stop(true))));
     if timeout(close_wait, &mut stopped).await.is_err() {
-        Fate::current().stop_worker();
+        Fate::current().stop_workers();
         stopped.await;
     }
 }

@@ -47,7 +47,7 @@ pub(crate) fn settings(id: u64, secret: Option<&[u8]>) -> Settings {
         queues: crate::settings::Queues::default(),
         web: crate::settings::Web::default(),
         metrics: true,
-        own_state_thread: false,
+        client_threads: 1,
         min_free_bytes: 0,
         slow_sync: std::time::Duration::from_millis(100),
         close_wait: std::time::Duration::from_secs(1),

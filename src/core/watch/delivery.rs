@@ -1,16 +1,17 @@
 //! Delivers events: new ones to the live watches, and the history to those that are catching up.
 //! Each connection's queue is bounded, and a watch pauses while that queue is full.
 
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
 use bytes::Bytes;
 
 use super::index::Index;
-use super::notices::EventEncoder;
+use super::notices::{EventEncoder, Selected};
 use super::refusals::{compacted, too_long};
-use super::{Delivery, Notice, Notices, StreamNotice, Watch, WatchId, Watches, revision_of};
+use super::{Delivery, Group, Notice, Notices, StreamNotice, Watch, WatchId, Watches, revision_of};
 use crate::kv::{History, KeyChange};
-
-/// A list of watch ids is deduplicated when it exceeds twice its distinct ids by this number.
-const DEDUP_SLACK: usize = 1 << 14;
+use crate::wire::client::EventKind;
 
 impl Watches {
     /// Records that `events` replies of `bytes` bytes in total were passed to the connection's
@@ -22,26 +23,54 @@ impl Watches {
         waiting.bytes = waiting.bytes.saturating_sub(bytes);
         // Wait until the queue is half empty, or every reply would trigger a scan of the history.
         if waiting.events <= bounds.lag_events / 2 && waiting.bytes <= bounds.lag_bytes / 2 {
-            for id in std::mem::take(&mut waiting.full) {
-                self.resume((connection, id));
-            }
+            self.resume_some(connection);
         }
     }
 
-    /// Sends the new events, up to `revision`, to the live watches.
-    pub fn publish(&mut self, history: &History, revision: u64, out: &mut Notices) {
+    /// Resumes as many paused watches as the queue could take one event of, in turns. More would
+    /// only be paused again.
+    fn resume_some(&mut self, connection: u64) {
+        self.resuming.remove(&connection);
+        let Some(waiting) = self.connections.get_mut(&connection) else { return };
+        let last = waiting.last_resumed;
+        let later = waiting.full.range((Bound::Excluded(last), Bound::Unbounded));
+        let turn = later.chain(waiting.full.range(..=last)).take(self.bounds.lag_events);
+        let ids: Vec<u64> = turn.copied().collect();
+        waiting.last_resumed = ids.last().copied().unwrap_or(last);
+        if ids.len() < waiting.full.len() {
+            self.resuming.insert(connection);
+        }
+        ids.into_iter().for_each(|id| self.resume((connection, id)));
+    }
+
+    /// Sends the new events, up to `revision`, to the live watches. It stops early once `has_time`
+    /// is false, but never before a change that the history has evicted.
+    pub fn publish(
+        &mut self,
+        history: &History,
+        revision: u64,
+        has_time: &mut dyn FnMut() -> bool,
+        out: &mut Notices,
+    ) {
+        self.applied = revision;
         let next = self.published + 1;
         let is_gap = history.oldest_here() > next;
         if is_gap && !self.live.is_empty() {
             self.end_live(history.oldest_here(), out);
         }
+        let mut reached = revision;
         if !self.live.is_empty() {
             each_revision(history.from(next), |changes| {
                 self.deliver(changes, None, out);
-                true
+                let sent = revision_of(changes);
+                let goes_on = sent + 1 < history.oldest() || has_time();
+                if !goes_on {
+                    reached = sent;
+                }
+                goes_on
             });
         }
-        self.published = revision;
+        self.published = reached;
     }
 
     /// Ends the live watches that missed events because a snapshot replaced the state.
@@ -55,25 +84,56 @@ impl Watches {
 
     fn end_compacted(&mut self, name: WatchId, next: u64, oldest: u64, out: &mut Notices) {
         self.remove(name);
-        out.add(name.0, name.1, Notice::End(compacted(next, oldest)));
+        if self.connections.contains_key(&name.0) {
+            out.add(name.0, name.1, Notice::End(compacted(next, oldest)));
+        }
     }
 
-    /// Sends one part of the history to the watches that are catching up. Returns true if more
-    /// remains; the caller should then do its other work and call this again.
-    pub fn catch_up(&mut self, history: &History, out: &mut Notices) -> bool {
+    /// Whether [`publish`](Self::publish) or [`catch_up`](Self::catch_up) has anything left to do.
+    #[must_use]
+    pub fn has_work(&self) -> bool {
+        self.published < self.applied
+            || !self.queue.is_empty()
+            || !self.resuming.is_empty()
+            || !self.ending.is_empty()
+    }
+
+    /// Sends one part of the history to the watches that are catching up. The part ends early once
+    /// `has_time` is false.
+    pub fn catch_up(
+        &mut self,
+        history: &History,
+        has_time: &mut dyn FnMut() -> bool,
+        out: &mut Notices,
+    ) {
+        self.remove_ended();
+        self.replay(history, has_time, out);
+        // Only now is it known whether the watches that were resumed before have left any room.
+        if let Some(connection) = self.resuming.pop_first()
+            && !self.is_full(connection)
+        {
+            self.resume_some(connection);
+        }
+    }
+
+    fn replay(&mut self, history: &History, has_time: &mut dyn FnMut() -> bool, out: &mut Notices) {
         while let Some((next, name)) = self.queue.first().copied()
             && next < history.oldest_here()
         {
             self.end_compacted(name, next, history.oldest_here(), out);
         }
         let ahead = self.queue.range((self.sweep, (0, 0))..).next();
-        let Some((from, _)) = ahead.or(self.queue.first()).copied() else { return false };
+        let ahead = ahead.filter(|(next, _)| *next <= self.sweep_end);
+        if ahead.is_none() {
+            self.sweep_end = self.published;
+        }
+        let Some((from, _)) = ahead.or(self.queue.first()).copied() else { return };
         let last = self.published;
         let mut to = self.published;
         let mut count = 0;
         let known = history.from(from).take_while(|change| change.revision() <= last);
         each_revision(known, |changes| {
-            if count >= self.bounds.part_events {
+            if count >= self.bounds.part_events || (count > 0 && !has_time()) {
                 to = revision_of(changes) - 1;
                 return false;
             }
@@ -85,48 +145,57 @@ impl Watches {
         let kept_up = self.queue.range((from, (0, 0))..=(to, (u64::MAX, u64::MAX)));
         let kept_up: Vec<WatchId> = kept_up.map(|(_, name)| *name).collect();
         for name in kept_up {
-            self.pause(name);
-            if let Some(watch) = self.watches.get_mut(&name) {
-                watch.next = to + 1;
-            }
-            self.resume(name);
+            self.advance(name, to + 1);
             if self.is_stream(name.0) && out.has_any_for(name.0) {
                 out.add(name.0, name.1, Notice::Stream(StreamNotice::ReplayedTo(to)));
             }
         }
-        !self.queue.is_empty()
+    }
+
+    /// Moves a watch that is catching up to its next revision, where it may be live.
+    fn advance(&mut self, name: WatchId, next: u64) {
+        let is_live = next > self.published;
+        if is_live {
+            self.pause(name);
+        }
+        let Some(watch) = self.watches.get_mut(&name) else { return };
+        let before = std::mem::replace(&mut watch.next, next);
+        if is_live {
+            self.resume(name);
+        } else {
+            self.queue.remove(&(before, name));
+            self.queue.insert((next, name));
+        }
     }
 
     /// Sends the changes of one revision. If `behind` is `None`, they go to the live watches.
     /// Otherwise they go to the watches that are catching up from that revision or a later one.
     fn deliver(&mut self, changes: &[&KeyChange], behind: Option<u64>, out: &mut Notices) {
-        let index = if behind.is_some() { &self.behind } else { &self.live };
+        let groups = watching(if behind.is_some() { &self.behind } else { &self.live }, changes);
+        if groups.is_empty() {
+            return;
+        }
         let revision = revision_of(changes);
         let mut encoder = EventEncoder::of(changes);
-        let mut places = Vec::new();
-        for name in watching(index, changes) {
-            let Some(watch) = self.watches.get(&name) else { continue };
-            if watch.next > revision || behind.is_some_and(|from| watch.next < from) {
-                continue;
-            }
-            places.clear();
-            let wanted = changes.iter().enumerate().filter(|(_, change)| watch.wants(change));
-            places.extend(wanted.map(|(place, _)| place));
-            if places.is_empty() {
-                continue;
-            }
-            if self.is_full(name.0) {
-                self.pass_over(name, revision);
-                continue;
-            }
-            if self.is_stream(name.0) {
-                let events = encoder.shared(&places, watch.previous);
-                self.send_shared(name, events, behind.is_some(), out);
-                continue;
-            }
-            match encoder.event(&places, watch.previous) {
-                Some(event) => self.send(name, event, out),
-                None => {
+        for group in groups {
+            // The watches of a group have the same keys, so only their filters can differ.
+            let mut last: Option<(Vec<EventKind>, Option<Selected>)> = None;
+            for name in group {
+                let Some(watch) = self.watches.get(&name) else { continue };
+                if watch.next > revision || behind.is_some_and(|from| watch.next < from) {
+                    continue;
+                }
+                last.take_if(|(filters, _)| *filters != watch.filters);
+                let select = || (watch.filters.clone(), encoder.select(watch));
+                let &mut (_, Some(selected)) = last.get_or_insert_with(select) else { continue };
+                if self.is_full(name.0) {
+                    self.pass_over(name, revision);
+                } else if self.is_stream(name.0) {
+                    let events = encoder.shared(selected, watch.previous);
+                    self.send_shared(name, events, behind.is_some(), out);
+                } else if let Some(event) = encoder.event(selected, watch.previous) {
+                    self.send(name, event, out);
+                } else {
                     self.remove(name);
                     out.add(name.0, name.1, Notice::End(too_long(revision)));
                 }
@@ -168,24 +237,13 @@ impl Watches {
     }
 }
 
-/// Finds the watches that cover any of the changed keys, without duplicates.
-fn watching(index: &Index, changes: &[&KeyChange]) -> Vec<WatchId> {
-    let mut names = Vec::new();
-    let mut distinct = 0;
+/// Finds the groups of watches that cover any of the changed keys.
+fn watching(index: &Index, changes: &[&KeyChange]) -> Vec<Vec<WatchId>> {
+    let mut groups: BTreeMap<Option<&WatchId>, &Group> = BTreeMap::new();
     for change in changes {
-        index.watching(change.key(), |name| names.push(name));
-        // Many keys with many watches each would make a huge list, so deduplicate early.
-        if changes.len() > 1 && names.len() > 2 * distinct + DEDUP_SLACK {
-            names.sort_unstable();
-            names.dedup();
-            distinct = names.len();
-        }
+        index.watching(change.key(), |group| _ = groups.insert(group.first(), group));
     }
-    if changes.len() > 1 {
-        names.sort_unstable();
-        names.dedup();
-    }
-    names
+    groups.into_values().map(|group| group.iter().copied().collect()).collect()
 }
 
 /// Calls `deliver` with the changes of each revision, until it returns false.

@@ -1,11 +1,11 @@
 //! Finds the watches of a key without scanning all watches.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::WatchId;
 use super::ranges::{End, Range, Ranges};
+use super::{Group, WatchId};
 use crate::wire::client::Watched;
 
 /// The keys that a watch covers. The bytes are copied, so that the request's buffer can be freed.
@@ -27,9 +27,14 @@ impl Keys {
             Watched::Range { start, end } => Keys::Range((copy(start), End::Before(copy(end)))),
         }
     }
-}
 
-impl Keys {
+    /// The lowest key that may be covered.
+    pub(super) fn start(&self) -> &[u8] {
+        match self {
+            Keys::One(start) | Keys::Range((start, _)) => start,
+        }
+    }
+
     pub(super) fn contain(&self, key: &[u8]) -> bool {
         match self {
             Keys::One(one) => *key == **one,
@@ -54,7 +59,7 @@ pub(super) fn prefix_end(prefix: &[u8]) -> End {
 /// Watches, indexed by their keys.
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    keys: BTreeMap<Bytes, BTreeSet<WatchId>>,
+    keys: BTreeMap<Bytes, Group>,
     ranges: Ranges,
     len: usize,
 }
@@ -87,9 +92,9 @@ impl Index {
         }
     }
 
-    /// Calls `found` once for each watch that covers `key`.
-    pub(super) fn watching(&self, key: &[u8], mut found: impl FnMut(WatchId)) {
-        self.keys.get(key).into_iter().flatten().copied().for_each(&mut found);
+    /// Calls `found` once for each group of watches that covers `key`.
+    pub(super) fn watching<'a>(&'a self, key: &[u8], mut found: impl FnMut(&'a Group)) {
+        self.keys.get(key).into_iter().for_each(&mut found);
         self.ranges.containing(key, &mut found);
     }
 }

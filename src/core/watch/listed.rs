@@ -27,7 +27,8 @@ fn in_words(keys: &Keys) -> String {
 
 impl Watches {
     fn listed(&self, most: usize) -> Vec<(u64, String)> {
-        let first = self.watches.iter().take(most);
+        let open = self.watches.iter().filter(|(name, _)| !self.ending.contains(&name.0));
+        let first = open.take(most);
         first.map(|((connection, _), watch)| (*connection, in_words(&watch.keys))).collect()
     }
 }
@@ -36,7 +37,7 @@ impl Publisher {
     /// How many revisions the slowest watch has yet to get, beyond those queued for its connection.
     #[must_use]
     pub fn lag(&self) -> u64 {
-        self.watches.published + 1 - self.watches.next()
+        self.watches.applied + 1 - self.watches.next()
     }
 
     /// Lists up to `most` watches, each with its connection number and a description of its keys.

@@ -20,8 +20,9 @@
 //!   history.
 //! * The cost of a write depends on the watches that it matches, not on all watches (`index.rs`).
 //!   An event is encoded once, however many watches receive it (`notices.rs`).
-//! * A long catch-up does not block the node, because each call of [`Watches::catch_up`] sends only
-//!   a part of the history.
+//! * No call takes long. [`Watches::publish`] and [`Watches::catch_up`] ask their caller after each
+//!   revision whether there is time for another, and the watches of a closed connection are
+//!   removed in parts. The caller repeats both calls while [`Watches::has_work`].
 //!
 //! # What it leaves out
 //! Watches are not replicated. They end with their connection, and the client resumes them on
@@ -55,6 +56,12 @@ pub use streams::{SharedEvents, StreamNotice, StreamOp};
 
 /// Identifies a watch: its connection number, and its id within that connection.
 type WatchId = (u64, u64);
+
+/// The watches that cover exactly the same keys.
+type Group = BTreeSet<WatchId>;
+
+/// The most watches of closed connections that one call removes.
+const REMOVED_AT_ONCE: usize = 1_024;
 
 /// Limits on watches and their queued events.
 #[derive(Clone, Copy, Debug)]
@@ -94,9 +101,8 @@ struct Watch {
 }
 
 impl Watch {
-    fn wants(&self, change: &KeyChange) -> bool {
-        let is_kind = self.filters.is_empty() || self.filters.contains(&change.kind());
-        is_kind && self.keys.contain(change.key())
+    fn wants(&self, kind: EventKind) -> bool {
+        self.filters.is_empty() || self.filters.contains(&kind)
     }
 }
 
@@ -138,6 +144,8 @@ struct Connection {
     bytes: usize,
     /// The ids of its paused ([`Delivery::Full`]) watches.
     full: BTreeSet<u64>,
+    /// The id of the watch that was resumed last.
+    last_resumed: u64,
     /// Whether it belongs to etcd's API (`streams.rs`).
     is_stream: bool,
 }
@@ -148,6 +156,14 @@ pub struct Watches {
     bounds: Bounds,
     watches: BTreeMap<WatchId, Watch>,
     connections: BTreeMap<u64, Connection>,
+    /// How many watches the open connections have.
+    count: usize,
+    /// The closed connections that still have watches to remove.
+    ending: BTreeSet<u64>,
+    /// The connections whose queue had room, and that have more paused watches to resume.
+    resuming: BTreeSet<u64>,
+    /// The revision of the state, which clients may have seen.
+    applied: u64,
     /// Live watches have been sent all events up to this revision.
     published: u64,
     live: Index,
@@ -157,6 +173,9 @@ pub struct Watches {
     /// The revision where the next catch-up step starts. It sweeps upwards and wraps around, so
     /// that the watches take turns.
     sweep: u64,
+    /// Where the sweep wraps around: at the newest revision when it began. Otherwise it would follow
+    /// the writes for ever.
+    sweep_end: u64,
     /// When each watch's next progress report is due.
     due: BTreeSet<(Moment, WatchId)>,
     /// The connections that wait for a progress report on all their watches.
@@ -173,11 +192,16 @@ impl Watches {
             bounds,
             watches: BTreeMap::new(),
             connections: BTreeMap::new(),
+            count: 0,
+            ending: BTreeSet::new(),
+            resuming: BTreeSet::new(),
+            applied: revision,
             published: revision,
             live: Index::default(),
             behind: Index::default(),
             queue: BTreeSet::new(),
             sweep: 0,
+            sweep_end: 0,
             due: BTreeSet::new(),
             demands: BTreeMap::new(),
             store: StoreId::UNKNOWN,
@@ -187,13 +211,13 @@ impl Watches {
     /// The number of watches.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.watches.len()
+        self.count
     }
 
     /// Whether there are no watches.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.watches.is_empty()
+        self.count == 0
     }
 
     /// The lowest revision that any watch still needs.
@@ -225,7 +249,7 @@ impl Watches {
 
     fn begin(&mut self, name: WatchId, begin: &Begin, now: Moment, history: &History) -> OpResult {
         let watch = &begin.watch;
-        let next = if watch.from_revision == 0 { self.published + 1 } else { watch.from_revision };
+        let next = if watch.from_revision == 0 { self.applied + 1 } else { watch.from_revision };
         if let Some(failure) = self.refusal(name, next, history) {
             return Err(failure);
         }
@@ -244,9 +268,10 @@ impl Watches {
         self.watches.insert(name, Watch { keys, filters, previous, progress, next, delivery });
         let connection = self.connections.entry(name.0).or_default();
         connection.watches += 1;
+        self.count += 1;
         connection.full.insert(name.1);
         self.resume(name);
-        Ok(Success::Watch { watch: name.1, revision: self.published })
+        Ok(Success::Watch { watch: name.1, revision: self.applied })
     }
 
     fn refusal(&self, name: WatchId, next: u64, history: &History) -> Option<Failure> {
@@ -269,32 +294,45 @@ impl Watches {
             );
             return Some(Failure::new(ErrorCode::BadRequest, text));
         }
-        if self.watches.len() >= watches {
+        if self.count >= watches {
             let text = format!("this node has its {watches} watches already (limits.watches)");
             return Some(Failure::new(ErrorCode::Overloaded, text));
         }
         (next < history.oldest()).then(|| compacted(next, history.oldest()))
     }
 
-    /// Removes all watches of a closed connection.
+    /// Ends all watches of a closed connection. Its number must not be used again.
     pub fn end(&mut self, connection: u64) {
+        let Some(closed) = self.connections.remove(&connection) else { return };
+        self.count -= closed.watches;
+        self.demands.remove(&connection);
+        self.ending.insert(connection);
+        self.remove_ended();
+    }
+
+    /// Removes some of the watches of closed connections.
+    fn remove_ended(&mut self) {
+        let Some(connection) = self.ending.first().copied() else { return };
         let watches = self.watches.range((connection, 0)..=(connection, u64::MAX));
-        let names: Vec<WatchId> = watches.map(|(name, _)| *name).collect();
+        let names: Vec<WatchId> = watches.map(|(name, _)| *name).take(REMOVED_AT_ONCE).collect();
+        if names.len() < REMOVED_AT_ONCE {
+            self.ending.remove(&connection);
+        }
         for name in names {
             self.remove(name);
         }
-        self.connections.remove(&connection);
-        self.demands.remove(&connection);
     }
 
     fn remove(&mut self, name: WatchId) -> Option<Watch> {
         self.pause(name);
         let watch = self.watches.remove(&name)?;
-        let connection = self.connections.get_mut(&name.0)?;
-        connection.watches -= 1;
-        connection.full.remove(&name.1);
         if let Some((_, at)) = watch.progress {
             self.due.remove(&(at, name));
+        }
+        if let Some(connection) = self.connections.get_mut(&name.0) {
+            connection.watches -= 1;
+            connection.full.remove(&name.1);
+            self.count -= 1;
         }
         Some(watch)
     }

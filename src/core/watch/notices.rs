@@ -1,11 +1,13 @@
 //! Outgoing messages for watches. Each event is encoded once, however many watches receive it.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Previous, SharedEvents, StreamNotice};
+use super::{Previous, SharedEvents, StreamNotice, Watch, revision_of};
 use crate::kv::KeyChange;
 use crate::wire::client::{Events, Failure, OpResult, encode_event};
 
@@ -31,6 +33,12 @@ impl Notices {
         self.0.contains_key(&connection)
     }
 
+    /// Whether there is nothing to send.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(super) fn add(&mut self, connection: u64, id: u64, notice: Notice) {
         self.0.entry(connection).or_default().push((id, notice));
     }
@@ -49,60 +57,96 @@ impl IntoIterator for Notices {
 /// a message may hold several replies.
 const EVENT_BYTES: usize = 16 << 20;
 
+/// Some changes of one revision, as an index into [`EventEncoder::selections`].
+#[derive(Clone, Copy)]
+pub(super) struct Selected(usize);
+
 /// Encodes the changes of one revision, and caches the results.
 pub(super) struct EventEncoder<'a> {
     changes: &'a [&'a KeyChange],
-    /// The encodings of each selection of changes: first without, then with the previous entries.
-    encoded: BTreeMap<Vec<usize>, [Option<Bytes>; 2]>,
-    /// The same selections for streams.
-    shared: BTreeMap<(Vec<usize>, bool), Arc<SharedEvents>>,
+    /// The positions of the changes, in the order of their keys.
+    by_key: Vec<usize>,
+    known: BTreeMap<Rc<[usize]>, Selected>,
+    selections: Vec<Selection>,
+}
+
+/// Each form is made when it is first needed: without, and with the previous entries.
+struct Selection {
+    places: Rc<[usize]>,
+    /// `None` inside stands for a reply that would be too long.
+    encoded: [OnceCell<Option<Bytes>>; 2],
+    shared: [OnceCell<Arc<SharedEvents>>; 2],
 }
 
 impl<'a> EventEncoder<'a> {
     pub(super) fn of(changes: &'a [&'a KeyChange]) -> Self {
-        Self { changes, encoded: BTreeMap::new(), shared: BTreeMap::new() }
+        let mut by_key: Vec<usize> = (0..changes.len()).collect();
+        by_key.sort_by_key(|place| changes.get(*place).map(|change| change.key()));
+        Self { changes, by_key, known: BTreeMap::new(), selections: Vec::new() }
     }
 
-    /// The changes at the positions `places`, for a stream to encode.
-    pub(super) fn shared(&mut self, places: &[usize], previous: Previous) -> Arc<SharedEvents> {
+    /// The changes that a watch wants, if there are any.
+    pub(super) fn select(&mut self, watch: &Watch) -> Option<Selected> {
+        let change = |place: &usize| self.changes.get(*place).copied();
+        let is_before =
+            |place: &usize| change(place).is_some_and(|it| it.key() < watch.keys.start());
+        let from = self.by_key.get(self.by_key.partition_point(is_before)..)?.iter().copied();
+        let covered =
+            from.take_while(|at| change(at).is_some_and(|it| watch.keys.contain(it.key())));
+        let mut places: Vec<usize> =
+            covered.filter(|at| change(at).is_some_and(|it| watch.wants(it.kind()))).collect();
+        if places.is_empty() {
+            return None;
+        }
+        places.sort_unstable();
+        let places: Rc<[usize]> = places.into();
+        Some(*self.known.entry(Rc::clone(&places)).or_insert_with(|| {
+            let (encoded, shared) = Default::default();
+            self.selections.push(Selection { places, encoded, shared });
+            Selected(self.selections.len() - 1)
+        }))
+    }
+
+    /// The selected changes, for a stream to encode.
+    pub(super) fn shared(&self, selected: Selected, previous: Previous) -> Arc<SharedEvents> {
         let with_previous = previous != Previous::Never;
-        let shared = self.shared.entry((places.to_vec(), with_previous)).or_insert_with(|| {
-            let changes = places.iter().filter_map(|place| self.changes.get(*place).copied());
-            Arc::new(SharedEvents::of(&changes.collect::<Vec<_>>(), with_previous))
-        });
-        Arc::clone(shared)
+        let selection = self.selection(selected);
+        let make = || Arc::new(SharedEvents::of(&self.changes_of(selection), with_previous));
+        Arc::clone(form(&selection.shared, with_previous).get_or_init(make))
     }
 
-    /// Encodes the changes at the positions `places`. Returns `None` if the result would be too
-    /// long.
-    pub(super) fn event(&mut self, places: &[usize], previous: Previous) -> Option<Bytes> {
-        let event = self.encode(places, previous != Previous::Never);
+    /// Encodes the selected changes. Returns `None` if the result would be too long.
+    pub(super) fn event(&self, selected: Selected, previous: Previous) -> Option<Bytes> {
+        let selection = self.selection(selected);
+        let event = self.encode(selection, previous != Previous::Never);
         if previous == Previous::IfTheyFit {
-            event.or_else(|| self.encode(places, false))
+            event.or_else(|| self.encode(selection, false))
         } else {
             event
         }
     }
 
-    fn encode(&mut self, places: &[usize], with_previous: bool) -> Option<Bytes> {
-        let which = usize::from(with_previous);
-        let known = self.encoded.get(places).and_then(|both| both.get(which)?.clone());
-        let changes = || places.iter().filter_map(|place| self.changes.get(*place));
-        if known.is_none()
-            && changes().map(|change| change.told_bytes(with_previous)).sum::<usize>() > EVENT_BYTES
-        {
-            return None;
-        }
-        Some(known.unwrap_or_else(|| {
-            let changes = changes();
-            let revision = self.changes.first().map_or(0, |change| change.revision());
-            let events = changes.map(|change| change.event(with_previous)).collect();
-            let encoded = encode_event(&Events { revision, events });
-            let both = self.encoded.entry(places.to_vec()).or_default();
-            if let Some(place) = both.get_mut(which) {
-                *place = Some(encoded.clone());
-            }
-            encoded
-        }))
+    fn encode(&self, selection: &Selection, with_previous: bool) -> Option<Bytes> {
+        let encode = || {
+            let changes = self.changes_of(selection);
+            let bytes: usize = changes.iter().map(|change| change.told_bytes(with_previous)).sum();
+            (bytes <= EVENT_BYTES).then(|| {
+                let events = changes.iter().map(|change| change.event(with_previous)).collect();
+                encode_event(&Events { revision: revision_of(&changes), events })
+            })
+        };
+        form(&selection.encoded, with_previous).get_or_init(encode).clone()
     }
+
+    fn selection(&self, Selected(number): Selected) -> &Selection {
+        self.selections.get(number).expect("this encoder has made the selection")
+    }
+
+    fn changes_of(&self, selection: &Selection) -> Vec<&'a KeyChange> {
+        selection.places.iter().filter_map(|place| self.changes.get(*place).copied()).collect()
+    }
+}
+
+fn form<T>([without, with]: &[T; 2], with_previous: bool) -> &T {
+    if with_previous { with } else { without }
 }

@@ -43,15 +43,21 @@ impl Publisher {
         }
     }
 
-    /// Returns the new events for the watches. Call this after each applied batch.
+    /// Returns new events for the watches, for as long as `has_time`. Call this after each applied
+    /// batch, and then [`StateMachine::trim_history`].
     #[must_use]
-    pub fn publish(&mut self, state: &mut StateMachine) -> Notices {
+    pub fn publish(&mut self, state: &StateMachine, mut has_time: impl FnMut() -> bool) -> Notices {
         let mut out = Notices::default();
         self.watches.store = state.store();
-        self.watches.publish(state.history(), state.revision(), &mut out);
+        self.watches.publish(state.history(), state.revision(), &mut has_time, &mut out);
         self.watches.answer_demands(&mut out);
-        state.trim_history();
         out
+    }
+
+    /// Whether events are left for [`catch_up`](Self::catch_up).
+    #[must_use]
+    pub fn has_work(&self) -> bool {
+        self.watches.has_work()
     }
 
     /// Whether the node has been without watches for so long that the periodic calls can stop.
@@ -77,22 +83,27 @@ impl Publisher {
         out
     }
 
-    /// Returns a final report for the watches that asked for progress. Call this when the node
-    /// stops.
+    /// Returns all new events, and a final report for the watches that asked for progress. Call this
+    /// when the node stops.
     #[must_use]
-    pub fn leave(&mut self) -> Notices {
-        let mut out = Notices::default();
+    pub fn leave(&mut self, state: &StateMachine) -> Notices {
+        let mut out = self.publish(state, || true);
         self.watches.leave(&mut out);
         out
     }
 
-    /// Returns the next events for the watches that are catching up, and whether more remain.
+    /// Returns further events, for as long as `has_time`: those that [`publish`](Self::publish) has
+    /// left, and the next ones for the watches that are catching up.
     #[must_use]
-    pub fn catch_up(&mut self, state: &StateMachine) -> (Notices, bool) {
-        let mut out = Notices::default();
-        let more = self.watches.catch_up(state.history(), &mut out);
+    pub fn catch_up(
+        &mut self,
+        state: &StateMachine,
+        mut has_time: impl FnMut() -> bool,
+    ) -> Notices {
+        let mut out = self.publish(state, &mut has_time);
+        self.watches.catch_up(state.history(), &mut has_time, &mut out);
         self.watches.answer_demands(&mut out);
-        (out, more)
+        out
     }
 
     /// Handles a `watch` or `unwatch` request, and returns the answer. A new watch may need
@@ -118,15 +129,12 @@ impl Publisher {
         out
     }
 
-    /// Like [`request`](Self::request), for a stream. `seen` is the highest revision that this node
-    /// has reported to clients. A follower that forwards writes may not have applied it yet, but a
-    /// watch "from now" must start after it.
+    /// Like [`request`](Self::request), for a stream.
     #[must_use]
     pub fn stream_request(
         &mut self,
         connection: u64,
         op: StreamOp,
-        seen: u64,
         now: Moment,
         state: &mut StateMachine,
     ) -> Notices {
@@ -134,7 +142,7 @@ impl Publisher {
             self.open_history(watch.from_revision, state);
         }
         let mut out = Notices::default();
-        self.watches.stream_request(connection, op, seen, now, state.history(), &mut out);
+        self.watches.stream_request(connection, op, now, state.history(), &mut out);
         out
     }
 
@@ -159,7 +167,7 @@ impl Publisher {
         self.watches.taken(connection, events, bytes);
     }
 
-    /// Removes all watches of a closed connection.
+    /// Ends all watches of a closed connection. That may leave work for [`catch_up`](Self::catch_up).
     pub fn end(&mut self, connection: u64) {
         self.watches.end(connection);
     }

@@ -11,7 +11,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use bytes::Bytes;
 
-use super::WatchId;
+use super::{Group, WatchId};
 
 /// The end of a range. The derived ordering relies on the order of the variants.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +46,7 @@ type Link = Option<Box<Node>>;
 #[derive(Debug)]
 struct Node {
     range: Range,
-    names: BTreeSet<WatchId>,
+    names: Group,
     priority: u64,
     /// The greatest range end in this subtree.
     furthest: End,
@@ -72,8 +72,8 @@ impl Ranges {
         remove(&mut self.root, range, name);
     }
 
-    /// Calls `found` for each watch whose range contains `key`.
-    pub(super) fn containing(&self, key: &[u8], found: &mut impl FnMut(WatchId)) {
+    /// Calls `found` with the watches of each range that contains `key`.
+    pub(super) fn containing<'a>(&'a self, key: &[u8], found: &mut impl FnMut(&'a Group)) {
         containing(&self.root, key, found);
     }
 }
@@ -164,13 +164,13 @@ fn joined(left: Link, right: Link) -> Link {
     }
 }
 
-fn containing(link: &Link, key: &[u8], found: &mut impl FnMut(WatchId)) {
+fn containing<'a>(link: &'a Link, key: &[u8], found: &mut impl FnMut(&'a Group)) {
     let Some(node) = link.as_ref().filter(|node| node.furthest.is_after(key)) else { return };
     containing(&node.left, key, found);
     let (start, end) = &node.range;
     if **start <= *key {
         if end.is_after(key) {
-            node.names.iter().copied().for_each(&mut *found);
+            found(&node.names);
         }
         containing(&node.right, key, found);
     }
@@ -198,7 +198,7 @@ mod tests {
         }
         assert!(depth(&ranges.root) < 60, "{}", depth(&ranges.root));
         let mut found = Vec::new();
-        ranges.containing(&key(77), &mut |name| found.push(name));
+        ranges.containing(&key(77), &mut |names| found.extend(names.iter().copied()));
         assert_eq!(found, [(1, 77)]);
     }
 
@@ -223,7 +223,7 @@ mod tests {
                 for number in 0..16 {
                     let key = key(number);
                     let mut found = Vec::new();
-                    ranges.containing(&key, &mut |name| found.push(name));
+                    ranges.containing(&key, &mut |names| found.extend(names.iter().copied()));
                     let is_in = |((start, end), _): &&(Range, WatchId)| *start <= key && end.is_after(&key);
                     let expected: Vec<_> = all.iter().filter(is_in).map(|(_, name)| *name).collect();
                     prop_assert_eq!(found, expected);

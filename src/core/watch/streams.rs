@@ -79,19 +79,15 @@ impl Watches {
         &mut self,
         connection: u64,
         op: StreamOp,
-        seen: u64,
         now: Moment,
         history: &History,
         out: &mut Notices,
     ) {
         self.connections.entry(connection).or_default().is_stream = true;
-        let revision = self.published.max(seen);
+        let revision = self.applied;
         let mut refusal = None;
         match op {
-            StreamOp::Begin(id, mut watch) => {
-                if watch.from_revision == 0 {
-                    watch.from_revision = revision + 1;
-                }
+            StreamOp::Begin(id, watch) => {
                 refusal = self.begin((connection, id), &watch.into(), now, history).err();
             }
             StreamOp::End(id) => drop(self.remove((connection, id))),

@@ -171,14 +171,14 @@ pub(super) struct ReadBudget {
 }
 
 impl ReadBudget {
-    pub(super) fn charge(
+    pub(super) async fn charge(
         &mut self,
         store: &impl Store,
         response: &RangeResponse,
     ) -> Result<(), Error> {
         self.used_bytes += response.encoded_len() + response.kvs.capacity() * size_of::<KeyValue>();
         if self.used_bytes <= TXN_READ_BYTES {
-            return store.admit_response(self.used_bytes);
+            return store.admit_response(self.used_bytes).await;
         }
         let message =
             format!("the transaction reads more than {TXN_READ_BYTES} bytes: ask for less");

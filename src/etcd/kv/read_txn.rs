@@ -70,7 +70,7 @@ impl<S: Store> Reader<'_, S> {
             let mut response = ResponseOp::default();
             if let Some(range) = &op.request_range {
                 let found = self.range(range.clone()).await?;
-                self.budget.charge(self.store, &found)?;
+                self.budget.charge(self.store, &found).await?;
                 response.response_range = Some(found);
             } else if let Some(nested) = &op.request_txn {
                 response.response_txn = Some(Box::pin(self.txn(nested)).await?);

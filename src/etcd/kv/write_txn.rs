@@ -70,7 +70,7 @@ impl<'a> OldRanges<'a> {
             let linearizable = RangeRequest { serializable: false, ..range.clone() };
             match ranges::read(store, &linearizable).await {
                 Ok(response) => {
-                    self.budget.charge(store, &response)?;
+                    self.budget.charge(store, &response).await?;
                     *outcome = Ok(response);
                 }
                 Err(error) if error == Error::COMPACTED => *outcome = Err(COMPACTED_REVISION),

@@ -20,8 +20,8 @@ use socket2::SockRef;
 pub(crate) mod door;
 pub(crate) mod hangup;
 
-/// The most open peer connections. Each member needs a few.
-const PEERS: usize = 128;
+/// The most open peer connections. Each member needs a few, and one for each of its client threads.
+const PEERS: usize = 256;
 /// How many clients over the limit still get an error message.
 const SPARE: usize = 16;
 
@@ -67,10 +67,12 @@ impl Connections {
         }))
     }
 
-    /// The server's overall limit. It exceeds the sum of both limits, so accepting never stops.
+    /// The most sockets of peers and of clients that the servers accept. Both exceed their limits,
+    /// so accepting never stops, unless the node may have only a few `sockets` in all.
     #[must_use]
-    pub(crate) fn most(&self) -> usize {
-        self.0.most_clients + 2 * SPARE + 2 * PEERS
+    pub(crate) fn most(&self, sockets: usize) -> (usize, usize) {
+        let clients = (self.0.most_clients + 2 * SPARE).min(sockets - SPARE);
+        ((2 * PEERS).min(sockets - clients), clients)
     }
 
     /// Counts a connection during its TLS handshake.

@@ -5,6 +5,7 @@
 //! API on the node that was asked, until it is deactivated there or the node restarts.
 
 use std::collections::BTreeSet;
+use std::sync::{MutexGuard, PoisonError};
 
 use quorate_actors::view::space::LOW_SPACE;
 use quorate_core::types::NodeId;
@@ -33,10 +34,13 @@ pub(super) async fn alarm(call: &Call, request: AlarmRequest) -> Result<AlarmRes
 }
 
 impl Api {
+    fn raised_alarms(&self) -> MutexGuard<'_, BTreeSet<u64>> {
+        self.shared.raised_alarms.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Whether the node with this status has the alarm.
     pub(super) fn has_space_alarm(&self, status: &Status) -> bool {
-        let is_raised =
-            !self.raised_alarms.borrow().is_empty() && NodeId(status.node) == self.settings.id;
+        let is_raised = !self.raised_alarms().is_empty() && NodeId(status.node) == self.settings.id;
         is_raised || is_short_of_space(status)
     }
 }
@@ -48,7 +52,7 @@ async fn list(call: &Call, request: &AlarmRequest, own: &Status) -> Result<BTree
     }
     let leader = call.gateway().leader_status().await?;
     let alarmed = [own, &leader].into_iter().filter(|status| is_short_of_space(status));
-    let mut members = call.api.raised_alarms.borrow().clone();
+    let mut members = call.api.raised_alarms().clone();
     members.extend(alarmed.map(|status| Api::member_id(NodeId(status.node))));
     Ok(members)
 }
@@ -67,7 +71,7 @@ async fn activate(
         if !is_own_alarm(request, own) {
             return Err(Failure::new(ErrorCode::Unsupported, text));
         }
-        call.api.raised_alarms.borrow_mut().insert(request.member_id);
+        call.api.raised_alarms().insert(request.member_id);
         Ok(true)
     };
     call.client.change_alarm("activate_alarm", raise).await?;
@@ -82,7 +86,7 @@ async fn deactivate(
 ) -> Result<BTreeSet<u64>, Error> {
     let mut was_raised = false;
     let clear = || {
-        let mut raised = call.api.raised_alarms.borrow_mut();
+        let mut raised = call.api.raised_alarms();
         was_raised = is_own_alarm(request, own) && raised.remove(&request.member_id);
         Ok(!raised.is_empty())
     };

@@ -22,19 +22,19 @@ pub(super) struct Call {
 }
 
 impl Call {
-    /// Takes a slot for a call whose token is checked only when it needs a right.
-    pub(super) fn new(api: &Rc<Api>, credentials: &Credentials) -> Result<Self, Error> {
-        let client =
-            Client::new(&api.gateway, credentials.way, credentials.caller(), credentials.from);
-        client.take_slot()?;
-        Ok(Self {
+    /// Creates a call whose token is not checked yet.
+    pub(super) fn new(api: &Rc<Api>, credentials: &Credentials) -> Self {
+        let Credentials { socket, way, from, .. } = *credentials;
+        let socket = socket.unwrap_or_else(|| api.gateway.new_number());
+        let client = Client::on_socket(&api.gateway, socket, way, credentials.caller(), from);
+        Self {
             api: Rc::clone(api),
             client: Rc::new(client),
             is_encrypted: credentials.is_encrypted,
             idempotency: credentials.idempotency,
             requires_leader: credentials.requires_leader,
             refusal: credentials.refusal(),
-        })
+        }
     }
 
     pub(super) fn gateway(&self) -> &Gateway {

@@ -11,6 +11,8 @@ use quorate_etcd::Error;
 pub(super) struct Credentials {
     /// The transport.
     pub(super) way: Way,
+    /// The number of a connection that has many calls at a time.
+    pub(super) socket: Option<u64>,
     /// The token that the client sent.
     pub(super) token: Option<Token>,
     /// The common name of the client's verified certificate. A token takes precedence.

@@ -3,13 +3,9 @@
 use bytes::Bytes;
 use futures_util::stream::LocalBoxStream;
 use prost::Message;
-use quorate_actors::runtime::tasks;
 use quorate_etcd::{Error, json, protobuf};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-
-use super::Call;
-use super::unsent::SMALL_BYTES;
 
 /// How a transport writes its messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,20 +30,6 @@ impl Encoding {
             Self::Json => json::encode(message),
             Self::Protobuf => message.encode_to_vec().into(),
         }
-    }
-
-    /// Encodes a response. A large one would delay heartbeats, so another thread encodes it.
-    pub(super) async fn respond<T>(self, call: &Call, response: T) -> Result<Bytes, Error>
-    where
-        T: Message + Serialize + 'static,
-    {
-        let size = response.encoded_len();
-        if size <= SMALL_BYTES {
-            return Ok(self.encode(&response));
-        }
-        let share = call.api.unsent.share(size);
-        let encode = move || share.attach(self.encode(&response));
-        tasks::spawn_blocking(encode).await.map_err(|_| Error::STOPPED)
     }
 }
 

@@ -34,7 +34,7 @@ impl Check {
         if view.stopping.load(Ordering::Relaxed) {
             return Err("the node is stopping".to_owned());
         }
-        let own = api.gateway.figures().await.map_err(failed)?;
+        let own = api.gateway.figures();
         self.alarms(api, &own)?;
         if self.serializable {
             api.gateway.revision().await.map_err(failed)?;

@@ -3,7 +3,7 @@
 use quorate_actors::view::levels::draw;
 use quorate_core::gateway::is_out_of_space;
 use quorate_core::kv::{ReadOp, StateMachine, WriteOp};
-use quorate_core::wire::client::{Limits, Op, OpResult, Success};
+use quorate_core::wire::client::{Limits, Op, OpResult};
 use quorate_etcd::messages::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
@@ -11,6 +11,7 @@ use quorate_etcd::messages::{
 use quorate_etcd::{Error, Store, kv};
 
 use super::Call;
+use super::outgoing::PIECE_BYTES;
 
 pub(super) async fn range(call: &Call, request: RangeRequest) -> Result<RangeResponse, Error> {
     Ok(call.with_header(kv::range(call, request).await?))
@@ -50,7 +51,7 @@ impl Store for Call {
     }
 
     fn revision(&self) -> u64 {
-        self.api.newest_revision.get()
+        self.gateway().applied_revision()
     }
 
     fn has_level(&self, level: u64) -> bool {
@@ -65,8 +66,11 @@ impl Store for Call {
         Ok(self.client.permit(|caller| caller.may_write(op)).await?)
     }
 
-    fn admit_response(&self, bytes: usize) -> Result<(), Error> {
-        Ok(self.api.unsent.admit_bytes(bytes)?)
+    async fn admit_response(&self, bytes: usize) -> Result<(), Error> {
+        if bytes > PIECE_BYTES {
+            self.client.take_large_read().await?;
+        }
+        Ok(())
     }
 
     async fn state(&self) -> Result<StateMachine, Error> {
@@ -76,10 +80,7 @@ impl Store for Call {
     }
 
     async fn read(&self, op: ReadOp) -> Result<OpResult, Error> {
-        let result = self.client.read(op).await;
-        let result = result.and_then(|found| self.api.unsent.admit(&found).map(|()| found));
-        note_revision(self, &result).await;
-        Ok(result)
+        Ok(self.client.read(op).await)
     }
 
     async fn write(&self, op: WriteOp) -> Result<OpResult, Error> {
@@ -87,16 +88,6 @@ impl Store for Call {
         if result.as_ref().is_err_and(is_out_of_space) {
             return Err(Error::NO_SPACE);
         }
-        note_revision(self, &result).await;
         Ok(result)
     }
-}
-
-/// Keeps [`Store::revision`] current. Results about leases have no revision of their own.
-async fn note_revision(call: &Call, result: &OpResult) {
-    let revision = match result.as_ref().ok().and_then(Success::place) {
-        Some((revision, _)) => revision,
-        None => call.gateway().revision().await.unwrap_or(0),
-    };
-    call.api.newest_revision.update(|newest| newest.max(revision));
 }

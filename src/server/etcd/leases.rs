@@ -56,13 +56,19 @@ async fn renew(
 /// Go's client renews all leases of a program on one stream.
 const RENEWALS: usize = 1_024;
 
-/// Answers each request in order, and ends when the requests end.
+/// Answers each request in order, and ends when the requests end. While the node has too many
+/// renewals in progress, no further request is read.
 pub(super) fn keep_alive(call: Call, encoding: Encoding, requests: Messages) -> Messages {
     let renewing = call.clone();
-    let renewals = requests.map(move |request| {
+    let renewals = requests.then(move |request| {
         let call = renewing.clone();
-        let request = request.and_then(|request| encoding.decode(request));
-        async move { Ok(encoding.encode(&renew(&call, request?).await?)) }
+        async move {
+            let turn = call.gateway().budgets.renewals.take(call.client.owner(), 1).await;
+            async move {
+                let _turn = turn?;
+                Ok(encoding.encode(&renew(&call, encoding.decode(request?)?).await?))
+            }
+        }
     });
     supervised(call, renewals.buffered(RENEWALS).boxed_local())
 }

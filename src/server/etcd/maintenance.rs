@@ -18,7 +18,7 @@ use super::{Api, Call};
 pub(super) async fn status(call: &Call, _: StatusRequest) -> Result<StatusResponse, Error> {
     // A read waits until the state is as new as any that this node has served.
     call.gateway().revision().await?;
-    let status = call.gateway().figures().await?;
+    let status = call.gateway().figures();
     let header = call.header(status.revision);
     // Both sizes are equal, because tools defragment when they differ. They also divide by them.
     let size = status.snapshot_bytes.max(status.state_bytes).max(1).cast_signed();
@@ -63,7 +63,7 @@ pub(super) async fn hash_kv(call: &Call, request: HashKvRequest) -> Result<HashK
     if request.revision > call.gateway().revision().await?.cast_signed() {
         call.gateway().catch_up().await?;
     }
-    let turn = Arc::clone(&call.api.hashing).acquire_owned().await;
+    let turn = Arc::clone(&call.api.shared.hashing).acquire_owned().await;
     let state = call.gateway().state().await?;
     let header = Some(call.header(state.revision()));
     let hashing = tasks::spawn_blocking(move || {

@@ -24,7 +24,7 @@ pub(super) async fn list(
     if request.linearizable {
         call.gateway().catch_up().await?;
     }
-    let members = listed(call, &call.gateway().figures().await?.members);
+    let members = listed(call, &call.gateway().figures().members);
     Ok(MemberListResponse { header: Some(call.header(0)), members })
 }
 

@@ -12,6 +12,7 @@ use super::call::nearest_code;
 use super::encoding::Messages;
 use super::grpc::health;
 use super::locks::{self, elections};
+use super::outgoing::Outgoing;
 use super::{
     Api, Call, Credentials, Encoding, alarms, auth, kv, leases, maintenance, members, snapshot,
     streams,
@@ -20,13 +21,16 @@ use super::{
 /// A row for `async fn(&Call, Request) -> Result<Response, Error>`.
 macro_rules! unary {
     ($path:literal, $grpc_path:literal, $handler:path) => {
+        unary!($path, $grpc_path, $handler, Outgoing::message)
+    };
+    ($path:literal, $grpc_path:literal, $handler:path, $respond:path) => {
         Method::new(
             $path,
             $grpc_path,
             Handler::Unary(|call, encoding, request| {
                 Box::pin(async move {
                     let response = $handler(&call, encoding.decode(request)?).await?;
-                    encoding.respond(&call, response).await
+                    $respond(&call, encoding, response).await
                 })
             }),
         )
@@ -35,7 +39,7 @@ macro_rules! unary {
 
 /// The most frequent calls come first, because the search is linear.
 static METHODS: &[Method] = &[
-    unary!("/kv/range", "/etcdserverpb.KV/Range", kv::range).counted("range"),
+    unary!("/kv/range", "/etcdserverpb.KV/Range", kv::range, Outgoing::range).counted("range"),
     unary!("/kv/put", "/etcdserverpb.KV/Put", kv::put).counted("put"),
     unary!("/kv/txn", "/etcdserverpb.KV/Txn", kv::txn).counted("transaction"),
     unary!("/kv/deleterange", "/etcdserverpb.KV/DeleteRange", kv::delete_range)
@@ -104,6 +108,7 @@ static METHODS: &[Method] = &[
     .counted("backup"),
     unary!("/auth/authenticate", "/etcdserverpb.Auth/Authenticate", auth::authenticate)
         .counted("hello")
+        .waiting()
         .open(),
     unary!("/auth/status", "/etcdserverpb.Auth/AuthStatus", auth::status).counted("status"),
     unary!("/auth/user/list", "/etcdserverpb.Auth/UserList", auth::users).counted("tokens"),
@@ -124,7 +129,8 @@ static METHODS: &[Method] = &[
 ];
 
 /// Answers an encoded request with an encoded response.
-pub(super) type Unary = fn(Call, Encoding, Bytes) -> LocalBoxFuture<'static, Result<Bytes, Error>>;
+pub(super) type Unary =
+    fn(Call, Encoding, Bytes) -> LocalBoxFuture<'static, Result<Outgoing, Error>>;
 
 /// Answers a stream of requests with a stream of responses, which ends at its first error.
 pub(super) type Streaming = fn(Call, Encoding, Messages) -> Messages;
@@ -210,8 +216,19 @@ impl Method {
         api.gateway.metrics.requests.start(self.operation)
     }
 
-    /// Takes a slot for a call and authenticates it.
+    /// Authenticates a call, and waits for its slot.
     pub(super) async fn admit(
+        &self,
+        api: &Rc<Api>,
+        credentials: Credentials,
+    ) -> Result<Call, Error> {
+        let call = self.authenticate(api, credentials).await?;
+        call.client.take_slot().await?;
+        Ok(call)
+    }
+
+    /// Authenticates a call, which must then take a slot.
+    pub(super) async fn authenticate(
         &self,
         api: &Rc<Api>,
         credentials: Credentials,
@@ -222,7 +239,7 @@ impl Method {
                 "quorate: `Idempotency-Key` names one write, and locks and elections make several";
             return Err(Error::new(Code::InvalidArgument, text));
         }
-        let call = Call::new(api, &credentials)?;
+        let call = Call::new(api, &credentials);
         if self.is_open {
             return Ok(call);
         }

@@ -4,9 +4,9 @@
 //! [`quorate_etcd`] translates requests and results. Only `json` and `grpc` know HTTP, and only
 //! `encoding` knows how a message is written.
 
-use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, Mutex};
 
 use quorate_actors::gateway::Gateway;
 use quorate_actors::settings::Settings;
@@ -28,48 +28,51 @@ mod locks;
 mod maintenance;
 mod members;
 mod methods;
+mod outgoing;
 mod snapshot;
 mod streams;
-mod unsent;
 
 use call::Call;
 use credentials::Credentials;
 use encoding::Encoding;
-use unsent::Unsent;
 
-/// What all calls on a node share. It lives on the node's thread.
+/// What the calls on one thread share.
 pub(crate) struct Api {
     gateway: Arc<Gateway>,
     settings: Arc<Settings>,
-    /// The limit on partly received requests.
+    shared: Arc<Shared>,
+    monitor: streams::Monitor,
+}
+
+/// What the calls on all threads of a node share.
+pub(crate) struct Shared {
+    /// The limit on partly received websocket messages.
     arriving: Arriving,
-    /// The limit on large responses that their clients have not read yet.
-    unsent: Unsent,
     /// The member ids with which an operator has raised NOSPACE here: 0 or that of this node.
-    raised_alarms: RefCell<BTreeSet<u64>>,
+    raised_alarms: Mutex<BTreeSet<u64>>,
     /// Lets one hash be computed at a time, because each holds a copy of the state.
     hashing: Arc<Semaphore>,
     passwords: auth::Hashing,
-    /// The newest revision in any result.
-    newest_revision: Cell<u64>,
-    streams: streams::Streams,
+    open_streams: AtomicUsize,
     grpc: grpc::Common,
 }
 
 impl Api {
-    pub(crate) fn new(gateway: Arc<Gateway>, arriving: Arriving) -> Self {
+    pub(crate) fn new(gateway: Arc<Gateway>, shared: Arc<Shared>) -> Self {
         let settings = Arc::clone(&gateway.settings);
+        Self { gateway, settings, shared, monitor: streams::Monitor::default() }
+    }
+}
+
+impl Shared {
+    pub(crate) fn new(arriving: Arriving) -> Self {
         Self {
-            unsent: Unsent::new(settings.queues.arriving_bytes),
-            passwords: auth::Hashing::new(),
-            newest_revision: Cell::new(1),
-            streams: streams::Streams::default(),
-            grpc: grpc::Common::default(),
-            raised_alarms: RefCell::default(),
-            hashing: Arc::new(Semaphore::new(1)),
-            gateway,
-            settings,
             arriving,
+            raised_alarms: Mutex::default(),
+            hashing: Arc::new(Semaphore::new(1)),
+            passwords: auth::Hashing::new(),
+            open_streams: AtomicUsize::new(0),
+            grpc: grpc::Common::default(),
         }
     }
 }

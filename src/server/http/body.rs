@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use actix_http::Payload;
-use actix_http::error::PayloadError;
 use actix_web::{HttpRequest, web};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
@@ -16,7 +15,7 @@ use super::params::{bad_request, no_params};
 
 /// The most bytes read from a body that should be empty.
 const NOTHING_BYTES: usize = 16;
-/// How long a body may take to arrive.
+/// How long a body may make no progress.
 const BODY_TIME: Duration = Duration::from_secs(10);
 
 impl Web {
@@ -24,15 +23,10 @@ impl Web {
     pub(super) async fn body(&self, _: &Client, body: Payload) -> Result<Bytes, Failure> {
         let most = self.gateway.limits.value_bytes;
         let limit = usize::try_from(most).unwrap_or(usize::MAX);
-        match timeout(BODY_TIME, read(body, limit)).await {
-            Ok(Ok(Some(bytes))) => Ok(bytes),
-            Ok(Ok(None)) => {
-                let text = format!("the value is larger than the limit of {most} bytes");
-                Err(Failure::new(ErrorCode::TooLarge, text))
-            }
-            Ok(Err(error)) => Err(bad_request(format!("the body cannot be read: {error}"))),
-            Err(_) => Err(bad_request("the body did not arrive within 10 s")),
-        }
+        read(body, limit).await?.ok_or_else(|| {
+            let text = format!("the value is larger than the limit of {most} bytes");
+            Failure::new(ErrorCode::TooLarge, text)
+        })
     }
 }
 
@@ -51,9 +45,12 @@ pub(super) async fn no_body(body: Payload) -> Result<(), Failure> {
 
 /// Returns `None` if the body exceeds the limit. actix-web's `to_bytes_limited` does the same, but
 /// allocates 32 KiB for every body.
-async fn read(mut body: Payload, limit: usize) -> Result<Option<Bytes>, PayloadError> {
+async fn read(mut body: Payload, limit: usize) -> Result<Option<Bytes>, Failure> {
     let mut bytes = BytesMut::new();
-    while let Some(chunk) = body.next().await.transpose()? {
+    let late = |_| bad_request("nothing of the body arrived for 10 s");
+    while let Some(chunk) = timeout(BODY_TIME, body.next()).await.map_err(late)? {
+        let chunk =
+            chunk.map_err(|error| bad_request(format!("the body cannot be read: {error}")))?;
         if chunk.len() > limit - bytes.len() {
             return Ok(None);
         }

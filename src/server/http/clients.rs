@@ -16,7 +16,7 @@ use crate::browsers::is_browser;
 static RELAY: HeaderName = HeaderName::from_static("quorate-relay");
 
 impl Web {
-    /// Takes a slot for a request and authenticates it. Call this before reading the body.
+    /// Authenticates a request, and waits for a slot. Call this before reading the body.
     pub(super) async fn client(&self, request: &RequestHead) -> Result<Client, Failure> {
         self.client_with_token(request, bearer(request)).await
     }
@@ -30,8 +30,8 @@ impl Web {
         let way = if wants_relay(request)? { self.gateway.relayed_http() } else { Way::Http };
         let from = request.peer_addr.map(|address| address.ip());
         let client = Client::new(&self.gateway, way, Caller::with_token(token), from);
-        client.take_slot()?;
         client.authenticate().await?;
+        client.take_slot().await?;
         Ok(client)
     }
 }

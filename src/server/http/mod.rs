@@ -125,7 +125,7 @@ async fn metrics(request: HttpRequest, web: web::Data<Web>, body: web::Payload) 
         }
         let client = web.client(request.head()).await?;
         client.may(&Op::Status).await?;
-        let text = metrics.text(&web.gateway.figures().await?, view, (settings.process)());
+        let text = metrics.text(&web.gateway.figures(), view, (settings.process)());
         let (kind, text) = exposition::negotiated(&request, text);
         Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, kind)).body(text))
     };

@@ -71,7 +71,7 @@ pub struct Reporter {
 impl Reporter {
     /// Builds a report. Returns `None` if the node is stopping.
     pub(super) async fn report(&self, ReportRequest { since }: ReportRequest) -> Option<Report> {
-        let status = self.gateway.figures().await.ok()?;
+        let status = self.gateway.figures();
         let view = &self.gateway.view;
         let metrics = &self.gateway.metrics;
         let used = (self.process)();

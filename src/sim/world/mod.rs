@@ -80,6 +80,8 @@ mod upkeep;
 mod versions;
 mod watchers;
 mod watches;
+
+pub(crate) use watches::has_time;
 mod workload;
 
 /// One in this many seeds also runs the [`forwarding`] simulation.

@@ -3,6 +3,7 @@
 
 use bytes::BytesMut;
 use quorate_core::floor::below_floor;
+use quorate_core::kv::StateMachine;
 use quorate_core::types::NodeId;
 use quorate_core::watch::{Notice, Notices};
 use quorate_core::wire::client::{
@@ -13,6 +14,12 @@ use super::World;
 use super::queue::Event;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
+
+/// Stands in for a node's clock: at every other index, there is time for one revision only.
+pub(crate) fn has_time(state: &StateMachine) -> impl FnMut() -> bool + use<> {
+    let has_time = state.applied().0.is_multiple_of(2);
+    move || has_time
+}
 
 impl World {
     /// A connection asks for a watch, or ends one.
@@ -35,8 +42,13 @@ impl World {
     /// Publishes newly applied changes to the watches.
     pub(super) fn publish(&mut self, node: NodeId) {
         let Some(process) = &mut self.machine_mut(node).process else { return };
-        let notices = process.publisher.publish(&mut process.state);
+        let notices = process.publisher.publish(&process.state, has_time(&process.state));
+        process.state.trim_history();
+        let has_work = process.publisher.has_work();
         self.give(notices);
+        if has_work {
+            self.catch_up_later(node);
+        }
     }
 
     /// Runs the publisher's periodic work.
@@ -61,18 +73,27 @@ impl World {
         }
     }
 
+    fn catch_up_later(&mut self, node: NodeId) {
+        let next = self.now + self.plan.knobs.apply_us.max(1);
+        let machine = self.machine_mut(node);
+        let epoch = machine.epoch;
+        let Some(process) = &mut machine.process else { return };
+        if !std::mem::replace(&mut process.catches_up, true) {
+            self.queue.push(next, Event::CatchUp { node, epoch });
+        }
+    }
+
     /// Sends one part of the history, so that other work such as applying can run between parts.
     pub(super) fn catch_up(&mut self, node: NodeId, epoch: u64) {
         if !self.runs(node, epoch, || Event::CatchUp { node, epoch }) {
             return;
         }
-        let next = self.now + self.plan.knobs.apply_us.max(1);
         let Some(process) = &mut self.machine_mut(node).process else { return };
-        let (notices, more) = process.publisher.catch_up(&process.state);
-        process.catches_up = more;
-        if more {
+        let notices = process.publisher.catch_up(&process.state, has_time(&process.state));
+        process.catches_up = false;
+        if process.publisher.has_work() {
             self.observer.sometimes(Sometimes::WatchCaughtUpInParts);
-            self.queue.push(next, Event::CatchUp { node, epoch });
+            self.catch_up_later(node);
         }
         self.give(notices);
     }

@@ -148,7 +148,7 @@ async fn hashed(call: &Call, password: String, clients_hash: &str) -> Result<Pas
     }
     let key = call.idempotency;
     let stored =
-        call.api.passwords.run(call.client.from, move || passwords::stored_form(&password, key));
+        call.api.shared.passwords.run(call, move || passwords::stored_form(&password, key));
     stored.await?.ok_or_else(|| Error::new(Code::Internal, "quorate: cannot draw a random salt"))
 }
 

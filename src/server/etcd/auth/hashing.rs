@@ -1,89 +1,139 @@
-//! Runs password hashes off the node's thread, and limits their number and rate.
+//! Runs password hashes on other threads, and limits their number and rate.
 //!
-//! Each address has one hash under way at a time, and pauses after a wrong password. So guessing
-//! is slow, and a right password from the same address is only delayed.
+//! One name from one address has one hash under way at a time, and pauses after a wrong password. So
+//! guessing is slow. Behind a proxy, many clients have one address: other names are not delayed, a
+//! password that is known to be wrong takes no turn, and neither does a caller that has left.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use quorate_actors::budget::{Budget, Owner, Turn};
 use quorate_actors::runtime::tasks;
+use quorate_core::kv::users::Password;
 use quorate_etcd::Error;
-use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
+
+use super::{Call, passwords};
 
 /// How many hashes run at once. Each takes a core and 19 MiB.
 const THREADS: usize = 2;
-/// How many calls may wait for a hash.
-const WAITING: usize = 512;
-/// How many of them may be from one address.
-const WAITING_PER_ADDRESS: usize = 256;
+/// How many logins may be under way, and how many more may wait for that.
+const LOGINS: usize = 512;
+const WAITING: usize = 8 * LOGINS;
 /// How long a call waits for its turn.
 const LONGEST_WAIT: Duration = Duration::from_secs(15);
 /// The pause after a wrong password.
 const PAUSE: Duration = Duration::from_millis(200);
+/// How many wrong passwords are remembered.
+const REMEMBERED: usize = 1_024;
+/// No setting changes these limits, so a refusal names their subject.
+const SUBJECT: &str = "logins";
 
 /// The queues for password hashes.
 pub(in crate::etcd) struct Hashing {
-    threads: Arc<Semaphore>,
-    /// One permit for each address. Every call of the address holds a reference.
-    queues: RefCell<BTreeMap<Option<IpAddr>, Arc<Semaphore>>>,
+    logins: Budget,
+    threads: Budget,
+    /// One turn for each address and name.
+    queues: Mutex<HashMap<(Option<IpAddr>, u64), Budget>>,
+    /// The fingerprints of recent wrong passwords.
+    wrong: Mutex<VecDeque<u64>>,
+    /// Its key is random, so a fingerprint helps nobody to guess.
+    hasher: RandomState,
 }
 
 impl Hashing {
     pub(in crate::etcd) fn new() -> Self {
-        Self { threads: Arc::new(Semaphore::new(THREADS)), queues: RefCell::default() }
+        Self {
+            logins: Budget::new(LOGINS, WAITING, SUBJECT),
+            threads: Budget::new(THREADS, usize::MAX, SUBJECT),
+            queues: Mutex::default(),
+            wrong: Mutex::default(),
+            hasher: RandomState::new(),
+        }
     }
 
-    /// Runs `hash` when it is the address's turn. A result of `None` counts as a wrong password.
-    pub(super) async fn run<T: Send + 'static>(
+    /// The login token, if `password` is the one that is stored for `name`.
+    pub(super) async fn verify(
         &self,
-        from: Option<IpAddr>,
-        hash: impl FnOnce() -> Option<T> + Send + 'static,
-    ) -> Result<Option<T>, Error> {
-        let queue = self.join(from).ok_or(Error::TOO_MANY_REQUESTS)?;
-        let threads = Arc::clone(&self.threads);
-        let permits = async { (queue.acquire_owned().await, threads.acquire_owned().await) };
-        let (turn, thread) =
-            timeout(LONGEST_WAIT, permits).await.map_err(|_| Error::TOO_MANY_REQUESTS)?;
-        // The task keeps the permits even if the client hangs up.
+        call: &Call,
+        name: &str,
+        password: String,
+        stored: Password,
+    ) -> Result<Option<String>, Error> {
+        let _login = self.logins.take_within(Some(LONGEST_WAIT), self.owner(call), 1).await?;
+        let attempt = self.fingerprint((name, &password, stored.salt, stored.token_hash));
+        if lock(&self.wrong).contains(&attempt) {
+            sleep(PAUSE).await;
+            return Ok(None);
+        }
+        let queue = self.queue(call.client.from, name);
+        let turn = queue.take_within(Some(LONGEST_WAIT), self.owner(call), 1).await?;
+        // A client that has retried may have several copies of one attempt in the queue.
+        if lock(&self.wrong).contains(&attempt) {
+            return Ok(None);
+        }
+        let shared = Arc::clone(&call.api.shared);
+        let thread = self.thread(call).await?;
+        // The task keeps the turn even if the client hangs up.
         let task = tasks::spawn(async move {
-            let result = tasks::spawn_blocking(hash).await;
-            drop(thread);
-            if matches!(result, Ok(None)) {
+            let token = hash(thread, move || passwords::verify(&password, &stored)).await?;
+            if token.is_none() {
+                shared.passwords.remember(attempt);
                 sleep(PAUSE).await;
             }
             drop(turn);
-            result
+            Ok(token)
         });
-        task.await.and_then(|result| result).map_err(|_| Error::STOPPED)
+        task.await.map_err(|_| Error::STOPPED)?
     }
 
-    /// The address's queue, if there is room for another call.
-    fn join(&self, from: Option<IpAddr>) -> Option<Arc<Semaphore>> {
-        let calls = |queue: &Arc<Semaphore>| Arc::strong_count(queue) - 1;
-        let mut queues = self.queues.borrow_mut();
-        queues.retain(|_, queue| calls(queue) > 0);
-        let all: usize = queues.values().map(calls).sum();
-        let queue = queues.entry(from).or_insert_with(|| Arc::new(Semaphore::new(1)));
-        (all < WAITING && calls(queue) < WAITING_PER_ADDRESS).then(|| Arc::clone(queue))
+    /// Runs the hash of a new password.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        call: &Call,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        hash(self.thread(call).await?, work).await
+    }
+
+    async fn thread(&self, call: &Call) -> Result<Turn, Error> {
+        Ok(self.threads.take_within(Some(LONGEST_WAIT), self.owner(call), 1).await?)
+    }
+
+    /// Nobody has a token yet, so addresses take turns, and then their connections.
+    fn owner(&self, call: &Call) -> Owner {
+        Owner { token: self.fingerprint(call.client.from), ..call.client.owner() }
+    }
+
+    fn queue(&self, from: Option<IpAddr>, name: &str) -> Budget {
+        let mut queues = lock(&self.queues);
+        queues.retain(|_, queue| !queue.is_unused());
+        let new = || Budget::new(1, usize::MAX, SUBJECT);
+        queues.entry((from, self.fingerprint(name))).or_insert_with(new).clone()
+    }
+
+    fn remember(&self, attempt: u64) {
+        let mut wrong = lock(&self.wrong);
+        wrong.truncate(REMEMBERED - 1);
+        wrong.push_front(attempt);
+    }
+
+    fn fingerprint(&self, of: impl Hash) -> u64 {
+        self.hasher.hash_one(of)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+async fn hash<T: Send + 'static>(
+    thread: Turn,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Error> {
+    let hashing = tasks::spawn_blocking(move || (work(), drop(thread)).0);
+    hashing.await.map_err(|_| Error::STOPPED)
+}
 
-    #[test]
-    fn waiting_hashes_are_bounded_for_each_address_and_in_all() {
-        let hashing = Hashing::new();
-        let fill = |last: u8| -> Vec<_> {
-            let from = Some(IpAddr::from([127, 0, 0, last]));
-            (0..1_000).filter_map(|_| hashing.join(from)).collect()
-        };
-        assert_eq!([1, 2, 3].map(fill).map(|calls| calls.len()), [256, 256, 0]);
-        assert_eq!(fill(3).len(), 256, "calls that ended make room");
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

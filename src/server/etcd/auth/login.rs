@@ -19,7 +19,7 @@ pub(in crate::etcd) async fn authenticate(
     // because that is what a password change causes.
     let has_users = view.access.get().is_some_and(|(access, _)| access.users().is_enabled);
     if !has_users && !is_named_token(call, &request) {
-        strangers.admit(call.client.from, view.clock.now())?;
+        strangers.slow_down(call.client.from, view.clock.now()).await;
     }
     let (access, revision) = newest(call).await?;
     if access.mode() == Mode::Off {
@@ -60,8 +60,5 @@ async fn log_in(
     let stored = stored.unwrap_or(passwords::NO_MATCH);
     // Waiting logins must not use up the slots of clients that are logged in.
     call.client.release_slot();
-    call.api
-        .passwords
-        .run(call.client.from, move || passwords::verify(&request.password, &stored))
-        .await
+    call.api.shared.passwords.verify(call, &request.name, request.password, stored).await
 }

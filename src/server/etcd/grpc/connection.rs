@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use actix_web::dev::Extensions;
 use futures_util::stream::FuturesUnordered;
@@ -19,18 +19,17 @@ use super::authority::AnyAuthority;
 use super::backlog::Backlog;
 use super::exchange::{Client, exchange};
 use super::liveness::{FIRST_PATIENCE, Liveness};
+use super::requests::{Intake, STREAM_WINDOW};
 use super::responses::Piece;
+use super::slices::Slices;
 use super::socket::Socket;
 use crate::accept::hangup::Observed;
 use crate::accept::{Counted, PeerCertificate};
 use crate::etcd::{Api, Credentials};
 
-/// The most unread request bytes of a stream, and of a connection.
-const STREAM_WINDOW: u32 = 256 << 10;
-const CONNECTION_WINDOW: u32 = 2 << 20;
 /// The memory for unread short frames. Go's client renews all its leases at once, a frame each,
-/// which can fill a stream's window.
-const SHORT_FRAME_BYTES: usize = 8 << 20;
+/// which can fill the connection's window. Each counts as 256 bytes (`h2:src/proto/streams/counts.rs`).
+const SHORT_FRAME_BYTES: usize = 40 << 20;
 const HEADER_BYTES: u32 = 16 << 10;
 /// A stream with this many unsent bytes produces no further response.
 const STREAM_BUFFER_BYTES: usize = 64 << 10;
@@ -55,16 +54,18 @@ pub(crate) async fn serve(
             from: from.map(|address| address.ip()),
             is_encrypted: socket.stream.is_encrypted(),
             way: Way::EtcdGrpc,
+            socket: Some(api.gateway.new_number()),
             token: None,
             idempotency: None,
             requires_leader: false,
         },
         surplus: data.get().and_then(Counted::surplus),
         backlog: Backlog::new(&api),
+        intake: Intake::new(&api),
         api,
     };
     let socket = Socket::new(AnyAuthority::new(socket));
-    let ended = match timeout(FIRST_PATIENCE, builder(&client.api).handshake(socket)).await {
+    let ended = match timeout(FIRST_PATIENCE, builder(&client).handshake(socket)).await {
         Ok(Ok(connection)) => run(connection, &client, stop).await,
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err("its preface is incomplete".to_owned()),
@@ -74,7 +75,7 @@ pub(crate) async fn serve(
     }
 }
 
-fn builder(api: &Api) -> Builder {
+fn builder(Client { api, intake, .. }: &Client) -> Builder {
     let streams =
         api.settings.queues.watches.watches + api.settings.queues.http_requests + SPARE_STREAMS;
     let mut builder = Builder::new();
@@ -84,7 +85,7 @@ fn builder(api: &Api) -> Builder {
         .max_pending_accept_reset_streams(streams)
         .max_header_list_size(HEADER_BYTES)
         .initial_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
+        .initial_connection_window_size(intake.window())
         .data_frame_budget(SHORT_FRAME_BYTES)
         .max_send_buffer_size(STREAM_BUFFER_BYTES);
     builder
@@ -99,35 +100,54 @@ async fn run(
     let patience = client.api.settings.queues.client_patience;
     let mut liveness = Liveness::new(pings, client.surplus.is_none().then_some(patience));
     let mut stop = pin!(stop.fuse());
+    let slices = Slices::new();
     let mut calls = FuturesUnordered::new();
+    let mut window = client.intake.window();
     let ended = poll_fn(|context| {
+        ready!(slices.poll_start(context));
         if stop.poll_unpin(context).is_ready() {
             connection.graceful_shutdown();
         }
-        advance(&mut calls, context);
+        advance(&mut calls, &slices, context);
         let full = calls.len() + CALLS_PER_TURN;
         while let Poll::Ready(accepted) = connection.poll_accept(context) {
             let Some(accepted) = accepted else { return Poll::Ready(Ok(())) };
             let (request, respond) = accepted.map_err(|error| error.to_string())?;
-            calls.push(exchange(client, request, respond));
+            calls.push(slices.cut(exchange(client, request, respond)));
             liveness.heard();
             if calls.len() == full {
-                context.waker().wake_by_ref();
+                slices.end(context);
                 break;
             }
         }
-        advance(&mut calls, context);
+        advance(&mut calls, &slices, context);
+        if std::mem::replace(&mut window, client.intake.window()) != window {
+            connection.set_target_window_size(window);
+        }
         liveness.poll_expired(context).map(|why| Err(why.to_owned()))
     })
     .await;
     // This cancels the streams. Requests that are being executed keep their slots until they end.
     drop(connection);
-    while calls.next().await.is_some() {}
+    poll_fn(|context| {
+        ready!(slices.poll_start(context));
+        advance(&mut calls, &slices, context);
+        if calls.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
     ended
 }
 
-/// Runs the calls that can make progress. Tokio's budget would split a batch of responses, and the
-/// streams' buffers bound the work already.
-fn advance(calls: &mut FuturesUnordered<impl Future<Output = ()>>, context: &mut Context<'_>) {
-    while unconstrained(calls.next()).poll_unpin(context) == Poll::Ready(Some(())) {}
+/// Runs the calls that can make progress. Tokio's budget would split a batch of responses, and
+/// [`Slices`] bounds the work already.
+fn advance(
+    calls: &mut FuturesUnordered<impl Future<Output = ()>>,
+    slices: &Slices,
+    context: &mut Context<'_>,
+) {
+    while unconstrained(calls.next()).poll_unpin(context) == Poll::Ready(Some(())) {
+        if !slices.has_time() {
+            return slices.end(context);
+        }
+    }
 }

@@ -3,25 +3,24 @@
 use std::future::pending;
 use std::rc::Rc;
 
-use bytes::Bytes;
-use futures_util::TryStreamExt;
 use futures_util::future::LocalBoxFuture;
+use futures_util::{FutureExt, TryStreamExt};
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::Request;
+use quorate_actors::budget::Turn;
 use quorate_actors::metrics::Timer;
 use quorate_etcd::{Code, Error};
-use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep_until};
 
 use super::backlog::Backlog;
 use super::metadata::{Metadata, is_grpc};
-use super::queue::Queue;
-use super::requests::Requests;
+use super::requests::{Intake, Requests};
 use super::responses::{Piece, Responses};
 use crate::etcd::call::nearest_code;
 use crate::etcd::encoding::Messages;
-use crate::etcd::methods::{Handler, Method, Unary};
+use crate::etcd::methods::{Handler, Method};
+use crate::etcd::outgoing::Outgoing;
 use crate::etcd::{Api, Call, Credentials, Encoding};
 
 /// What the calls of one connection share.
@@ -32,9 +31,10 @@ pub(super) struct Client {
     /// The reason, if the connection is over the limit.
     pub(super) surplus: Option<String>,
     pub(super) backlog: Rc<Backlog>,
+    pub(super) intake: Rc<Intake>,
 }
 
-type Work = LocalBoxFuture<'static, Result<Bytes, Error>>;
+type Work = LocalBoxFuture<'static, Result<Outgoing, Error>>;
 
 struct Exchange<'a> {
     client: &'a Client,
@@ -43,7 +43,7 @@ struct Exchange<'a> {
     timer: Option<Timer>,
     /// A request that runs to its end even if its client gives up. It must reach the audit log, and
     /// must keep its slot, or a client could pile up work by canceling calls.
-    executing: Option<(Work, SemaphorePermit<'a>)>,
+    executing: Option<(Work, Option<Turn>)>,
 }
 
 pub(super) async fn exchange(
@@ -86,40 +86,27 @@ impl Exchange<'_> {
         let Metadata { method, credentials, .. } = metadata;
         let api = &self.client.api;
         self.timer = Some(method.start(api));
-        let mut requests = Requests::new(api, method, body);
-        let response = match method.handler {
+        let mut requests = Requests::new(&self.client.intake, method, body);
+        let call = self.authenticate(method, credentials).await?;
+        self.responses.unless_canceled(self.client.backlog.room().map(Ok)).await?;
+        let handler = match method.handler {
+            Handler::Unary(handler) => handler,
             Handler::Stream(handler) => {
-                let call = self.admit(method, credentials).await?;
+                let slot = async { Ok(call.client.take_slot().await?) };
+                self.responses.unless_canceled(slot).await?;
                 return self.stream(handler(call, Encoding::Protobuf, requests.all())).await;
             }
-            Handler::Unary(handler) if method.waits => {
-                let call = self.admit(method, credentials).await?;
-                let request = requests.only().await?.0;
-                self.responses.unless_canceled(handler(call, Encoding::Protobuf, request)).await?
-            }
-            Handler::Unary(handler) => self.execute(method, handler, credentials, requests).await?,
         };
-        self.responses.send(response, Some(api.settings.queues.client_patience)).await
-    }
-
-    async fn execute(
-        &mut self,
-        method: &Method,
-        handler: Unary,
-        credentials: Credentials,
-        mut requests: Requests,
-    ) -> Result<Bytes, Error> {
-        let queue = Queue::of(&self.client.api);
-        let (turn, request) = self.responses.unless_canceled(queue.turn(&mut requests)).await?;
-        let call = self.admit(method, credentials).await?;
-        let request = match request {
-            Some(request) => request,
-            None => requests.only().await?.0,
+        let (request, turn) = self.responses.unless_canceled(requests.only(&call)).await?;
+        let work = handler(call, Encoding::Protobuf, request);
+        let response = if method.waits {
+            self.responses.unless_canceled(work).await
+        } else {
+            let response = (&mut self.executing.insert((work, turn)).0).await;
+            self.executing = None;
+            response
         };
-        let (work, _) = self.executing.insert((handler(call, Encoding::Protobuf, request), turn));
-        let response = work.await;
-        self.executing = None;
-        response
+        self.responses.send(response?, Some(api.settings.queues.client_patience)).await
     }
 
     fn stop_timer(&mut self, error: Option<&Error>) {
@@ -128,17 +115,14 @@ impl Exchange<'_> {
         }
     }
 
-    async fn admit(&self, method: &Method, credentials: Credentials) -> Result<Call, Error> {
+    async fn authenticate(&self, method: &Method, credentials: Credentials) -> Result<Call, Error> {
         if let Some(why) = &self.client.surplus {
             return Err(Error::new(Code::Unavailable, format!("quorate: {why}")));
-        }
-        if self.client.backlog.is_full() {
-            return Err(Error::TOO_MANY_REQUESTS);
         }
         if credentials.requires_leader && self.client.api.gateway.view.leader().is_none() {
             return Err(Error::NO_LEADER);
         }
-        method.admit(&self.client.api, credentials).await
+        method.authenticate(&self.client.api, credentials).await
     }
 
     /// Takes a message only when the client has room, so the node pauses a slow client's watches.
@@ -146,7 +130,7 @@ impl Exchange<'_> {
         self.responses.start()?;
         self.stop_timer(None);
         while let Some(message) = self.responses.unless_canceled(messages.try_next()).await? {
-            self.responses.send(message, None).await?;
+            self.responses.send(message.into(), None).await?;
             self.responses.room().await?;
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! The service `grpc.health.v1`. Like etcd, it knows only the empty name: the node as a whole.
 
 use std::future::ready;
-use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub(in crate::etcd) struct HealthCheckResponse {
 
 /// The last status and its time. Each watcher holds a clone, so one check serves them all.
 #[derive(Clone, Default)]
-pub(super) struct Watchers(Rc<Mutex<Option<(i32, Instant)>>>);
+pub(super) struct Watchers(Arc<Mutex<Option<(i32, Instant)>>>);
 
 impl Watchers {
     async fn status(&self, api: &Api) -> i32 {
@@ -72,10 +72,10 @@ pub(in crate::etcd) async fn check(
 /// It needs no token, so it has its own limit instead of a slot that other calls would lack.
 pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, mut requests: Messages) -> Messages {
     call.client.release_slot();
-    if Rc::strong_count(&call.api.grpc.health.0) > call.api.settings.queues.connections {
+    if Arc::strong_count(&call.api.shared.grpc.health.0) > call.api.settings.queues.connections {
         return stream::once(ready(Err(Error::TOO_MANY_REQUESTS))).boxed_local();
     }
-    let watchers = call.api.grpc.health.clone();
+    let watchers = call.api.shared.grpc.health.clone();
     let changes = async move {
         let request = requests.try_next().await?.unwrap_or_default();
         let is_known = encoding.decode::<HealthCheckRequest>(request)?.service.is_empty();

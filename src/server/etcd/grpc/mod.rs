@@ -3,7 +3,7 @@
 //! One task serves a connection and all its calls. Requests that arrive in one read are therefore
 //! proposed together, and responses that are ready together leave in one write.
 
-use std::cell::{Cell, OnceCell};
+use std::sync::atomic::AtomicUsize;
 
 mod authority;
 mod backlog;
@@ -12,9 +12,10 @@ mod exchange;
 pub(super) mod health;
 mod liveness;
 mod metadata;
-mod queue;
+mod progress;
 mod requests;
 mod responses;
+mod slices;
 mod socket;
 
 pub(crate) use connection::serve;
@@ -22,7 +23,8 @@ pub(crate) use connection::serve;
 /// What all gRPC connections of a node share.
 #[derive(Default)]
 pub(super) struct Common {
-    backlog: Cell<usize>,
-    queue: OnceCell<queue::Queue>,
+    backlog: AtomicUsize,
+    /// See [`requests::Unread`].
+    unread_requests: AtomicUsize,
     health: health::Watchers,
 }

@@ -1,29 +1,48 @@
 //! Reads a call's messages, with limits on their size, their time and the memory of all of them.
 //! Each message follows a compression flag and four bytes of length.
 
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use futures_util::{StreamExt, stream};
 use h2::RecvStream;
-use quorate_actors::sockets::guard::{Arriving, Reservation};
+use quorate_actors::budget::{SMALL_REQUEST_BYTES, Turn};
 use quorate_etcd::{Code, Error};
-use tokio::time::timeout;
 
-use crate::etcd::Api;
+use super::progress::Progress;
 use crate::etcd::encoding::Messages;
 use crate::etcd::methods::{Handler, Method};
+use crate::etcd::{Api, Call};
 
+/// How long a call waits for its request while nothing of any request arrives.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The longest request of a call that needs no token.
-const OPEN_BYTES: usize = 64 << 10;
+const OPEN_BYTES: usize = SMALL_REQUEST_BYTES;
+/// The most unread request bytes of a stream, and of a connection's running calls.
+pub(super) const STREAM_WINDOW: u32 = 256 << 10;
+const CONNECTION_WINDOW: u32 = 2 << 20;
+
+/// What the requests of one connection share.
+pub(super) struct Intake {
+    api: Rc<Api>,
+    progress: Progress,
+    /// How many are [`Unread`].
+    unread: Cell<u32>,
+}
+
+/// A large request that waits for its turn. What has arrived of it must not take up the window that
+/// the running calls need, so the window is larger meanwhile.
+pub(super) struct Unread<'a>(&'a Intake);
 
 pub(super) struct Requests {
     body: RecvStream,
     /// The rest of the last frame.
     unread: Bytes,
     limit: usize,
-    arriving: Arriving,
+    intake: Rc<Intake>,
 }
 
 impl Api {
@@ -32,8 +51,41 @@ impl Api {
     }
 }
 
+impl Intake {
+    pub(super) fn new(api: &Rc<Api>) -> Rc<Self> {
+        Rc::new(Self { api: Rc::clone(api), progress: Progress::new(), unread: Cell::new(0) })
+    }
+
+    /// The window that the connection needs now.
+    pub(super) fn window(&self) -> u32 {
+        let most = u32::MAX / 2;
+        self.unread.get().saturating_mul(STREAM_WINDOW).saturating_add(CONNECTION_WINDOW).min(most)
+    }
+
+    /// Fails if this connection has more unread requests than the node has room left for.
+    fn leave_unread(&self) -> Result<Unread<'_>, Error> {
+        let queues = &self.api.settings.queues;
+        let most = (2 * queues.arriving_bytes / u64::from(STREAM_WINDOW)).max(1_024);
+        let all = self.api.shared.grpc.unread_requests.fetch_add(1, Ordering::Relaxed) as u64;
+        let own = u64::from(self.unread.replace(self.unread.get() + 1));
+        let unread = Unread(self);
+        if own > 0 && all + own >= most {
+            return Err(self.api.gateway.budgets.requests.refusal().into());
+        }
+        Ok(unread)
+    }
+}
+
+impl Drop for Unread<'_> {
+    fn drop(&mut self) {
+        self.0.unread.update(|unread| unread - 1);
+        self.0.api.shared.grpc.unread_requests.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 impl Requests {
-    pub(super) fn new(api: &Api, method: &Method, body: RecvStream) -> Self {
+    pub(super) fn new(intake: &Rc<Intake>, method: &Method, body: RecvStream) -> Self {
+        let api = &intake.api;
         let limit = match method.handler {
             _ if method.is_open => OPEN_BYTES,
             Handler::Unary(_) => api.request_bytes(),
@@ -42,46 +94,73 @@ impl Requests {
                 usize::try_from(2 * api.gateway.limits.key_bytes + (16 << 10)).unwrap_or(usize::MAX)
             }
         };
-        Self { body, unread: Bytes::new(), limit, arriving: api.arriving.clone() }
+        Self { body, unread: Bytes::new(), limit, intake: Rc::clone(intake) }
     }
 
-    /// The request of a call that has exactly one.
-    pub(super) async fn only(&mut self) -> Result<(Bytes, Reservation), Error> {
-        let read = async {
-            match self.next().await? {
-                Some(request) if !self.has_more().await? => Ok(request),
-                _ => Err(malformed("this call takes exactly one request")),
+    /// Waits for the slot of a call that has exactly one request, and reads that. A large request is
+    /// read only once it has a turn too, which must be kept until the call is executed.
+    pub(super) async fn only(&mut self, call: &Call) -> Result<(Bytes, Option<Turn>), Error> {
+        let intake = Rc::clone(&self.intake);
+        let slot = async { Ok::<_, Error>(call.client.take_slot().await?) };
+        let begun = async {
+            let length = self.in_time(async |this| this.first_length().await).await?;
+            if length > SMALL_REQUEST_BYTES {
+                return Ok(Err((length, intake.leave_unread()?)));
             }
+            self.in_time(async |this| this.last(length).await).await.map(Ok)
         };
-        let late = "quorate: the request did not arrive within 10 s";
-        timeout(PATIENCE, read).await.map_err(|_| Error::new(Code::DeadlineExceeded, late))?
+        let (length, unread) = match tokio::try_join!(biased; slot, begun)? {
+            ((), Ok(request)) => return Ok((request, None)),
+            ((), Err(large)) => large,
+        };
+        let turn = Box::pin(call.client.take(&call.gateway().budgets.requests, length)).await?;
+        drop(unread);
+        Ok((self.in_time(async |this| this.last(length).await).await?, Some(turn)))
+    }
+
+    async fn in_time<T>(
+        &mut self,
+        read: impl AsyncFnOnce(&mut Self) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let intake = Rc::clone(&self.intake);
+        let late = "quorate: nothing of the request arrived for 10 s";
+        let read = intake.progress.within(PATIENCE, read(self)).await;
+        read.ok_or_else(|| Error::new(Code::DeadlineExceeded, late))?
+    }
+
+    async fn first_length(&mut self) -> Result<usize, Error> {
+        if self.has_more().await? { self.length().await } else { Err(not_one()) }
+    }
+
+    async fn last(&mut self, length: usize) -> Result<Bytes, Error> {
+        let request = self.message(length).await?;
+        if self.has_more().await? { Err(not_one()) } else { Ok(request) }
     }
 
     /// The requests of a stream.
     pub(super) fn all(self) -> Messages {
         let requests = stream::try_unfold(self, async |mut requests| {
-            Ok(requests.next().await?.map(|(request, _)| (request, requests)))
+            if !requests.has_more().await? {
+                return Ok(None);
+            }
+            let length = requests.length().await?;
+            Ok(Some((requests.message(length).await?, requests)))
         });
         requests.boxed_local()
     }
 
-    async fn next(&mut self) -> Result<Option<(Bytes, Reservation)>, Error> {
-        if !self.has_more().await? {
-            return Ok(None);
-        }
-        let length = self.length().await?;
-        let mut reservation = Reservation::among(&self.arriving);
+    async fn message(&mut self, length: usize) -> Result<Bytes, Error> {
         // A copy, because a key that is kept would keep the connection's whole buffer alive.
-        let mut message = Vec::new();
+        let mut message = Vec::with_capacity(length);
         while message.len() < length {
             self.need_more().await?;
             let count = self.unread.len().min(length - message.len());
-            if !reservation.grow(count as u64) {
-                return Err(Error::TOO_MANY_REQUESTS);
-            }
             message.extend_from_slice(&self.unread.split_to(count));
+            if length > count {
+                self.intake.progress.made();
+            }
         }
-        Ok(Some((message.into(), reservation)))
+        Ok(message.into())
     }
 
     async fn length(&mut self) -> Result<usize, Error> {
@@ -112,6 +191,10 @@ impl Requests {
         }
         Ok(true)
     }
+}
+
+fn not_one() -> Error {
+    malformed("this call takes exactly one request")
 }
 
 fn malformed(why: &str) -> Error {

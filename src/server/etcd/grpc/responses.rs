@@ -13,10 +13,9 @@ use h2::{Reason, SendStream};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use quorate_etcd::{Code, Error};
-use tokio::time::timeout;
 
 use super::backlog::{Backlog, Queued};
-use crate::etcd::unsent::SMALL_BYTES;
+use crate::etcd::outgoing::Outgoing;
 
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
@@ -48,26 +47,36 @@ impl<'a> Responses<'a> {
         Ok(self.stream.insert(stream))
     }
 
-    /// Sends a message. A long one goes in pieces, and the client must read each within `patience`.
+    /// Sends a message. A long one goes in pieces. With `patience`, it fails if the client reads no
+    /// piece of any message for that long.
     pub(super) async fn send(
         &mut self,
-        mut message: Bytes,
+        mut message: Outgoing,
         patience: Option<Duration>,
     ) -> Result<(), Error> {
         let too_long =
             |_| Error::new(Code::ResourceExhausted, "quorate: the response exceeds 4 GiB");
-        let mut length = Some(u32::try_from(message.len()).map_err(too_long)?);
-        let queued = self.backlog.add(message.len());
+        let mut length = Some(u32::try_from(message.length()).map_err(too_long)?);
+        let backlog = self.backlog;
+        // A response with a turn counts towards that budget, until only its last piece is left.
+        let queued = (!message.has_turn()).then(|| backlog.add(message.length()));
         self.is_mid_message = true;
-        while message.len() > SMALL_BYTES {
-            self.queue(Piece::new(length.take(), message.split_to(SMALL_BYTES), None))?;
-            let room = timeout(patience.unwrap_or(Duration::MAX), self.room()).await;
-            room.map_err(|_| Error::DEADLINE_EXCEEDED)??;
+        let mut piece = message.next().unwrap_or_default();
+        while message.length() > 0 {
+            self.queue(Piece::new(length.take(), piece, None))?;
+            match patience {
+                Some(patience) => {
+                    let room = Box::pin(backlog.progress.within(patience, self.room())).await;
+                    room.ok_or(Error::DEADLINE_EXCEEDED)??;
+                }
+                None => self.room().await?,
+            }
+            backlog.progress.made();
+            piece = message.next().unwrap_or_default();
         }
         self.is_mid_message = false;
-        // A slice would keep the whole of a long message in memory.
-        let rest = if length.is_some() { message } else { Bytes::copy_from_slice(&message) };
-        self.queue(Piece::new(length, rest, Some(queued)))
+        let queued = queued.unwrap_or_else(|| backlog.add(piece.len()));
+        self.queue(Piece::new(length, piece, Some(queued)))
     }
 
     fn queue(&mut self, piece: Piece) -> Result<(), Error> {

@@ -5,12 +5,13 @@ use std::time::Duration;
 use actix_http::Payload;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
-use quorate_actors::sockets::guard::Reservation;
+use quorate_actors::budget::{SMALL_REQUEST_BYTES, Turn};
 use quorate_etcd::{Code, Error};
 use tokio::time::timeout;
 
-use crate::etcd::Api;
+use crate::etcd::{Api, Call};
 
+/// How long a body may make no progress.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 /// The longest body of a call that needs no token.
 pub(super) const OPEN_BYTES: usize = 64 << 10;
@@ -22,31 +23,44 @@ impl Api {
     }
 }
 
-/// Reads a whole body of at most `limit` bytes.
-pub(super) async fn read(api: &Api, payload: Payload, limit: usize) -> Result<Bytes, Error> {
-    let late = |_| Err(invalid("the body did not arrive within 10 s"));
-    timeout(PATIENCE, collect(api, payload, limit)).await.unwrap_or_else(late)
-}
-
-async fn collect(api: &Api, mut payload: Payload, limit: usize) -> Result<Bytes, Error> {
+/// Reads a whole body of at most `limit` bytes. Once it turns out to be large, it waits for a turn
+/// for its `announced` length. Keep that turn until the call is executed.
+pub(super) async fn read(
+    call: &Call,
+    mut payload: Payload,
+    announced: Option<usize>,
+    limit: usize,
+) -> Result<(Bytes, Option<Turn>), Error> {
     let mut body = BytesMut::new();
-    let mut reservation = Reservation::among(&api.arriving);
-    while let Some(piece) = payload.next().await {
-        let piece = piece.map_err(|error| invalid(&format!("the body cannot be read: {error}")))?;
-        let refusal = if body.len() + piece.len() > limit {
-            Some(too_large(limit))
+    let mut turn = None;
+    while let Some(piece) = next_piece(&mut payload).await? {
+        let length = body.len() + piece.len();
+        let admitted = if length > limit {
+            Err(too_large(limit))
+        } else if length > SMALL_REQUEST_BYTES && turn.is_none() {
+            let bytes = announced.unwrap_or(limit).min(limit);
+            let taken = call.client.take(&call.gateway().budgets.requests, bytes).await;
+            taken.map(|taken| turn = Some(taken)).map_err(Error::from)
         } else {
-            (!reservation.grow(piece.len() as u64)).then_some(Error::TOO_MANY_REQUESTS)
+            Ok(())
         };
-        if let Some(error) = refusal {
-            drop((body, reservation));
+        if let Err(error) = admitted {
+            drop((body, turn));
             // Many clients read no response until they have sent their whole request.
-            while let Some(Ok(_)) = payload.next().await {}
+            drop(
+                timeout(PATIENCE, async { while let Some(Ok(_)) = payload.next().await {} }).await,
+            );
             return Err(error);
         }
         body.extend_from_slice(&piece);
     }
-    Ok(body.freeze())
+    Ok((body.freeze(), turn))
+}
+
+async fn next_piece(payload: &mut Payload) -> Result<Option<Bytes>, Error> {
+    let next = timeout(PATIENCE, payload.next()).await;
+    let next = next.map_err(|_| invalid("nothing of the body arrived for 10 s"))?;
+    next.transpose().map_err(|error| invalid(&format!("the body cannot be read: {error}")))
 }
 
 pub(super) fn too_large(limit: usize) -> Error {

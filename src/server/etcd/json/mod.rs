@@ -7,14 +7,13 @@ use actix_web::body::{BoxBody, SizedStream};
 use actix_web::http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue};
 use actix_web::http::{ConnectionType, StatusCode};
 use actix_web::{HttpRequest, HttpResponse};
-use bytes::Bytes;
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
 use quorate_core::gateway::Way;
 use quorate_etcd::{Code, Error, json};
 use quorate_net::tls::certificate::common_name;
 
 use super::Credentials;
-use super::unsent::SMALL_BYTES;
+use super::outgoing::{Outgoing, PIECE_BYTES};
 use crate::accept::{PeerCertificate, Scheme};
 use crate::http::idempotency;
 
@@ -48,6 +47,7 @@ fn credentials_of(
         .map_err(|failure| Error::new(Code::InvalidArgument, failure.message))?;
     Ok(Credentials {
         way: Way::EtcdJson,
+        socket: None,
         token: header.and_then(|header| Credentials::token_of(&String::from_utf8_lossy(header))),
         certificate_name: certificate.and_then(|certificate| common_name(&certificate.0)),
         requires_leader: head.headers.get(HAS_LEADER).is_some_and(|value| value == "true"),
@@ -60,7 +60,8 @@ fn credentials_of(
 /// The response for a failed call.
 fn refusal(error: &Error) -> HttpResponse {
     let status = StatusCode::from_u16(error.code.http_status());
-    response(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), json::encode_error(error)).into()
+    response(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), json::encode_error(error).into())
+        .into()
 }
 
 /// The response if too many connections are open. Its code makes clients try another node.
@@ -70,19 +71,23 @@ pub(crate) fn overloaded(why: &str) -> HttpResponse {
     response
 }
 
-fn response(status: StatusCode, json: Bytes) -> Response<BoxBody> {
-    let body = if json.len() <= SMALL_BYTES { BoxBody::new(json) } else { in_pieces(json) };
+fn response(status: StatusCode, json: Outgoing) -> Response<BoxBody> {
+    let body =
+        if json.length() <= PIECE_BYTES { BoxBody::new(json.whole()) } else { in_pieces(json) };
     let mut response = Response::with_body(status, body);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
 
 /// The server would copy a body of one piece into the connection's buffer, which never shrinks.
-fn in_pieces(body: Bytes) -> BoxBody {
-    let size = body.len();
-    let piece = move |start| Ok::<_, Infallible>(body.slice(start..size.min(start + SMALL_BYTES)));
-    let pieces = (0..size).step_by(SMALL_BYTES).map(piece);
-    BoxBody::new(SizedStream::new(size as u64, stream::iter(pieces)))
+fn in_pieces(body: Outgoing) -> BoxBody {
+    let size = body.length() as u64;
+    // The server goes on writing for as long as the client reads, so make room for others.
+    let pieces = stream::iter(body).then(async |piece| {
+        tokio::task::yield_now().await;
+        Ok::<_, Infallible>(piece)
+    });
+    BoxBody::new(SizedStream::new(size, Box::pin(pieces)))
 }
 
 /// A response in plain text, as etcd gives outside its calls.

@@ -35,7 +35,8 @@ async fn serve(request: HttpRequest, body: web::Payload, api: web::Data<Rc<Api>>
     }
     match method.handler {
         Handler::Unary(handler) => {
-            let call = unary::serve(api, method, handler, credentials(&request), body.into_inner());
+            let body = (body.into_inner(), unary::announced_length(request.head()));
+            let call = unary::serve(api, method, handler, credentials(&request), body);
             let call = async { call.await.into() };
             if method.waits { streams::while_connected(&request, call).await } else { call.await }
         }

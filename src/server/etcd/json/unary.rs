@@ -2,9 +2,9 @@
 
 use std::rc::Rc;
 
-use actix_http::{Payload, Request, Response};
+use actix_http::{Payload, Request, RequestHead, Response};
 use actix_web::body::BoxBody;
-use actix_web::http::header::ORIGIN;
+use actix_web::http::header::{CONTENT_LENGTH, ORIGIN};
 use actix_web::http::{self, StatusCode};
 use futures_util::future::LocalBoxFuture;
 use quorate_etcd::Error;
@@ -36,8 +36,13 @@ impl Shortcut {
         }
         let credentials = credentials_of(request.head(), request.conn_data(), request.conn_data());
         let api = Rc::clone(&self.0);
-        Some(Box::pin(serve(api, method, handler, credentials, request.take_payload())))
+        let length = announced_length(request.head());
+        Some(Box::pin(serve(api, method, handler, credentials, (request.take_payload(), length))))
     }
+}
+
+pub(super) fn announced_length(request: &RequestHead) -> Option<usize> {
+    request.headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
 pub(super) async fn serve(
@@ -45,12 +50,12 @@ pub(super) async fn serve(
     method: &Method,
     handler: Unary,
     credentials: Result<Credentials, Error>,
-    payload: Payload,
+    (payload, length): (Payload, Option<usize>),
 ) -> Response<BoxBody> {
     let answer = async {
         let call = method.admit(&api, credentials?).await?;
         let limit = if method.is_open { body::OPEN_BYTES } else { api.body_bytes() };
-        let request = body::read(&api, payload, limit).await?;
+        let (request, _turn) = body::read(&call, payload, length, limit).await?;
         handler(call, Encoding::Json, request).await
     };
     let timer = method.start(&api);

@@ -22,6 +22,7 @@ use crate::etcd::call::nearest_code;
 use crate::etcd::credentials::Token;
 use crate::etcd::encoding::Messages;
 use crate::etcd::methods::{Handler, Method};
+use crate::etcd::outgoing::Outgoing;
 use crate::etcd::{Api, Call, Encoding};
 
 pub(super) fn is_requested(request: &HttpRequest) -> bool {
@@ -41,7 +42,7 @@ pub(super) async fn serve(
     let call = method.admit(&api, credentials).await;
     let is_known = call.as_ref().is_ok_and(|call| call.client.caller().is_ok());
     let most = if is_known { api.body_bytes() } else { body::OPEN_BYTES };
-    let limit = FrameLimit::among(most, api.arriving.clone());
+    let limit = FrameLimit::among(most, api.shared.arriving.clone());
     let invalid = |error| Error::new(Code::InvalidArgument, format!("quorate: {error}"));
     let body = guarded(request, body, limit.clone()).await.map_err(invalid)?;
     let (response, socket, input) =
@@ -105,9 +106,10 @@ fn responses(
                 answer
             });
             let response = response.inspect_err(move |error| api.count_error(error));
-            response
-                .map(|json| json.unwrap_or_else(|error| json::encode_error(&error)))
-                .boxed_local()
+            let message = |json: Result<_, _>| {
+                json.map_or_else(|error| json::encode_error(&error), Outgoing::whole)
+            };
+            response.map(message).boxed_local()
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Wakes the streams when something happens that may end them. One timer serves all streams, and
-//! runs only while there are any.
+//! Wakes the streams when something happens that may end them. One timer serves all streams of a
+//! thread, and runs only while there are any.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -24,13 +24,13 @@ pub(super) struct Conditions {
 }
 
 #[derive(Default)]
-pub(super) struct Monitor {
+pub(in crate::etcd) struct Monitor {
     sender: Sender<Conditions>,
     is_running: Cell<bool>,
 }
 
 pub(super) fn subscribe(api: &Rc<Api>) -> Receiver<Conditions> {
-    let monitor = &api.streams.monitor;
+    let monitor = &api.monitor;
     if !monitor.is_running.replace(true) {
         monitor.sender.send_replace(Conditions::default());
         tasks::spawn(run(Rc::clone(api)));
@@ -45,7 +45,7 @@ pub(super) fn subscribe(api: &Rc<Api>) -> Receiver<Conditions> {
 }
 
 async fn run(api: Rc<Api>) {
-    let monitor = &api.streams.monitor;
+    let monitor = &api.monitor;
     let view = &api.gateway.view;
     let patience = api.settings.raft.election_timeout * ELECTION_TIMEOUTS;
     let mut had_leader = Instant::now();

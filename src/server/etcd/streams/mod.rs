@@ -1,8 +1,8 @@
 //! Calls that last: watches, keep-alives, and the waits of locks and elections. Nothing here knows
 //! the transport. A stream works only while it is polled, and frees everything when it is dropped.
 
-use std::cell::Cell;
 use std::future::ready;
+use std::sync::atomic::Ordering;
 
 use futures_util::{Stream, StreamExt, stream};
 use quorate_etcd::{Code, Error};
@@ -15,17 +15,10 @@ mod encode;
 mod subscription;
 mod watch;
 
-use conditions::{Conditions, Monitor};
+use conditions::Conditions;
+pub(super) use conditions::Monitor;
 pub(super) use subscription::Subscription;
 pub(super) use watch::watch;
-
-/// What all streams of a node share.
-#[derive(Default)]
-pub(crate) struct Streams {
-    open: Cell<usize>,
-    subscriptions: Cell<u64>,
-    monitor: Monitor,
-}
 
 /// A call that counts among the node's streams instead of its waiting requests.
 pub(super) struct OpenStream {
@@ -36,17 +29,17 @@ pub(super) struct OpenStream {
 impl OpenStream {
     /// Refuses the call if the node has too many streams, or cannot serve this one.
     pub(super) fn new(call: Call) -> Result<Self, Error> {
-        let streams = &call.api.streams;
-        let most = call.api.settings.queues.watches.watches;
-        if streams.open.get() >= most {
-            let text = format!("this node has its {most} streams already (limits.watches)");
-            return Err(Error::new(Code::ResourceExhausted, text));
-        }
         if call.requires_leader && call.gateway().view.leader().is_none() {
             return Err(Error::NO_LEADER);
         }
+        let most = call.api.settings.queues.watches.watches;
+        let one_more = |open| (open < most).then_some(open + 1);
+        let open = &call.api.shared.open_streams;
+        if open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_err() {
+            let text = format!("this node has its {most} streams already (limits.watches)");
+            return Err(Error::new(Code::ResourceExhausted, text));
+        }
         call.client.release_slot();
-        streams.open.set(streams.open.get() + 1);
         Ok(Self { conditions: conditions::subscribe(&call.api), call })
     }
 
@@ -81,8 +74,7 @@ impl OpenStream {
 
 impl Drop for OpenStream {
     fn drop(&mut self) {
-        let open = &self.call.api.streams.open;
-        open.set(open.get() - 1);
+        self.call.api.shared.open_streams.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

@@ -15,9 +15,13 @@ use super::encode::encode;
 use super::{OpenStream, Subscription};
 use crate::etcd::call::{Call, nearest_code};
 use crate::etcd::encoding::{Encoding, Messages};
+use crate::etcd::outgoing::elsewhere;
 
 /// How long a stream without a valid token stays open, so that its client can read the refusals.
 const STRANGER_TIME: Duration = Duration::from_secs(5);
+
+/// A revision with more events than this, such as a large delete, is encoded on another thread.
+const MANY_EVENTS: usize = 4_096;
 
 /// Serves a watch stream. It goes on after its requests have ended.
 pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, requests: Messages) -> Messages {
@@ -57,7 +61,7 @@ impl Watching {
         loop {
             self.check_rights()?;
             if let Some(message) = self.stream.next_message() {
-                return Ok(self.encode(message));
+                return self.encode(message).await;
             }
             if let Some(op) = self.stream.own_request() {
                 self.subscription.ask(op);
@@ -108,10 +112,14 @@ impl Watching {
         Ok(())
     }
 
-    fn encode(&self, mut message: Message) -> Bytes {
+    async fn encode(&self, mut message: Message) -> Result<Bytes, Error> {
         let header = message.response.header_mut();
         *header = self.open.call.header(header.revision.cast_unsigned());
-        encode(&message, self.encoding)
+        let encoding = self.encoding;
+        if message.shared.iter().any(|shared| shared.events.len() > MANY_EVENTS) {
+            return Box::pin(elsewhere(move || encode(&message, encoding))).await;
+        }
+        Ok(encode(&message, encoding))
     }
 }
 

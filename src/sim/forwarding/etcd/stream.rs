@@ -11,6 +11,7 @@ use quorate_etcd::watch::{Message, WatchStream, event};
 use super::super::replica::Replica;
 use super::super::{CALLS_END, Checked, Scene};
 use super::watcher::Watcher;
+use crate::world::has_time;
 
 const CONNECTION: u64 = 1;
 
@@ -39,8 +40,8 @@ impl Stream {
     pub(super) fn step(&mut self, replica: &mut Replica, seen: u64, scene: &mut Scene) -> Checked {
         let now = scene.now;
         let Replica { publisher, state, status, .. } = replica;
-        self.queue(publisher.publish(state));
-        self.queue(publisher.catch_up(state).0);
+        self.queue(publisher.catch_up(state, has_time(state)));
+        state.trim_history();
         if status.is_kept_up(now) {
             self.queue(publisher.progress(now));
         }
@@ -54,7 +55,7 @@ impl Stream {
             }
         }
         if let Some(op) = op {
-            self.queue(publisher.stream_request(CONNECTION, op, seen, now, state));
+            self.queue(publisher.stream_request(CONNECTION, op, now, state));
         }
         while now >= self.slow_until
             && let Some(notices) = self.inbox.pop_front()

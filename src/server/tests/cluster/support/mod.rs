@@ -112,7 +112,7 @@ fn start(
         queues,
         web: Web { http: true, ..Web::default() },
         metrics: true,
-        own_state_thread: member.id.0 == 2,
+        client_threads: if member.id.0 == 2 { 4 } else { 1 },
         min_free_bytes: 1 << 20,
         slow_sync: Duration::from_secs(1),
         close_wait: Duration::from_secs(1),

@@ -1,0 +1,57 @@
+//! What the clients of a node share and can use up. A caller that finds a budget busy waits for its
+//! turn. Budgets are taken in the order of the fields, so no two callers wait for each other.
+
+mod queue;
+#[cfg(test)]
+mod tests;
+
+pub use queue::{Budget, Owner, Turn};
+
+use crate::settings::Queues;
+
+/// How many calls may wait for each one that runs.
+const WAITING_PER_CALL: usize = 16;
+/// The most calls without a valid token that run at a time.
+const STRANGERS: usize = 64;
+/// The most renewals in progress. One advance of the cluster's clock carries all of them.
+const RENEWALS: usize = 4_096;
+/// The most large ranges that are read at a time. Each takes a thread, and 150 bytes for each key.
+const LARGE_READS: usize = 8;
+/// Requests up to this size need no turn; the limit on calls bounds their total.
+pub const SMALL_REQUEST_BYTES: usize = 64 << 10;
+
+/// A node's budgets.
+#[derive(Debug)]
+pub struct Budgets {
+    /// Calls by HTTP and of etcd's API.
+    pub(crate) calls: Budget,
+    /// Such calls without a valid token, while the cluster requires one.
+    pub(crate) strangers: Budget,
+    /// Renewals from the streams of etcd's API.
+    pub renewals: Budget,
+    /// The bytes of large requests of etcd's API, until they are executed.
+    pub requests: Budget,
+    pub(crate) large_reads: Budget,
+    /// The bytes of large responses of etcd's API, until they are sent.
+    pub responses: Budget,
+}
+
+impl Budgets {
+    pub(crate) fn of(queues: &Queues) -> Self {
+        let calls = queues.http_requests;
+        let bytes = usize::try_from(queues.arriving_bytes).unwrap_or(usize::MAX);
+        let of_calls = |total: usize| {
+            Budget::new(total, total.saturating_mul(WAITING_PER_CALL), "limits.http_requests")
+        };
+        // Only calls and streams wait for the others, and their number is bounded.
+        let of = |total, setting| Budget::new(total, usize::MAX, setting);
+        Self {
+            calls: of_calls(calls),
+            strangers: of_calls(STRANGERS.min(calls)),
+            renewals: of(RENEWALS, "limits.watches"),
+            requests: of(bytes, "limits.arriving_bytes"),
+            large_reads: of(LARGE_READS, "limits.http_requests"),
+            responses: of(bytes, "limits.arriving_bytes"),
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! The shares of a budget, and that nobody is forgotten.
+
+use std::pin::Pin;
+
+use futures_util::FutureExt;
+use quorate_core::wire::client::Failure;
+
+use super::*;
+
+type Taking = Pin<Box<dyn Future<Output = Result<Turn, Failure>>>>;
+
+fn owner(token: u64, connection: u64) -> Owner {
+    Owner { token, connection }
+}
+
+/// The turn if there is one now, or else the waiting call.
+fn ask(budget: &Budget, owner: Owner, amount: usize) -> Result<Result<Turn, Failure>, Taking> {
+    let budget = budget.clone();
+    let mut taking: Taking = Box::pin(async move { budget.take(owner, amount).await });
+    (&mut taking).now_or_never().ok_or(taking)
+}
+
+fn all_it_gets(budget: &Budget, owner: Owner) -> Vec<Turn> {
+    std::iter::from_fn(|| ask(budget, owner, 1).ok()?.ok()).collect()
+}
+
+#[test]
+fn a_greedy_connection_or_token_leaves_a_part_for_the_others() {
+    let budget = Budget::new(128, 1_000, "a.setting");
+    let held = [1, 2, 3, 4, 5].map(|connection| all_it_gets(&budget, owner(7, connection)));
+    assert_eq!(held.each_ref().map(Vec::len), [64, 32, 16, 0, 0]);
+    assert_eq!(all_it_gets(&budget, owner(8, 6)).len(), 8);
+}
+
+#[test]
+fn waiting_connections_take_turns() {
+    let budget = Budget::new(1, 1_000, "a.setting");
+    let mut turn = all_it_gets(&budget, owner(0, 1));
+    let wait = |connection| (connection, ask(&budget, owner(0, connection), 1).err().unwrap());
+    let mut waiting = Vec::from([1, 1, 1, 2, 2, 3].map(wait));
+    let mut order = Vec::new();
+    while !waiting.is_empty() {
+        turn.clear();
+        waiting.retain_mut(|(connection, taking)| {
+            let Some(taken) = taking.now_or_never() else { return true };
+            order.push(*connection);
+            turn.push(taken.unwrap());
+            false
+        });
+        assert_eq!(turn.len(), 1);
+    }
+    assert_eq!(order, [1, 2, 3, 1, 2, 1]);
+}
+
+#[test]
+fn a_full_queue_refuses_only_the_connection_that_has_filled_it() {
+    let budget = Budget::new(1, 4, "a.setting");
+    let _turn = ask(&budget, owner(0, 9), 1);
+    let mut waiting: Vec<_> = (0..4).map(|_| ask(&budget, owner(0, 1), 1).err().unwrap()).collect();
+    let refusal = ask(&budget, owner(0, 1), 1).ok().unwrap().unwrap_err();
+    assert!(refusal.message.contains("a.setting"));
+    waiting.extend([2, 2].map(|connection| ask(&budget, owner(0, connection), 1).err().unwrap()));
+    drop(waiting.remove(0));
+    assert!(ask(&budget, owner(0, 1), 1).is_err(), "a caller that gave up has made room");
+}
+
+#[test]
+fn whatever_the_order_everybody_gets_a_turn_and_the_total_holds() {
+    const TOTAL: usize = 40;
+    let mut seed = 7_u64;
+    let mut below = |bound: usize| {
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        usize::try_from(seed >> 33).unwrap() % bound
+    };
+    for _ in 0..200 {
+        let budget = Budget::new(TOTAL, usize::MAX, "a.setting");
+        let mut held: Vec<(usize, Turn)> = Vec::new();
+        let mut waiting: Vec<(usize, Taking)> = Vec::new();
+        for step in 0.. {
+            if step < 100 && below(3) > 0 {
+                let amount = 1 + below(TOTAL / 2).min(below(TOTAL));
+                match ask(&budget, owner(below(3) as u64, below(4) as u64), amount) {
+                    Ok(turn) => held.push((amount, turn.unwrap())),
+                    Err(taking) => waiting.push((amount, taking)),
+                }
+            } else if !waiting.is_empty() && step < 100 && below(4) == 0 {
+                drop(waiting.swap_remove(below(waiting.len())));
+            } else if !held.is_empty() {
+                drop(held.swap_remove(below(held.len())));
+            } else if step >= 100 {
+                break;
+            }
+            waiting.retain_mut(|(amount, taking)| {
+                taking.now_or_never().map(|turn| held.push((*amount, turn.unwrap()))).is_none()
+            });
+            assert!(held.iter().map(|(amount, _)| amount).sum::<usize>() <= TOTAL);
+        }
+        assert!(waiting.is_empty() && budget.is_unused());
+    }
+}

@@ -1,0 +1,247 @@
+//! DispatchActor stands between the clients of one thread and the node's other threads.
+//!
+//! * **Writes** of all its clients go to Raft in one message, and their answers return in one.
+//! * **Reads** stay on this thread. Those that arrive together wait for one confirmation that the
+//!   node has caught up, and are then answered from the [shared state](crate::view::state). A later
+//!   state than the confirmed one is as good.
+//! * **Events** are handed to their connections a few at a time (`notices`).
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+
+use actix::prelude::*;
+use quorate_core::gateway::ReadRoute;
+use quorate_core::kv::ReadOp;
+use quorate_core::wire::forward::Request;
+
+use crate::forward::local::Local;
+use crate::forward::{Call, ForwardActor, return_address};
+use crate::messages::reply::{Answers, ClientThread, Connection, Reply};
+use crate::messages::{
+    Answered, CatchUp, Deliver, Dispatch, Drain, Flush, Notify, Question, Read, Submit,
+};
+use crate::runtime::slice::Slice;
+use crate::runtime::tasks;
+use crate::state_machine::reads::{answer, index_for_revision};
+use crate::view::refusals::not_leader;
+
+mod notices;
+
+use notices::Notices;
+
+/// The actor of one thread that serves clients.
+pub(crate) struct DispatchActor {
+    local: Local,
+    forward: Addr<ForwardActor>,
+    thread: Arc<ClientThread>,
+    /// Receives the confirmations.
+    own: Arc<Connection>,
+    /// What has arrived since the last drain.
+    new: Vec<Dispatch>,
+    /// The questions that wait for each confirmation.
+    unconfirmed: HashMap<u64, Vec<Question>>,
+    last_tag: u64,
+    /// Questions about more than one key, which may take a millisecond each.
+    ranges: VecDeque<Question>,
+    notices: Notices,
+    /// Whether a `CatchUp` is scheduled.
+    catching_up: bool,
+}
+
+impl DispatchActor {
+    /// Starts the actor of the calling thread, which has this `number`.
+    pub(crate) fn start(
+        number: usize,
+        local: Local,
+        forward: Addr<ForwardActor>,
+    ) -> (Addr<Self>, Arc<ClientThread>) {
+        let context = Context::<Self>::new();
+        let address = context.address();
+        let answers = address.clone().recipient();
+        let thread =
+            Arc::new(ClientThread { number, answers, notices: address.clone().recipient() });
+        let actor = Self {
+            local,
+            forward,
+            thread: Arc::clone(&thread),
+            own: return_address(address.clone().recipient()),
+            new: Vec::new(),
+            unconfirmed: HashMap::new(),
+            last_tag: 0,
+            ranges: VecDeque::new(),
+            notices: Notices::default(),
+            catching_up: false,
+        };
+        tasks::run(context, actor);
+        (address, thread)
+    }
+
+    fn act(&mut self, ctx: &mut Context<Self>) {
+        let mut requests: Vec<(Request, Reply)> = Vec::new();
+        let mut routes: Vec<(ReadRoute, Vec<Question>)> = Vec::new();
+        for new in self.new.drain(..) {
+            requests.extend(new.requests);
+            for (route, question) in new.questions {
+                match routes.iter_mut().find(|(known, _)| *known == route) {
+                    Some((_, questions)) => questions.push(question),
+                    None => routes.push((route, vec![question])),
+                }
+            }
+        }
+        let thread = &self.thread;
+        self.local.execute(requests.into_iter().map(|(it, reply)| (it, reply.through(thread))));
+        for (route, questions) in routes {
+            self.route(route, questions, ctx);
+        }
+    }
+
+    fn route(&mut self, route: ReadRoute, questions: Vec<Question>, ctx: &mut Context<Self>) {
+        let op = ReadOp::catch_up();
+        match route {
+            ReadRoute::Here => self.answer_if_applied(questions, ctx),
+            ReadRoute::Confirmed | ReadRoute::Leased => {
+                let may_use_lease = route == ReadRoute::Leased;
+                let asked = (!may_use_lease).then(|| self.local.view.clock.now());
+                let questions = vec![Question::Read { op, asked, reply: self.hold(questions) }];
+                self.local.raft.do_send(Read { questions, may_use_lease });
+            }
+            ReadRoute::Retried => {
+                let reply = self.hold(questions);
+                self.forward.do_send(Submit(vec![(Call::Read(op), reply)]));
+            }
+            ReadRoute::Elsewhere => Question::refuse_all(questions, &not_leader(&self.local.view)),
+        }
+    }
+
+    /// Keeps questions until the returned handle is answered.
+    fn hold(&mut self, questions: Vec<Question>) -> Reply {
+        self.last_tag += 1;
+        self.unconfirmed.insert(self.last_tag, questions);
+        Reply::session(&self.own, self.last_tag)
+    }
+
+    /// Leaves it to the state machine to answer the questions that must wait for a newer state.
+    fn answer_if_applied(&mut self, mut questions: Vec<Question>, ctx: &mut Context<Self>) {
+        let view = &self.local.view;
+        let mark = view.state.mark();
+        let must_wait = |question: &mut Question| {
+            let index = index_for_revision(view, mark.summary.revision, question);
+            !mark.is_above_floor || index > mark.answerable
+        };
+        let waiting: Vec<Question> = questions.extract_if(.., must_wait).collect();
+        if !waiting.is_empty() {
+            self.local.query(waiting);
+        }
+        self.answer(questions, ctx);
+    }
+
+    /// Answers the questions about one key at once, and the others as time allows.
+    fn answer(&mut self, mut questions: Vec<Question>, ctx: &mut Context<Self>) {
+        self.ranges.extend(questions.extract_if(.., |question| question.key().is_none()));
+        let view = &self.local.view;
+        let mut answers = Answers::default();
+        let state = view.state.read();
+        state.fetch(questions.iter().filter_map(Question::key));
+        questions.into_iter().for_each(|question| answer(view, &state, question, &mut answers));
+        drop(state);
+        answers.send();
+        self.work_unless_scheduled(ctx);
+    }
+
+    fn work_unless_scheduled(&mut self, ctx: &mut Context<Self>) {
+        if self.catching_up {
+            return;
+        }
+        self.answer_ranges();
+        self.notices.deliver_some();
+        if !self.ranges.is_empty() || !self.notices.is_empty() {
+            self.catching_up = true;
+            tasks::send_after_others(ctx.address(), CatchUp);
+        }
+    }
+
+    fn answer_ranges(&mut self) {
+        if self.ranges.is_empty() {
+            return;
+        }
+        let view = &self.local.view;
+        let slice = Slice::start();
+        let mut answers = Answers::default();
+        while slice.has_time()
+            && let Some(question) = self.ranges.pop_front()
+        {
+            answer(view, &view.state.read(), question, &mut answers);
+        }
+        answers.send();
+    }
+}
+
+impl Actor for DispatchActor {
+    type Context = Context<Self>;
+}
+
+impl Handler<Dispatch> for DispatchActor {
+    type Result = ();
+    fn handle(&mut self, new: Dispatch, ctx: &mut Self::Context) {
+        if self.new.is_empty() {
+            ctx.notify(Drain);
+        }
+        self.new.push(new);
+    }
+}
+
+impl Handler<Drain> for DispatchActor {
+    type Result = ();
+    fn handle(&mut self, _: Drain, ctx: &mut Self::Context) {
+        self.act(ctx);
+    }
+}
+
+/// The confirmations.
+impl Handler<Answered> for DispatchActor {
+    type Result = ();
+    fn handle(&mut self, Answered(outcomes): Answered, ctx: &mut Self::Context) {
+        for (tag, outcome) in outcomes {
+            let questions = self.unconfirmed.remove(&tag).unwrap_or_default();
+            match outcome.result {
+                Ok(_) => self.answer(questions, ctx),
+                Err(failure) => Question::refuse_all(questions, &failure),
+            }
+        }
+    }
+}
+
+impl Handler<Deliver> for DispatchActor {
+    type Result = ();
+    fn handle(&mut self, Deliver(outcomes): Deliver, _: &mut Self::Context) {
+        let mut answers = Answers::default();
+        outcomes.into_iter().for_each(|(reply, outcome)| answers.add(reply, outcome));
+        answers.send();
+    }
+}
+
+impl Handler<Notify> for DispatchActor {
+    type Result = ();
+    fn handle(&mut self, Notify(notices): Notify, ctx: &mut Self::Context) {
+        self.notices.add(notices);
+        self.work_unless_scheduled(ctx);
+    }
+}
+
+impl Handler<CatchUp> for DispatchActor {
+    type Result = ();
+    fn handle(&mut self, _: CatchUp, ctx: &mut Self::Context) {
+        self.catching_up = false;
+        self.work_unless_scheduled(ctx);
+    }
+}
+
+impl Handler<Flush> for DispatchActor {
+    type Result = ();
+    fn handle(&mut self, _: Flush, _: &mut Self::Context) {
+        while !self.ranges.is_empty() || !self.notices.is_empty() {
+            self.answer_ranges();
+            self.notices.deliver_some();
+        }
+    }
+}

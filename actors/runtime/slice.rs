@@ -1,0 +1,21 @@
+//! Cuts long work by time, so that the other tasks of a thread never wait long.
+
+use std::time::{Duration, Instant};
+
+/// The time that one piece of work may take.
+#[derive(Clone, Copy, Debug)]
+pub struct Slice(Instant);
+
+impl Slice {
+    /// Starts a slice.
+    #[must_use]
+    pub fn start() -> Self {
+        Self(Instant::now() + Duration::from_millis(2))
+    }
+
+    /// Whether the work may go on.
+    #[must_use]
+    pub fn has_time(self) -> bool {
+        Instant::now() < self.0
+    }
+}

@@ -1,0 +1,124 @@
+//! Changes the state so that its readers never wait long, and never see a state before its mark.
+
+use quorate_core::health::member_rows;
+use quorate_core::kv::StateMachine;
+use quorate_core::types::{Entry, Index, Payload};
+use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success};
+
+use super::StateMachineActor;
+use crate::messages::reply::{Answers, Outcome, Reply};
+use crate::metrics::HASH_STRIDE;
+use crate::runtime::logging::trace;
+use crate::runtime::slice::Slice;
+
+/// The clock is read after this many entries, or this many bytes of them.
+const PART_ENTRIES: usize = 128;
+const PART_BYTES: usize = 1 << 20;
+
+impl StateMachineActor {
+    /// Applies entries and collects the answers to their requests. What does not fit in a slice of
+    /// time is applied [aside](Self::aside); the result is then the copy that readers had.
+    pub(super) fn apply(
+        &self,
+        entries: &[Entry],
+        waiting: Vec<(Index, Reply)>,
+        answers: &mut Answers,
+    ) -> Option<StateMachine> {
+        let mut waiting = waiting.into_iter().peekable();
+        let has_echoes = self.view.echoes.are_expected(self.view.clock.now());
+        let mut done = |entry: &Entry, result: Option<OpResult>| {
+            trace("applied", entry);
+            if let Some((index, reply)) = waiting.next_if(|(index, _)| *index <= entry.index) {
+                assert!(index == entry.index, "a waiter of index {index} was left behind");
+                let result = result.unwrap_or_else(|| without_command(&entry.payload));
+                answers.add(reply, Outcome { index, result });
+            } else if has_echoes && let Some(result) = result {
+                self.view.echoes.applied(entry, result, answers);
+            }
+        };
+        let applied = self.change(|state| self.apply_briefly(state, entries, &mut done));
+        let rest = entries.get(applied..).filter(|rest| !rest.is_empty())?;
+        let ((), copy) = self.aside(|state| {
+            for part in parts(rest) {
+                state.apply_all(part, &mut done);
+                self.record_hash(state);
+            }
+        });
+        Some(copy)
+    }
+
+    /// Returns how many entries fitted in a slice of time.
+    fn apply_briefly(
+        &self,
+        state: &mut StateMachine,
+        entries: &[Entry],
+        mut done: impl FnMut(&Entry, Option<OpResult>),
+    ) -> usize {
+        let slice = Slice::start();
+        let mut all = 0;
+        for part in parts(entries) {
+            let applied = state.apply_brief(part, || slice.has_time(), &mut done);
+            all += applied;
+            self.record_hash(state);
+            if applied < part.len() || !slice.has_time() {
+                break;
+            }
+        }
+        all
+    }
+
+    /// Makes a brief change, while readers wait.
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut StateMachine) -> T) -> T {
+        let mut state = self.view.state.write();
+        let result = change(&mut state);
+        self.show(&state);
+        result
+    }
+
+    /// Makes a long change, while readers use a copy of the state before it. Also returns that copy,
+    /// because dropping it takes long too.
+    pub(super) fn aside<T>(
+        &self,
+        change: impl FnOnce(&mut StateMachine) -> T,
+    ) -> (T, StateMachine) {
+        let copy = self.view.state.read().point_in_time();
+        let mut state = std::mem::replace(&mut *self.view.state.write(), copy);
+        let result = change(&mut state);
+        (result, self.change(|copy| std::mem::replace(copy, state)))
+    }
+
+    fn record_hash(&self, state: &StateMachine) {
+        if state.applied().0.is_multiple_of(HASH_STRIDE) {
+            self.metrics.record_hash(state.applied(), state.hash());
+        }
+    }
+}
+
+/// Splits entries into short parts. One ends at each index whose hash is recorded.
+fn parts(entries: &[Entry]) -> impl Iterator<Item = &[Entry]> {
+    let mut count = 0;
+    let mut bytes = 0;
+    entries.split_inclusive(move |entry| {
+        count += 1;
+        bytes += if let Payload::Command(command) = &entry.payload { command.len() } else { 0 };
+        let ends = count == PART_ENTRIES
+            || bytes >= PART_BYTES
+            || entry.index.0.is_multiple_of(HASH_STRIDE);
+        if ends {
+            count = 0;
+            bytes = 0;
+        }
+        ends
+    })
+}
+
+/// The result for a request that waits on an entry without a command.
+fn without_command(payload: &Payload) -> OpResult {
+    match payload {
+        // The request was a membership change.
+        Payload::Membership(membership) => Ok(Success::Members(member_rows(membership))),
+        Payload::Noop | Payload::Command(_) => {
+            Err(Failure::new(ErrorCode::Internal, "the entry has no command"))
+        }
+    }
+}

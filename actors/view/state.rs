@@ -1,0 +1,104 @@
+//! The applied state, which StateMachineActor changes and the client threads read.
+//!
+//! Readers share the state itself under a lock. A copy for each batch would cost every write a copy
+//! of the memory around its key, and has no hash index. Nobody holds the lock for more than a few
+//! milliseconds: a long read takes a copy, and a long change leaves one behind the lock meanwhile.
+//! Raft's thread never takes the lock; it reads the [`Mark`].
+
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use quorate_core::kv::{Counts, StateMachine, Summary};
+use quorate_core::types::{Index, StoreId};
+use quorate_core::wire::client::{ErrorCode, Failure};
+
+use crate::runtime::logging::Repeated;
+
+/// A panic leaves the state half changed, and halts the node.
+const WHOLE: &str = "no thread has failed while it changed the state";
+
+/// The state, and what its readers share.
+#[derive(Debug)]
+pub(crate) struct SharedState {
+    state: RwLock<StateMachine>,
+    mark: Mutex<Mark>,
+    counts: Mutex<Counts>,
+    compacted: Mutex<Repeated>,
+}
+
+/// How far the state has got. It changes before any reader sees the new state.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Mark {
+    pub(crate) summary: Summary,
+    pub(crate) store: StoreId,
+    /// See [`StateMachine::answerable`].
+    pub(crate) answerable: Index,
+    /// See [`StateMachine::awaits_revision`].
+    pub(crate) awaits_revision: bool,
+    /// Whether the state has reached the node's [floor](quorate_core::floor).
+    pub(crate) is_above_floor: bool,
+}
+
+impl Mark {
+    pub(crate) fn of(state: &StateMachine, is_above_floor: bool) -> Self {
+        Self {
+            summary: state.summary(),
+            store: state.store(),
+            answerable: state.answerable(),
+            awaits_revision: state.awaits_revision(),
+            is_above_floor,
+        }
+    }
+}
+
+impl Default for SharedState {
+    fn default() -> Self {
+        let state = StateMachine::new();
+        Self {
+            mark: Mutex::new(Mark::of(&state, false)),
+            state: RwLock::new(state),
+            counts: Mutex::default(),
+            compacted: Mutex::default(),
+        }
+    }
+}
+
+impl SharedState {
+    /// The state, for work that is brief.
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, StateMachine> {
+        self.state.read().expect(WHOLE)
+    }
+
+    /// Only StateMachineActor calls this.
+    pub(crate) fn write(&self) -> RwLockWriteGuard<'_, StateMachine> {
+        self.state.write().expect(WHOLE)
+    }
+
+    pub(crate) fn mark(&self) -> Mark {
+        *lock(&self.mark)
+    }
+
+    pub(crate) fn set_mark(&self, mark: Mark) {
+        *lock(&self.mark) = mark;
+    }
+
+    /// The counts of earlier reads, from which those of later pages are derived.
+    pub(crate) fn counts(&self) -> MutexGuard<'_, Counts> {
+        lock(&self.counts)
+    }
+
+    /// Logs which setting helps if a client asks for a revision that is gone, once a minute. etcd's
+    /// clients match the text of that error, so the error itself cannot name the setting.
+    pub(crate) fn note_failure(&self, failure: &Failure) {
+        if failure.code == ErrorCode::Compacted && lock(&self.compacted).is_due("compacted") {
+            log::warn!(
+                "history: a client was refused ({}); unless the history was compacted on purpose, \
+                 raise storage.history_bytes",
+                failure.message
+            );
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,37 @@
+//! Time limits for the streams of one connection. They share a link, so on a slow one all of them
+//! are late together. A stream fails only if none of them makes progress.
+
+use std::cell::Cell;
+use std::pin::pin;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
+
+/// When some stream of a connection last made progress in one direction.
+pub(super) struct Progress(Cell<Instant>);
+
+impl Progress {
+    pub(super) fn new() -> Self {
+        Self(Cell::new(Instant::now()))
+    }
+
+    pub(super) fn made(&self) {
+        self.0.set(Instant::now());
+    }
+
+    /// Waits for `step`. Returns `None` once there has been no progress for `patience`.
+    pub(super) async fn within<T>(
+        &self,
+        patience: Duration,
+        step: impl Future<Output = T>,
+    ) -> Option<T> {
+        let mut step = pin!(step);
+        let mut since = Instant::now();
+        loop {
+            if let Ok(done) = timeout_at(since + patience, &mut step).await {
+                return Some(done);
+            }
+            since = Some(self.0.get()).filter(|last| *last > since)?;
+        }
+    }
+}
