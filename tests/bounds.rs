@@ -207,15 +207,15 @@ async fn sessions_beyond_the_bound_are_overloaded_and_one_that_ends_makes_room()
 }
 
 #[tokio::test]
-async fn http_requests_beyond_the_bound_are_answered_503() {
+async fn http_requests_that_get_no_turn_in_time_are_answered_503() {
     let more = "[limits]\nhttp_requests = 2\n[raft]\nelection_timeout_ms = 2_000\n";
     let setup = Setup::new(quorate(), 1).more(more).disk_faults(Shim::compile().unwrap());
     let cluster = setup.start();
     cluster.leader().await;
-    cluster.disk(1).delay_us(500_000);
+    cluster.disk(1).delay_us(800_000);
     let address = &cluster.addresses[&1];
     let mut asking = Vec::new();
-    for number in 0..12 {
+    for number in 0..24 {
         let address = address.clone();
         let ask = move || http(&address, &format!("PUT /v1/kv/{number}"), b"value").unwrap();
         asking.push(tokio::task::spawn_blocking(ask));
@@ -226,7 +226,7 @@ async fn http_requests_beyond_the_bound_are_answered_503() {
         by_status.insert(status, body);
     }
     assert_eq!(by_status.keys().copied().collect::<Vec<_>>(), [200, 503], "{by_status:?}");
-    assert!(by_status[&503].contains("too many HTTP requests wait"), "{by_status:?}");
+    assert!(by_status[&503].contains("requests wait (limits.http_requests)"), "{by_status:?}");
 }
 
 /// An oversized key, value, request or nesting depth is refused with the limit in the message. The

@@ -9,6 +9,7 @@
 //! $ QUORATE_TORTURE_SEED=7 cargo test --test torture mixed               # another order of faults
 //! $ QUORATE_TORTURE_PLAN=plan.toml cargo test --test torture mixed       # a plan from a file
 //! $ QUORATE_PROGRAM=target/release/quorate cargo test --test torture     # another build
+//! $ QUORATE_TORTURE_THREADS=1 cargo test --test torture mixed            # client threads of a node
 //! $ QUORATE_TORTURE_LEDGER=1 ...                                         # record in the ledger
 //! $ QUORATE_HISTORY=histories ...                                        # save the histories
 //! ```
@@ -60,6 +61,16 @@ memory_bytes = 1_048_576
 catch_up_bytes = 1_048_576
 ";
 
+/// Generated plans run with four client threads and stored ones with one, unless
+/// `QUORATE_TORTURE_THREADS` has a number. With 0 the key is left out, which older builds need.
+fn settings(threads: u64) -> String {
+    let asked = std::env::var("QUORATE_TORTURE_THREADS").ok().map(|asked| asked.parse().unwrap());
+    match asked.unwrap_or(threads) {
+        0 => SMALL_LOGS.to_owned(),
+        threads => format!("{SMALL_LOGS}[runtime]\nthreads = {threads}\n"),
+    }
+}
+
 /// The binary under test. `QUORATE_PROGRAM` selects another, such as an older build.
 fn program() -> PathBuf {
     let built = || env!("CARGO_BIN_EXE_quorate").into();
@@ -89,10 +100,10 @@ struct Run {
 /// Runs a plan against real processes and checks the history. The load goes on after the last fault
 /// until it has `answers` and has reached the `needed` situations, for which a busy machine takes
 /// longer.
-async fn run(plan: &Plan, answers: u64, needed: &[&str]) -> Run {
+async fn run(plan: &Plan, threads: u64, answers: u64, needed: &[&str]) -> Run {
     let shim = Shim::compile().unwrap();
     let setup = Setup::new(&program(), plan.nodes).proxies(plan.seed).disk_faults(shim);
-    let mut cluster = setup.more(SMALL_LOGS).start();
+    let mut cluster = setup.more(&settings(threads)).start();
     cluster.leader().await;
     let started = Instant::now();
     let recorder = Arc::new(Recorder::default());
@@ -246,7 +257,7 @@ async fn mixed_faults_lose_nothing_double_nothing_and_show_nothing_stale() {
     let is_generated = std::env::var_os("QUORATE_TORTURE_PLAN").is_none();
     let calls: Vec<&str> = CALLS.split(", ").filter(|_| is_generated).collect();
     let answers = plan.run_ms * ANSWERS_PER_SECOND / 1_000;
-    let run = run(&plan, answers, &calls).await;
+    let run = run(&plan, 4, answers, &calls).await;
     println!("{}", run.line());
     if std::env::var_os("QUORATE_TORTURE_LEDGER").is_some() {
         ledger::add(run.ledger_row(&plan));
@@ -269,7 +280,7 @@ async fn the_stored_fault_plans_pass() {
     paths.sort();
     for path in paths {
         let plan = Plan::read(&path);
-        let run = run(&plan, 0, &[]).await;
+        let run = run(&plan, 1, 0, &[]).await;
         println!("{}: {}", path.file_stem().unwrap().to_string_lossy(), run.line());
         run.judgement.assert_ok();
         if plan.distance_ms > 0 {

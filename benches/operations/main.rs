@@ -23,6 +23,8 @@
 //! $ cargo bench --features jemalloc --bench operations -- slow 3       # rounds with one slow node
 //! $ cargo bench --features jemalloc --bench operations -- picture 4    # rounds with and without an open page
 //! $ cargo bench --features jemalloc --bench operations -- saturated 60 # seconds
+//! $ cargo bench --features jemalloc --bench operations -- stalls 100   # percent of the usual sizes
+//! $ cargo bench --features jemalloc --bench operations -- overwrites 2000 10 # MB, minutes
 //! ```
 //!
 //! It prints measurements and sets no thresholds, because timings depend on the machine.
@@ -39,12 +41,19 @@ mod large;
 mod load;
 mod picture;
 mod scale;
+mod stalls;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::Duration;
 
+/// The binary under test. `BENCH_BINARY` selects another.
 fn quorate() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_quorate"))
+    static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
+        let built = || env!("CARGO_BIN_EXE_quorate").into();
+        std::env::var_os("BENCH_BINARY").unwrap_or_else(built).into()
+    });
+    &PROGRAM
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -72,9 +81,11 @@ async fn main() {
         Some("slow") => hindered::run(number(3)).await,
         Some("picture") => picture::run(number(4)).await,
         Some("saturated") => scale::saturated(number(60)).await,
+        Some("stalls") => stalls::run(number(100)).await,
+        Some("overwrites") => stalls::overwrites(number(2_000), word(2).unwrap_or(10)).await,
         _ => println!(
             "kills|stops|growth|pause|checkpoints|catchup|absences|replacements|newcomers|newcomer|boot|keys|values|nodes|sessions|\
-             slow|picture|saturated [NUMBER [OUTSTANDING]]"
+             slow|picture|saturated|stalls|overwrites [NUMBER [OUTSTANDING]]"
         ),
     }
 }

@@ -42,11 +42,14 @@ fn waiting_calls_share_the_limit_of_http_requests() {
     let cluster = start(1, "[limits]\nhttp_requests = 2\n");
     let node = Gateway::at(cluster.endpoint(1));
     let mut waiting = Vec::new();
-    wait_until("a refusal", || {
-        waiting.push(begin(&cluster, "/kv/put", "{", 1));
-        node.post("/kv/put", &entry("a", 1)).0 == 429
+    wait_until("a refusal by both protocols", || {
+        waiting.extend([(); 2].map(|()| begin(&cluster, "/kv/put", "{", 1)));
+        std::thread::scope(|scope| {
+            let get = scope.spawn(|| node.get("/v1/kv/a").0);
+            (node.post("/kv/put", &entry("a", 1)).0, get.join().unwrap()) == (429, 503)
+        })
     });
-    assert_eq!(node.get("/v1/kv/a").0, 503);
+    assert!(cluster.last_lines(1, 20).contains("too many wait (limits.http_requests)"));
     assert_eq!(node.get("/health").0, 200);
     drop(waiting);
     wait_until("a free slot", || node.post("/kv/put", &entry("a", 1)).0 == 200);
@@ -68,22 +71,21 @@ fn unfinished_bodies_hold_back_large_requests_only() {
 }
 
 #[test]
-fn unread_responses_hold_back_large_ranges_only() {
+fn unread_responses_that_fill_the_memory_hold_back_large_ranges_only() {
     let cluster = start(1, ARRIVING);
     let node = Gateway::at(cluster.endpoint(1));
     for key in 0..10 {
         node.ok("/kv/put", &entry(&key.to_string(), 1 << 20));
     }
-    let all = json!({"key": b64("\0"), "range_end": b64("\0")});
-    let mut unread = begin(&cluster, "/kv/range", &all.to_string(), 0);
-    unread.read_exact(&mut [0]).unwrap();
+    // Unlike a range, the response of a transaction is encoded as a whole.
+    let all = json!({"success": [{"request_range": {"key": b64("\0"), "range_end": b64("\0")}}]});
+    let mut unread = [(); 2].map(|()| begin(&cluster, "/kv/txn", &all.to_string(), 0));
+    unread.iter_mut().for_each(|socket| socket.read_exact(&mut [0]).unwrap());
     let two = json!({"key": b64("0"), "range_end": b64("2")});
     assert_eq!(node.post("/kv/range", &two).0, 429);
-    let gets = vec![json!({"request_range": entry("0", 0)}); 3];
-    assert_eq!(node.post("/kv/txn", &json!({"success": gets})).0, 429);
     node.ok("/kv/range", &json!({"key": b64("0"), "range_end": b64("2"), "keys_only": true}));
     drop(unread);
-    wait_until("free memory", || node.post("/kv/range", &two).0 == 200);
+    node.ok("/kv/range", &two);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Tokens and certificates as etcd's users.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use quorate_harness::{Cluster, Setup, wait_until};
 use quorate_net::tls::{self, Files, Keyring, Pair, Role, Security};
@@ -130,7 +131,9 @@ fn a_token_is_a_user_with_a_role_and_is_its_own_password() {
     assert_eq!(writer.post("/auth/role/list", &named).0, 403);
     as_root(&cluster, &["token", "revoke", "writer"]);
     assert_eq!(writer.post("/kv/range", &json!({"key": b64("app/a")})).0, 401);
-    wait_until("a throttled guess", || (0..30).any(|_| log_in("root", "x")["code"] == 8));
+    let began = Instant::now();
+    assert!((0..45).all(|_| log_in("root", "x")["code"] == 3));
+    assert!(began.elapsed() >= Duration::from_secs(1), "guesses are not slowed down");
 }
 
 /// Puts a key over TLS with the certificate of `name`. Returns the status.

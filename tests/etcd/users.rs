@@ -251,10 +251,11 @@ fn wrong_passwords_are_slowed_without_locking_out_the_right_one() {
     let node = Gateway::at(cluster.endpoint(1));
     enable(&node);
     let began = Instant::now();
-    let wrong = json!({"name": "ann", "password": "x"});
+    let guesses =
+        [0, 1, 2, 3, 4].map(|guess| json!({"name": "ann", "password": guess.to_string()}));
     std::thread::scope(|scope| {
-        for _ in 0..5 {
-            scope.spawn(|| assert_refused(&node, "/auth/authenticate", &wrong, 3, "failed"));
+        for wrong in &guesses {
+            scope.spawn(|| assert_refused(&node, "/auth/authenticate", wrong, 3, "failed"));
         }
         as_user(&node, "ann").ok("/kv/put", &key("app/a"));
     });

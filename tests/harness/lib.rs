@@ -17,6 +17,7 @@
 //! * [`workload`] runs clients, [`recorder`] keeps their answers, and [`judge`] checks them.
 //! * [`grpc`] is a client of etcd's API, and [`etcd`] makes a workload's calls with it.
 //! * [`json`] is a client of etcd's JSON API.
+//! * [`heavy`] has loads that make a node work for long.
 //! * [`observer`] watches all keys and checks that no change is missed.
 //! * [`history`] writes the recorded calls to a file, for independent checkers.
 //!
@@ -36,6 +37,7 @@ pub mod course;
 pub mod disk;
 pub mod etcd;
 pub mod grpc;
+pub mod heavy;
 pub mod history;
 pub mod json;
 pub mod judge;

@@ -3,10 +3,9 @@
 use prost::Message;
 use quorate_etcd::messages::RangeRequest;
 use quorate_harness::bare::peak_kib;
-use serde_json::json;
 
 use super::client::{Grpc, PUT, RANGE, all_keys, code, entry, framed, until};
-use crate::{Gateway, start};
+use crate::start;
 
 const LITTLE_MEMORY: &str = "[limits]\narriving_bytes = 8_388_608\nreply_bytes = 4_000_000\n";
 
@@ -23,23 +22,23 @@ async fn a_stream_over_the_limit_is_refused_and_a_canceled_one_makes_room() {
 
 #[tokio::test]
 async fn a_write_keeps_its_slot_after_its_client_gives_up() {
-    let mut cluster = start(2, "[limits]\nhttp_requests = 2\n");
+    let mut cluster = start(2, "[limits]\nhttp_requests = 1\n");
     cluster.kill(2);
-    let node = Grpc::at(cluster.endpoint(1)).await.with("grpc-timeout", "20m");
-    let gateway = Gateway::at(cluster.endpoint(1));
-    until("a refusal", async || {
-        code(node.put("a", 1).await) == 4
-            && gateway.post("/maintenance/status", &json!({})).0 == 429
-    })
-    .await;
+    let node = Grpc::at(cluster.endpoint(1)).await.with("grpc-timeout", "200m");
+    let other = Grpc::at(cluster.endpoint(1)).await;
+    let get = RangeRequest { key: "a".into(), serializable: true, ..RangeRequest::default() };
+    assert_eq!(code(node.put("a", 1).await), 4);
+    assert_eq!(other.with("grpc-timeout", "500m").start(RANGE, &get).status().await.0, 4);
+    other.start(RANGE, &get).only::<()>().await.unwrap();
 }
 
 #[tokio::test]
-async fn ten_calls_may_wait_for_each_slot() {
+async fn sixteen_calls_may_wait_for_each_slot() {
     let cluster = start(1, "[limits]\nhttp_requests = 2\n");
     let node = Grpc::at(cluster.endpoint(1)).await;
-    let unfinished: Vec<_> = (0..22).map(|_| node.open(PUT)).collect();
+    let unfinished: Vec<_> = (0..33).map(|_| node.open(PUT)).collect();
     assert_eq!(code(node.with("grpc-timeout", "2S").put("a", 1).await), 8);
+    Grpc::at(cluster.endpoint(1)).await.put("a", 1).await.unwrap();
     // Together these exceed the connection's window.
     let request = framed(&entry("a", 300_000).encode_to_vec());
     let calls: Vec<_> =
@@ -61,19 +60,17 @@ async fn a_connection_over_the_limit_gets_the_reason() {
 }
 
 #[tokio::test]
-async fn unfinished_requests_hold_back_large_requests_only() {
+async fn unfinished_requests_hold_back_their_connections_large_requests_only() {
     let cluster = start(1, LITTLE_MEMORY);
     let node = Grpc::at(cluster.endpoint(1)).await;
     let request = framed(&entry("a", 1_000_000).encode_to_vec());
-    let mut unfinished = Vec::new();
-    until("a refusal", async || {
-        unfinished.push(node.open(PUT).sending(request[..999_000].to_vec(), false));
-        code(node.put("a", 1_400_000).await) == 8
-    })
-    .await;
+    let begin = |_| node.open(PUT).sending(request[..999_000].to_vec(), false);
+    let unfinished: Vec<_> = (0..20).map(begin).collect();
+    assert_eq!(code(node.with("grpc-timeout", "1S").put("a", 1_400_000).await), 4);
     node.put("a", 1).await.unwrap();
+    Grpc::at(cluster.endpoint(1)).await.put("a", 1_400_000).await.unwrap();
     drop(unfinished);
-    until("free memory", async || node.put("a", 1_400_000).await.is_ok()).await;
+    node.put("a", 1_400_000).await.unwrap();
 }
 
 #[tokio::test]
@@ -84,24 +81,24 @@ async fn unread_responses_hold_back_their_own_connection_only() {
     node.put("a", 100_000).await.unwrap();
     let get = RangeRequest { key: "a".into(), ..RangeRequest::default() };
     let unread: Vec<_> = (0..100).map(|_| node.start(RANGE, &get)).collect();
-    until("a refusal", async || code(node.put("b", 1).await) == 8).await;
+    until("a wait", async || code(node.with("grpc-timeout", "1S").put("b", 1).await) == 4).await;
     other.everything().await.unwrap();
     drop(unread);
-    until("free memory", async || node.put("b", 1).await.is_ok()).await;
+    node.put("b", 1).await.unwrap();
 }
 
 #[tokio::test]
-async fn an_unread_long_range_holds_back_long_ranges_only() {
+async fn unread_long_ranges_hold_back_long_ranges_only() {
     let cluster = start(1, LITTLE_MEMORY);
     let node = Grpc::at(cluster.endpoint(1)).await;
     for key in 0..10 {
         node.put(&key.to_string(), 1 << 20).await.unwrap();
     }
-    let unread = node.start(RANGE, &all_keys()).head.await.unwrap();
-    assert_eq!(code(node.everything().await), 8);
+    let unread: Vec<_> = (0..20).map(|_| node.start(RANGE, &all_keys())).collect();
+    assert_eq!(code(node.with("grpc-timeout", "1S").everything().await), 4);
     node.put("a", 1).await.unwrap();
     drop(unread);
-    until("free memory", async || node.everything().await.is_ok()).await;
+    node.everything().await.unwrap();
 }
 
 #[tokio::test]

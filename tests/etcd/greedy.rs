@@ -1,0 +1,143 @@
+//! A greedy client is slowed down, and a modest one beside it is served.
+
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use prost::Message;
+use quorate_etcd::messages::{
+    AuthenticateRequest, AuthenticateResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
+    PutResponse, RangeRequest, RangeResponse,
+};
+use quorate_harness::bare::peak_kib;
+use quorate_harness::heavy;
+use serde_json::json;
+
+use crate::grpc::client::{Call, PUT, RANGE, all_keys, entry, framed};
+use crate::users::{enable, log_in};
+use crate::{Gateway, Grpc, b64, start};
+
+const THREADS: &str = "[runtime]\nthreads = 4\n";
+
+#[tokio::test]
+async fn lists_that_nobody_reads_take_little_memory_and_hold_up_no_other() {
+    let cluster = start(1, "[limits]\narriving_bytes = 8_388_608\n");
+    let slow = Grpc::at(cluster.endpoint(1)).await;
+    for key in 0..40 {
+        slow.put(&format!("k/{key:02}"), 1 << 20).await.unwrap();
+    }
+    let before = peak_kib(cluster.pid(1));
+    let mut unread: Vec<Call> = (0..40).map(|_| slow.start(RANGE, &all_keys())).collect();
+    (&mut unread[0].head).await.unwrap();
+    let modest = Grpc::at(cluster.endpoint(1)).await;
+    let page = RangeRequest { limit: 2, ..all_keys() };
+    for page in join_all((0..100).map(|_| modest.start(RANGE, &page).only::<RangeResponse>())).await
+    {
+        assert_eq!(page.unwrap().kvs.len(), 2);
+    }
+    let page = json!({"key": b64("k/"), "range_end": b64("k0"), "limit": 2});
+    assert_eq!(Gateway::at(cluster.endpoint(1)).ok("/kv/range", &page)["more"], true);
+    assert!(peak_kib(cluster.pid(1)) < before + 100_000);
+}
+
+#[tokio::test]
+async fn a_burst_of_renewals_ends_no_stream() {
+    const EACH: usize = 500;
+    let cluster = start(1, THREADS);
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    heavy::grant(&node, 7).await;
+    let renewal = framed(&LeaseKeepAliveRequest { id: 7 }.encode_to_vec());
+    let streams = (0..100).map(async |_| {
+        let stream = node.open("/etcdserverpb.Lease/LeaseKeepAlive");
+        let mut stream = (0..EACH).fold(stream, |stream, _| stream.sending(renewal.clone(), false));
+        for _ in 0..EACH {
+            assert!(stream.next::<LeaseKeepAliveResponse>().await.unwrap().ttl > 0);
+        }
+    });
+    join_all(streams).await;
+}
+
+#[tokio::test]
+async fn more_large_puts_than_fit_in_memory_wait_and_all_succeed() {
+    let cluster = start(1, "[limits]\narriving_bytes = 8_388_608\n");
+    let greedy = Grpc::at(cluster.endpoint(1)).await;
+    let modest = Grpc::at(cluster.endpoint(1)).await;
+    let many = join_all((0..100).map(|_| greedy.put("a", 1_000_000)));
+    let (many, one) = tokio::join!(many, modest.put("b", 1_000_000));
+    let last = many.into_iter().map(|put| put.unwrap().header.unwrap().revision).max().unwrap();
+    assert!(one.unwrap().header.unwrap().revision < last - 50, "it waited for the greedy client");
+}
+
+#[tokio::test]
+async fn requests_that_share_a_slow_link_may_take_longer_than_the_limit_on_silence() {
+    let cluster = start(1, "");
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    let request = framed(&entry("a", 120_000).encode_to_vec());
+    // The last one gets nothing until the others are through.
+    let mut calls: Vec<Call> = (0..3).map(|_| node.open(PUT)).collect();
+    let last = calls.pop().unwrap();
+    for (number, piece) in request.chunks(10_001).enumerate() {
+        calls = calls.into_iter().map(|call| call.sending(piece.to_vec(), number == 11)).collect();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    calls.push(last.sending(request, true));
+    for call in calls {
+        call.only::<PutResponse>().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn callers_without_a_token_take_no_turn_from_those_with_one() {
+    let cluster = start(1, "[limits]\nhttp_requests = 8\n");
+    let gateway = Gateway::at(cluster.endpoint(1));
+    enable(&gateway);
+    let token = log_in(&gateway, "root");
+    let mut late = Vec::new();
+    for _ in 0..16 {
+        let stranger = Grpc::at(cluster.endpoint(1)).await;
+        late.extend((0..4).map(|_| stranger.open("/etcdserverpb.Maintenance/Status")));
+        // The connection's calls start in order, so the late ones have started by now.
+        assert_eq!(stranger.put("a", 1).await.unwrap_err().0, 3);
+    }
+    let known = Grpc::at(cluster.endpoint(1)).await.with("token", &token);
+    known.with("grpc-timeout", "4S").put("a", 1).await.unwrap();
+}
+
+fn login(node: &Grpc, name: &str, password: &str) -> Call {
+    let request = AuthenticateRequest { name: name.into(), password: password.into() };
+    node.start("/etcdserverpb.Auth/Authenticate", &request)
+}
+
+#[tokio::test]
+async fn outdated_passwords_and_guesses_from_one_address_do_not_lock_out_a_right_one() {
+    let cluster = start(1, THREADS);
+    enable(&Gateway::at(cluster.endpoint(1)));
+    let outdated = join_all((0..60).map(|_| Grpc::at(cluster.endpoint(1)))).await;
+    let guesser = Grpc::at(cluster.endpoint(1)).await;
+    let started = Instant::now();
+    let guesses: Vec<Call> = (0..100).map(|it| login(&guesser, "root", &format!("{it}"))).collect();
+    let retries = outdated.iter().map(|node| login(node, "root", "outdated").status());
+    let modest = async {
+        let node = Grpc::at(cluster.endpoint(1)).await.with("grpc-timeout", "5S");
+        login(&node, "root", "correct horse").only::<AuthenticateResponse>().await.unwrap();
+    };
+    let (refusals, ()) = tokio::join!(join_all(retries), modest);
+    assert!(refusals.iter().all(|(code, _)| *code == 3), "{refusals:?}");
+    let guesses: FuturesUnordered<_> = guesses.into_iter().map(Call::status).collect();
+    assert!(guesses.take(10).all(async |(code, _)| code == 3).await);
+    assert!(started.elapsed() >= Duration::from_secs(2), "guessing is fast");
+}
+
+#[tokio::test]
+async fn every_outdated_token_from_one_address_is_called_invalid() {
+    let cluster = start(1, THREADS);
+    enable(&Gateway::at(cluster.endpoint(1)));
+    let node = Grpc::at(cluster.endpoint(1)).await.with("token", "outdated");
+    for _ in 0..60 {
+        assert_eq!(
+            node.put("a", 1).await.unwrap_err(),
+            (16, "etcdserver: invalid auth token".into())
+        );
+    }
+}

@@ -1,0 +1,76 @@
+//! Long work deposes no leader and holds up no local read. `benches/operations/stalls.rs` has the same
+//! loads at their full sizes.
+
+use std::time::{Duration, Instant};
+
+use quorate_etcd::messages::{RangeRequest, RangeResponse};
+use quorate_harness::Cluster;
+use quorate_harness::grpc::{RANGE, all_keys};
+use quorate_harness::heavy::{self, Reader};
+
+use crate::{Grpc, start};
+
+/// The term and the address of the leader.
+async fn leader(cluster: &Cluster) -> (u64, String) {
+    let leader = cluster.leader().await;
+    (cluster.status(leader).await.unwrap().term, cluster.endpoint(leader).to_owned())
+}
+
+async fn count(node: &Grpc) -> (i64, i64) {
+    let request = RangeRequest { count_only: true, serializable: true, ..all_keys() };
+    let response: RangeResponse = node.start(RANGE, &request).only().await.unwrap();
+    (response.count, response.header.unwrap().revision)
+}
+
+#[tokio::test]
+async fn a_large_delete_is_atomic_deposes_no_leader_and_holds_up_no_local_read() {
+    const KEYS: i64 = 300_000;
+    let mut cluster = start(3, "");
+    let node = Grpc::at(&leader(&cluster).await.1).await;
+    heavy::fill(&node, KEYS.cast_unsigned(), 0).await;
+    let before = leader(&cluster).await;
+    let (_, revision) = count(&Grpc::at(&before.1).await).await;
+    let reader = Reader::start(&before.1);
+    let counter = Grpc::at(&before.1).await;
+    let counting = async {
+        while count(&counter).await == (KEYS, revision) {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    let started = Instant::now();
+    let (deleted, ()) = tokio::join!(heavy::delete_all(&node), counting);
+    let took = started.elapsed();
+    let waits = reader.stop();
+    assert_eq!((deleted.deleted, count(&counter).await), (KEYS, (0, revision + 1)));
+    assert!(waits.local < took / 3, "{waits:?} beside a delete of {took:?}");
+    assert_eq!(leader(&cluster).await, before);
+    cluster.restart_all();
+    cluster.settled().await;
+    assert_eq!(count(&Grpc::at(cluster.endpoint(1)).await).await, (0, revision + 1));
+}
+
+#[tokio::test]
+async fn a_lease_takes_any_number_of_keys_and_they_end_at_one_revision() {
+    let cluster = start(3, "");
+    let node = Grpc::at(cluster.endpoint(2)).await;
+    heavy::grant(&node, 7).await;
+    heavy::fill(&node, 12_000, 7).await;
+    let (keys, revision) = count(&node).await;
+    heavy::revoke(&node, 7).await;
+    assert_eq!((keys, count(&node).await), (12_000, (0, revision + 1)));
+    cluster.settled().await;
+}
+
+#[tokio::test]
+async fn thousands_of_watchers_get_all_events_in_order_and_depose_no_leader() {
+    for threads in [1, 4] {
+        let cluster = start(3, &format!("[runtime]\nthreads = {threads}\n"));
+        let before = leader(&cluster).await;
+        let node = Grpc::at(&before.1).await;
+        for (streams, each) in [(2_000, 1), (2, 1_500)] {
+            let mut watches = heavy::watch_prefix(&before.1, streams, each).await;
+            heavy::fan_out(&node, &mut watches, each, 48).await;
+        }
+        assert_eq!(leader(&cluster).await, before);
+    }
+}
