@@ -38,7 +38,7 @@ const CALLS_PER_TURN: usize = 256;
 /// Streams beyond the node's limits, so that a client gets an error instead of waiting for one.
 const SPARE_STREAMS: usize = 16;
 
-type Http2 = Connection<Socket<AnyAuthority<Observed>>, Piece>;
+type Wire = Socket<AnyAuthority<Observed>>;
 
 /// Serves a connection until it ends. After `stop`, it finishes its calls and takes no new ones.
 pub(crate) async fn serve(
@@ -65,8 +65,8 @@ pub(crate) async fn serve(
         api,
     };
     let socket = Socket::new(AnyAuthority::new(socket));
-    let ended = match timeout(FIRST_PATIENCE, builder(&client).handshake(socket)).await {
-        Ok(Ok(connection)) => run(connection, &client, stop).await,
+    let ended = match timeout(FIRST_PATIENCE, builder(&client).handshake(socket.clone())).await {
+        Ok(Ok(connection)) => run(connection, socket, &client, stop).await,
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err("its preface is incomplete".to_owned()),
     };
@@ -92,7 +92,8 @@ fn builder(Client { api, intake, .. }: &Client) -> Builder {
 }
 
 async fn run(
-    mut connection: Http2,
+    mut connection: Connection<Wire, Piece>,
+    socket: Wire,
     client: &Client,
     stop: impl Future<Output = ()>,
 ) -> Result<(), String> {
@@ -120,6 +121,9 @@ async fn run(
                 break;
             }
         }
+        if let Poll::Ready(Err(error)) = socket.poll_send(context) {
+            return Poll::Ready(Err(error.to_string()));
+        }
         advance(&mut calls, &slices, context);
         if std::mem::replace(&mut window, client.intake.window()) != window {
             connection.set_target_window_size(window);
@@ -128,7 +132,7 @@ async fn run(
     })
     .await;
     // This cancels the streams. Requests that are being executed keep their slots until they end.
-    drop(connection);
+    drop((connection, socket));
     poll_fn(|context| {
         ready!(slices.poll_start(context));
         advance(&mut calls, &slices, context);
