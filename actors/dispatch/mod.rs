@@ -4,6 +4,8 @@
 //! * **Reads** stay on this thread. Those that arrive together wait for one confirmation that the
 //!   node has caught up, and are then answered from the [shared state](crate::view::state). A later
 //!   state than the confirmed one is as good.
+//! * A busy thread holds both back for a moment, so that they share a round
+//!   ([`gathering`](crate::forward::gathering)).
 //! * **Events** are handed to their connections a few at a time (`notices`).
 
 use std::collections::{HashMap, VecDeque};
@@ -14,6 +16,7 @@ use quorate_core::gateway::ReadRoute;
 use quorate_core::kv::ReadOp;
 use quorate_core::wire::forward::Request;
 
+use crate::forward::gathering::{Gathering, LONGEST_WAIT};
 use crate::forward::local::Local;
 use crate::forward::{Call, ForwardActor, return_address};
 use crate::messages::reply::{Answers, ClientThread, Connection, Reply};
@@ -38,6 +41,12 @@ pub(crate) struct DispatchActor {
     own: Arc<Connection>,
     /// What has arrived since the last drain.
     new: Vec<Dispatch>,
+    is_drain_due: bool,
+    gathering: Gathering,
+    /// Ends the wait of the requests that are being gathered.
+    gathering_timer: Option<SpawnHandle>,
+    /// How many requests were answered since the last drain.
+    finished: usize,
     /// The questions that wait for each confirmation.
     unconfirmed: HashMap<u64, Vec<Question>>,
     last_tag: u64,
@@ -66,6 +75,10 @@ impl DispatchActor {
             thread: Arc::clone(&thread),
             own: return_address(address.clone().recipient()),
             new: Vec::new(),
+            is_drain_due: false,
+            gathering: Gathering::default(),
+            gathering_timer: None,
+            finished: 0,
             unconfirmed: HashMap::new(),
             last_tag: 0,
             ranges: VecDeque::new(),
@@ -76,7 +89,17 @@ impl DispatchActor {
         (address, thread)
     }
 
+    fn drain_soon(&mut self, ctx: &mut Context<Self>) {
+        if !std::mem::replace(&mut self.is_drain_due, true) {
+            ctx.notify(Drain);
+        }
+    }
+
     fn act(&mut self, ctx: &mut Context<Self>) {
+        if let Some(timer) = self.gathering_timer.take() {
+            ctx.cancel_future(timer);
+        }
+        self.gathering.drained(std::mem::take(&mut self.finished));
         let mut requests: Vec<(Request, Reply)> = Vec::new();
         let mut routes: Vec<(ReadRoute, Vec<Question>)> = Vec::new();
         for new in self.new.drain(..) {
@@ -183,16 +206,21 @@ impl Actor for DispatchActor {
 impl Handler<Dispatch> for DispatchActor {
     type Result = ();
     fn handle(&mut self, new: Dispatch, ctx: &mut Self::Context) {
-        if self.new.is_empty() {
-            ctx.notify(Drain);
-        }
+        let is_local = |(route, _): &&(ReadRoute, Question)| *route == ReadRoute::Here;
+        let local = new.questions.iter().filter(is_local).count();
+        self.gathering.arrived(new.requests.len() + new.questions.len() - local);
         self.new.push(new);
+        if local > 0 || !self.gathering.should_wait() {
+            return self.drain_soon(ctx);
+        }
+        self.gathering_timer.get_or_insert_with(|| ctx.run_later(LONGEST_WAIT, Self::drain_soon));
     }
 }
 
 impl Handler<Drain> for DispatchActor {
     type Result = ();
     fn handle(&mut self, _: Drain, ctx: &mut Self::Context) {
+        self.is_drain_due = false;
         self.act(ctx);
     }
 }
@@ -203,6 +231,8 @@ impl Handler<Answered> for DispatchActor {
     fn handle(&mut self, Answered(outcomes): Answered, ctx: &mut Self::Context) {
         for (tag, outcome) in outcomes {
             let questions = self.unconfirmed.remove(&tag).unwrap_or_default();
+            self.finished += questions.len();
+            self.drain_soon(ctx);
             match outcome.result {
                 Ok(_) => self.answer(questions, ctx),
                 Err(failure) => Question::refuse_all(questions, &failure),
@@ -213,7 +243,9 @@ impl Handler<Answered> for DispatchActor {
 
 impl Handler<Deliver> for DispatchActor {
     type Result = ();
-    fn handle(&mut self, Deliver(outcomes): Deliver, _: &mut Self::Context) {
+    fn handle(&mut self, Deliver(outcomes): Deliver, ctx: &mut Self::Context) {
+        self.finished += outcomes.len();
+        self.drain_soon(ctx);
         let mut answers = Answers::default();
         outcomes.into_iter().for_each(|(reply, outcome)| answers.add(reply, outcome));
         answers.send();

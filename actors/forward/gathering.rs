@@ -6,30 +6,30 @@
 use std::time::Duration;
 
 /// How long a call waits for others if no answer arrives first.
-pub(super) const LONGEST_WAIT: Duration = Duration::from_millis(1);
+pub(crate) const LONGEST_WAIT: Duration = Duration::from_millis(1);
 /// With fewer calls in flight, the node has time to spare and no call waits.
 const BUSY: usize = 8;
 
 /// Counts the unanswered calls.
 #[derive(Default)]
-pub(super) struct Gathering {
+pub(crate) struct Gathering {
     /// The calls that arrived since the last drain.
     new: usize,
     in_flight: usize,
 }
 
 impl Gathering {
-    pub(super) fn arrived(&mut self, calls: usize) {
+    pub(crate) fn arrived(&mut self, calls: usize) {
         self.new += calls;
     }
 
-    pub(super) fn drained(&mut self, finished: usize) {
+    pub(crate) fn drained(&mut self, finished: usize) {
         self.in_flight += std::mem::take(&mut self.new);
         self.in_flight -= finished;
     }
 
     /// A batch as large as all those in flight goes at once, to keep the disks busy.
-    pub(super) fn should_wait(&self) -> bool {
+    pub(crate) fn should_wait(&self) -> bool {
         self.in_flight >= BUSY && self.new < self.in_flight
     }
 }

@@ -20,7 +20,7 @@ use crate::peer::dial::Dialler;
 use crate::view::levels::{draw, session_number};
 use crate::view::refusals::leaving;
 
-mod gathering;
+pub(crate) mod gathering;
 pub(crate) mod lane;
 pub(crate) mod link;
 pub(crate) mod local;
