@@ -1,11 +1,13 @@
 //! What the clients of a node share and can use up. A caller that finds a budget busy waits for its
 //! turn. Budgets are taken in the order of the fields, so no two callers wait for each other.
 
+mod accounts;
 mod queue;
 #[cfg(test)]
 mod tests;
 
-pub use queue::{Budget, Owner, Turn};
+pub use accounts::Owner;
+pub use queue::{Budget, Turn};
 
 use crate::settings::Queues;
 
@@ -29,7 +31,7 @@ pub struct Budgets {
     pub(crate) strangers: Budget,
     /// Renewals from the streams of etcd's API.
     pub renewals: Budget,
-    /// The bytes of large requests of etcd's API, until they are executed.
+    /// The bytes of large requests, until they are executed.
     pub requests: Budget,
     pub(crate) large_reads: Budget,
     /// The bytes of large responses of etcd's API, until they are sent.

@@ -33,6 +33,14 @@ fn a_greedy_connection_or_token_leaves_a_part_for_the_others() {
 }
 
 #[test]
+fn amounts_above_the_total_leave_a_part_too() {
+    let budget = Budget::new(128, 1_000, "a.setting");
+    let asked = [1, 2, 3, 4].map(|connection| ask(&budget, owner(0, connection), 500));
+    assert_eq!(asked.each_ref().map(Result::is_ok), [true, true, true, false]);
+    assert!(ask(&budget, owner(0, 5), 16).is_ok());
+}
+
+#[test]
 fn waiting_connections_take_turns() {
     let budget = Budget::new(1, 1_000, "a.setting");
     let mut turn = all_it_gets(&budget, owner(0, 1));
@@ -78,7 +86,7 @@ fn whatever_the_order_everybody_gets_a_turn_and_the_total_holds() {
         let mut waiting: Vec<(usize, Taking)> = Vec::new();
         for step in 0.. {
             if step < 100 && below(3) > 0 {
-                let amount = 1 + below(TOTAL / 2).min(below(TOTAL));
+                let amount = 1 + below(TOTAL / 4).min(below(TOTAL));
                 match ask(&budget, owner(below(3) as u64, below(4) as u64), amount) {
                     Ok(turn) => held.push((amount, turn.unwrap())),
                     Err(taking) => waiting.push((amount, taking)),

@@ -36,7 +36,7 @@ impl Client {
     pub async fn read(&self, op: ReadOp) -> OpResult {
         self.refresh(|caller| caller.may_read(&op)).await?;
         let result = match &op {
-            ReadOp::Select(selection) => self.select(&op, selection).await,
+            ReadOp::Select(selection) => Box::pin(self.select(&op, selection)).await,
             _ => self.send(|batch, reply| batch.read(op.clone(), false, reply)).await.result,
         };
         // This node may have been behind at the first check.
@@ -155,7 +155,7 @@ impl Client {
             }
             let text = "no outcome within 10 s: the write may yet be executed";
             let late = |_| Outcome::failed(Failure::new(ErrorCode::Timeout, text));
-            timeout(ANSWER_TIME, outcome).await.unwrap_or_else(late)
+            Box::pin(timeout(ANSWER_TIME, outcome)).await.unwrap_or_else(late)
         }
     }
 }

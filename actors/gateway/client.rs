@@ -4,20 +4,16 @@ use std::cell::{Cell, Ref, RefCell};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use quorate_core::gateway::{Admission, Way, WriteRoute};
 use quorate_core::types::Index;
 use quorate_core::wire::client::{Admin, Failure, Op};
 
 use super::Gateway;
+use super::turns::Turns;
 use crate::access::audit::Act;
 use crate::access::caller::Caller;
-use crate::budget::{Budget, Owner, Turn};
 use crate::view::levels;
-
-/// How long a request by HTTP waits for a turn. A call by gRPC waits until its own deadline.
-const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A write's id in its client's session. The default is a write without a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,8 +44,7 @@ pub struct Client {
     bound: Cell<Option<Bound>>,
     /// The number of the client's socket, which may serve many clients.
     pub(super) socket: u64,
-    slot: Cell<Option<Turn>>,
-    large_read: RefCell<Option<Turn>>,
+    pub(super) turns: Turns,
 }
 
 impl Client {
@@ -73,8 +68,7 @@ impl Client {
             caller: RefCell::new(caller),
             bound: Cell::new(None),
             socket,
-            slot: Cell::new(None),
-            large_read: RefCell::new(None),
+            turns: Turns::default(),
         }
     }
 
@@ -95,41 +89,6 @@ impl Client {
     /// Whether the client's writes get to the leader.
     pub fn reaches_leader(&self) -> bool {
         self.way().write_route() != WriteRoute::Direct || self.gateway.view.leads()
-    }
-
-    /// Whose share of the budgets this client uses.
-    pub fn owner(&self) -> Owner {
-        Owner { token: self.token(), connection: self.socket }
-    }
-
-    /// Waits for the client's turn to take `amount` of a budget.
-    pub async fn take(&self, budget: &Budget, amount: usize) -> Result<Turn, Failure> {
-        let patience = (self.way != Way::EtcdGrpc).then_some(PATIENCE);
-        budget.take_within(patience, self.owner(), amount).await
-    }
-
-    /// Waits for one of `limits.http_requests`, and keeps it until the client is dropped or gives it
-    /// back. Callers without a valid token have a few slots of their own.
-    pub async fn take_slot(&self) -> Result<(), Failure> {
-        let budgets = &self.gateway.budgets;
-        let budget = if self.caller().is_ok() { &budgets.calls } else { &budgets.strangers };
-        self.slot.set(Some(self.take(budget, 1).await?));
-        Ok(())
-    }
-
-    /// Waits until the client may hold many entries in memory, which it may until it is dropped.
-    pub async fn take_large_read(&self) -> Result<(), Failure> {
-        if self.large_read.borrow().is_none() {
-            let turn = self.take(&self.gateway.budgets.large_reads, 1).await?;
-            self.large_read.replace(Some(turn));
-        }
-        Ok(())
-    }
-
-    /// Gives the slot back. A call that may wait indefinitely needs a limit of its own.
-    pub fn release_slot(&self) {
-        self.slot.set(None);
-        self.large_read.take();
     }
 
     /// Checks the token, and catches up before a refusal: it may be newer than this node's state.

@@ -48,6 +48,7 @@ mod batch;
 mod calls;
 mod client;
 mod selections;
+mod turns;
 mod watches;
 
 pub(crate) use batch::Batch;

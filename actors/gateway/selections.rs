@@ -27,7 +27,7 @@ impl Client {
         let shared = &self.gateway.view.state;
         let result = match self.select_small(selection) {
             Some(result) => result,
-            None => Box::pin(self.select_large(selection.clone())).await,
+            None => self.select_large(selection.clone()).await,
         };
         shared.counts().remember(&selection.range, &result, REMEMBERED_FROM);
         result.inspect_err(|failure| shared.note_failure(failure))
@@ -46,6 +46,8 @@ impl Client {
         let state = shared.read().point_in_time();
         let known = shared.counts().nearest(&selection.range, state.revision()).cloned();
         let reading = tasks::spawn_blocking(move || state.select(&selection, known.as_ref()));
-        reading.await.map_err(|_| leaving())?
+        let result = reading.await;
+        self.end_large_read();
+        result.map_err(|_| leaving())?
     }
 }

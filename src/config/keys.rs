@@ -233,7 +233,7 @@ pub const KEYS: &[Key] = &[
     key(
         "limits.arriving_bytes",
         int(256 * MIB, MIB, 64 * GIB, "bytes"),
-        "The most bytes of partly received websocket messages, over all connections. Beyond this, a connection that starts a message of more than 64 KiB is closed with code 1013. There is always room for four requests. In etcd's API, large requests and large responses may each take as much, and further ones wait for their turn.",
+        "The most bytes of partly received websocket messages, over all connections. Beyond this, a connection that starts a message of more than 64 KiB is closed with code 1013. There is always room for four requests. Large requests by HTTP and gRPC may take as much, and so may large responses of etcd's API; further ones wait for their turn.",
     ),
     key(
         "limits.reply_bytes",

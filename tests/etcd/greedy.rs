@@ -8,13 +8,13 @@ use futures_util::stream::FuturesUnordered;
 use prost::Message;
 use quorate_etcd::messages::{
     AuthenticateRequest, AuthenticateResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-    PutResponse, RangeRequest, RangeResponse,
+    LockRequest, PutResponse, RangeRequest, RangeResponse,
 };
 use quorate_harness::bare::peak_kib;
 use quorate_harness::heavy;
 use serde_json::json;
 
-use crate::grpc::client::{Call, PUT, RANGE, all_keys, entry, framed};
+use crate::grpc::client::{Call, PUT, RANGE, all_keys, entry, framed, until};
 use crate::users::{enable, log_in};
 use crate::{Gateway, Grpc, b64, start};
 
@@ -100,6 +100,7 @@ async fn callers_without_a_token_take_no_turn_from_those_with_one() {
         // The connection's calls start in order, so the late ones have started by now.
         assert_eq!(stranger.put("a", 1).await.unwrap_err().0, 3);
     }
+    log_in(&gateway, "root");
     let known = Grpc::at(cluster.endpoint(1)).await.with("token", &token);
     known.with("grpc-timeout", "4S").put("a", 1).await.unwrap();
 }
@@ -139,5 +140,62 @@ async fn every_outdated_token_from_one_address_is_called_invalid() {
             node.put("a", 1).await.unwrap_err(),
             (16, "etcdserver: invalid auth token".into())
         );
+    }
+}
+
+#[tokio::test]
+async fn lists_that_were_given_up_keep_no_slot() {
+    let cluster = start(1, "[limits]\narriving_bytes = 8_388_608\nhttp_requests = 64\n");
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    node.put("a", 1 << 20).await.unwrap();
+    let mut unread = Vec::new();
+    loop {
+        let slow = Grpc::at(cluster.endpoint(1)).await;
+        let mut call = slow.with("grpc-timeout", "20S").start(RANGE, &all_keys());
+        if tokio::time::timeout(Duration::from_secs(1), &mut call.head).await.is_err() {
+            break;
+        }
+        unread.push(call);
+    }
+    let given_up = (0..80).map(async |_| {
+        let impatient = Grpc::at(cluster.endpoint(1)).await.with("grpc-timeout", "200m");
+        assert_eq!(impatient.everything().await.unwrap_err().0, 4);
+    });
+    join_all(given_up).await;
+    node.with("grpc-timeout", "4S").put("b", 1).await.unwrap();
+}
+
+#[tokio::test]
+async fn keep_alive_streams_that_nobody_reads_hold_up_no_other_renewal() {
+    let cluster = start(1, "");
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    heavy::grant(&node, 7).await;
+    let renewal = framed(&LeaseKeepAliveRequest { id: 7 }.encode_to_vec());
+    let renew = |node: &Grpc, count| {
+        node.open("/etcdserverpb.Lease/LeaseKeepAlive").sending(renewal.repeat(count), false)
+    };
+    let mut unread = Vec::new();
+    for _ in 0..16 {
+        let deaf = Grpc::at(cluster.endpoint(1)).await;
+        unread.extend([renew(&deaf, 5_000), renew(&deaf, 5_000)]);
+        assert!(renew(&node, 1).next::<LeaseKeepAliveResponse>().await.unwrap().ttl > 0);
+    }
+    for _ in 0..200 {
+        assert!(renew(&node, 1).next::<LeaseKeepAliveResponse>().await.unwrap().ttl > 0);
+    }
+}
+
+#[tokio::test]
+async fn waiters_for_a_lock_with_a_long_queue_hold_up_no_large_list() {
+    let cluster = start(1, "");
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    heavy::fill(&node, 5_000, 0).await;
+    let mut waiting = Vec::new();
+    for lease in 1..=10 {
+        heavy::grant(&node, lease).await;
+        let waiter = Grpc::at(cluster.endpoint(1)).await;
+        waiting.push(waiter.start("/v3lockpb.Lock/Lock", &LockRequest { name: "k".into(), lease }));
+        let patient = node.with("grpc-timeout", "4S");
+        until("its key", async || patient.everything().await.unwrap().count == 5_000 + lease).await;
     }
 }

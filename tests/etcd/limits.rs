@@ -56,22 +56,22 @@ fn waiting_calls_share_the_limit_of_http_requests() {
 }
 
 #[test]
-fn unfinished_bodies_hold_back_large_requests_only() {
+fn unfinished_bodies_hold_back_only_the_largest_requests() {
     let cluster = start(1, ARRIVING);
     let node = Gateway::at(cluster.endpoint(1));
-    let large = entry("a", 600_000);
+    let large = entry("a", 1_500_000);
     let mut unfinished = Vec::new();
     wait_until("a refusal", || {
         unfinished.push(begin(&cluster, "/kv/put", &" ".repeat(4_000_000), 1));
         node.post("/kv/put", &large).0 == 429
     });
-    node.ok("/kv/put", &entry("a", 1));
+    node.ok("/kv/put", &entry("a", 600_000));
     drop(unfinished);
     wait_until("free memory", || node.post("/kv/put", &large).0 == 200);
 }
 
 #[test]
-fn unread_responses_that_fill_the_memory_hold_back_large_ranges_only() {
+fn unread_responses_that_fill_the_memory_hold_back_only_the_largest_reads() {
     let cluster = start(1, ARRIVING);
     let node = Gateway::at(cluster.endpoint(1));
     for key in 0..10 {
@@ -79,13 +79,15 @@ fn unread_responses_that_fill_the_memory_hold_back_large_ranges_only() {
     }
     // Unlike a range, the response of a transaction is encoded as a whole.
     let all = json!({"success": [{"request_range": {"key": b64("\0"), "range_end": b64("\0")}}]});
-    let mut unread = [(); 2].map(|()| begin(&cluster, "/kv/txn", &all.to_string(), 0));
+    let mut unread = [(); 3].map(|()| begin(&cluster, "/kv/txn", &all.to_string(), 0));
     unread.iter_mut().for_each(|socket| socket.read_exact(&mut [0]).unwrap());
-    let two = json!({"key": b64("0"), "range_end": b64("2")});
-    assert_eq!(node.post("/kv/range", &two).0, 429);
-    node.ok("/kv/range", &json!({"key": b64("0"), "range_end": b64("2"), "keys_only": true}));
+    assert_eq!(node.post("/kv/txn", &all).0, 429);
+    node.ok("/kv/range", &json!({"key": b64("0"), "range_end": b64("2")}));
+    let deleted = node
+        .ok("/kv/deleterange", &json!({"key": b64("0"), "range_end": b64("2"), "prev_kv": true}));
+    assert_eq!(deleted["deleted"], "2", "a write that was executed is never refused");
     drop(unread);
-    node.ok("/kv/range", &two);
+    node.ok("/kv/txn", &all);
 }
 
 #[test]

@@ -3,7 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_etcd::messages::{RangeRequest, RangeResponse};
+use quorate_etcd::messages::{
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse,
+};
 use quorate_harness::Cluster;
 use quorate_harness::grpc::{RANGE, all_keys};
 use quorate_harness::heavy::{self, Reader};
@@ -56,6 +58,9 @@ async fn a_lease_takes_any_number_of_keys_and_they_end_at_one_revision() {
     heavy::grant(&node, 7).await;
     heavy::fill(&node, 12_000, 7).await;
     let (keys, revision) = count(&node).await;
+    let ask = LeaseTimeToLiveRequest { id: 7, keys: true };
+    let listed = node.start("/etcdserverpb.Lease/LeaseTimeToLive", &ask);
+    assert_eq!(listed.only::<LeaseTimeToLiveResponse>().await.unwrap().keys.len(), 12_000);
     heavy::revoke(&node, 7).await;
     assert_eq!((keys, count(&node).await), (12_000, (0, revision + 1)));
     cluster.settled().await;

@@ -1,6 +1,6 @@
 //! Decides where a request is executed, and how current the caller's rights must be for that.
 //!
-//! A write's rights are checked again in the log, and a read's when it is answered. Renewals and
+//! A write's token is checked again in the log, and a read's rights when it is answered. Renewals and
 //! operators' commands carry no token, so the leader trusts the check of the node that sends them.
 
 use std::time::Duration;

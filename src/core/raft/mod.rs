@@ -41,7 +41,7 @@
 //! | `follower` | the term check for all incoming messages; storing the leader's entries |
 //! | `election/` | pre-votes and votes; leadership transfer; priorities |
 //! | `leader/` | proposals, commits and stepping down; appends; heartbeats; each follower's progress |
-//! | `log/` | the entries in memory; writing and applying them; checkpoints, trimming and snapshots |
+//! | `log/` | the entries in memory; writing and applying them; checkpoints, trimming, and what lagging members get |
 //! | `reads` | ReadIndex on leaders and followers; the read lease |
 //! | `shortcut/` | followers that count a majority themselves, for commits and for reads |
 //! | `members` | membership changes |

@@ -1,5 +1,6 @@
 //! The context of one call or stream.
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use quorate_actors::gateway::{Client, Gateway, WriteId};
@@ -17,6 +18,8 @@ pub(super) struct Call {
     pub(super) is_encrypted: bool,
     pub(super) idempotency: Option<(u64, u64)>,
     pub(super) requires_leader: bool,
+    /// Whether the call has sent a write, after which it must not be refused.
+    pub(super) has_written: Cell<bool>,
     /// The error for a token that is missing or not valid.
     refusal: Error,
 }
@@ -33,6 +36,7 @@ impl Call {
             is_encrypted: credentials.is_encrypted,
             idempotency: credentials.idempotency,
             requires_leader: credentials.requires_leader,
+            has_written: Cell::new(false),
             refusal: credentials.refusal(),
         }
     }
@@ -57,6 +61,7 @@ impl Call {
 
     /// Executes a write, under the call's `Idempotency-Key` if it has one.
     pub(super) async fn execute(&self, op: WriteOp) -> OpResult {
+        self.has_written.set(true);
         let (session, id) = self.idempotency.unwrap_or_default();
         self.client.write(op, WriteId { session, id, acked: 0 }).await
     }

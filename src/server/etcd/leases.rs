@@ -1,6 +1,7 @@
 //! The calls on leases.
 
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
+use quorate_actors::runtime::tasks;
 use quorate_etcd::messages::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,
@@ -64,10 +65,12 @@ pub(super) fn keep_alive(call: Call, encoding: Encoding, requests: Messages) -> 
         let call = renewing.clone();
         async move {
             let turn = call.gateway().budgets.renewals.take(call.client.owner(), 1).await;
-            async move {
+            // A task of its own gives the turn back even if the client reads no response.
+            let renewal = tasks::spawn(async move {
                 let _turn = turn?;
                 Ok(encoding.encode(&renew(&call, encoding.decode(request?)?).await?))
-            }
+            });
+            renewal.map(|renewed| renewed.unwrap_or(Err(Error::STOPPED)))
         }
     });
     supervised(call, renewals.buffered(RENEWALS).boxed_local())

@@ -54,6 +54,8 @@ pub(crate) struct Shared {
     hashing: Arc<Semaphore>,
     passwords: auth::Hashing,
     open_streams: AtomicUsize,
+    /// The streams without a valid token, which stay open until their client has read the refusal.
+    strangers_streams: AtomicUsize,
     grpc: grpc::Common,
 }
 
@@ -72,6 +74,7 @@ impl Shared {
             hashing: Arc::new(Semaphore::new(1)),
             passwords: auth::Hashing::new(),
             open_streams: AtomicUsize::new(0),
+            strangers_streams: AtomicUsize::new(0),
             grpc: grpc::Common::default(),
         }
     }

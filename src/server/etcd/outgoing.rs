@@ -58,8 +58,9 @@ impl Outgoing {
         if size <= PIECE_BYTES {
             return Ok(Self::of(encoding.encode(&response), None));
         }
-        let turn = Box::pin(take_turn(call, size)).await?;
-        elsewhere(move || Self::of(encoding.encode(&response), Some(turn))).await
+        // A refusal would say that nothing was done. The store limits what a write returns.
+        let turn = if call.has_written.get() { None } else { Some(take_turn(call, size).await?) };
+        elsewhere(move || Self::of(encoding.encode(&response), turn)).await
     }
 
     /// Prepares a range, to be encoded in pieces if it is large.
@@ -77,7 +78,7 @@ impl Outgoing {
         } else {
             elsewhere(move || Self::in_pieces(encoding, range)).await?
         };
-        Ok(Self { turn: Some(Box::pin(take_turn(call, held)).await?), ..outgoing })
+        Ok(Self { turn: Some(take_turn(call, held).await?), ..outgoing })
     }
 
     /// Also returns the memory that the response holds, apart from the values.

@@ -6,6 +6,7 @@ use actix_http::Payload;
 use actix_web::{HttpRequest, web};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
+use quorate_actors::budget::SMALL_REQUEST_BYTES;
 use quorate_actors::gateway::Client;
 use quorate_core::wire::client::{ErrorCode, Failure};
 use tokio::time::timeout;
@@ -20,10 +21,10 @@ const BODY_TIME: Duration = Duration::from_secs(10);
 
 impl Web {
     /// Reads the body of a client that has a slot. It is at most as large as a value.
-    pub(super) async fn body(&self, _: &Client, body: Payload) -> Result<Bytes, Failure> {
+    pub(super) async fn body(&self, client: &Client, body: Payload) -> Result<Bytes, Failure> {
         let most = self.gateway.limits.value_bytes;
         let limit = usize::try_from(most).unwrap_or(usize::MAX);
-        read(body, limit).await?.ok_or_else(|| {
+        read(body, limit, Some(client)).await?.ok_or_else(|| {
             let text = format!("the value is larger than the limit of {most} bytes");
             Failure::new(ErrorCode::TooLarge, text)
         })
@@ -33,7 +34,7 @@ impl Web {
 /// Refuses a body that would be ignored: `curl -X DELETE -d if_mod_revision=3` intends a condition.
 /// Accepts `{}` and `null`, which many programs send as an empty body.
 pub(super) async fn no_body(body: Payload) -> Result<(), Failure> {
-    match timeout(BODY_TIME, read(body, NOTHING_BYTES)).await {
+    match timeout(BODY_TIME, read(body, NOTHING_BYTES, None)).await {
         Ok(Ok(Some(bytes))) if matches!(bytes.trim_ascii(), b"" | b"{}" | b"null") => Ok(()),
         _ => {
             let text = "this request takes no body: what it asks for goes into the URL and the \
@@ -45,7 +46,11 @@ pub(super) async fn no_body(body: Payload) -> Result<(), Failure> {
 
 /// Returns `None` if the body exceeds the limit. actix-web's `to_bytes_limited` does the same, but
 /// allocates 32 KiB for every body.
-async fn read(mut body: Payload, limit: usize) -> Result<Option<Bytes>, Failure> {
+async fn read(
+    mut body: Payload,
+    limit: usize,
+    client: Option<&Client>,
+) -> Result<Option<Bytes>, Failure> {
     let mut bytes = BytesMut::new();
     let late = |_| bad_request("nothing of the body arrived for 10 s");
     while let Some(chunk) = timeout(BODY_TIME, body.next()).await.map_err(late)? {
@@ -53,6 +58,9 @@ async fn read(mut body: Payload, limit: usize) -> Result<Option<Bytes>, Failure>
             chunk.map_err(|error| bad_request(format!("the body cannot be read: {error}")))?;
         if chunk.len() > limit - bytes.len() {
             return Ok(None);
+        }
+        if let Some(client) = client.filter(|_| bytes.len() + chunk.len() > SMALL_REQUEST_BYTES) {
+            client.take_large_request(limit).await?;
         }
         bytes.extend_from_slice(&chunk);
     }

@@ -9,7 +9,7 @@ pub(super) fn code<T>(result: Result<T, Status>) -> u32 {
     result.err().map_or(0, |(code, _)| code)
 }
 
-pub(super) async fn until(what: &str, mut is_done: impl AsyncFnMut() -> bool) {
+pub(crate) async fn until(what: &str, mut is_done: impl AsyncFnMut() -> bool) {
     let waiting = async {
         while !is_done().await {
             sleep(Duration::from_millis(10)).await;

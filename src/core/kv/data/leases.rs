@@ -38,9 +38,6 @@ const ENDED_KEYS: u64 = 10_000;
 /// The most leases in one page of the lease list.
 const PAGE: usize = 10_000;
 
-/// The most keys that are listed for one lease.
-const LISTED_KEYS: usize = 10_000;
-
 /// The deadline of a lease that was just granted or renewed: the next clock advance sets the real
 /// one. This value is stored and hashed.
 const DEADLINE_PENDING: u64 = 0;
@@ -317,7 +314,7 @@ impl Leases {
     ) -> Result<Lease, Failure> {
         let lease = self.map.get(&number).ok_or_else(|| no_lease(number))?;
         let (left_ms, keys) = if with_keys {
-            let keys = self.keys_of(number).take(LISTED_KEYS).cloned().collect();
+            let keys = self.keys_of(number).cloned().collect();
             (Some(time_left_ms(lease, clock_ms)), Some(keys))
         } else {
             (None, None)

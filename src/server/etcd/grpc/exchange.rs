@@ -4,11 +4,11 @@ use std::future::pending;
 use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
-use futures_util::{FutureExt, TryStreamExt};
+use futures_util::{FutureExt, TryFutureExt, TryStreamExt};
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::Request;
-use quorate_actors::budget::Turn;
+use quorate_actors::gateway;
 use quorate_actors::metrics::Timer;
 use quorate_etcd::{Code, Error};
 use tokio::time::{Instant, sleep_until};
@@ -18,8 +18,7 @@ use super::metadata::{Metadata, is_grpc};
 use super::requests::{Intake, Requests};
 use super::responses::{Piece, Responses};
 use crate::etcd::call::nearest_code;
-use crate::etcd::encoding::Messages;
-use crate::etcd::methods::{Handler, Method};
+use crate::etcd::methods::{Handler, Method, Streaming};
 use crate::etcd::outgoing::Outgoing;
 use crate::etcd::{Api, Call, Credentials, Encoding};
 
@@ -34,6 +33,18 @@ pub(super) struct Client {
     pub(super) intake: Rc<Intake>,
 }
 
+impl Client {
+    async fn authenticate(&self, method: &Method, credentials: Credentials) -> Result<Call, Error> {
+        if let Some(why) = &self.surplus {
+            return Err(Error::new(Code::Unavailable, format!("quorate: {why}")));
+        }
+        if credentials.requires_leader && self.api.gateway.view.leader().is_none() {
+            return Err(Error::NO_LEADER);
+        }
+        method.authenticate(&self.api, credentials).await
+    }
+}
+
 type Work = LocalBoxFuture<'static, Result<Outgoing, Error>>;
 
 struct Exchange<'a> {
@@ -43,7 +54,7 @@ struct Exchange<'a> {
     timer: Option<Timer>,
     /// A request that runs to its end even if its client gives up. It must reach the audit log, and
     /// must keep its slot, or a client could pile up work by canceling calls.
-    executing: Option<(Work, Option<Turn>)>,
+    executing: Option<(Work, Rc<gateway::Client>)>,
 }
 
 pub(super) async fn exchange(
@@ -76,7 +87,8 @@ pub(super) async fn exchange(
         client.api.count_error(error);
     }
     exchange.responses.finish(result);
-    if let Some((work, _turn)) = exchange.executing {
+    if let Some((work, caller)) = exchange.executing {
+        caller.leave();
         let _ = work.await;
     }
 }
@@ -87,22 +99,33 @@ impl Exchange<'_> {
         let api = &self.client.api;
         self.timer = Some(method.start(api));
         let mut requests = Requests::new(&self.client.intake, method, body);
-        let call = self.authenticate(method, credentials).await?;
-        self.responses.unless_canceled(self.client.backlog.room().map(Ok)).await?;
+        let client = self.client;
+        let admitted = async {
+            let call = client.authenticate(method, credentials).await?;
+            client.backlog.room().await;
+            Ok(call)
+        };
+        let call = self.responses.unless_canceled(admitted).await?;
         let handler = match method.handler {
             Handler::Unary(handler) => handler,
             Handler::Stream(handler) => {
-                let slot = async { Ok(call.client.take_slot().await?) };
-                self.responses.unless_canceled(slot).await?;
-                return self.stream(handler(call, Encoding::Protobuf, requests.all())).await;
+                // Boxed, so that the far more frequent unary calls do not pay for its size.
+                return Box::pin(self.stream(call, handler, requests)).await;
             }
         };
-        let (request, turn) = self.responses.unless_canceled(requests.only(&call)).await?;
+        let request = if method.is_open {
+            self.responses.unless_canceled(Box::pin(requests.only_open(&call))).await?
+        } else {
+            self.responses.unless_canceled(requests.only(&call)).await?
+        };
+        let caller = Rc::clone(&call.client);
         let work = handler(call, Encoding::Protobuf, request);
         let response = if method.waits {
+            drop(caller);
             self.responses.unless_canceled(work).await
         } else {
-            let response = (&mut self.executing.insert((work, turn)).0).await;
+            let (work, _) = self.executing.insert((work, caller));
+            let response = self.responses.unless_canceled(work.map(Ok)).await?;
             self.executing = None;
             response
         };
@@ -115,18 +138,15 @@ impl Exchange<'_> {
         }
     }
 
-    async fn authenticate(&self, method: &Method, credentials: Credentials) -> Result<Call, Error> {
-        if let Some(why) = &self.client.surplus {
-            return Err(Error::new(Code::Unavailable, format!("quorate: {why}")));
-        }
-        if credentials.requires_leader && self.client.api.gateway.view.leader().is_none() {
-            return Err(Error::NO_LEADER);
-        }
-        method.authenticate(&self.client.api, credentials).await
-    }
-
     /// Takes a message only when the client has room, so the node pauses a slow client's watches.
-    async fn stream(&mut self, mut messages: Messages) -> Result<(), Error> {
+    async fn stream(
+        &mut self,
+        call: Call,
+        handler: Streaming,
+        requests: Requests,
+    ) -> Result<(), Error> {
+        self.responses.unless_canceled(call.client.take_slot().err_into()).await?;
+        let mut messages = handler(call, Encoding::Protobuf, requests.all());
         self.responses.start()?;
         self.stop_timer(None);
         while let Some(message) = self.responses.unless_canceled(messages.try_next()).await? {

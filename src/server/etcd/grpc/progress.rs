@@ -2,7 +2,9 @@
 //! are late together. A stream fails only if none of them makes progress.
 
 use std::cell::Cell;
+use std::future::poll_fn;
 use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
@@ -26,9 +28,14 @@ impl Progress {
         step: impl Future<Output = T>,
     ) -> Option<T> {
         let mut step = pin!(step);
+        // Most steps are ready at once, and need no timer.
+        if let Poll::Ready(done) = poll_fn(|context| Poll::Ready(step.as_mut().poll(context))).await
+        {
+            return Some(done);
+        }
         let mut since = Instant::now();
         loop {
-            if let Ok(done) = timeout_at(since + patience, &mut step).await {
+            if let Ok(done) = Box::pin(timeout_at(since + patience, &mut step)).await {
                 return Some(done);
             }
             since = Some(self.0.get()).filter(|last| *last > since)?;

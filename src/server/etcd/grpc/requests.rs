@@ -9,8 +9,9 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use futures_util::{StreamExt, stream};
 use h2::RecvStream;
-use quorate_actors::budget::{SMALL_REQUEST_BYTES, Turn};
+use quorate_actors::budget::SMALL_REQUEST_BYTES;
 use quorate_etcd::{Code, Error};
+use tokio::sync::Semaphore;
 
 use super::progress::Progress;
 use crate::etcd::encoding::Messages;
@@ -21,6 +22,8 @@ use crate::etcd::{Api, Call};
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The longest request of a call that needs no token.
 const OPEN_BYTES: usize = SMALL_REQUEST_BYTES;
+/// How many of those a connection may be sending at a time.
+const OPEN_REQUESTS: usize = 16;
 /// The most unread request bytes of a stream, and of a connection's running calls.
 pub(super) const STREAM_WINDOW: u32 = 256 << 10;
 const CONNECTION_WINDOW: u32 = 2 << 20;
@@ -31,6 +34,8 @@ pub(super) struct Intake {
     progress: Progress,
     /// How many are [`Unread`].
     unread: Cell<u32>,
+    /// Bounds the partly read requests that have no slot.
+    open_requests: Semaphore,
 }
 
 /// A large request that waits for its turn. What has arrived of it must not take up the window that
@@ -53,7 +58,12 @@ impl Api {
 
 impl Intake {
     pub(super) fn new(api: &Rc<Api>) -> Rc<Self> {
-        Rc::new(Self { api: Rc::clone(api), progress: Progress::new(), unread: Cell::new(0) })
+        Rc::new(Self {
+            api: Rc::clone(api),
+            progress: Progress::new(),
+            unread: Cell::new(0),
+            open_requests: Semaphore::new(OPEN_REQUESTS),
+        })
     }
 
     /// The window that the connection needs now.
@@ -97,9 +107,24 @@ impl Requests {
         Self { body, unread: Bytes::new(), limit, intake: Rc::clone(intake) }
     }
 
+    /// Reads the request of a call that needs no token, and then waits for its slot. Anybody can send
+    /// such a request late, so it holds no slot meanwhile.
+    pub(super) async fn only_open(&mut self, call: &Call) -> Result<Bytes, Error> {
+        let intake = Rc::clone(&self.intake);
+        let reading = intake.open_requests.acquire().await;
+        let read = async |this: &mut Self| {
+            let length = this.first_length().await?;
+            this.last(length).await
+        };
+        let request = self.in_time(read).await?;
+        drop(reading);
+        call.client.take_slot().await?;
+        Ok(request)
+    }
+
     /// Waits for the slot of a call that has exactly one request, and reads that. A large request is
-    /// read only once it has a turn too, which must be kept until the call is executed.
-    pub(super) async fn only(&mut self, call: &Call) -> Result<(Bytes, Option<Turn>), Error> {
+    /// read only once it has a turn too.
+    pub(super) async fn only(&mut self, call: &Call) -> Result<Bytes, Error> {
         let intake = Rc::clone(&self.intake);
         let slot = async { Ok::<_, Error>(call.client.take_slot().await?) };
         let begun = async {
@@ -110,12 +135,12 @@ impl Requests {
             self.in_time(async |this| this.last(length).await).await.map(Ok)
         };
         let (length, unread) = match tokio::try_join!(biased; slot, begun)? {
-            ((), Ok(request)) => return Ok((request, None)),
+            ((), Ok(request)) => return Ok(request),
             ((), Err(large)) => large,
         };
-        let turn = Box::pin(call.client.take(&call.gateway().budgets.requests, length)).await?;
+        call.client.take_large_request(length).await?;
         drop(unread);
-        Ok((self.in_time(async |this| this.last(length).await).await?, Some(turn)))
+        self.in_time(async |this| this.last(length).await).await
     }
 
     async fn in_time<T>(
@@ -156,9 +181,7 @@ impl Requests {
             self.need_more().await?;
             let count = self.unread.len().min(length - message.len());
             message.extend_from_slice(&self.unread.split_to(count));
-            if length > count {
-                self.intake.progress.made();
-            }
+            self.intake.progress.made();
         }
         Ok(message.into())
     }

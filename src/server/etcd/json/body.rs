@@ -5,7 +5,7 @@ use std::time::Duration;
 use actix_http::Payload;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
-use quorate_actors::budget::{SMALL_REQUEST_BYTES, Turn};
+use quorate_actors::budget::SMALL_REQUEST_BYTES;
 use quorate_etcd::{Code, Error};
 use tokio::time::timeout;
 
@@ -24,28 +24,27 @@ impl Api {
 }
 
 /// Reads a whole body of at most `limit` bytes. Once it turns out to be large, it waits for a turn
-/// for its `announced` length. Keep that turn until the call is executed.
+/// for its `announced` length.
 pub(super) async fn read(
     call: &Call,
     mut payload: Payload,
     announced: Option<usize>,
     limit: usize,
-) -> Result<(Bytes, Option<Turn>), Error> {
+) -> Result<Bytes, Error> {
     let mut body = BytesMut::new();
-    let mut turn = None;
     while let Some(piece) = next_piece(&mut payload).await? {
         let length = body.len() + piece.len();
         let admitted = if length > limit {
             Err(too_large(limit))
-        } else if length > SMALL_REQUEST_BYTES && turn.is_none() {
+        } else if length > SMALL_REQUEST_BYTES {
             let bytes = announced.unwrap_or(limit).min(limit);
-            let taken = call.client.take(&call.gateway().budgets.requests, bytes).await;
-            taken.map(|taken| turn = Some(taken)).map_err(Error::from)
+            call.client.take_large_request(bytes).await.map_err(Error::from)
         } else {
             Ok(())
         };
         if let Err(error) = admitted {
-            drop((body, turn));
+            drop(body);
+            call.client.release_slot();
             // Many clients read no response until they have sent their whole request.
             drop(
                 timeout(PATIENCE, async { while let Some(Ok(_)) = payload.next().await {} }).await,
@@ -54,7 +53,7 @@ pub(super) async fn read(
         }
         body.extend_from_slice(&piece);
     }
-    Ok((body.freeze(), turn))
+    Ok(body.freeze())
 }
 
 async fn next_piece(payload: &mut Payload) -> Result<Option<Bytes>, Error> {

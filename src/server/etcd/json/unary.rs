@@ -53,9 +53,14 @@ pub(super) async fn serve(
     (payload, length): (Payload, Option<usize>),
 ) -> Response<BoxBody> {
     let answer = async {
-        let call = method.admit(&api, credentials?).await?;
+        let call = method.authenticate(&api, credentials?).await?;
+        // Anybody can send a late request of an open call, so it holds no slot meanwhile.
+        if !method.is_open {
+            call.client.take_slot().await?;
+        }
         let limit = if method.is_open { body::OPEN_BYTES } else { api.body_bytes() };
-        let (request, _turn) = body::read(&call, payload, length, limit).await?;
+        let request = body::read(&call, payload, length, limit).await?;
+        call.client.take_slot().await?;
         handler(call, Encoding::Json, request).await
     };
     let timer = method.start(&api);

@@ -94,11 +94,14 @@ fn responses(
         Handler::Unary(handler) => {
             let answer = async move {
                 let call = call?;
+                call.client.release_slot();
                 let request = timeout(body::PATIENCE, requests.try_next()).await;
                 let late = |_| Error::new(Code::InvalidArgument, "quorate: no request arrived");
                 // Further messages are discarded, so that the reader still notices a close.
                 drop(requests);
-                handler(call, Encoding::Json, request.map_err(late)??.unwrap_or_default()).await
+                let request = request.map_err(late)??.unwrap_or_default();
+                call.client.take_slot().await?;
+                handler(call, Encoding::Json, request).await
             };
             let response = stream::once(async move {
                 let answer = answer.await;

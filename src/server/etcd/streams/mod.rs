@@ -2,7 +2,7 @@
 //! the transport. A stream works only while it is polled, and frees everything when it is dropped.
 
 use std::future::ready;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::{Stream, StreamExt, stream};
 use quorate_etcd::{Code, Error};
@@ -23,6 +23,7 @@ pub(super) use watch::watch;
 /// A call that counts among the node's streams instead of its waiting requests.
 pub(super) struct OpenStream {
     pub(super) call: Call,
+    is_stranger: bool,
     conditions: tokio::sync::watch::Receiver<Conditions>,
 }
 
@@ -34,13 +35,14 @@ impl OpenStream {
         }
         let most = call.api.settings.queues.watches.watches;
         let one_more = |open| (open < most).then_some(open + 1);
-        let open = &call.api.shared.open_streams;
+        let is_stranger = call.client.caller().is_err();
+        let open = count(&call, is_stranger);
         if open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_err() {
             let text = format!("this node has its {most} streams already (limits.watches)");
             return Err(Error::new(Code::ResourceExhausted, text));
         }
         call.client.release_slot();
-        Ok(Self { conditions: conditions::subscribe(&call.api), call })
+        Ok(Self { conditions: conditions::subscribe(&call.api), call, is_stranger })
     }
 
     /// Waits until the tokens may have changed. Fails when the stream must end for another reason.
@@ -74,8 +76,13 @@ impl OpenStream {
 
 impl Drop for OpenStream {
     fn drop(&mut self) {
-        self.call.api.shared.open_streams.fetch_sub(1, Ordering::Relaxed);
+        count(&self.call, self.is_stranger).fetch_sub(1, Ordering::Relaxed);
     }
+}
+
+fn count(call: &Call, is_stranger: bool) -> &AtomicUsize {
+    let shared = &call.api.shared;
+    if is_stranger { &shared.strangers_streams } else { &shared.open_streams }
 }
 
 /// Opens a stream, whose responses come from `serve`.

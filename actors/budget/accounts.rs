@@ -1,0 +1,183 @@
+//! Decides who gets a part of a budget, and who is next.
+//!
+//! A connection gets more only while it holds less than is free. One greedy connection therefore
+//! ends at half of the total and two at a third each, which leaves room for a newcomer (the dynamic
+//! thresholds of Choudhury and Hahne, 1998). A large amount must also leave as much as it takes. The
+//! connections of one token get no more once they hold seven eighths. Waiting tokens take turns, and
+//! so do the connections of each.
+
+use std::collections::{HashMap, VecDeque};
+
+use tokio::sync::oneshot;
+
+/// A token gets more only while it holds less than this many times what is free.
+const TOKEN_FACTOR: usize = 7;
+
+/// Whose share a turn counts towards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Owner {
+    /// The token's number. 0 stands for all callers without one, and has no share of its own.
+    pub token: u64,
+    /// The connection's number.
+    pub connection: u64,
+}
+
+/// Who holds how much, and who waits. A waiter receives a `T` when it is its turn.
+#[derive(Debug)]
+pub(super) struct Accounts<T> {
+    free: usize,
+    waiting: usize,
+    waiting_connections: usize,
+    /// Each waits with its connections.
+    tokens: HashMap<u64, Account<u64>>,
+    connections: HashMap<Owner, Account<Waiter<T>>>,
+    /// The tokens that wait, in the order of their turns.
+    turns: VecDeque<u64>,
+}
+
+#[derive(Debug)]
+struct Account<T> {
+    held: usize,
+    waiting: VecDeque<T>,
+}
+
+/// An amount, and where its turn goes.
+type Waiter<T> = (usize, oneshot::Sender<T>);
+
+impl<T> Accounts<T> {
+    pub(super) fn of(total: usize) -> Self {
+        let (tokens, connections, turns) = Default::default();
+        Self { free: total, waiting: 0, waiting_connections: 0, tokens, connections, turns }
+    }
+
+    pub(super) fn take_now(&mut self, owner: Owner, amount: usize) -> bool {
+        let waits =
+            |it: &Account<Waiter<T>>| it.waiting.back().is_some_and(|(_, to)| !to.is_closed());
+        let is_next = !self.connections.get(&owner).is_some_and(waits);
+        let fits = is_next && self.token_has_room(owner.token) && self.fits(owner, amount);
+        if fits {
+            self.hold(owner, amount);
+        }
+        fits
+    }
+
+    fn token_has_room(&self, token: u64) -> bool {
+        let held = self.tokens.get(&token).map_or(0, |account| account.held);
+        self.free > 0 && (token == 0 || held < self.free.saturating_mul(TOKEN_FACTOR))
+    }
+
+    fn fits(&self, owner: Owner, amount: usize) -> bool {
+        let held = self.connections.get(&owner).map_or(0, |account| account.held);
+        held + amount <= self.free && (amount == 1 || 2 * amount <= self.free)
+    }
+
+    fn hold(&mut self, owner: Owner, amount: usize) {
+        self.free -= amount;
+        self.tokens.entry(owner.token).or_default().held += amount;
+        self.connections.entry(owner).or_default().held += amount;
+    }
+
+    pub(super) fn give_back(&mut self, owner: Owner, amount: usize) {
+        self.free += amount;
+        self.tokens.entry(owner.token).or_default().held -= amount;
+        self.connections.entry(owner).or_default().held -= amount;
+        self.forget_if_idle(owner);
+    }
+
+    fn forget_if_idle(&mut self, owner: Owner) {
+        if self.connections.get(&owner).is_some_and(Account::is_idle) {
+            self.connections.remove(&owner);
+        }
+        if self.tokens.get(&owner.token).is_some_and(Account::is_idle) {
+            self.tokens.remove(&owner.token);
+        }
+    }
+
+    /// Queues a caller, unless its connection has its share of a full queue.
+    pub(super) fn join(
+        &mut self,
+        owner: Owner,
+        amount: usize,
+        most: usize,
+    ) -> Option<oneshot::Receiver<T>> {
+        let queue = &mut self.connections.entry(owner).or_default().waiting;
+        if queue.is_empty() {
+            self.waiting_connections += 1;
+            let connections = &mut self.tokens.entry(owner.token).or_default().waiting;
+            if connections.is_empty() {
+                self.turns.push_back(owner.token);
+            }
+            connections.push_back(owner.connection);
+        } else if self.waiting >= most && queue.len() >= most / self.waiting_connections {
+            // The place of a caller that has given up is free.
+            queue.front().filter(|(_, to)| to.is_closed())?;
+            queue.pop_front();
+            self.waiting -= 1;
+        }
+        let (to, turn) = oneshot::channel();
+        queue.push_back((amount, to));
+        self.waiting += 1;
+        Some(turn)
+    }
+
+    /// Gives the next caller that may have its amount that amount.
+    pub(super) fn next_waiter(&mut self) -> Option<(Owner, Waiter<T>)> {
+        for _ in 0..self.turns.len() {
+            let token = self.turns.pop_front()?;
+            let found = if self.token_has_room(token) { self.next_of(token) } else { None };
+            if self.tokens.get(&token).is_some_and(|account| !account.waiting.is_empty()) {
+                self.turns.push_back(token);
+            }
+            if found.is_some() {
+                return found;
+            }
+        }
+        None
+    }
+
+    fn next_of(&mut self, token: u64) -> Option<(Owner, Waiter<T>)> {
+        for _ in 0..self.tokens.get(&token)?.waiting.len() {
+            let connection = self.tokens.get_mut(&token)?.waiting.pop_front()?;
+            let owner = Owner { token, connection };
+            let found = self.first_if_it_fits(owner);
+            if self.connections.get(&owner).is_some_and(|account| !account.waiting.is_empty()) {
+                self.tokens.entry(token).or_default().waiting.push_back(connection);
+            } else {
+                self.waiting_connections -= 1;
+                self.forget_if_idle(owner);
+            }
+            if let Some(waiter) = found {
+                return Some((owner, waiter));
+            }
+        }
+        None
+    }
+
+    fn first_if_it_fits(&mut self, owner: Owner) -> Option<Waiter<T>> {
+        loop {
+            let (amount, to) = self.connections.get(&owner)?.waiting.front()?;
+            let has_left = to.is_closed();
+            if !has_left && !self.fits(owner, *amount) {
+                return None;
+            }
+            let waiter = self.connections.get_mut(&owner)?.waiting.pop_front()?;
+            self.waiting -= 1;
+            if !has_left {
+                self.hold(owner, waiter.0);
+                return Some(waiter);
+            }
+        }
+    }
+}
+
+impl<T> Account<T> {
+    fn is_idle(&self) -> bool {
+        self.held == 0 && self.waiting.is_empty()
+    }
+}
+
+impl<T> Default for Account<T> {
+    fn default() -> Self {
+        Self { held: 0, waiting: VecDeque::new() }
+    }
+}

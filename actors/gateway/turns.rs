@@ -1,0 +1,99 @@
+//! What one call holds of the node's [budgets](crate::budget).
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use quorate_core::gateway::Way;
+use quorate_core::wire::client::Failure;
+use tokio::sync::Notify;
+
+use super::Client;
+use crate::budget::{Budget, Owner, Turn};
+
+/// How long a request by HTTP waits for a turn. A call by gRPC waits until its own deadline.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The turns that a client keeps until it is dropped, or releases its slot.
+#[derive(Default)]
+pub(super) struct Turns {
+    slot: RefCell<Option<Turn>>,
+    large_request: RefCell<Option<Turn>>,
+    large_read: RefCell<Option<Turn>>,
+    has_left: Cell<bool>,
+    left: Notify,
+}
+
+impl Client {
+    /// Whose share of the budgets this client uses.
+    pub fn owner(&self) -> Owner {
+        Owner { token: self.token(), connection: self.socket }
+    }
+
+    /// Waits for the client's turn to take `amount` of a budget.
+    pub async fn take(&self, budget: &Budget, amount: usize) -> Result<Turn, Failure> {
+        match budget.take_now(self.owner(), amount) {
+            Some(turn) => Ok(turn),
+            // Boxed, so that the future of every call stays small.
+            None => Box::pin(self.wait_for_turn(budget, amount)).await,
+        }
+    }
+
+    async fn wait_for_turn(&self, budget: &Budget, amount: usize) -> Result<Turn, Failure> {
+        let patience = (self.way() != Way::EtcdGrpc).then_some(PATIENCE);
+        tokio::select! {
+            turn = budget.take_within(patience, self.owner(), amount), if !self.turns.has_left.get() => turn,
+            () = self.turns.left.notified(), if !self.turns.has_left.get() => Err(budget.overloaded()),
+            else => Err(budget.overloaded()),
+        }
+    }
+
+    /// Notes that nobody waits for the answer. What has begun goes on, but waits for no more turns.
+    pub fn leave(&self) {
+        self.turns.has_left.set(true);
+        self.turns.left.notify_waiters();
+    }
+
+    /// Waits for one of `limits.http_requests`. Callers without a valid token have a few slots of
+    /// their own.
+    pub async fn take_slot(&self) -> Result<(), Failure> {
+        let budgets = &self.gateway.budgets;
+        let budget = if self.caller().is_ok() { &budgets.calls } else { &budgets.strangers };
+        self.keep(&self.turns.slot, budget, 1).await
+    }
+
+    /// Waits until the client may send a request of this many bytes, unless it may already.
+    pub async fn take_large_request(&self, bytes: usize) -> Result<(), Failure> {
+        self.keep(&self.turns.large_request, &self.gateway.budgets.requests, bytes).await
+    }
+
+    /// Waits until the client may hold many entries in memory, unless it may already.
+    pub async fn take_large_read(&self) -> Result<(), Failure> {
+        self.keep(&self.turns.large_read, &self.gateway.budgets.large_reads, 1).await
+    }
+
+    /// Ends a large read. A call with a slot keeps the turn for its response; one that may wait
+    /// indefinitely must not.
+    pub(super) fn end_large_read(&self) {
+        if self.turns.slot.borrow().is_none() {
+            self.turns.large_read.take();
+        }
+    }
+
+    /// Gives all turns back. A call that may wait indefinitely needs a limit of its own.
+    pub fn release_slot(&self) {
+        let Turns { slot, large_request, large_read, .. } = &self.turns;
+        [slot, large_request, large_read].into_iter().for_each(|turn| drop(turn.take()));
+    }
+
+    async fn keep(
+        &self,
+        place: &RefCell<Option<Turn>>,
+        budget: &Budget,
+        amount: usize,
+    ) -> Result<(), Failure> {
+        if place.borrow().is_none() {
+            place.replace(Some(self.take(budget, amount).await?));
+        }
+        Ok(())
+    }
+}
