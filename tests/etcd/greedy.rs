@@ -150,6 +150,7 @@ async fn lists_that_were_given_up_keep_no_slot() {
     node.put("a", 1 << 20).await.unwrap();
     let mut unread = Vec::new();
     loop {
+        assert!(unread.len() < 100, "unread lists never fill the budget");
         let slow = Grpc::at(cluster.endpoint(1)).await;
         let mut call = slow.with("grpc-timeout", "20S").start(RANGE, &all_keys());
         if tokio::time::timeout(Duration::from_secs(1), &mut call.head).await.is_err() {
@@ -175,13 +176,13 @@ async fn keep_alive_streams_that_nobody_reads_hold_up_no_other_renewal() {
         node.open("/etcdserverpb.Lease/LeaseKeepAlive").sending(renewal.repeat(count), false)
     };
     let mut unread = Vec::new();
-    for _ in 0..16 {
+    for _ in 0..20 {
         let deaf = Grpc::at(cluster.endpoint(1)).await;
         unread.extend([renew(&deaf, 5_000), renew(&deaf, 5_000)]);
-        assert!(renew(&node, 1).next::<LeaseKeepAliveResponse>().await.unwrap().ttl > 0);
-    }
-    for _ in 0..200 {
-        assert!(renew(&node, 1).next::<LeaseKeepAliveResponse>().await.unwrap().ttl > 0);
+        // These take long enough for the unread streams to fill their windows.
+        for _ in 0..30 {
+            assert!(renew(&node, 1).next::<LeaseKeepAliveResponse>().await.unwrap().ttl > 0);
+        }
     }
 }
 

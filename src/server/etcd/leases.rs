@@ -61,17 +61,20 @@ const RENEWALS: usize = 1_024;
 /// renewals in progress, no further request is read.
 pub(super) fn keep_alive(call: Call, encoding: Encoding, requests: Messages) -> Messages {
     let renewing = call.clone();
-    let renewals = requests.then(move |request| {
+    let admitted = requests.then(move |request| {
         let call = renewing.clone();
         async move {
             let turn = call.gateway().budgets.renewals.take(call.client.owner(), 1).await;
-            // A task of its own gives the turn back even if the client reads no response.
-            let renewal = tasks::spawn(async move {
-                let _turn = turn?;
-                Ok(encoding.encode(&renew(&call, encoding.decode(request?)?).await?))
-            });
-            renewal.map(|renewed| renewed.unwrap_or(Err(Error::STOPPED)))
+            (call, turn, request)
         }
+    });
+    // A task of its own gives the turn back even if the client reads no response.
+    let renewals = admitted.map(move |(call, turn, request)| {
+        let renewal = tasks::spawn(async move {
+            let _turn = turn?;
+            Ok(encoding.encode(&renew(&call, encoding.decode(request?)?).await?))
+        });
+        renewal.map(|renewed| renewed.unwrap_or(Err(Error::STOPPED)))
     });
     supervised(call, renewals.buffered(RENEWALS).boxed_local())
 }

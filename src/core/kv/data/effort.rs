@@ -46,7 +46,7 @@ impl Data {
                 match step {
                     Step::Write(op) => self.visit(op, budget),
                     Step::Scan(scan) | Step::WholeScan(scan) => {
-                        self.visit_range(&scan.keys, budget)
+                        self.visit_range(&scan.keys, budget);
                     }
                     Step::Get(_) | Step::Abort(_) | Step::Require(_) | Step::LiftLimits => {
                         budget.spend(1);

@@ -90,7 +90,7 @@ impl Rig {
         }
         let mut out = Notices::default();
         // Every third batch runs out of time after its first revision.
-        let has_time = self.revision % 3 > 0;
+        let has_time = !self.revision.is_multiple_of(3);
         self.watches.publish(&self.history, self.revision, &mut || has_time, &mut out);
         self.hear(out);
         self.history.trim();
@@ -162,7 +162,7 @@ impl Rig {
     fn catch_up(&mut self) -> bool {
         let mut out = Notices::default();
         self.watches.publish(&self.history, self.revision, &mut || false, &mut out);
-        let has_time = self.revision % 2 > 0;
+        let has_time = !self.revision.is_multiple_of(2);
         self.watches.catch_up(&self.history, &mut || has_time, &mut out);
         self.hear(out);
         self.watches.has_work()
