@@ -200,7 +200,7 @@ fn write_until_refused(gateway: &Gateway, count: &AtomicU64) {
 
 #[tokio::test]
 async fn a_node_that_stops_answers_its_writes_and_closes_its_sessions() {
-    let mut cluster = Setup::new(quorate(), 3).start();
+    let mut cluster = Setup::new(quorate(), 3).more("[runtime]\nthreads = 4\n").start();
     let count = AtomicU64::new(0);
     for stops_leader in [false, true] {
         let leader = cluster.leader().await;
