@@ -25,8 +25,7 @@ use std::time::Duration;
 use actix_rt::{Arbiter, ArbiterHandle};
 use actix_web::dev::ServerHandle;
 
-use super::tasks::name_thread;
-use super::threads::Threads;
+use super::threads::{Threads, name_thread};
 
 /// The node's exit codes.
 pub mod exit {

@@ -11,7 +11,7 @@ use actix_rt::ArbiterHandle;
 use tokio::task::JoinHandle;
 
 use super::fatal::{Fate, exit, fatal, guard, park_if_halted};
-use super::threads::Thread;
+use super::threads::{Thread, name_thread};
 
 /// actix's default (`actix:src/mailbox.rs`). `do_send` ignores it.
 const MAILBOX: usize = 16;
@@ -92,16 +92,6 @@ impl OwnThread {
         self.0.spawn_fn(move || guard(|| run(Context::with_receiver(receiver), make())));
         Addr::new(sender)
     }
-}
-
-/// Gives a thread that a library has started the name that `top` and profilers show.
-pub(crate) fn name_thread(name: &str) {
-    #[cfg(target_os = "linux")]
-    if let Ok(name) = std::ffi::CString::new(name) {
-        let _ = rustix::thread::set_name(&name);
-    }
-    #[cfg(not(target_os = "linux"))]
-    let _ = name;
 }
 
 /// The nice value of large reads and password hashes.

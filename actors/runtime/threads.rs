@@ -61,3 +61,13 @@ impl Threads {
         }
     }
 }
+
+/// Gives a thread that a library has started the name that `top` and profilers show.
+pub(super) fn name_thread(name: &str) {
+    #[cfg(target_os = "linux")]
+    if let Ok(name) = std::ffi::CString::new(name) {
+        let _ = rustix::thread::set_name(&name);
+    }
+    #[cfg(not(target_os = "linux"))]
+    let _ = name;
+}

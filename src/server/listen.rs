@@ -33,7 +33,6 @@ use crate::accept::hangup::Observed;
 use crate::etcd::{Api, grpc, json};
 use crate::http::{Shortcut, Web, middleware};
 use crate::routes::{Parts, Routes, configure};
-use crate::run::Listeners;
 
 /// How long a connection may take to shut down.
 const DISCONNECT: Duration = Duration::from_secs(1);
@@ -49,7 +48,8 @@ const IDLE: Duration = Duration::from_secs(100);
 /// # Errors
 /// If a listener cannot be used.
 pub(crate) fn servers(
-    Listeners { clients, peers }: Listeners,
+    clients: TcpListener,
+    peers: TcpListener,
     settings: &Settings,
     raft_thread: impl Fn() -> Parts + Send + Sync + 'static,
     client_thread: impl Fn() -> Parts + Send + Sync + 'static,

@@ -50,7 +50,7 @@ pub enum NodeError {
 pub async fn run(
     start: Start,
     first_start: Option<FirstStart>,
-    listeners: Listeners,
+    Listeners { clients, peers }: Listeners,
     probe: &Probe,
     stop: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
@@ -77,7 +77,7 @@ pub async fn run(
             guard(|| running.wait().for_this_thread())
         }
     };
-    let servers = listen::servers(listeners, &settings, raft_thread, client_thread);
+    let servers = listen::servers(clients, peers, &settings, raft_thread, client_thread);
     let servers = servers.map_err(NodeError::Server)?;
     let handles = servers.each_ref().map(Server::handle);
     handles.iter().for_each(|handle| fate.close_on_halt(handle.clone()));

@@ -69,6 +69,7 @@ pub mod oracle;
 pub mod plan;
 pub mod search;
 pub mod shrink;
+mod slices;
 pub mod story;
 pub mod tenant;
 pub mod users;

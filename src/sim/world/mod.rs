@@ -80,8 +80,6 @@ mod upkeep;
 mod versions;
 mod watchers;
 mod watches;
-
-pub(crate) use watches::has_time;
 mod workload;
 
 /// One in this many seeds also runs the [`forwarding`] simulation.

@@ -3,7 +3,6 @@
 
 use bytes::BytesMut;
 use quorate_core::floor::below_floor;
-use quorate_core::kv::StateMachine;
 use quorate_core::types::NodeId;
 use quorate_core::watch::{Notice, Notices};
 use quorate_core::wire::client::{
@@ -14,12 +13,7 @@ use super::World;
 use super::queue::Event;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
-
-/// Stands in for a node's clock: at every other index, there is time for one revision only.
-pub(crate) fn has_time(state: &StateMachine) -> impl FnMut() -> bool + use<> {
-    let has_time = state.applied().0.is_multiple_of(2);
-    move || has_time
-}
+use crate::slices::has_time;
 
 impl World {
     /// A connection asks for a watch, or ends one.

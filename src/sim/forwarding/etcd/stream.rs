@@ -11,7 +11,7 @@ use quorate_etcd::watch::{Message, WatchStream, event};
 use super::super::replica::Replica;
 use super::super::{CALLS_END, Checked, Scene};
 use super::watcher::Watcher;
-use crate::world::has_time;
+use crate::slices::has_time;
 
 const CONNECTION: u64 = 1;
 
