@@ -177,10 +177,10 @@ async fn keep_alive_streams_that_nobody_reads_hold_up_no_other_renewal() {
     };
     let mut unread = Vec::new();
     for _ in 0..20 {
-        let deaf = Grpc::at(cluster.endpoint(1)).await;
-        unread.extend([renew(&deaf, 5_000), renew(&deaf, 5_000)]);
-        // These take long enough for the unread streams to fill their windows.
-        for _ in 0..30 {
+        let deaf = Grpc::deaf(cluster.endpoint(1)).await;
+        unread.extend([renew(&deaf, 3_000), renew(&deaf, 3_000)]);
+        // These take long enough for the unread streams to stall.
+        for _ in 0..5 {
             assert!(renew(&node, 1).next::<LeaseKeepAliveResponse>().await.unwrap().ttl > 0);
         }
     }

@@ -61,9 +61,24 @@ impl Grpc {
 
     /// Connects to a node that may be down.
     pub async fn try_connect(address: &str, security: &Security) -> Result<Self, Status> {
+        Self::connect(address, security, &mut Builder::new()).await
+    }
+
+    /// Connects as a client that has no room for any response.
+    pub async fn deaf(address: &str) -> Self {
+        let mut builder = Builder::new();
+        let connecting = Self::connect(address, &Security::Clear, builder.initial_window_size(0));
+        connecting.await.expect("a connection")
+    }
+
+    async fn connect(
+        address: &str,
+        security: &Security,
+        builder: &mut Builder,
+    ) -> Result<Self, Status> {
         let socket = dial(address, 0, security).await.map_err(broken)?;
         // As in Go's client, an unread stream does not hold up the others.
-        let handshake = Builder::new().initial_connection_window_size(1 << 30).handshake(socket);
+        let handshake = builder.initial_connection_window_size(1 << 30).handshake(socket);
         let (sender, connection) = handshake.await.map_err(broken)?;
         tokio::spawn(connection);
         Ok(Self { sender, metadata: HeaderMap::new() }.with("content-type", "application/grpc"))
