@@ -6,8 +6,9 @@
 //! 1. The failing thread marks the node's [`Fate`]. Every task checks that mark before it runs
 //!    (`tasks.rs`), and its thread then parks for ever. No actor is dropped, because
 //!    dropping one runs its code.
-//! 2. The listeners close, so that waiting connections cannot use up the process's descriptors.
-//! 3. Once the threads that serve connections have parked, the node's owner hears the reason.
+//! 2. Once the threads that serve connections have parked, the listeners close, so that waiting
+//!    connections cannot use up the process's descriptors.
+//! 3. The node's owner hears the reason.
 //!
 //! Panics are caught around each task instead of in a panic hook. The hook belongs to the program,
 //! which may replace it at any time. A thread that parked inside the hook would also hold the
@@ -152,11 +153,12 @@ impl Fate {
         }
         // The logger is the program's. If it panics, the owner must still hear of the end.
         drop(catch_unwind(|| log::error!("{}", halted.why)));
+        // A worker that still ran would obey the server's stop, and drop its connections and actors.
+        self.await_parked_workers();
         for server in &self.serving().servers {
             // The command is sent at once; the future only waits for it to be carried out.
             drop(server.stop(false));
         }
-        self.await_parked_workers();
         (self.0.report)(halted);
         self.park()
     }
