@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_core::capacity::{Capacity, Policy};
 use quorate_core::kv::Page;
 use quorate_core::raft;
 use quorate_core::types::{ClusterId, NodeId};
@@ -59,6 +60,8 @@ pub struct Settings {
     pub transfer_on_stop: Duration,
     /// A leader with less space left than this on its disk refuses writes; 0: never.
     pub min_free_bytes: u64,
+    /// What the node can hold.
+    pub room: Room,
     /// A sync that takes longer than this is logged.
     pub slow_sync: Duration,
     /// How long a stopping node waits for its connections to close.
@@ -80,6 +83,33 @@ impl std::fmt::Debug for Settings {
             .field("queues", &self.queues)
             .field("web", &self.web)
             .finish_non_exhaustive()
+    }
+}
+
+/// A node's memory, and what follows from it.
+#[derive(Clone, Copy, Debug)]
+pub struct Room {
+    /// How much memory the node may use.
+    pub memory_bytes: u64,
+    /// What it reports to the other members, until it has measured its disk.
+    pub capacity: Capacity,
+    /// How it combines the members' reports.
+    pub policy: Policy,
+}
+
+/// No limits.
+impl Default for Room {
+    fn default() -> Self {
+        let all = u64::MAX;
+        Self {
+            memory_bytes: all,
+            capacity: Capacity {
+                quota_bytes: all,
+                history_memory_bytes: all,
+                history_disk_bytes: all,
+            },
+            policy: Policy { has_own_quota: true, has_own_history: true, recent_ms: 0 },
+        }
     }
 }
 

@@ -9,6 +9,8 @@ mod tests;
 pub use accounts::Owner;
 pub use queue::{Budget, Turn};
 
+use std::sync::atomic::AtomicUsize;
+
 use crate::settings::Queues;
 
 /// How many calls may wait for each one that runs.
@@ -36,10 +38,16 @@ pub struct Budgets {
     pub(crate) large_reads: Budget,
     /// The bytes of large responses of etcd's API, until they are sent.
     pub responses: Budget,
+    /// The bytes of events that are encoded once for many streams. Nobody waits for it.
+    shared_events: Budget,
+    /// The bytes of replies that wait for websockets.
+    pub(crate) unsent_replies: AtomicUsize,
 }
 
 impl Budgets {
-    pub(crate) fn of(queues: &Queues) -> Self {
+    /// The budgets of a node with these bounds.
+    #[must_use]
+    pub fn of(queues: &Queues) -> Self {
         let calls = queues.http_requests;
         let bytes = usize::try_from(queues.arriving_bytes).unwrap_or(usize::MAX);
         let of_calls = |total: usize| {
@@ -54,6 +62,15 @@ impl Budgets {
             requests: of(bytes, "limits.arriving_bytes"),
             large_reads: of(LARGE_READS, "limits.http_requests"),
             responses: of(bytes, "limits.arriving_bytes"),
+            // Its one owner gets half.
+            shared_events: of(bytes / 2, "limits.arriving_bytes"),
+            unsent_replies: AtomicUsize::new(0),
         }
+    }
+
+    /// A turn to keep this many bytes of encoded events for several streams, if there is room.
+    #[must_use]
+    pub fn share_events(&self, bytes: usize) -> Option<Turn> {
+        self.shared_events.take_whole(Owner { token: 0, connection: 0 }, bytes)
     }
 }

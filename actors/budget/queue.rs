@@ -63,6 +63,11 @@ impl Budget {
         is_taken.then(|| Turn { budget: self.clone(), owner, amount })
     }
 
+    /// Like [`Self::take_now`], but never counts less than `amount`.
+    pub(super) fn take_whole(&self, owner: Owner, amount: usize) -> Option<Turn> {
+        (self.counted(amount) == amount).then(|| self.take_now(owner, amount))?
+    }
+
     fn counted(&self, amount: usize) -> usize {
         amount.min(self.0.total.div_ceil(4))
     }

@@ -7,12 +7,11 @@ use std::time::{Duration, Instant};
 
 use actix::prelude::*;
 use quorate_core::kv::{Changes, CheckpointStore, StateMachine};
-use quorate_core::store::StoreError;
 use quorate_core::types::Index;
 
-use crate::messages::{Captured, Discard, Save, Saved};
+use crate::messages::{Captured, Discard, Save, Saved, Tidy};
 use crate::metrics::Metrics;
-use crate::runtime::fatal::{exit, fatal};
+use crate::runtime::fatal::{disk_failed, exit, fatal};
 use crate::runtime::tasks;
 use crate::view::View;
 
@@ -82,7 +81,8 @@ impl CheckpointActor {
     fn save(&mut self, state: StateMachine, changes: Option<Changes>, room: u64) -> Duration {
         let started = Instant::now();
         let position = state.position();
-        self.store.save(state, changes).unwrap_or_else(|error| fail(&error));
+        self.store.offer_room(self.view.space.room().saturating_sub(room));
+        self.store.save(state, changes).unwrap_or_else(|error| disk_failed(&error));
         let took = started.elapsed();
         self.metrics.checkpoints.inc();
         self.metrics.checkpoint_seconds.observe(took.as_secs_f64());
@@ -99,17 +99,6 @@ impl CheckpointActor {
     fn is_ending(&self) -> bool {
         self.view.stopping.load(Ordering::SeqCst)
     }
-}
-
-/// Ends the process after a disk error.
-fn fail(error: &StoreError) -> ! {
-    fatal(
-        exit::DISK,
-        format_args!(
-            "disk error: {error}. The log holds everything that was acknowledged; this node stops. \
-             Check the disk and its free space, then start it again"
-        ),
-    )
 }
 
 impl Actor for CheckpointActor {
@@ -151,8 +140,18 @@ impl Handler<Save> for CheckpointActor {
 
 impl Handler<Discard> for CheckpointActor {
     type Result = ();
-    fn handle(&mut self, Discard(state): Discard, _: &mut Self::Context) {
-        drop(state);
+    fn handle(&mut self, Discard { old, new }: Discard, _: &mut Self::Context) {
+        drop(old);
+        let values = new.current_values();
+        drop(new);
+        values.load().unwrap_or_else(|error| disk_failed(&error));
+    }
+}
+
+impl Handler<Tidy> for CheckpointActor {
+    type Result = ();
+    fn handle(&mut self, _: Tidy, _: &mut Self::Context) {
+        self.store.tidy().unwrap_or_else(|error| disk_failed(&error));
     }
 }
 

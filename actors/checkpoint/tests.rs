@@ -90,7 +90,8 @@ fn actor(written: &SavedPositions, observer: &Addr<Observer>, free: u64) -> Addr
         Above { captured: observer.clone().recipient(), saved: observer.clone().recipient() };
     let settings = crate::peer::handshake::tests::settings(1, None);
     let node = raft::Node::new(settings.raft.clone(), raft::Boot::default(), Moment(0));
-    let space = Space::new(Box::new(Free(free)), 200);
+    let space =
+        Space::new(Box::new(Free(free)), Arc::new(quorate_core::kv::MemoryFiles::default()), 200);
     let view =
         Arc::new(View::new(crate::runtime::clock::Clock::start(), &settings, node.status(), space));
     let store = Box::new(Recording(Arc::clone(written)));

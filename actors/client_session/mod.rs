@@ -113,7 +113,7 @@ impl ClientSessionActor {
             unanswered: 0,
             timers: Timers::new(&gateway.metrics.requests),
             ranges: BTreeSet::new(),
-            output: Output::new(outgoing),
+            output: Output::new(outgoing, Arc::clone(&gateway)),
             draining: false,
             watches: None,
             narrowings: 0,
@@ -137,6 +137,7 @@ impl ClientSessionActor {
         self.unanswered >= window
             || self.output.answers.len() as u64 >= window
             || self.ranges.len() >= RANGES
+            || (self.output.is_held_back() && self.output.answers.len() >= RANGES)
             || self.output.unsent() >= self.gateway.settings.queues.reply_bytes
             || (is_in_tunnel && self.gateway.tunnel_load.is_full())
     }
@@ -248,12 +249,13 @@ impl ClientSessionActor {
                 self.phase = Phase::Leaving;
             }
         });
-        let (events, bytes) = self.output.flush_notices(view, |id, result| {
-            self.unanswered -= 1;
-            self.timers.advance(view.clock.now());
-            count(metrics, &mut self.timers, id, result);
-        });
-        self.watches.iter_mut().for_each(|watches| watches.sent(events, bytes));
+        if let Some(watches) = &mut self.watches {
+            self.output.flush_notices(view, watches, |id, result| {
+                self.unanswered -= 1;
+                self.timers.advance(view.clock.now());
+                count(metrics, &mut self.timers, id, result);
+            });
+        }
         if self.phase == Phase::Leaving && self.bye.take().is_some() {
             self.end(1000, "bye".to_owned());
         }

@@ -1,6 +1,8 @@
 //! Packs a connection's answers and watch events into messages for its socket.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 use quorate_core::tunnel::SignsOfLife;
@@ -11,6 +13,7 @@ use quorate_core::wire::client::{
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::socket::Outgoing;
+use crate::gateway::{Gateway, Watches};
 use crate::view::View;
 
 /// Replies are handed to the socket in messages of about this size.
@@ -26,6 +29,7 @@ pub(super) struct Output {
     pub(super) notices: VecDeque<(u64, Notice)>,
     pub(super) signs: SignsOfLife,
     socket: UnboundedSender<Outgoing>,
+    gateway: Arc<Gateway>,
     /// Bytes handed to the socket's task and not yet written.
     unsent: usize,
     /// The length of the last message, used to size the next buffer.
@@ -33,10 +37,11 @@ pub(super) struct Output {
 }
 
 impl Output {
-    pub(super) fn new(socket: UnboundedSender<Outgoing>) -> Self {
+    pub(super) fn new(socket: UnboundedSender<Outgoing>, gateway: Arc<Gateway>) -> Self {
         let answers = VecDeque::new();
         let notices = VecDeque::new();
-        Self { answers, notices, signs: SignsOfLife::default(), socket, unsent: 0, usual: 0 }
+        let signs = SignsOfLife::default();
+        Self { answers, notices, signs, socket, gateway, unsent: 0, usual: 0 }
     }
 
     pub(super) fn unsent(&self) -> usize {
@@ -44,7 +49,22 @@ impl Output {
     }
 
     pub(super) fn written(&mut self, bytes: usize) {
-        self.unsent = self.unsent.saturating_sub(bytes);
+        let bytes = bytes.min(self.unsent);
+        self.unsent -= bytes;
+        self.gateway.budgets.unsent_replies.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    /// Whether fewer than `most` bytes wait. While many wait on the whole node, each socket gets one
+    /// message at a time.
+    fn has_room(&self, most: usize) -> bool {
+        let all = || self.gateway.budgets.unsent_replies.load(Ordering::Relaxed) as u64;
+        self.unsent == 0
+            || (self.unsent < most && all() < self.gateway.settings.queues.arriving_bytes)
+    }
+
+    /// Whether answers wait because of the replies of all sockets together.
+    pub(super) fn is_held_back(&self) -> bool {
+        !self.has_room(usize::MAX)
     }
 
     /// Sends answers until `most` bytes wait for the socket, and calls `sent` for each.
@@ -54,7 +74,7 @@ impl Output {
         view: &View,
         mut sent: impl FnMut(u64, &OpResult),
     ) {
-        while self.unsent < most && !self.answers.is_empty() {
+        while !self.answers.is_empty() && self.has_room(most) {
             let mut message = BytesMut::with_capacity(self.usual.min(512 * self.answers.len()));
             while message.len() < MESSAGE_BYTES
                 && let Some((id, result)) = self.answers.pop_front()
@@ -73,15 +93,13 @@ impl Output {
     }
 
     /// Sends notices while little else waits, and calls `answered` for each answer among them.
-    /// Returns the number and the size of the events.
     pub(super) fn flush_notices(
         &mut self,
         view: &View,
+        watches: &mut Watches,
         mut answered: impl FnMut(u64, &OpResult),
-    ) -> (usize, usize) {
-        let mut events = 0;
-        let mut bytes = 0;
-        while self.unsent < EVENT_BYTES && !self.notices.is_empty() {
+    ) {
+        while !self.notices.is_empty() && self.has_room(EVENT_BYTES) {
             let mut message = BytesMut::with_capacity(self.usual);
             while message.len() < MESSAGE_BYTES
                 && let Some((id, notice)) = self.notices.pop_front()
@@ -89,25 +107,27 @@ impl Output {
                 match notice {
                     Notice::Event(event) => {
                         encode_reply(&mut message, id, &event);
-                        events += 1;
-                        bytes += event.len();
+                        watches.sent(1, event.len());
                     }
                     Notice::Answer(result) => {
                         answered(id, &result);
                         encode_watch_answer(&mut message, id, &result, view.store());
                     }
                     Notice::End(failure) => encode_answer(&mut message, id, &Err(failure)),
+                    Notice::Report => watches.report(),
                     Notice::Stream(_) => {}
                 }
             }
-            self.send_replies(message);
+            if !message.is_empty() {
+                self.send_replies(message);
+            }
         }
-        (events, bytes)
     }
 
     fn send_replies(&mut self, message: BytesMut) {
         self.unsent += message.len();
-        self.usual = message.len();
+        self.gateway.budgets.unsent_replies.fetch_add(message.len(), Ordering::Relaxed);
+        self.usual = message.len().min(2 * MESSAGE_BYTES);
         self.send(Outgoing::Replies(message.freeze()));
     }
 
@@ -125,5 +145,11 @@ impl Output {
 
     pub(super) fn send(&self, outgoing: Outgoing) {
         drop(self.socket.send(outgoing));
+    }
+}
+
+impl Drop for Output {
+    fn drop(&mut self) {
+        self.written(self.unsent);
     }
 }

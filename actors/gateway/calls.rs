@@ -34,11 +34,11 @@ impl Client {
 
     /// Reads with the consistency that `op` asks for.
     pub async fn read(&self, op: ReadOp) -> OpResult {
+        if let ReadOp::Select(selection) = op {
+            return Box::pin(self.select_whole(selection)).await;
+        }
         self.refresh(|caller| caller.may_read(&op)).await?;
-        let result = match &op {
-            ReadOp::Select(selection) => Box::pin(self.select(&op, selection)).await,
-            _ => self.send(|batch, reply| batch.read(op.clone(), false, reply)).await.result,
-        };
+        let result = self.send(|batch, reply| batch.read(op.clone(), false, reply)).await.result;
         // This node may have been behind at the first check.
         self.caller()?.may_read(&op)?;
         self.shown(result?)

@@ -1,8 +1,8 @@
 //! Reads complete ranges. A small one is read at once, by the client's own task. A large one is read
 //! from a copy of the state on another thread, so that it holds up no other read or write.
 
-use quorate_core::kv::{ReadOp, Selection};
-use quorate_core::wire::client::{Get, OpResult, Range};
+use quorate_core::kv::{ReadOp, Selected, Selection, Value};
+use quorate_core::wire::client::{ErrorCode, Failure, Get, OpResult, Range};
 
 use super::Client;
 use crate::runtime::tasks;
@@ -14,8 +14,42 @@ const STEPS: u64 = 4_096;
 const REMEMBERED_FROM: u64 = 256;
 
 impl Client {
+    /// Like [`Self::read`] for a selection, but leaves its large values for the caller to read.
+    pub async fn select(&self, selection: Box<Selection>) -> Result<Selected, Failure> {
+        let op = ReadOp::Select(selection.clone());
+        self.refresh(|caller| caller.may_read(&op)).await?;
+        let result = self.select_checked(&op, &selection).await;
+        // This node may have been behind at the first check.
+        self.caller()?.may_read(&op)?;
+        result
+    }
+
+    /// Values that are in files are read on another thread, if the response has room for them.
+    pub(super) async fn select_whole(&self, selection: Box<Selection>) -> OpResult {
+        let selected = self.select(selection).await?;
+        let values = selected.values.iter().map(|(_, value)| value);
+        let cold: usize = values.filter(|value| !value.is_in_memory()).map(Value::len).sum();
+        let most = self.gateway.settings.queues.arriving_bytes;
+        if cold == 0 {
+            return Ok(selected.whole());
+        }
+        if cold as u64 > most {
+            let text = format!(
+                "the range has over {most} bytes of old values (limits.arriving_bytes): read it in \
+                 order of its keys, and outside of a transaction"
+            );
+            return Err(Failure::new(ErrorCode::TooLarge, text));
+        }
+        let _turn = self.take(&self.gateway.budgets.responses, cold).await?;
+        tasks::spawn_blocking(move || selected.whole()).await.map_err(|_| leaving())
+    }
+
     /// Executes `op`, which is this selection.
-    pub(super) async fn select(&self, op: &ReadOp, selection: &Selection) -> OpResult {
+    async fn select_checked(
+        &self,
+        op: &ReadOp,
+        selection: &Selection,
+    ) -> Result<Selected, Failure> {
         let Range { consistency, revision, min_revision, max_age_ms, .. } = selection.range;
         // A read of no key is answered, or refused, exactly when the selection would be.
         let nothing = Get { consistency, revision, min_revision, max_age_ms, ..Get::default() };
@@ -29,18 +63,19 @@ impl Client {
             Some(result) => result,
             None => self.select_large(selection.clone()).await,
         };
-        shared.counts().remember(&selection.range, &result, REMEMBERED_FROM);
-        result.inspect_err(|failure| shared.note_failure(failure))
+        let selected = result.inspect_err(|failure| shared.note_failure(failure))?;
+        shared.counts().remember(&selection.range, &selected.range, REMEMBERED_FROM);
+        Ok(selected)
     }
 
-    fn select_small(&self, selection: &Selection) -> Option<OpResult> {
+    fn select_small(&self, selection: &Selection) -> Option<Result<Selected, Failure>> {
         let shared = &self.gateway.view.state;
         let state = shared.read();
         let known = shared.counts().nearest(&selection.range, state.revision()).cloned();
         state.select_within(selection, known.as_ref(), STEPS)
     }
 
-    async fn select_large(&self, selection: Selection) -> OpResult {
+    async fn select_large(&self, selection: Selection) -> Result<Selected, Failure> {
         self.take_large_read().await?;
         let shared = &self.gateway.view.state;
         let state = shared.read().point_in_time();

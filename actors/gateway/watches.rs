@@ -68,8 +68,14 @@ impl Watches {
         self.events += events;
         self.bytes += bytes;
         let bounds = &self.gateway.settings.queues.watches;
-        let is_due = self.events >= bounds.lag_events / 4 || self.bytes >= bounds.lag_bytes / 4;
-        if is_due && self.events > 0 {
+        if self.events >= bounds.lag_events / 4 || self.bytes >= bounds.lag_bytes / 4 {
+            self.report();
+        }
+    }
+
+    /// Reports the events that have left now, as [`Notice::Report`](quorate_core::watch::Notice) asks.
+    pub fn report(&mut self) {
+        if self.events > 0 {
             let events = std::mem::take(&mut self.events);
             let bytes = std::mem::take(&mut self.bytes);
             self.send(Attention::Taken { events, bytes });

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use actix::{Addr, Recipient};
 use quorate_core::floor::FloorStore;
-use quorate_core::kv::{CheckpointStore, StateMachine};
+use quorate_core::kv::{CheckpointStore, StateMachine, ValueStore};
 use quorate_core::raft;
 use quorate_core::store::{FreeSpace, Incarnations, LogStore};
 use quorate_core::wire::client::{Admin, Failure, MemberInfo};
@@ -59,6 +59,8 @@ pub struct Start {
     pub state: StateMachine,
     /// The store for checkpoints.
     pub checkpoints: Box<dyn CheckpointStore>,
+    /// The files of the state's large values.
+    pub values: Arc<dyn ValueStore>,
     /// The store for the last applied entry.
     pub floor: Arc<dyn FloorStore>,
     /// The recorded identities of the other members' disks.

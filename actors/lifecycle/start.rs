@@ -53,7 +53,7 @@ pub fn start(start: Start, first_start: Option<FirstStart>, state_thread: OwnThr
     let mut node = raft::Node::new(settings.raft.clone(), start.boot, now);
     floor.replay().into_iter().for_each(|input| node.step(now, input));
     let status = node.status();
-    let space = Space::new(start.disk, settings.min_free_bytes);
+    let space = Space::new(start.disk, start.values, settings.min_free_bytes);
     let view = Arc::new(View::new(clock, &settings, status, space));
     let metrics = Metrics::default();
     // From here on, growth of the log counts against the free space.

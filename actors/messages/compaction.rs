@@ -44,10 +44,20 @@ pub struct Save {
     pub install: bool,
 }
 
-/// Drop this state on a background thread, because freeing a large state is slow.
+/// Free a state that a snapshot has replaced. Then read the new state's values into memory.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct Discard(pub StateMachine);
+pub struct Discard {
+    /// The replaced state.
+    pub old: StateMachine,
+    /// A copy of the new one.
+    pub new: StateMachine,
+}
+
+/// Free the files of a snapshot that was given up.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Tidy;
 
 /// A checkpoint is durable.
 #[derive(Message)]

@@ -13,7 +13,9 @@ use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
 use quorate_core::health::{Condition, Health};
 use quorate_core::types::Index;
-use quorate_core::wire::client::{CERTIFICATE_ENDS, DISK_HANGS, LACKS_STATE, Status};
+use quorate_core::wire::client::{
+    CERTIFICATE_ENDS, DISK_HANGS, LACKS_STATE, QUOTA_REACHED, Status,
+};
 
 use super::recent::Sample;
 use super::{History, registered};
@@ -35,6 +37,8 @@ impl Scrape<'_> {
     pub(super) fn register(mut self, now: &Sample) {
         self.node();
         self.storage();
+        self.quota();
+        self.reach();
         self.peers();
         self.hashes();
         self.recent(now);
@@ -47,7 +51,7 @@ impl Scrape<'_> {
         let labels = vec![("member", status.node.to_string()), ("version", status.version.clone())];
         info.get_or_create(&labels).set(1.0);
         self.one("raft_is_voter", "1 on a voter", u64::from(raft.membership.votes(raft.id)));
-        let alarms = [LOW_SPACE, DISK_HANGS, LACKS_STATE, CERTIFICATE_ENDS]
+        let alarms = [LOW_SPACE, QUOTA_REACHED, DISK_HANGS, LACKS_STATE, CERTIFICATE_ENDS]
             .map(|name| (name, f64::from(status.alarms.iter().any(|alarm| alarm == name))));
         self.each("alarm_active", "1 while an alarm is raised", "alarm", alarms);
         let queues = [
@@ -65,6 +69,26 @@ impl Scrape<'_> {
         self.one("disk_min_free_bytes", "Writes are refused below this free space", space.least());
         let help = "Damaged checkpoints that are kept in the data directory";
         self.one("damaged_checkpoints", help, space.damaged_checkpoints());
+    }
+
+    fn quota(&mut self) {
+        let help = "The size of the data, as it counts towards the quota";
+        self.one("store_size_bytes", help, self.status.size_bytes);
+        let help = "Writes that add data are refused at this size";
+        self.one("store_quota_bytes", help, self.status.quota_bytes);
+        let help = "The memory that the node may use";
+        self.one("memory_limit_bytes", help, self.view.quota.memory_bytes);
+    }
+
+    fn reach(&mut self) {
+        let history = self.view.state.mark().history;
+        let help = "The history reaches back at least this long";
+        self.one("history_reach_seconds", help, history.seconds);
+        self.one("history_size_bytes", "The size of the history", history.bytes);
+        let help = "The oldest revision whose events the node has";
+        self.one("history_oldest_revision", help, self.status.oldest_revision);
+        let help = "The revision of the latest compaction by a client";
+        self.one("history_compacted_revision", help, history.compacted);
     }
 
     fn peers(&mut self) {

@@ -22,7 +22,7 @@ pub mod dial;
 mod greeting;
 pub mod handshake;
 pub mod link;
-mod pings;
+pub mod pings;
 
 use dial::Dial;
 

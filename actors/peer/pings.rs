@@ -1,10 +1,11 @@
 //! Measures the round trip of one connection with websocket pings, which every version answers.
-//! Nothing in Raft depends on the result.
+//! Nothing in Raft depends on the result. After its number, a ping carries the node's [`Capacity`].
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use quorate_core::capacity::Capacity;
 use quorate_core::health::too_far;
 use quorate_core::types::NodeId;
 use tokio::time::{Interval, MissedTickBehavior, interval};
@@ -47,12 +48,13 @@ impl<'a> Pings<'a> {
             self.view.round_trips.set_silent(self.peer);
         }
         self.number += 1;
-        Bytes::copy_from_slice(&self.number.to_be_bytes())
+        [&self.number.to_be_bytes()[..], &self.view.quota.own().encode()].concat().into()
     }
 
     /// Records a pong.
     pub(super) fn answered(&mut self, payload: &[u8]) {
-        let Some(sent) = self.sent.take_if(|_| payload == self.number.to_be_bytes()) else {
+        let Some(sent) = self.sent.take_if(|_| payload.starts_with(&self.number.to_be_bytes()))
+        else {
             return;
         };
         let latest = sent.elapsed();
@@ -77,6 +79,13 @@ impl<'a> Pings<'a> {
             log::warn!("peer: {warning}");
             self.warned = Some(Instant::now());
         }
+    }
+}
+
+/// Records the capacity in a peer's ping. Versions before 0.4.0 send none.
+pub fn note_ping(view: &View, peer: NodeId, payload: &[u8]) {
+    if let Some(capacity) = payload.get(size_of::<u64>()..).and_then(Capacity::decode) {
+        view.quota.learn(peer, capacity);
     }
 }
 

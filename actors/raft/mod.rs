@@ -30,6 +30,7 @@ use crate::view::refusals::failure;
 mod handlers;
 mod peers;
 mod requests;
+mod storage;
 mod tickets;
 mod upkeep;
 mod witness;

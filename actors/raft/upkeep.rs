@@ -12,6 +12,7 @@ use quorate_core::levels::V0_3;
 use quorate_core::raft::{Input, Node, Surroundings};
 use quorate_core::types::{Moment, StoreId, Ticket};
 
+use super::storage::Storage;
 use super::{RaftActor, Waiting};
 use crate::messages::Question;
 use crate::messages::reply::Reply;
@@ -36,13 +37,12 @@ pub(super) struct Upkeep {
     pub(super) pace: Arc<Pace>,
     /// The history size that this node proposes when it leads.
     history_bytes: u64,
+    pub(super) storage: Storage,
     /// Whether a tick was handled since the last drain.
     ticked: bool,
     last_tick: Moment,
     /// Whether ticks are slowed down because nothing is due.
     rests: bool,
-    /// The value last reported to the core.
-    short_of_space: bool,
 }
 
 impl Upkeep {
@@ -53,10 +53,10 @@ impl Upkeep {
             renewals: Vec::new(),
             pace,
             history_bytes,
+            storage: Storage::default(),
             ticked: false,
             last_tick: Moment(0),
             rests: false,
-            short_of_space: false,
         }
     }
 
@@ -96,10 +96,7 @@ impl RaftActor {
         self.upkeep.last_tick = self.view.clock.now();
         self.initialize_store(ctx);
         self.propose_clock(ctx);
-        let short = self.view.space.is_short(self.view.log_bytes.load(Ordering::Relaxed));
-        if std::mem::replace(&mut self.upkeep.short_of_space, short) != short {
-            self.absorb(Input::ShortOfSpace(short), ctx);
-        }
+        self.tend_storage(self.upkeep.last_tick, ctx);
         // Followers save a round trip by counting a majority themselves, if a peer is distant.
         let members = &self.below.peers.members;
         let is_spread = members.ids().any(|peer| self.view.round_trips.is_distant(peer));
@@ -128,12 +125,12 @@ impl RaftActor {
     /// On the leader, proposes the store's number and history size once all members support them.
     pub(super) fn initialize_store(&mut self, ctx: &mut Context<Self>) {
         let store = self.view.store();
-        let history = self.view.history_bytes.load(Ordering::Relaxed);
+        let history = self.view.state.mark().history.bound;
         self.view.levels.follow(store, self.node.has_applied_earlier_terms());
         let lacks_number = lacks_number(&self.view);
         let keep = Command::KeepHistory { bytes: self.upkeep.history_bytes };
         let lacks_history =
-            history != self.upkeep.history_bytes && levels::all_read(&keep, &self.view);
+            history != Some(self.upkeep.history_bytes) && levels::all_read(&keep, &self.view);
         if !(lacks_number || lacks_history)
             || !self.upkeep.pacemaker.founds_store(self.view.clock.now(), self.view.leads(), true)
         {
@@ -142,20 +139,20 @@ impl RaftActor {
         let name = lacks_number.then(|| naming(&self.view));
         let commands = name.into_iter().chain(lacks_history.then_some(keep));
         let commands = commands.map(|command| command.encode()).collect();
-        let tickets = self.propose_itself(commands, ctx);
-        if self.node.refused().iter().any(|(refused, _)| tickets.contains(refused)) {
+        if !self.propose_itself(commands, ctx) {
             self.upkeep.pacemaker.founding_refused();
         }
     }
 
-    fn propose_itself(&mut self, commands: Vec<Bytes>, ctx: &mut Context<Self>) -> Vec<Ticket> {
+    /// Returns whether all commands were accepted.
+    pub(super) fn propose_itself(&mut self, commands: Vec<Bytes>, ctx: &mut Context<Self>) -> bool {
         let ticketed = commands.into_iter();
         let ticketed = ticketed
             .map(|command| (self.tickets.add(Waiting::Write(Reply::nobody(), None)), command));
         let ticketed: Vec<_> = ticketed.collect();
-        let tickets = ticketed.iter().map(|(ticket, _)| *ticket).collect();
+        let tickets: Vec<Ticket> = ticketed.iter().map(|(ticket, _)| *ticket).collect();
         self.absorb(Input::Propose(ticketed), ctx);
-        tickets
+        !self.node.refused().iter().any(|(refused, _)| tickets.contains(refused))
     }
 
     /// On the leader, advances the cluster's clock while sessions or leases depend on it.

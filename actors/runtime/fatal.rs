@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use actix_rt::{Arbiter, ArbiterHandle};
 use actix_web::dev::ServerHandle;
+use quorate_core::store::StoreError;
 
 use super::threads::{Threads, name_thread};
 
@@ -185,6 +186,17 @@ impl Fate {
 /// Halts the calling thread's node.
 pub(crate) fn fatal(code: i32, why: impl Display) -> ! {
     Fate::current().halt(Halted { code, why: why.to_string() })
+}
+
+/// Halts the calling thread's node, because its checkpoint or its values cannot be read or written.
+pub fn disk_failed(error: &StoreError) -> ! {
+    fatal(
+        exit::DISK,
+        format_args!(
+            "disk error: {error}. The log holds everything that was acknowledged; this node stops. \
+             Check the disk and its free space, then start it again"
+        ),
+    )
 }
 
 /// Parks the calling thread for ever if its node has halted.

@@ -1,5 +1,6 @@
 //! Receives a snapshot piece by piece. Only one is received at a time.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use quorate_core::wire::peer::SnapshotMessage;
 use tokio::sync::oneshot;
 
 use super::SnapshotActor;
-use crate::messages::{Offered, SnapshotReceived};
+use crate::messages::{Offered, SnapshotReceived, Tidy};
 use crate::view::NOT_RECEIVING;
 
 pub(super) struct Receiving {
@@ -21,6 +22,8 @@ pub(super) struct Receiving {
     position: Position,
     records: u64,
     builder: Builder,
+    /// The size of the pieces so far.
+    bytes: u64,
 }
 
 /// The disk space that a checkpoint needs in addition to the state's size.
@@ -42,6 +45,12 @@ impl SnapshotActor {
     pub(super) fn forget(&mut self) {
         self.receiving = None;
         self.view.receiving.store(NOT_RECEIVING, Ordering::Relaxed);
+        self.tidy();
+    }
+
+    /// Frees the files of the snapshots that were given up.
+    fn tidy(&self) {
+        self.below.iter().for_each(|below| below.checkpoint.do_send(Tidy));
     }
 
     /// Discards a partial snapshot that is obsolete or has stalled.
@@ -65,19 +74,20 @@ impl SnapshotActor {
         if self.lacks_room_for.is_some_and(|bytes| !self.may_store(bytes)) {
             return SnapshotMessage::Refused(NO_ROOM.to_owned());
         }
-        let builder = match self.receiving.take() {
+        let (builder, bytes) = match self.receiving.take() {
             Some(known) if known.position == position && known.from == from => {
                 log::info!("snapshot: {position} from node {from} is resumed");
-                known.builder
+                (known.builder, known.bytes)
             }
             _ => {
                 log::info!("snapshot: {position} with {records} records comes from node {from}");
-                Builder::new()
+                (Builder::of_snapshot(Arc::clone(&self.view.space.values)), 0)
             }
         };
+        self.tidy();
         let last = Bytes::copy_from_slice(builder.last());
         let touched = Instant::now();
-        self.receiving = Some(Receiving { from, lane, touched, position, records, builder });
+        self.receiving = Some(Receiving { from, lane, touched, position, records, builder, bytes });
         SnapshotMessage::Next(last)
     }
 
@@ -91,6 +101,12 @@ impl SnapshotActor {
     pub(super) fn take_piece(&mut self, bytes: &Bytes) -> Result<Option<Bytes>, String> {
         let out_of_turn = || "a piece of a snapshot that was not offered".to_owned();
         let receiving = self.receiving.as_mut().ok_or_else(out_of_turn)?;
+        receiving.bytes += bytes.len() as u64;
+        if receiving.builder.writes_files() && !self.view.space.has_room_for(ROUNDED) {
+            self.lacks_room_for = Some(receiving.bytes);
+            log::warn!("snapshot: refused, as there is {NO_ROOM}");
+            return Err(NO_ROOM.to_owned());
+        }
         receiving.builder.add_chunk(bytes).map_err(|error| error.to_string())?;
         if receiving.builder.position() != Some(receiving.position) {
             return Err("the snapshot differs from the one that was offered".to_owned());
@@ -113,10 +129,10 @@ impl SnapshotActor {
 
     pub(super) fn whole(&mut self, reply: oneshot::Sender<SnapshotMessage>) {
         let Some(receiving) = self.receiving.take() else { return };
-        self.forget();
+        let written = receiving.builder.written_bytes();
         match receiving.builder.finish() {
-            Ok(state) if !self.may_store(state.summary().state_bytes) => {
-                self.lacks_room_for = Some(state.summary().state_bytes);
+            Ok(_) if !self.may_store(receiving.bytes.saturating_sub(written)) => {
+                self.lacks_room_for = Some(receiving.bytes);
                 log::warn!("snapshot: refused, as there is {NO_ROOM}");
                 drop(reply.send(SnapshotMessage::Refused(NO_ROOM.to_owned())));
             }
@@ -132,5 +148,6 @@ impl SnapshotActor {
                 drop(reply.send(SnapshotMessage::Refused(error.to_string())));
             }
         }
+        self.forget();
     }
 }

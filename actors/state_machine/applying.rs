@@ -1,13 +1,14 @@
 //! Changes the state so that its readers never wait long, and never see a state before its mark.
 
 use quorate_core::health::member_rows;
-use quorate_core::kv::StateMachine;
+use quorate_core::kv::{Replaced, StateMachine};
 use quorate_core::types::{Entry, Index, Payload};
 use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success};
 
 use super::StateMachineActor;
 use crate::messages::reply::{Answers, Outcome, Reply};
 use crate::metrics::HASH_STRIDE;
+use crate::runtime::fatal::disk_failed;
 use crate::runtime::logging::trace;
 use crate::runtime::slice::Slice;
 
@@ -17,13 +18,14 @@ const PART_BYTES: usize = 1 << 20;
 
 impl StateMachineActor {
     /// Applies entries and collects the answers to their requests. What does not fit in a slice of
-    /// time is applied [aside](Self::aside); the result is then the copy that readers had.
+    /// time is applied [aside](Self::aside). Returns the values that are left to [spill](Self::spill),
+    /// and the copy that readers had meanwhile.
     pub(super) fn apply(
         &self,
         entries: &[Entry],
         waiting: Vec<(Index, Reply)>,
         answers: &mut Answers,
-    ) -> Option<StateMachine> {
+    ) -> (Replaced, Option<StateMachine>) {
         let mut waiting = waiting.into_iter().peekable();
         let has_echoes = self.view.echoes.are_expected(self.view.clock.now());
         let mut done = |entry: &Entry, result: Option<OpResult>| {
@@ -36,15 +38,32 @@ impl StateMachineActor {
                 self.view.echoes.applied(entry, result, answers);
             }
         };
-        let applied = self.change(|state| self.apply_briefly(state, entries, &mut done));
-        let rest = entries.get(applied..).filter(|rest| !rest.is_empty())?;
+        let (applied, replaced) = self
+            .change(|state| (self.apply_briefly(state, entries, &mut done), state.take_replaced()));
+        let Some(rest) = entries.get(applied..).filter(|rest| !rest.is_empty()) else {
+            return (replaced, None);
+        };
+        self.spill(replaced);
         let ((), copy) = self.aside(|state| {
-            for part in parts(rest) {
-                state.apply_all(part, &mut done);
+            for mut part in parts(rest) {
+                while !part.is_empty() {
+                    part = &part[state.apply_some(part, &mut done)..];
+                    self.spill(state.take_replaced());
+                }
                 self.record_hash(state);
             }
         });
-        Some(copy)
+        (Replaced::default(), Some(copy))
+    }
+
+    /// Moves replaced values to a file. The last free space is kept for the log.
+    pub(super) fn spill(&self, replaced: Replaced) {
+        let mut spill = self.spill.borrow_mut();
+        if self.view.space.has_room_for(0) {
+            spill.add(replaced).unwrap_or_else(|error| disk_failed(&error));
+        } else {
+            spill.hold(replaced);
+        }
     }
 
     /// Returns how many entries fitted in a slice of time.

@@ -1,12 +1,13 @@
 //! StateMachineActor applies committed entries, and answers the requests that wait for them. It is
 //! the only one that changes the [shared state](crate::view::state).
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use actix::prelude::*;
-use quorate_core::kv::StateMachine;
+use quorate_core::kv::{Spill, StateMachine};
 use quorate_core::types::Index;
 
 use crate::checkpoint::CheckpointActor;
@@ -29,6 +30,9 @@ mod watchers;
 pub(crate) use floor::Gate;
 use watchers::Watchers;
 
+/// How many bytes of replaced values stay in memory.
+const RECENT_VALUES_BYTES: usize = 4 << 20;
+
 /// The actor that changes the key-value state.
 pub struct StateMachineActor {
     gate: Gate,
@@ -39,6 +43,7 @@ pub struct StateMachineActor {
     /// Questions whose index is not applied yet.
     waiting: BTreeMap<Index, Vec<Question>>,
     watchers: Watchers,
+    spill: RefCell<Spill>,
 }
 
 /// The recipients of a StateMachineActor's events.
@@ -65,17 +70,16 @@ impl StateMachineActor {
         let watchers = Watchers::of(&mut state, queues, Arc::clone(&view), metrics.clone());
         gate.record(state.position());
         let waiting = BTreeMap::new();
-        let actor = Self { gate, above, checkpoint, view, metrics, waiting, watchers };
+        let spill = Spill::new(Arc::clone(&view.space.values), RECENT_VALUES_BYTES).into();
+        let actor = Self { gate, above, checkpoint, view, metrics, waiting, watchers, spill };
         actor.change(|shared| *shared = state);
         actor
     }
 
-    /// Publishes what follows from a new state in the view: its mark, tokens and history size.
+    /// Publishes what follows from a new state in the view: its mark, tokens and level.
     fn show(&self, state: &StateMachine) {
         self.view.access.show(state.access(), state.position());
         self.view.levels.note_used(state.used_level());
-        let history = state.history().shared_bound().unwrap_or(u64::MAX);
-        self.view.history_bytes.store(history, Ordering::Relaxed);
         self.view.state.set_mark(Mark::of(state, self.gate.is_reached_by(state.position())));
     }
 
@@ -114,7 +118,7 @@ impl Handler<Apply> for StateMachineActor {
         let clock_ms = self.view.state.mark().summary.clock_ms;
         entries.last().inspect(|last| self.gate.record(last.position()));
         let mut answers = Answers::default();
-        let copy = self.apply(&entries, waiting, &mut answers);
+        let (replaced, copy) = self.apply(&entries, waiting, &mut answers);
         self.metrics.applied_entries.inc_by(entries.len() as u64);
         self.metrics.apply_seconds.observe(self.view.clock.now().since(started).as_secs_f64());
         let clock = self.view.state.mark().summary.clock_ms != clock_ms;
@@ -124,6 +128,7 @@ impl Handler<Apply> for StateMachineActor {
         self.above.applied.do_send(applied);
         self.publish(answers, ctx);
         drop(copy);
+        self.spill(replaced);
     }
 }
 
@@ -154,7 +159,9 @@ impl Handler<Replace> for StateMachineActor {
         self.gate.record(position);
         let installed = Installed { position, timed: state.timed(), rest };
         // Freeing the old state on this thread would hold up the writes.
-        self.checkpoint.do_send(Discard(self.change(|shared| std::mem::replace(shared, state))));
+        let new = state.point_in_time();
+        let old = self.change(|shared| std::mem::replace(shared, state));
+        self.checkpoint.do_send(Discard { old, new });
         self.above.installed.iter().for_each(|to| to.do_send(installed.clone()));
         self.publish(Answers::default(), ctx);
     }

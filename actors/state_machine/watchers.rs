@@ -50,7 +50,7 @@ impl Watchers {
     }
 
     /// Prepares a state that replaces the current one.
-    pub(super) fn replaced(&self, state: &mut StateMachine) {
+    pub(super) fn replaced(&mut self, state: &mut StateMachine) {
         self.publisher.replaced(state);
     }
 
@@ -124,30 +124,34 @@ impl StateMachineActor {
         let slice = Slice::start();
         let state = self.view.state.read();
         let notices = self.watchers.publisher.publish(&state, || slice.has_time());
-        let needs_trim = state.history().needs_trim();
         drop(state);
         self.watchers.send(notices);
-        if needs_trim {
-            self.view.state.write().trim_history();
-        }
         self.catch_up_later(ctx);
     }
 
+    /// Drops a part of the evicted history, and schedules what is left to do.
     fn catch_up_later(&mut self, ctx: &mut Context<Self>) {
+        let mut needs_trim = self.view.state.read().history().needs_trim();
+        if needs_trim {
+            let mut state = self.view.state.write();
+            state.trim_history();
+            needs_trim = state.history().needs_trim();
+        }
         let Watchers { publisher, catching_up, .. } = &mut self.watchers;
-        if publisher.has_work() && !std::mem::replace(catching_up, true) {
+        if (needs_trim || publisher.has_work()) && !std::mem::replace(catching_up, true) {
             tasks::send_after_others(ctx.address(), CatchUp);
         }
     }
 
     /// Prepares the history for a watch that starts long ago, without holding up the readers.
-    fn open_history(&self, what: &Attention) {
-        let from = match what {
-            Attention::Asked(_, WatchOp::Begin(begin), _) => begin.watch.from_revision,
-            Attention::Streamed(StreamOp::Begin(_, watch), _) => watch.from_revision,
+    fn open_history(&mut self, what: &Attention) {
+        let (watch, is_stream) = match what {
+            Attention::Asked(_, WatchOp::Begin(begin), _) => (&begin.watch, false),
+            Attention::Streamed(StreamOp::Begin(_, watch), _) => (watch, true),
             _ => return,
         };
         let state = self.view.state.read();
+        let from = self.watchers.publisher.first_revision(&state, watch, is_stream);
         let takes_long =
             from >= state.history().oldest() && state.history().opening_takes_long(from);
         drop(state);

@@ -19,6 +19,7 @@ use crate::runtime::clock::Clock;
 use crate::settings::Settings;
 use crate::sockets::tls::Tls;
 
+mod capacity;
 pub mod conflicts;
 mod echoes;
 pub mod events;
@@ -33,6 +34,7 @@ pub(crate) mod state;
 mod status;
 pub mod tokens;
 
+use capacity::Quota;
 use echoes::Echoes;
 use events::EventLog;
 use first_start::Gate;
@@ -79,8 +81,8 @@ pub struct View {
     /// The feature levels that the other nodes support.
     pub levels: Levels,
     pub(crate) state: SharedState,
-    /// The cluster-wide history size; `u64::MAX` if each node uses its own setting.
-    pub history_bytes: AtomicU64,
+    /// The cluster's quota.
+    pub quota: Quota,
     /// The tokens and their rights, as applied here.
     pub access: tokens::AppliedAccess,
     /// The node's certificates.
@@ -125,7 +127,7 @@ impl View {
             first_start: Gate::default(),
             levels: Levels::default(),
             state: SharedState::default(),
-            history_bytes: AtomicU64::new(u64::MAX),
+            quota: Quota::new(settings.id, &settings.room),
             events: EventLog::default(),
             pulses: Pulses::default(),
             round_trips: RoundTrips::default(),

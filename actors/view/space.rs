@@ -11,6 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use quorate_core::capacity::Capacity;
+use quorate_core::kv::ValueStore;
 use quorate_core::store::FreeSpace;
 
 use super::View;
@@ -23,6 +25,10 @@ pub use quorate_core::wire::client::LOW_SPACE;
 #[derive(Debug)]
 pub struct Space {
     disk: Box<dyn FreeSpace>,
+    /// The files of large values.
+    pub(crate) values: Arc<dyn ValueStore>,
+    /// Whether they needed a checkpoint at the last measurement.
+    pub(crate) wants_checkpoint: AtomicBool,
     /// Writes are refused below this many free bytes; 0 disables the check.
     least: u64,
     /// The free bytes at the last measurement; `u64::MAX` before the first.
@@ -38,12 +44,18 @@ pub struct Space {
 impl Space {
     /// Creates a gauge that raises the alarm below `least` bytes.
     #[must_use]
-    pub fn new(disk: Box<dyn FreeSpace>, least: u64) -> Self {
-        let free = AtomicU64::new(u64::MAX);
-        let log_bytes = AtomicU64::new(0);
-        let low = AtomicBool::new(false);
-        let warned = AtomicBool::new(false);
-        Self { disk, least, free, log_bytes, low, warned, damaged: AtomicU64::new(0) }
+    pub fn new(disk: Box<dyn FreeSpace>, values: Arc<dyn ValueStore>, least: u64) -> Self {
+        Self {
+            disk,
+            values,
+            wants_checkpoint: AtomicBool::new(false),
+            least,
+            free: AtomicU64::new(u64::MAX),
+            log_bytes: AtomicU64::new(0),
+            low: AtomicBool::new(false),
+            warned: AtomicBool::new(false),
+            damaged: AtomicU64::new(0),
+        }
     }
 
     /// The free bytes below which writes are refused.
@@ -136,6 +148,18 @@ impl Space {
         self.least == 0 || free >= bytes.saturating_add(self.least / 2)
     }
 
+    /// How many bytes a checkpoint may write.
+    pub(crate) fn room(&self) -> u64 {
+        self.free.load(Ordering::Relaxed).saturating_sub(self.least / 2)
+    }
+
+    /// How much the history may take: half of what would be free without it. The other half is for
+    /// the growth of the data and the log.
+    fn history_room(&self, state_bytes: u64) -> u64 {
+        let not_state = self.values.bytes().saturating_sub(state_bytes);
+        self.free.load(Ordering::Relaxed).saturating_add(not_state).saturating_sub(self.least) / 2
+    }
+
     /// Whether free space is below one and a half times the alarm's threshold.
     pub(crate) fn is_short(&self, log_bytes: u64) -> bool {
         self.free_bytes(log_bytes) < self.least.saturating_add(self.least / 2)
@@ -160,6 +184,12 @@ impl View {
         self.space.measure(self.log_bytes.load(Ordering::Relaxed));
     }
 
+    fn measure_values(&self) {
+        let history_disk_bytes = self.space.history_room(self.state.mark().summary.state_bytes);
+        self.quota.learn(self.node(), Capacity { history_disk_bytes, ..self.quota.own() });
+        self.space.wants_checkpoint.store(self.space.values.wants_checkpoint(), Ordering::Relaxed);
+    }
+
     /// Measures once before the node serves requests, then periodically on a separate thread.
     pub(crate) fn watch_disk(self: &Arc<Self>) {
         self.measure_disk();
@@ -168,6 +198,7 @@ impl View {
         tasks::spawn_thread("space", move || {
             loop {
                 view.measure_disk();
+                view.measure_values();
                 // Damage is found only at startup, so the count can only fall.
                 if view.space.damaged_checkpoints() > 0 {
                     view.space.count_damaged();
@@ -179,11 +210,12 @@ impl View {
         });
     }
 
-    /// Why writes that add data are refused, if this node is low on disk space.
+    /// Why writes that add data are refused, if the store has reached its quota or this node is low
+    /// on disk space.
     pub(crate) fn space_shortage(&self) -> Option<String> {
         let log_bytes = self.log_bytes.load(Ordering::Relaxed);
         if !self.space.is_low(log_bytes) {
-            return None;
+            return self.quota_shortage();
         }
         let own = self.node();
         let shortage = self.space.shortage(log_bytes);
@@ -213,7 +245,7 @@ mod tests {
     }
 
     fn gauge(least: u64) -> Space {
-        Space::new(Box::new(Nowhere), least)
+        Space::new(Box::new(Nowhere), Arc::new(quorate_core::kv::MemoryFiles::default()), least)
     }
 
     #[test]

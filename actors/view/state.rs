@@ -7,7 +7,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use quorate_core::kv::{Counts, StateMachine, Summary};
+use quorate_core::kv::{Counts, Reach, StateMachine, Summary};
 use quorate_core::types::{Index, StoreId};
 use quorate_core::wire::client::{ErrorCode, Failure};
 
@@ -29,6 +29,7 @@ pub(crate) struct SharedState {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Mark {
     pub(crate) summary: Summary,
+    pub(crate) history: Reach,
     pub(crate) store: StoreId,
     /// See [`StateMachine::answerable`].
     pub(crate) answerable: Index,
@@ -42,6 +43,7 @@ impl Mark {
     pub(crate) fn of(state: &StateMachine, is_above_floor: bool) -> Self {
         Self {
             summary: state.summary(),
+            history: state.history().reach(),
             store: state.store(),
             answerable: state.answerable(),
             awaits_revision: state.awaits_revision(),
@@ -92,7 +94,7 @@ impl SharedState {
         if failure.code == ErrorCode::Compacted && lock(&self.compacted).is_due("compacted") {
             log::warn!(
                 "history: a client was refused ({}); unless the history was compacted on purpose, \
-                 raise storage.history_bytes",
+                 raise storage.history_bytes or storage.history_ms",
                 failure.message
             );
         }

@@ -10,6 +10,7 @@ use quorate_core::wire::client::{self, Leader, PeerStatus, StateHash};
 
 use super::View;
 use super::space::LOW_SPACE;
+use super::state::Mark;
 use crate::runtime::clock::millis;
 use crate::sockets::tls::ends_soon;
 
@@ -26,7 +27,7 @@ impl View {
 
     /// The complete answer to `status`.
     pub fn status(&self) -> client::Status {
-        let summary = self.state.mark().summary;
+        let Mark { summary, history, .. } = self.state.mark();
         let mut raft = report(&self.raft(), self.clock.now());
         self.show_snapshots(&mut raft.peers);
         raft.disconnected.extend(self.round_trips.silent());
@@ -34,6 +35,8 @@ impl View {
         raft.disconnected.dedup();
         let log_bytes = self.log_bytes.load(Ordering::Relaxed);
         let low = self.space.is_low(log_bytes).then(|| LOW_SPACE.to_owned());
+        let quota_bytes = self.quota.bytes();
+        let full = (summary.size_bytes >= quota_bytes).then(|| client::QUOTA_REACHED.to_owned());
         let ends = ends_soon(&self.tls).then(|| client::CERTIFICATE_ENDS.to_owned());
         client::Status {
             cluster: self.cluster.clone(),
@@ -45,9 +48,14 @@ impl View {
             last_index: raft.last_index.max(summary.applied.0),
             log_bytes,
             free_bytes: self.space.free_bytes(log_bytes),
-            alarms: low.into_iter().chain(raft.alarms).chain(ends).collect(),
+            alarms: low.into_iter().chain(full).chain(raft.alarms).chain(ends).collect(),
             snapshot_bytes: self.checkpoint_bytes.load(Ordering::Relaxed),
             state_bytes: summary.state_bytes,
+            size_bytes: summary.size_bytes,
+            quota_bytes,
+            oldest_revision: history.oldest.min(summary.revision),
+            history_ms: history.seconds * 1_000,
+            history_bytes: history.bytes,
             revision: summary.revision,
             keys: summary.keys,
             sessions: summary.sessions,

@@ -25,6 +25,8 @@
 //! $ cargo bench --features jemalloc --bench operations -- saturated 60 # seconds
 //! $ cargo bench --features jemalloc --bench operations -- stalls 100   # percent of the usual sizes
 //! $ cargo bench --features jemalloc --bench operations -- overwrites 2000 10 # MB, minutes
+//! $ cargo bench --features jemalloc --bench operations -- footprint 2000 10  # MB, rounds of overwrites
+//! $ cargo bench --features jemalloc --bench operations -- greedy 256 1000000 # MiB of memory, longest value
 //! ```
 //!
 //! It prints measurements and sets no thresholds, because timings depend on the machine.
@@ -39,6 +41,7 @@ mod growth;
 mod hindered;
 mod large;
 mod load;
+mod memory;
 mod picture;
 mod scale;
 mod stalls;
@@ -83,9 +86,11 @@ async fn main() {
         Some("saturated") => scale::saturated(number(60)).await,
         Some("stalls") => stalls::run(number(100)).await,
         Some("overwrites") => stalls::overwrites(number(2_000), word(2).unwrap_or(10)).await,
+        Some("footprint") => memory::footprint(number(2_000), word(2).unwrap_or(10)).await,
+        Some("greedy") => memory::greedy(number(256), word(2).unwrap_or(1_000_000)).await,
         _ => println!(
             "kills|stops|growth|pause|checkpoints|catchup|absences|replacements|newcomers|newcomer|boot|keys|values|nodes|sessions|\
-             slow|picture|saturated|stalls|overwrites [NUMBER [OUTSTANDING]]"
+             slow|picture|saturated|stalls|overwrites|footprint|greedy [NUMBER [OUTSTANDING]]"
         ),
     }
 }

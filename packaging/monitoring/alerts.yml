@@ -179,6 +179,33 @@ groups:
           summary: '{{ $labels.instance }} has too little disk space to accept writes'
           runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratediskfull'
 
+      - alert: QuorateQuota
+        expr: max by (job) (quorate_store_size_bytes / quorate_store_quota_bytes) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The data of {{ $labels.job }} has reached 80 % of its quota'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratequota'
+      - alert: QuorateQuota
+        expr: max by (job) (max_over_time(quorate_alarm_active{alarm="quota_reached"}[2m])) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.job }} is at its quota, and refuses writes that add data'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratequota'
+
+      # A compaction makes its revision the oldest, so a later oldest one is the node's own doing.
+      - alert: QuorateHistoryCut
+        expr: |
+          max by (job) (
+            quorate_history_oldest_revision > quorate_history_compacted_revision
+              and changes(quorate_history_compacted_revision[1h]) > 0
+              and quorate_history_reach_seconds < 600
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.job }} drops history that its clients have not compacted'
+          runbook_url: '{{ or $externalLabels.quorate_docs "docs" }}/monitoring.md#quoratehistorycut'
+
       - alert: QuorateDamage
         expr: |
           quorate_damaged_checkpoints > 0

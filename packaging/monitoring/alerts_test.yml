@@ -448,6 +448,71 @@ tests:
         exp_samples:
           - {labels: '{severity="critical"}', value: 1}
 
+  - name: 'QuorateQuota: the data grows'
+    interval: 1m
+    input_series:
+      - series: quorate_store_size_bytes{job="quorate",instance="a"}
+        values: 79x9 80x9
+      - series: quorate_store_quota_bytes{job="quorate",instance="a"}
+        values: 100x19
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateQuota",alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateQuota",alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{severity="warning"}', value: 1}
+
+  - name: 'QuorateQuota: it is reached for a moment'
+    interval: 1m
+    input_series:
+      - series: quorate_alarm_active{job="quorate",instance="a",alarm="quota_reached"}
+        values: 0 1 0x9
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateQuota",alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateQuota",alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{severity="critical"}', value: 1}
+      - expr: count by (severity) (ALERTS{alertname="QuorateQuota",alertstate="firing"})
+        eval_time: 5m
+        exp_samples: []
+
+  - name: 'QuorateHistoryCut: the history ends after the compaction'
+    interval: 1m
+    input_series:
+      - series: quorate_history_oldest_revision{job="quorate",instance="a"}
+        values: 1 50 50 70
+      - series: quorate_history_compacted_revision{job="quorate",instance="a"}
+        values: 0 50 50 50
+      - series: quorate_history_reach_seconds{job="quorate",instance="a"}
+        values: 100x3
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateHistoryCut",alertstate="firing"})
+        eval_time: 2m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="QuorateHistoryCut",alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{severity="warning"}', value: 1}
+
+  - name: 'QuorateHistoryCut: no client compacts'
+    interval: 1m
+    input_series:
+      - series: quorate_history_oldest_revision{job="quorate",instance="a"}
+        values: 1 50 70
+      - series: quorate_history_compacted_revision{job="quorate",instance="a"}
+        values: 0x2
+      - series: quorate_history_reach_seconds{job="quorate",instance="a"}
+        values: 100x2
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="QuorateHistoryCut",alertstate="firing"})
+        eval_time: 2m
+        exp_samples: []
+
   - name: 'QuorateDamage: a checkpoint is set aside'
     interval: 1m
     input_series:

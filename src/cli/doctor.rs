@@ -173,8 +173,12 @@ fn inspect_checkpoint(path: &Path, name: &str) -> Result<Inspection, Failed> {
         }
         Err(error) => return Err(disk_error(&error)),
     };
-    match SledCheckpoints::open(&copied.path().join(name), 64 << 20) {
-        Ok((_, state)) => Ok(Inspection::Done(Ok(state.map(Box::new)))),
+    let opened = SledCheckpoints::open(&copied.path().join(name), 64 << 20);
+    let verified = opened.and_then(|(store, state)| {
+        state.iter().try_for_each(|state| store.verify(state)).map(|()| state)
+    });
+    match verified {
+        Ok(state) => Ok(Inspection::Done(Ok(state.map(Box::new)))),
         Err(CheckpointError::Damaged { what, .. }) => {
             let text =
                 format!("the checkpoint in {} cannot be used: {what}", path.join(name).display());

@@ -5,6 +5,7 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use comfy_table::{CellAlignment, Table, presets::NOTHING};
+use quorate_core::capacity::in_words;
 use quorate_core::health::{Health, Verdict, alarms};
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{ErrorCode, Op, PeerStatus, Status, Success};
@@ -241,7 +242,26 @@ fn print_table(survey: &Survey) -> Result<(), Failed> {
     // Scripts read the lines above by position, so new lines go last.
     print_line(Level::of(survey).line())?;
     let placement = placement::round_trips(survey).into_iter().chain(placement::priorities(survey));
-    placement.chain(stopping::lines(survey)).try_for_each(print_line)
+    placement.chain(stopping::lines(survey)).chain(space(survey)).try_for_each(print_line)
+}
+
+/// The quota, and how far back the history reaches. Older nodes report neither.
+fn space(survey: &Survey) -> Option<String> {
+    let status = survey.leader().or_else(|| survey.reports().max_by_key(|it| it.applied_index))?;
+    let Status { size_bytes, quota_bytes, oldest_revision, history_ms, history_bytes, .. } =
+        *status;
+    let percent = size_bytes.saturating_mul(100).checked_div(quota_bytes)?;
+    let reach = match history_ms / 1_000 {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds => format!("{} min", seconds / 60),
+    };
+    Some(format!(
+        "size  {} of a quota of {} ({percent} %), history of {} from revision {oldest_revision}, at \
+         least {reach}",
+        in_words(size_bytes),
+        in_words(quota_bytes),
+        in_words(history_bytes)
+    ))
 }
 
 /// Formats ids as `nodes 2, 3`. Scripts search for `n2` to find that node's row.

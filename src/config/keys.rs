@@ -186,7 +186,7 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "storage.sled_cache_bytes",
-        int(64 * MIB, MIB, 64 * GIB, "bytes"),
+        int(8 * MIB, MIB, 64 * GIB, "bytes"),
         "How much memory sled, which keeps the checkpoints, may use for its cache.",
     ),
     key(
@@ -195,9 +195,19 @@ pub const KEYS: &[Key] = &[
         "A leader with less free disk space than this refuses writes as `overloaded`. Reads continue, and writes resume once free space is an eighth above this value. Leave room for accepted writes that are not stored yet (raft.uncommitted_bytes), plus twice a checkpoint's changes. With 0, writes are never refused and a full disk stops the node.",
     ),
     key(
+        "storage.quota_bytes",
+        int(0, 0, u64::MAX, "bytes"),
+        "At this size the store refuses writes that add data, until keys are deleted. Each key counts its length, its value and 320 bytes. The lowest quota among the members applies. With 0, a node's quota is half of runtime.memory_bytes, less 32 MiB.",
+    ),
+    key(
         "storage.history_bytes",
         int(64 * MIB, 0, 64 * GIB, "bytes"),
-        "How many bytes of recent changes the store keeps. The leader's setting applies to every node. Within this history, keys can be read at old revisions, and a watch can resume on any node after a lost connection or a restart. The history takes this much memory, twice as much while there are watches, and this much space in each checkpoint. 0 disables the history and watches. With etcd.enabled = false the default is 4 MiB.",
+        "How many bytes of recent changes the store keeps, whatever their age. The leader's setting applies to every node. Within this history, keys can be read at old revisions, and a watch can resume on any node. If this key is set, it is the only limit, and the history may take this much memory. 0 disables the history and watches. With etcd.enabled = false it is set to 4 MiB.",
+    ),
+    key(
+        "storage.history_ms",
+        int(900_000, 0, 86_400_000, "milliseconds"),
+        "Unless storage.history_bytes is set, changes are kept for this long, as far as memory and disk allow. The keys of a large delete are kept for this long in any case. Kubernetes needs ten minutes.",
     ),
     key("limits.key_bytes", int(4_096, 1, 64 * KIB, "bytes"), "The longest key."),
     key(
@@ -359,6 +369,11 @@ pub const KEYS: &[Key] = &[
         "etcd.version",
         Kind::Version("3.5.21"),
         "The version that the node reports to etcd's clients. Some of them choose features by it.",
+    ),
+    key(
+        "runtime.memory_bytes",
+        int(0, 0, u64::MAX, "bytes"),
+        "How much memory the node may use. The default quota follows from it, and below 16 GiB the defaults of several limits shrink. With 0 it is the limit of the node's cgroup, or else the machine's memory. Set it if the node shares that with other programs. An embedded node takes a quarter, and at most 2 GiB.",
     ),
     key(
         "runtime.threads",

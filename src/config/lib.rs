@@ -90,7 +90,7 @@ section!(
     /// The `[storage]` section.
     Storage, "storage" {
         log: text, segment_bytes: integer, preallocate_bytes: integer, sled_cache_bytes: integer,
-        min_free_bytes: integer, history_bytes: integer,
+        min_free_bytes: integer, quota_bytes: integer, history_bytes: integer, history_ms: integer,
     }
 );
 section!(
@@ -125,7 +125,7 @@ section!(
 );
 section!(
     /// The `[runtime]` section.
-    Runtime, "runtime" { threads: integer, state_machine: text }
+    Runtime, "runtime" { threads: integer, memory_bytes: integer, state_machine: text }
 );
 section!(
     /// The `[log]` section.
@@ -289,6 +289,13 @@ impl Config {
             folder: PathBuf::new(),
             values: set,
         }
+    }
+
+    /// Whether a key has another value than its plain default, or was given that value.
+    #[must_use]
+    pub fn is_set(&self, key: &str) -> bool {
+        debug_assert!(find(key).is_some(), "there is no key {key}");
+        self.values.contains_key(key)
     }
 
     /// The name of the configuration file.

@@ -55,6 +55,7 @@
 
 #![cfg_attr(not(test), warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing))]
 
+pub mod capacity;
 pub mod client;
 pub mod floor;
 pub mod forward;

@@ -30,6 +30,11 @@ pub trait Store {
     /// If a right is missing.
     fn permit(&self, op: &WriteOp) -> impl Future<Output = Result<(), Error>>;
 
+    /// The most memory for the ranges that one transaction reads outside the log.
+    fn most_read_bytes(&self) -> usize {
+        256 << 20
+    }
+
     /// Waits until the node has memory to go on with a response of this size. By default it has.
     ///
     /// # Errors

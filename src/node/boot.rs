@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use quorate_actors::lifecycle::Start;
+use quorate_actors::runtime::fatal::disk_failed;
 use quorate_config::{Config, Node};
 use quorate_core::kv::StateMachine;
 use quorate_core::raft::Boot;
@@ -21,7 +22,7 @@ use quorate_store::space::FileSystem;
 
 use crate::open_files::{self, Share};
 use crate::settings::{cluster_id, membership, settings};
-use crate::{Error, ErrorKind};
+use crate::{Error, ErrorKind, memory};
 
 /// Loads everything a node needs to start. `joins` is the id of the cluster that a new node joins.
 ///
@@ -33,6 +34,7 @@ pub fn prepare(
     joins: Option<ClusterId>,
     share: Share,
 ) -> Result<Start, Error> {
+    let config = &memory::fitted(config, share);
     // glibc reuses freed memory only within an arena, and hands an exited thread's arena to the
     // next new thread (`arena_thread_freeres`), which here is the state machine's.
     // If the main thread loaded the state, memory use would double as the state is overwritten.
@@ -60,11 +62,13 @@ fn load(config: &Config, node: &Node, joins: Option<ClusterId>) -> Result<Start,
     let keep = Keep { after: opened.1.applied(), bytes: settings.raft.piece_bytes() };
     let (log_store, boot) = recover(config, node, &mut data, first, &mut opened, keep)?;
     let (checkpoints, state) = opened;
+    let values = checkpoints.values();
+    values.halt_with(disk_failed);
     let checkpoints = Box::new(checkpoints.beside_other_work());
     let floor = FloorFile::open(&node.data_dir, data.incarnation());
     let floor = Arc::new(floor.map_err(|error| damaged(node, &error))?);
     let incarnations = Box::new(StoredIncarnations(data));
-    Ok(Start { settings, boot, log_store, state, checkpoints, floor, incarnations, disk })
+    Ok(Start { settings, boot, log_store, state, checkpoints, values, floor, incarnations, disk })
 }
 
 /// Refuses to start if another node's directory holds an unfinished restore. A restore that was

@@ -6,6 +6,7 @@ mod error;
 mod handle;
 mod life;
 mod loopback;
+mod memory;
 
 // The steps of a start that the `quorate` binary shares. They may change in any version.
 #[doc(hidden)]

@@ -78,6 +78,7 @@ pub fn settings(config: &Config, node: &Node, data: &DataDir) -> Settings {
         client_threads: client_threads(config.runtime.threads),
         transfer_on_stop: Duration::from_millis(config.raft.transfer_on_stop_ms),
         min_free_bytes: config.storage.min_free_bytes,
+        room: crate::memory::room(config),
         slow_sync: Duration::from_millis(config.log.slow_sync_ms),
         close_wait: Duration::from_secs(1),
         playground: None,
@@ -115,11 +116,12 @@ fn limits(config: &Config) -> Limits {
 
 fn queues(config: &Config) -> Queues {
     let limits = &config.limits;
+    let arriving_bytes = limits.arriving_bytes.max(4 * limits.request_bytes);
     Queues {
         sessions: limits.sessions,
         connections: size(limits.connections),
         connections_per_address: size(limits.connections_per_address),
-        arriving_bytes: limits.arriving_bytes.max(4 * limits.request_bytes),
+        arriving_bytes,
         reply_bytes: size(limits.reply_bytes),
         batch: size(limits.batch),
         peer_queue_bytes: size(limits.peer_queue_bytes),
@@ -133,6 +135,7 @@ fn queues(config: &Config) -> Queues {
             watches_per_session: size(limits.watches_per_session),
             lag_events: size(limits.watch_lag_events),
             lag_bytes: size(limits.watch_lag_bytes),
+            total_bytes: size(arriving_bytes / 4),
             ..Bounds::default()
         },
         history_bytes: size(config.storage.history_bytes),

@@ -59,9 +59,9 @@ impl Parts {
                 snapshots,
                 complained: Arc::default(),
             },
+            etcd: Arc::new(etcd::Shared::new(arriving, &settings)),
             settings,
             actors,
-            etcd: Arc::new(etcd::Shared::new(arriving)),
         }
     }
 

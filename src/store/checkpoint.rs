@@ -18,6 +18,9 @@
 //! three times if the changing records are unusually large. One more copy exists while a new
 //! generation is written.
 //!
+//! Once the state has a retention, records hold only the places of large values, which are in plain
+//! files (`values.rs`). A large value is then written once, and the sizes above are those of the rest.
+//!
 //! Records are not stored as individual sled keys. If small values are overwritten repeatedly,
 //! sled's memory and file grow without limit; it handles a few large values well.
 //!
@@ -28,25 +31,30 @@
 //! a snapshot.
 
 mod eviction;
+mod loading;
 mod pieces;
 
-use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
 
-use bytes::Bytes;
-use quorate_core::kv::{Builder, Change, Changes, CheckpointStore, Record, StateMachine};
+use quorate_core::kv::{
+    self, Change, Changes, CheckpointStore, LargeValues, Record, StateMachine, ValueStore,
+};
 use quorate_core::store::StoreError;
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::eviction::Evictor;
-use self::pieces::{Part, Reader, Run, Unreadable, Writer};
+use self::pieces::{Part, Rests, Run, Unreadable, Writer};
 use super::sled_db::{Db, NotOpened, SEGMENT_BYTES, catching};
+use super::values::ValueFiles;
 
 /// Smaller states count as this size when the limit on changes is calculated.
 const LEAST_CHANGES: u64 = 1 << 20;
 /// The most runs of changes. Each adds at least one tree, and sled's list of trees must stay small.
 const MOST_RUNS: u64 = 256;
+
+/// How many bytes of values are written between two syncs.
+const SYNC_VALUES_EVERY: usize = 4 << 20;
 
 const CURRENT: &[u8] = b"current";
 
@@ -54,6 +62,11 @@ const CURRENT: &[u8] = b"current";
 pub struct SledCheckpoints {
     evictor: Evictor,
     db: Db,
+    values: Arc<ValueFiles>,
+    /// Whether the records hold places.
+    has_places: bool,
+    /// The free disk space that the next checkpoint may use to move values.
+    spare_bytes: u64,
     cache_bytes: u64,
     /// The current checkpoint.
     current: Current,
@@ -103,6 +116,12 @@ impl SledCheckpoints {
         let opening = || {
             let mut store = Self::open_db(path, cache_bytes)?;
             let state = store.load()?;
+            if let Some(state) = &state {
+                store.load_values(state)?;
+                store.has_places = has_places(state);
+                store.values.allow_waste_for(state.summary().state_bytes);
+            }
+            store.values.end_checkpoint(store.values.begin_checkpoint())?;
             store.drop_others().map_err(|error| store.unreadable(Unreadable::Sled(error)))?;
             Ok((store, state))
         };
@@ -115,6 +134,12 @@ impl SledCheckpoints {
     #[must_use]
     pub fn beside_other_work(self) -> Self {
         Self { rests: true, ..self }
+    }
+
+    /// The files of the large values.
+    #[must_use]
+    pub fn values(&self) -> Arc<ValueFiles> {
+        Arc::clone(&self.values)
     }
 
     /// Writes a checkpoint from all records of a state of about `state_bytes`, and closes it.
@@ -149,6 +174,9 @@ impl SledCheckpoints {
         Ok(Self {
             evictor,
             db,
+            values: Arc::new(ValueFiles::open(path)?),
+            has_places: false,
+            spare_bytes: u64::MAX,
             cache_bytes,
             current,
             in_one_tree,
@@ -157,81 +185,6 @@ impl SledCheckpoints {
             bytes: 0,
             rests: false,
         })
-    }
-
-    /// Loads the state; `None` if no checkpoint was ever written.
-    fn load(&mut self) -> Result<Option<StateMachine>, CheckpointError> {
-        if self.current.generation == 0 {
-            return Ok(None);
-        }
-        let mut changes = BTreeMap::new();
-        let mut readers = self.readers()?.into_iter();
-        let mut whole = readers.next().ok_or_else(|| self.unreadable("no state".into()))?;
-        for mut reader in readers {
-            for record in &mut reader {
-                let (name, value) = record.map_err(|error| self.unreadable(error))?;
-                changes.insert(name, value);
-            }
-            self.changed += reader.bytes();
-        }
-        let mut builder = Builder::new();
-        let mut progress = Progress::new();
-        let mut add = |name: &Bytes, value: &Bytes| {
-            let added = builder.add(name, value);
-            progress.one_more(builder.records());
-            added.map_err(|error| damaged(&self.db.path, error.to_string()))
-        };
-        for record in &mut whole {
-            let (name, value) = record.map_err(|error| self.unreadable(error))?;
-            while let Some(first) = changes.first_entry()
-                && *first.key() < name
-            {
-                let (name, value) = first.remove_entry();
-                value.map_or(Ok(()), |value| add(&name, &value))?;
-            }
-            // A later change overrides the record.
-            let value = changes.remove(&name).unwrap_or(value);
-            value.map_or(Ok(()), |value| add(&name, &value))?;
-        }
-        for (name, value) in changes {
-            value.map_or(Ok(()), |value| add(&name, &value))?;
-        }
-        self.whole = whole.bytes();
-        let state = builder.finish();
-        let state = state.map_err(|error| damaged(&self.db.path, error.to_string()))?;
-        self.bytes = self.db.bytes()?;
-        Ok(Some(state))
-    }
-
-    /// A reader for each current run, starting with the whole state.
-    fn readers(&self) -> Result<Vec<Reader>, CheckpointError> {
-        let open = |name: &[u8]| {
-            let opened = self.db.db.open_tree(name);
-            opened.map_err(|error| self.unreadable(Unreadable::Sled(error)))
-        };
-        let runs = (0..=self.current.runs).map(|number| self.current.run(number));
-        if self.in_one_tree {
-            let tree = open(self.current.one_tree().as_bytes())?;
-            return Ok(runs.map(|run| Reader::of_one_tree(run, &tree)).collect());
-        }
-        let mut parts = BTreeMap::<u64, BTreeMap<u32, sled::Tree>>::new();
-        for name in self.db.db.tree_names() {
-            if let Some(part) = Part::of_tree(&name).filter(|part| self.current.counts(part.run)) {
-                parts.entry(part.run.number).or_default().insert(part.number, open(&name)?);
-            }
-        }
-        let mut parts_of = |run: Run| parts.remove(&run.number).unwrap_or_default();
-        let reader =
-            |run| Reader::new(run, parts_of(run).into_values().collect(), self.evictor.clone());
-        Ok(runs.map(reader).collect())
-    }
-
-    fn unreadable(&self, error: Unreadable) -> CheckpointError {
-        let path = &self.db.path;
-        match error {
-            Unreadable::Sled(error) => not_opened(path, NotOpened::of(path, error)),
-            Unreadable::Damaged(what) => damaged(path, what),
-        }
     }
 
     /// Removes the trees of interrupted and replaced checkpoints.
@@ -255,7 +208,8 @@ impl SledCheckpoints {
         let new =
             changes.noted().saturating_mul(usual).saturating_add(changes.history_bytes(state));
         let all = self.changed.saturating_add(new);
-        let has_room = self.current.runs < MOST_RUNS && !self.in_one_tree;
+        let keeps_form = !self.in_one_tree && self.has_places == has_places(state);
+        let has_room = self.current.runs < MOST_RUNS && keeps_form;
         self.current.generation > 0 && has_room && all < self.whole.max(LEAST_CHANGES) / 4 * 3
     }
 
@@ -264,6 +218,7 @@ impl SledCheckpoints {
         let next = Current { runs: self.current.runs + 1, ..self.current };
         let changed = changes.records(&state);
         drop(state);
+        self.write_values(&changed.values())?;
         let mut run = Writer::new(&self.db, &self.evictor, next.run(next.runs), self.rests);
         for change in changed {
             let written = match change {
@@ -290,8 +245,30 @@ impl SledCheckpoints {
         self.drop_others().map_err(|error| self.failed(error))
     }
 
-    /// Syncs the new run, and then makes `next` the current checkpoint.
+    fn write_values(&self, values: &LargeValues) -> Result<(), StoreError> {
+        let mut rests = Rests::new(self.rests);
+        let mut unsynced = 0;
+        values.write(&*self.values, kv::Writer::Checkpoint, |bytes| {
+            unsynced += bytes;
+            if unsynced >= SYNC_VALUES_EVERY {
+                unsynced = 0;
+                self.values.sync()?;
+                rests.rest();
+            }
+            Ok(())
+        })
+    }
+
+    /// Estimates the size of all records, and of the values that are in no file yet.
+    fn unwritten_bytes(&self, state: &StateMachine) -> u64 {
+        let all = state.summary().state_bytes + state.history().bytes();
+        let placed = if has_places(state) { self.values.used_bytes() } else { 0 };
+        all.saturating_sub(placed).max(self.whole.min(all))
+    }
+
+    /// Syncs the new run and its values, and then makes `next` the current checkpoint.
     fn make_current(&mut self, next: Current) -> Result<(), StoreError> {
+        self.values.sync()?;
         self.db.sync()?;
         self.db.db.insert(CURRENT, next.encode()).map_err(|error| self.failed(error))?;
         self.current = next;
@@ -305,15 +282,25 @@ impl SledCheckpoints {
 
 impl CheckpointStore for SledCheckpoints {
     fn save(&mut self, state: StateMachine, changes: Option<Changes>) -> Result<(), StoreError> {
-        self.limit_cache(state.summary().state_bytes)?;
+        self.limit_cache(self.unwritten_bytes(&state))?;
+        self.values.allow_waste_for(state.summary().state_bytes);
+        // A checkpoint of all records needs room for them, too.
+        let spare = self.spare_bytes.saturating_sub(self.whole);
+        let moves_values = self.values.retire_emptiest(spare);
+        let unnamed = self.values.begin_checkpoint();
         match changes {
-            Some(changes) if self.fits_as_changes(&state, &changes) => {
+            Some(changes) if !moves_values && self.fits_as_changes(&state, &changes) => {
                 self.save_changes(state, changes)?;
             }
-            Some(_) | None => self.save_all(state.records(&Bytes::new()))?,
+            Some(_) | None => {
+                self.write_values(&state.checkpoint_values())?;
+                self.save_all(state.checkpoint_records())?;
+                self.has_places = has_places(&state);
+                drop(state);
+            }
         }
         self.bytes = self.db.bytes()?;
-        Ok(())
+        self.values.end_checkpoint(unnamed)
     }
 
     /// Estimates the size of the whole state or of the changed records, plus one sled segment.
@@ -325,14 +312,26 @@ impl CheckpointStore for SledCheckpoints {
                 let records = changes.noted().saturating_mul(usual).min(all.state_bytes);
                 records + changes.history_bytes(state)
             }
-            Some(_) | None => all.state_bytes + state.history().bytes(),
+            Some(_) | None => u64::MAX,
         };
-        written + SEGMENT_BYTES as u64
+        written.min(self.unwritten_bytes(state)) + SEGMENT_BYTES as u64
     }
 
     fn bytes(&self) -> u64 {
-        self.bytes
+        self.bytes + self.values.bytes()
     }
+
+    fn offer_room(&mut self, bytes: u64) {
+        self.spare_bytes = bytes;
+    }
+
+    fn tidy(&mut self) -> Result<(), StoreError> {
+        self.values.remove_unused()
+    }
+}
+
+fn has_places(state: &StateMachine) -> bool {
+    state.history().retention().is_some()
 }
 
 impl Current {
@@ -375,27 +374,5 @@ fn not_opened(path: &Path, error: NotOpened) -> CheckpointError {
     match error {
         NotOpened::Damaged(what) => damaged(path, what),
         NotOpened::Store(error) => CheckpointError::Store(error),
-    }
-}
-
-/// Logs progress once a second while a large state is loaded.
-struct Progress {
-    done: u64,
-    said: Instant,
-}
-
-impl Progress {
-    fn new() -> Self {
-        Self { done: 0, said: Instant::now() }
-    }
-
-    fn one_more(&mut self, all: Option<u64>) {
-        self.done += 1;
-        if self.done.is_multiple_of(1_024) && self.said.elapsed() >= Duration::from_secs(1) {
-            self.said = Instant::now();
-            let all = all.unwrap_or(self.done);
-            let percent = self.done * 100 / all.max(1);
-            log::info!("checkpoint: loaded {} of {all} records ({percent} %)", self.done);
-        }
     }
 }

@@ -1,7 +1,8 @@
 //! Internal to Quorate: the only crate that accesses a node's files.
 //!
 //! [`logs`] opens the log, which is kept either in segment files ([`quorate_core::wal`] on top of
-//! [`disk`]) or in sled ([`sled_log`]). [`checkpoint`] stores the state.
+//! [`disk`]) or in sled ([`sled_log`]). [`checkpoint`] stores the state, and [`values`] its
+//! large values.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
@@ -23,6 +24,7 @@ pub mod sync_time;
 #[cfg(test)]
 mod tests;
 pub mod troubled;
+pub mod values;
 mod watermark;
 
 pub use sled_db::expects_panics;

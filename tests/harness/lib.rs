@@ -36,6 +36,7 @@ pub mod cluster;
 pub mod course;
 pub mod disk;
 pub mod etcd;
+pub mod greedy;
 pub mod grpc;
 pub mod heavy;
 pub mod history;

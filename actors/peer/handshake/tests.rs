@@ -49,6 +49,7 @@ pub(crate) fn settings(id: u64, secret: Option<&[u8]>) -> Settings {
         metrics: true,
         client_threads: 1,
         min_free_bytes: 0,
+        room: Default::default(),
         slow_sync: std::time::Duration::from_millis(100),
         close_wait: std::time::Duration::from_secs(1),
         playground: None,

@@ -16,7 +16,7 @@ use crate::wire::client::{AccessOp, ErrorCode, Failure, Limits, Op};
 /// beyond it would stop every replica.
 pub const MAX_NESTING: usize = 24;
 
-/// Starts the message of a refusal for lack of disk space. It is part of the peer protocol.
+/// Starts the message of a refusal for lack of space. It is part of the peer protocol.
 const OUT_OF_SPACE: &str = "out of space: ";
 
 /// What is known of the members' versions; `None` once they can all read everything.
@@ -134,7 +134,7 @@ fn check_sizes(op: &WriteOp, limits: &Limits, depth: usize) -> Result<(), Failur
 }
 
 /// Checks an encoded command just before the leader proposes it, whichever way it came. `shortage`
-/// describes the leader's disk while it is low on space. Clients retry these refusals.
+/// describes a quota that is reached, or a disk that is low on space. Clients retry these refusals.
 pub fn check_proposal(
     command: &Bytes,
     shortage: Option<&str>,

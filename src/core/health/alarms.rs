@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{election_timeout, too_far};
+use crate::capacity::in_words;
 use crate::wire::client::{CERTIFICATE_ENDS, DISK_HANGS, LACKS_STATE, LOW_SPACE, Status};
 
 /// Explains each of a node's alarms, with advice.
@@ -38,7 +39,23 @@ pub fn alarms(status: &Status) -> Vec<String> {
         };
         format!("n{node} has {left} MiB of disk left, less than storage.min_free_bytes; {means}")
     });
-    low.into_iter().chain(hangs).chain(lacks).chain(ends).chain(slow_link(status)).collect()
+    [quota(status), low, hangs, lacks, ends, slow_link(status)].into_iter().flatten().collect()
+}
+
+/// A warning from four fifths of the quota on. All nodes have the same data, so the leader gives it.
+fn quota(status: &Status) -> Option<String> {
+    let Status { size_bytes, quota_bytes, .. } = *status;
+    let is_for_this_node = status.role == "leader" || status.leader.is_none();
+    if !is_for_this_node || quota_bytes == 0 || size_bytes < quota_bytes / 5 * 4 {
+        return None;
+    }
+    let when = if size_bytes < quota_bytes { "will be" } else { "are" };
+    Some(format!(
+        "the store has {} of data and its quota is {}, so writes that add data {when} refused: delete \
+         keys, or raise storage.quota_bytes or the memory of the smallest member",
+        in_words(size_bytes),
+        in_words(quota_bytes)
+    ))
 }
 
 /// A warning if a voter's election timeout is too short for its slowest link to another voter.

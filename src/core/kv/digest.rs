@@ -10,7 +10,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::record::HistoryHead;
+use super::record::{HistoryHead, encode};
 use crate::types::{Membership, StoreId};
 use crate::wire::client::{Failure, KeyValue, OpResult, Success};
 
@@ -72,13 +72,11 @@ fn row<const N: usize>(words: [u64; N]) -> u64 {
 /// The numbers of an entry: `create_revision`, `mod_revision`, `version`, `lease`.
 pub(super) type EntryNumbers = [u64; 4];
 
-/// The hash of an entry.
-pub(super) fn entry(key: &[u8], value: &[u8], numbers: EntryNumbers) -> u64 {
+/// The hash of an entry, given the length and the hash of its value.
+pub(super) fn entry(key: &[u8], [value_length, value]: [u64; 2], numbers: EntryNumbers) -> u64 {
     let [create, modified, version, lease] = numbers;
     let key_length = key.len() as u64;
-    let value_length = value.len() as u64;
     let key = xxh3_64(key);
-    let value = xxh3_64(value);
     row([kind::ENTRY, key_length, key, value_length, value, create, modified, version, lease])
 }
 
@@ -108,7 +106,9 @@ pub(super) fn store(number: StoreId, awaits_revision: bool) -> u64 {
 /// The hash of a history's metadata. It is not part of the state hash.
 pub(super) fn history(head: &HistoryHead, bytes: u64) -> u64 {
     let HistoryHead { bound, first, chunks, complete_after, begun_after, .. } = *head;
-    row([kind::HISTORY, bound, first, chunks, complete_after, begun_after, bytes])
+    let plain = row([kind::HISTORY, bound, first, chunks, complete_after, begun_after, bytes]);
+    let rule = head.retained.as_ref().map(|retained| xxh3_64(&encode(&retained.rule)));
+    plain.wrapping_add(rule.unwrap_or(0))
 }
 
 /// The hash of a cached reply.
@@ -213,5 +213,5 @@ fn list_words(items: impl Iterator<Item = u64>) -> [u64; 2] {
 
 fn key_value(from: &KeyValue) -> u64 {
     let numbers = [from.create_revision, from.mod_revision, from.version, from.lease];
-    entry(&from.key, &from.value, numbers)
+    entry(&from.key, [from.value.len() as u64, xxh3_64(&from.value)], numbers)
 }

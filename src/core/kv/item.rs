@@ -3,8 +3,9 @@
 use bytes::Bytes;
 
 use super::digest::{self, Tally};
-use super::keyed::small_bytes::Value;
-use super::record::{self, KeyRecord, RawBytes};
+use super::record::{self, KeyRecord, RecordError};
+use super::value::Value;
+use super::value::stored::{Decoded, Encoded, Form, Loader};
 use crate::wire::client::KeyValue;
 
 /// The estimated memory of an item apart from its key and value: its revisions, its hash and its
@@ -42,27 +43,39 @@ impl Item {
         Self { value, mod_revision, version, lease, hash: 0, ..*self }.hashed(key)
     }
 
-    pub(super) fn hashed(mut self, key: &[u8]) -> Self {
+    /// Recomputes the hashes from the bytes.
+    pub(super) fn rehashed(&self, key: &[u8]) -> Self {
+        Self { value: self.value.with(Value::copied), ..*self }.hashed(key)
+    }
+
+    fn hashed(mut self, key: &[u8]) -> Self {
         let numbers = [self.create_revision, self.mod_revision, self.version, self.lease];
-        self.hash = digest::entry(key, &self.value, numbers);
+        self.hash = digest::entry(key, [self.value.len() as u64, self.value.hash()], numbers);
         self
     }
 
     /// Converts the item to its stored form.
-    pub(super) fn to_stored(&self) -> KeyRecord<RawBytes<'_>> {
+    pub(super) fn to_stored(&self, form: Form) -> KeyRecord<Encoded<'_>> {
         let Self { create_revision, mod_revision, version, lease, .. } = *self;
-        KeyRecord { value: RawBytes(&self.value), create_revision, mod_revision, version, lease }
+        let value = Encoded(&self.value, form);
+        KeyRecord { value, create_revision, mod_revision, version, lease }
     }
 
     /// Builds the item of `key` from its stored form.
-    pub(super) fn of_stored(key: &[u8], record: &KeyRecord<&[u8]>) -> Self {
+    pub(super) fn of_stored(
+        key: &[u8],
+        record: &KeyRecord<Decoded<'_>>,
+        loader: &mut Loader,
+        is_replaced: bool,
+    ) -> Result<Self, RecordError> {
         let KeyRecord { value, create_revision, mod_revision, version, lease } = *record;
-        let value = Value::copied(value);
-        Self { value, create_revision, mod_revision, version, lease, hash: 0 }.hashed(key)
+        let value = loader.value(value, is_replaced)?;
+        Ok(Self { value, create_revision, mod_revision, version, lease, hash: 0 }.hashed(key))
     }
 
-    pub(super) fn encode(&self) -> Bytes {
-        record::encode_with_room(&self.to_stored(), self.value.len())
+    pub(super) fn encode(&self, form: Form) -> Bytes {
+        let record = self.to_stored(form);
+        record::encode_with_room(&record, record.value.bytes())
     }
 
     pub(super) fn tally(&self, key: &[u8]) -> Tally {
@@ -72,9 +85,14 @@ impl Item {
 
     /// Converts the item to the form used in replies. Long values are shared, not copied.
     pub(super) fn entry(&self, key: Bytes) -> KeyValue {
+        KeyValue { value: self.value.bytes(), ..self.entry_without_value(key) }
+    }
+
+    /// Like [`Self::entry`], with an empty value. This never reads a file.
+    pub(super) fn entry_without_value(&self, key: Bytes) -> KeyValue {
         KeyValue {
             key,
-            value: self.value.bytes(),
+            value: Bytes::new(),
             create_revision: self.create_revision,
             mod_revision: self.mod_revision,
             version: self.version,

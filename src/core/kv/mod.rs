@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A [`StateMachine`] executes the [`Command`] of each committed entry once, in log order. Its
-//! owner (an actor, a simulated node or a test) calls it, and it does no I/O. The node that
+//! owner (an actor, a simulated node or a test) calls it, and it does no I/O of its own. The node that
 //! receives a request encodes it with [`Command::encode`], Raft replicates the opaque bytes, and
 //! every replica decodes them here.
 //!
@@ -26,6 +26,7 @@
 //! | `changes.rs` | tracks which records changed since the last checkpoint |
 //! | `history/` | recent changes to keys, for watches and old revisions |
 //! | `item.rs`, `digest.rs` | one key's value and revisions; the state hash |
+//! | `value/` | a value, which is in memory or in a file |
 //! | `record.rs` | the stored form of each part of the state |
 //! | `command/` | the commands in the log and their encoding; writes that must not enter the log |
 //! | `access.rs`, `users/` | the table of tokens; etcd's users and roles |
@@ -59,7 +60,7 @@
 //!
 //! # What it leaves out, and what that costs
 //!
-//! * **Unlimited history.** The [`History`] keeps only recently replaced values, for reads at an
+//! * **Unlimited history.** The [`History`] keeps only recent changes, for reads at an
 //!   old revision and for [watches](crate::watch).
 //! * **Deletes of large ranges.** A `delete_range` is one log entry, and nothing else is applied
 //!   while it runs. So it may remove at most 10,000 keys. etcd's clients do not delete in parts, so
@@ -85,29 +86,36 @@ mod sessions;
 mod snapshot;
 mod state;
 pub mod users;
+mod value;
 
 pub use access::{Access, StoredToken};
 pub use changes::Changes;
 pub use command::write::{
     COMPACTED_REVISION, FUTURE_REVISION, RangeCompare, Scan, Step, Transaction, WriteOp,
 };
-pub use command::{Command, CommandError, drawn};
+pub use command::{Command, CommandError, Retention, drawn};
 pub use data::ranges::Page;
+pub use history::retention::Reach;
 pub use history::{History, KeyChange};
 pub use pacemaker::{DEFAULT_CLOCK_INTERVAL, Pacemaker, Timed, session_lifetime_ms};
 pub use read::counts::{Counts, KnownCount};
 pub use read::overview::Holder;
-pub use read::selection::{Order, Selection};
+pub use read::selection::{Order, Selected, Selection};
 pub use read::{ReadOp, Summary};
 pub use record::{Record, RecordError};
 pub(crate) use record::{decode_reply, encode_reply};
 pub use sessions::request_hash::{is_reused_id, lease_of_attempt};
+pub use snapshot::builder::Builder;
 pub use snapshot::checkpoint::{Change, Changed, CheckpointStore};
 pub use snapshot::outline::Outline;
 pub use snapshot::restored::{Jump, first_revision, longest_jump};
-pub use snapshot::{Builder, Chunk, backup};
+pub use snapshot::{Chunk, backup};
 pub use state::StateMachine;
 pub use state::authorize::newest_access;
+pub use value::Value;
+pub use value::files::{LargeValues, Place, Usage, ValueFile, ValueStore, Writer};
+pub use value::memory::MemoryFiles;
+pub use value::spill::{Replaced, Spill};
 
 #[cfg(test)]
 mod tests;

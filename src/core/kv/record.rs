@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::access::Access;
 use super::command::write::is_zero;
+use super::history::stored::RetainedHead;
 use crate::types::{Membership, NodeId, Position, StoreId};
 use crate::wire::client::{ErrorCode, Failure, KeyValue, Leader, Lease, OpResult, Success};
 use crate::wire::pack;
@@ -165,7 +166,7 @@ impl HeaderExtension {
 }
 
 /// The metadata of a shared history, stored in the state's header.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HistoryHead {
     /// If this is false, all other fields are 0.
     pub(super) is_shared: bool,
@@ -176,6 +177,9 @@ pub(super) struct HistoryHead {
     pub(super) complete_after: u64,
     #[serde(rename = "begun_behind")]
     pub(super) begun_after: u64,
+    /// Version 0.3.0 cannot read a state that has this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) retained: Option<RetainedHead>,
 }
 
 /// The stored form of a lease.

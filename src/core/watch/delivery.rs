@@ -8,28 +8,16 @@ use bytes::Bytes;
 
 use super::index::Index;
 use super::notices::{EventEncoder, Selected};
+use super::queues::NOTICE_BYTES;
 use super::refusals::{compacted, too_long};
 use super::{Delivery, Group, Notice, Notices, StreamNotice, Watch, WatchId, Watches, revision_of};
 use crate::kv::{History, KeyChange};
 use crate::wire::client::EventKind;
 
 impl Watches {
-    /// Records that `events` replies of `bytes` bytes in total were passed to the connection's
-    /// socket. If the queue has room again, its watches resume; see [`catch_up`](Self::catch_up).
-    pub fn taken(&mut self, connection: u64, events: usize, bytes: usize) {
-        let bounds = self.bounds;
-        let Some(waiting) = self.connections.get_mut(&connection) else { return };
-        waiting.events = waiting.events.saturating_sub(events);
-        waiting.bytes = waiting.bytes.saturating_sub(bytes);
-        // Wait until the queue is half empty, or every reply would trigger a scan of the history.
-        if waiting.events <= bounds.lag_events / 2 && waiting.bytes <= bounds.lag_bytes / 2 {
-            self.resume_some(connection);
-        }
-    }
-
     /// Resumes as many paused watches as the queue could take one event of, in turns. More would
     /// only be paused again.
-    fn resume_some(&mut self, connection: u64) {
+    pub(super) fn resume_some(&mut self, connection: u64) {
         self.resuming.remove(&connection);
         let Some(waiting) = self.connections.get_mut(&connection) else { return };
         let last = waiting.last_resumed;
@@ -109,10 +97,10 @@ impl Watches {
         self.remove_ended();
         self.replay(history, has_time, out);
         // Only now is it known whether the watches that were resumed before have left any room.
-        if let Some(connection) = self.resuming.pop_first()
-            && !self.is_full(connection)
-        {
-            self.resume_some(connection);
+        match self.resuming.pop_first() {
+            Some(connection) if self.is_full(connection) => self.ask_for_report(connection, out),
+            Some(connection) => self.resume_some(connection),
+            None => {}
         }
     }
 
@@ -133,7 +121,8 @@ impl Watches {
         let mut count = 0;
         let known = history.from(from).take_while(|change| change.revision() <= last);
         each_revision(known, |changes| {
-            if count >= self.bounds.part_events || (count > 0 && !has_time()) {
+            let is_over = count >= self.bounds.part_events || self.queue.is_empty();
+            if is_over || (count > 0 && !has_time()) {
                 to = revision_of(changes) - 1;
                 return false;
             }
@@ -153,7 +142,7 @@ impl Watches {
     }
 
     /// Moves a watch that is catching up to its next revision, where it may be live.
-    fn advance(&mut self, name: WatchId, next: u64) {
+    pub(super) fn advance(&mut self, name: WatchId, next: u64) {
         let is_live = next > self.published;
         if is_live {
             self.pause(name);
@@ -189,7 +178,7 @@ impl Watches {
                 let select = || (watch.filters.clone(), encoder.select(watch));
                 let &mut (_, Some(selected)) = last.get_or_insert_with(select) else { continue };
                 if self.is_full(name.0) {
-                    self.pass_over(name, revision);
+                    self.pass_over(name, revision, out);
                 } else if self.is_stream(name.0) {
                     let events = encoder.shared(selected, watch.previous);
                     self.send_shared(name, events, behind.is_some(), out);
@@ -203,14 +192,9 @@ impl Watches {
         }
     }
 
-    pub(super) fn is_full(&self, connection: u64) -> bool {
-        self.connections.get(&connection).is_none_or(|waiting| {
-            waiting.events >= self.bounds.lag_events || waiting.bytes >= self.bounds.lag_bytes
-        })
-    }
-
     /// Pauses a watch whose connection's queue is full. It will resume at `revision`.
-    fn pass_over(&mut self, name: WatchId, revision: u64) {
+    fn pass_over(&mut self, name: WatchId, revision: u64, out: &mut Notices) {
+        self.ask_for_report(name.0, out);
         self.pause(name);
         if let Some(watch) = self.watches.get_mut(&name) {
             watch.next = revision;
@@ -219,21 +203,7 @@ impl Watches {
 
     pub(super) fn send(&mut self, name: WatchId, event: Bytes, out: &mut Notices) {
         let bytes = event.len();
-        self.queue_notice(name, Notice::Event(event), bytes, out);
-    }
-
-    pub(super) fn queue_notice(
-        &mut self,
-        name: WatchId,
-        notice: Notice,
-        bytes: usize,
-        out: &mut Notices,
-    ) {
-        if let Some(waiting) = self.connections.get_mut(&name.0) {
-            waiting.events += 1;
-            waiting.bytes += bytes;
-        }
-        out.add(name.0, name.1, notice);
+        self.queue_notice(name, Notice::Event(event), (bytes, NOTICE_BYTES + bytes), out);
     }
 }
 

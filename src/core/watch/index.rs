@@ -35,6 +35,14 @@ impl Keys {
         }
     }
 
+    /// The keys as a range.
+    pub(super) fn range(&self) -> Range {
+        match self {
+            Keys::One(key) => (key.clone(), End::Before([key, &[0][..]].concat().into())),
+            Keys::Range(range) => range.clone(),
+        }
+    }
+
     pub(super) fn contain(&self, key: &[u8]) -> bool {
         match self {
             Keys::One(one) => *key == **one,

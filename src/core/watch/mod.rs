@@ -15,9 +15,10 @@
 //! * A watch receives every event of its keys from its first revision on, in order and exactly
 //!   once. All events of one revision arrive in one reply. If that is impossible, the watch ends
 //!   with the revision from which a new watch can start.
+//! * A watch whose keys have not changed goes on although the history has moved past it (`quiet.rs`).
 //! * A slow client does not delay others. A connection queues at most [`Bounds::lag_events`]
-//!   replies and [`Bounds::lag_bytes`] bytes. Then its watches pause, and later catch up from the
-//!   history.
+//!   replies and [`Bounds::lag_bytes`] bytes, and less if many queues are long (`queues.rs`). Then
+//!   its watches pause, and later catch up from the history.
 //! * The cost of a write depends on the watches that it matches, not on all watches (`index.rs`).
 //!   An event is encoded once, however many watches receive it (`notices.rs`).
 //! * No call takes long. [`Watches::publish`] and [`Watches::catch_up`] ask their caller after each
@@ -36,6 +37,7 @@ use crate::types::{Moment, StoreId};
 use crate::wire::client::{Begin, ErrorCode, EventKind, Failure, OpResult, Success, WatchOp};
 use index::{Index, Keys};
 use progress::{Demand, LEAST_PROGRESS};
+use queues::Queue;
 use refusals::{compacted, no_watch};
 
 mod delivery;
@@ -44,6 +46,8 @@ mod listed;
 mod notices;
 mod progress;
 mod publisher;
+mod queues;
+mod quiet;
 mod ranges;
 mod refusals;
 mod streams;
@@ -74,16 +78,22 @@ pub struct Bounds {
     pub lag_events: usize,
     /// The most bytes of event replies that may be queued for one connection.
     pub lag_bytes: usize,
+    /// About how many bytes of memory all queues may take together.
+    pub total_bytes: usize,
     /// How many events of the history one catch-up step processes.
     pub part_events: usize,
 }
 
 impl Default for Bounds {
     fn default() -> Self {
-        let lag_events = 1_000;
-        let lag_bytes = 4 << 20;
-        let part_events = 2_048;
-        Self { watches: 10_000, watches_per_session: 128, lag_events, lag_bytes, part_events }
+        Self {
+            watches: 10_000,
+            watches_per_session: 128,
+            lag_events: 1_000,
+            lag_bytes: 4 << 20,
+            total_bytes: 64 << 20,
+            part_events: 2_048,
+        }
     }
 }
 
@@ -140,8 +150,7 @@ enum Delivery {
 #[derive(Debug, Default)]
 struct Connection {
     watches: usize,
-    events: usize,
-    bytes: usize,
+    queue: Queue,
     /// The ids of its paused ([`Delivery::Full`]) watches.
     full: BTreeSet<u64>,
     /// The id of the watch that was resumed last.
@@ -158,6 +167,8 @@ pub struct Watches {
     connections: BTreeMap<u64, Connection>,
     /// How many watches the open connections have.
     count: usize,
+    /// The estimated memory of all queues.
+    queued_memory: usize,
     /// The closed connections that still have watches to remove.
     ending: BTreeSet<u64>,
     /// The connections whose queue had room, and that have more paused watches to resume.
@@ -193,6 +204,7 @@ impl Watches {
             watches: BTreeMap::new(),
             connections: BTreeMap::new(),
             count: 0,
+            queued_memory: 0,
             ending: BTreeSet::new(),
             resuming: BTreeSet::new(),
             applied: revision,
@@ -305,6 +317,7 @@ impl Watches {
     pub fn end(&mut self, connection: u64) {
         let Some(closed) = self.connections.remove(&connection) else { return };
         self.count -= closed.watches;
+        self.queued_memory -= closed.queue.memory();
         self.demands.remove(&connection);
         self.ending.insert(connection);
         self.remove_ended();

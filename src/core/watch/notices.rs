@@ -20,6 +20,8 @@ pub enum Notice {
     Event(Bytes),
     /// The failure that ends a watch.
     End(Failure),
+    /// Asks the connection to report the events before this notice as soon as it has sent them.
+    Report,
     /// A message that native clients never get.
     Stream(StreamNotice),
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::queues::NOTICE_BYTES;
 use super::{Delivery, Notice, Notices, StreamNotice, Watch, WatchId, Watches};
 use crate::types::Moment;
 use crate::wire::client::encode_progress;
@@ -58,10 +59,12 @@ impl Watches {
         // A watch that moved here from another node may start at a future revision. A report would
         // then look like a step backwards.
         let is_reached = watch.next <= self.published + 1;
-        if watch.delivery == Delivery::Live && is_reached && !self.is_full(name.0) {
+        if self.is_full(name.0) {
+            self.ask_for_report(name.0, out);
+        } else if watch.delivery == Delivery::Live && is_reached {
             if self.is_stream(name.0) {
                 let notice = Notice::Stream(StreamNotice::Progress(self.published));
-                return self.queue_notice(name, notice, 0, out);
+                return self.queue_notice(name, notice, (0, NOTICE_BYTES), out);
             }
             let progress = || encode_progress(self.published, self.store);
             let event = encoded.get_or_insert_with(progress).clone();

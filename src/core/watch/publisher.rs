@@ -1,9 +1,11 @@
 //! Connects the watches to the state machine, and keeps its history open only while watches exist.
 
+use super::index::Keys;
+use super::quiet::Quiet;
 use super::{Bounds, Notices, StreamOp, Watches};
 use crate::kv::StateMachine;
 use crate::types::Moment;
-use crate::wire::client::{Begin, WatchOp, Watched};
+use crate::wire::client::{Begin, Watch, WatchOp};
 
 /// The history is closed after this many calls of [`Publisher::rest`] without a watch.
 const IDLE: u32 = 600;
@@ -17,6 +19,7 @@ pub struct Publisher {
     history_bytes: usize,
     /// How many consecutive calls of [`Publisher::rest`] found no watch.
     idle: u32,
+    quiet: Quiet,
 }
 
 impl Publisher {
@@ -25,7 +28,7 @@ impl Publisher {
     pub fn of(state: &mut StateMachine, bounds: Bounds, history_bytes: usize) -> Self {
         state.keep_history(history_bytes);
         let watches = Watches { store: state.store(), ..Watches::new(bounds, state.revision()) };
-        Self { watches, history_bytes, idle: IDLE }
+        Self { watches, history_bytes, idle: IDLE, quiet: Quiet::default() }
     }
 
     /// How many watches there are.
@@ -36,7 +39,8 @@ impl Publisher {
 
     /// Prepares the history of a state that replaces the previous one. Call
     /// [`publish`](Self::publish) next.
-    pub fn replaced(&self, state: &mut StateMachine) {
+    pub fn replaced(&mut self, state: &mut StateMachine) {
+        self.quiet = Quiet::default();
         state.keep_history(self.history_bytes);
         if self.idle < IDLE {
             state.open_history(self.watches.next());
@@ -49,6 +53,7 @@ impl Publisher {
     pub fn publish(&mut self, state: &StateMachine, mut has_time: impl FnMut() -> bool) -> Notices {
         let mut out = Notices::default();
         self.watches.store = state.store();
+        self.watches.skip_quiet(state, &mut self.quiet);
         self.watches.publish(state.history(), state.revision(), &mut has_time, &mut out);
         self.watches.answer_demands(&mut out);
         out
@@ -106,6 +111,15 @@ impl Publisher {
         out
     }
 
+    /// The revision at which a new watch would start. This may visit all its keys, and a request
+    /// right after it then does not.
+    pub fn first_revision(&mut self, state: &StateMachine, watch: &Watch, is_stream: bool) -> u64 {
+        if !(1..state.history().oldest()).contains(&watch.from_revision) {
+            return watch.from_revision;
+        }
+        self.quiet.resume_at(state, &Keys::of(&watch.keys), watch.from_revision, is_stream)
+    }
+
     /// Handles a `watch` or `unwatch` request, and returns the answer. A new watch may need
     /// [`catch_up`](Self::catch_up).
     #[must_use]
@@ -119,9 +133,7 @@ impl Publisher {
     ) -> Notices {
         let mut op = op.clone();
         if let WatchOp::Begin(Begin { watch, .. }) = &mut op {
-            if let Watched::Key(key) = &watch.keys {
-                watch.from_revision = state.first_event_of(key, watch.from_revision);
-            }
+            watch.from_revision = self.first_revision(state, watch, false);
             self.open_history(watch.from_revision, state);
         }
         let mut out = Notices::default();
@@ -134,11 +146,12 @@ impl Publisher {
     pub fn stream_request(
         &mut self,
         connection: u64,
-        op: StreamOp,
+        mut op: StreamOp,
         now: Moment,
         state: &mut StateMachine,
     ) -> Notices {
-        if let StreamOp::Begin(_, watch) = &op {
+        if let StreamOp::Begin(_, watch) = &mut op {
+            watch.from_revision = self.first_revision(state, watch, true);
             self.open_history(watch.from_revision, state);
         }
         let mut out = Notices::default();

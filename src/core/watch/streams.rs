@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
+use super::queues::{NOTICE_BYTES, REPLAYED_BYTES};
 use super::{Notice, Notices, WatchId, Watches};
 use crate::kv::{History, KeyChange};
 use crate::types::Moment;
@@ -46,32 +47,52 @@ pub enum StreamNotice {
     AllProgress(u64),
 }
 
-/// Events of one revision, shared by all watches that want exactly these.
-#[derive(Debug, PartialEq, Eq)]
+/// Events of one revision, shared by all watches that want exactly these. Their values are read only
+/// when they are sent, so a queue holds none in memory.
+#[derive(Debug)]
 pub struct SharedEvents {
     /// The revision.
     pub revision: u64,
-    /// The events, in the order in which they happened.
-    pub events: Vec<Event>,
+    /// The changes, in the order in which they happened.
+    pub changes: Vec<KeyChange>,
+    /// Whether the events have the previous entries.
+    pub with_previous: bool,
     /// Their estimated size, which counts towards [`Bounds::lag_bytes`](super::Bounds).
     pub bytes: usize,
-    /// The events as JSON. The first stream that needs them encodes them for all others.
-    pub json: OnceLock<Bytes>,
+    /// The events as JSON. The first stream that needs them encodes them for all others, or leaves
+    /// `None` if the node has no memory for that.
+    pub json: OnceLock<Option<Bytes>>,
     /// The same for protocol buffers.
-    pub protobuf: OnceLock<Bytes>,
+    pub protobuf: OnceLock<Option<Bytes>>,
 }
 
 impl SharedEvents {
-    pub(super) fn of(changes: &[&KeyChange], with_previous: bool) -> Self {
+    /// The events of some changes of one revision. The history must be open from there.
+    #[must_use]
+    pub fn of(changes: &[&KeyChange], with_previous: bool) -> Self {
         Self {
             revision: super::revision_of(changes),
-            events: changes.iter().map(|change| change.event(with_previous)).collect(),
+            changes: changes.iter().copied().cloned().collect(),
+            with_previous,
             bytes: changes.iter().map(|change| change.told_bytes(with_previous)).sum(),
             json: OnceLock::new(),
             protobuf: OnceLock::new(),
         }
     }
+
+    /// The events after the first `skipped`. Each may read its values from files.
+    pub fn events(&self, skipped: usize) -> impl Iterator<Item = Event> {
+        self.changes.iter().skip(skipped).map(|change| change.event(self.with_previous))
+    }
 }
+
+impl PartialEq for SharedEvents {
+    fn eq(&self, other: &Self) -> bool {
+        self.revision == other.revision && self.events(0).eq(other.events(0))
+    }
+}
+
+impl Eq for SharedEvents {}
 
 impl Watches {
     /// See [`Publisher::stream_request`](super::Publisher::stream_request).
@@ -108,8 +129,8 @@ impl Watches {
         is_replayed: bool,
         out: &mut Notices,
     ) {
-        let bytes = events.bytes;
+        let size = (events.bytes, if is_replayed { REPLAYED_BYTES } else { NOTICE_BYTES });
         let notice = if is_replayed { StreamNotice::Replayed } else { StreamNotice::Live };
-        self.queue_notice(name, Notice::Stream(notice(events)), bytes, out);
+        self.queue_notice(name, Notice::Stream(notice(events)), size, out);
     }
 }

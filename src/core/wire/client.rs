@@ -38,7 +38,7 @@ pub use range::{DeleteRange, KeyRange, Range};
 pub use replies::{Introduction, RawReply, Replies, decode_event, decode_success, told_store};
 pub use status::{
     CERTIFICATE_ENDS, Conflict, DISK_HANGS, LACKS_STATE, LOW_SPACE, MemberInfo, MemberLevel,
-    PeerStatus, RoundTrip, StateHash, Status, Successor,
+    PeerStatus, QUOTA_REACHED, RoundTrip, StateHash, Status, Successor,
 };
 pub use transaction::{Compare, Relation, Target, Transaction};
 pub use watch::{Begin, Event, EventKind, Events, Watch, WatchOp, Watched};

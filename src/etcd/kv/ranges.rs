@@ -15,9 +15,6 @@ use crate::messages::{
 };
 use crate::store::{Store, mismatch};
 
-/// The most memory for the ranges that one transaction reads outside the log.
-const TXN_READ_BYTES: usize = 256 << 20;
-
 /// Go's STM reads serializably at a revision that another node gave it. This node may not have
 /// applied that one yet, so it catches up before it calls a revision a future one.
 pub(super) async fn read(
@@ -177,11 +174,11 @@ impl ReadBudget {
         response: &RangeResponse,
     ) -> Result<(), Error> {
         self.used_bytes += response.encoded_len() + response.kvs.capacity() * size_of::<KeyValue>();
-        if self.used_bytes <= TXN_READ_BYTES {
+        let most = store.most_read_bytes();
+        if self.used_bytes <= most {
             return store.admit_response(self.used_bytes).await;
         }
-        let message =
-            format!("the transaction reads more than {TXN_READ_BYTES} bytes: ask for less");
+        let message = format!("the transaction reads more than {most} bytes: ask for less");
         Err(Error::new(Code::InvalidArgument, message))
     }
 }

@@ -47,6 +47,9 @@ pub struct StatusResponse {
     #[prost(bool, tag = "10")]
     #[serde(rename = "isLearner", with = "scalar", skip_serializing_if = "is_default")]
     pub is_learner: bool,
+    #[prost(int64, tag = "12")]
+    #[serde(rename = "dbSizeQuota", with = "scalar", skip_serializing_if = "is_default")]
+    pub db_size_quota: i64,
 }
 
 /// Lists, raises or clears alarms.

@@ -25,8 +25,9 @@ pub use translate::event;
 
 /// The id in responses that belong to no single watch.
 const NO_WATCH: i64 = -1;
-/// A watch that has not asked for fragments ends at a revision whose events exceed this size.
-const LONGEST_MESSAGE: usize = 16 << 20;
+/// A watch that has not asked for fragments ends at a revision whose events exceed this size. No
+/// client of gRPC takes a longer message.
+const LONGEST_MESSAGE: usize = i32::MAX as usize;
 
 /// The watches of one stream, and the responses that wait for the client.
 #[derive(Debug)]
@@ -168,7 +169,7 @@ impl WatchStream {
             match notice {
                 Notice::Stream(notice) => self.receive_one(id.cast_signed(), notice),
                 Notice::End(failure) => self.end(id.cast_signed(), failure.revision, String::new()),
-                Notice::Answer(_) | Notice::Event(_) => {}
+                Notice::Answer(_) | Notice::Event(_) | Notice::Report => {}
             }
         }
         self.outbox.seal();

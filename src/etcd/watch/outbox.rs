@@ -96,7 +96,7 @@ impl Outbox {
 fn fragment(id: i64, all: &SharedEvents, sent: usize) -> WatchResponse {
     let mut response = response(id, all.revision);
     let mut bytes = 0;
-    for event in all.events.iter().skip(sent).map(event) {
+    for event in all.events(sent).map(|native| event(&native)) {
         bytes += prost::Message::encoded_len(&event);
         if bytes > MESSAGE_BYTES && !response.events.is_empty() {
             response.fragment = true;

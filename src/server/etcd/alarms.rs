@@ -1,13 +1,13 @@
 //! etcd's NOSPACE alarm.
 //!
-//! A node has the alarm while its disk is short of space, and it ends by itself. An operator can
-//! also raise it, to see how clients behave. Such an alarm is not replicated: it holds for etcd's
-//! API on the node that was asked, until it is deactivated there or the node restarts.
+//! A node has the alarm while the store is at its quota or its disk is short of space, and it ends by
+//! itself. An operator can also raise it, to see how clients behave. Such an alarm is not
+//! replicated: it holds for etcd's API on the node that was asked, until it is deactivated there or
+//! the node restarts.
 
 use std::collections::BTreeSet;
 use std::sync::{MutexGuard, PoisonError};
 
-use quorate_actors::view::space::LOW_SPACE;
 use quorate_core::types::NodeId;
 use quorate_core::wire::client::{ErrorCode, Failure, Status};
 use quorate_etcd::messages::{AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
@@ -41,7 +41,7 @@ impl Api {
     /// Whether the node with this status has the alarm.
     pub(super) fn has_space_alarm(&self, status: &Status) -> bool {
         let is_raised = !self.raised_alarms().is_empty() && NodeId(status.node) == self.settings.id;
-        is_raised || is_short_of_space(status)
+        is_raised || status.lacks_space()
     }
 }
 
@@ -51,14 +51,10 @@ async fn list(call: &Call, request: &AlarmRequest, own: &Status) -> Result<BTree
         return Ok(BTreeSet::new());
     }
     let leader = call.gateway().leader_status().await?;
-    let alarmed = [own, &leader].into_iter().filter(|status| is_short_of_space(status));
+    let alarmed = [own, &leader].into_iter().filter(|status| status.lacks_space());
     let mut members = call.api.raised_alarms().clone();
     members.extend(alarmed.map(|status| Api::member_id(NodeId(status.node))));
     Ok(members)
-}
-
-fn is_short_of_space(status: &Status) -> bool {
-    status.alarms.iter().any(|alarm| alarm == LOW_SPACE)
 }
 
 async fn activate(

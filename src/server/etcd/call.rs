@@ -1,10 +1,10 @@
 //! The context of one call or stream.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use quorate_actors::gateway::{Client, Gateway, WriteId};
-use quorate_core::kv::WriteOp;
+use quorate_core::kv::{Value, WriteOp};
 use quorate_core::wire::client::{ErrorCode, Failure, OpResult};
 use quorate_etcd::{Code, Error};
 
@@ -20,6 +20,8 @@ pub(super) struct Call {
     pub(super) requires_leader: bool,
     /// Whether the call has sent a write, after which it must not be refused.
     pub(super) has_written: Cell<bool>,
+    /// If present, a selection leaves its large values here instead of in its entries.
+    pub(super) later_values: RefCell<Option<Vec<(usize, Value)>>>,
     /// The error for a token that is missing or not valid.
     refusal: Error,
 }
@@ -37,6 +39,7 @@ impl Call {
             idempotency: credentials.idempotency,
             requires_leader: credentials.requires_leader,
             has_written: Cell::new(false),
+            later_values: RefCell::default(),
             refusal: credentials.refusal(),
         }
     }

@@ -2,19 +2,27 @@
 
 use quorate_actors::view::levels::draw;
 use quorate_core::gateway::is_out_of_space;
-use quorate_core::kv::{ReadOp, StateMachine, WriteOp};
+use quorate_core::kv::{ReadOp, Selected, StateMachine, WriteOp};
 use quorate_core::wire::client::{Limits, Op, OpResult};
 use quorate_etcd::messages::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
+    PutResponse, RangeRequest, RangeResponse, SortTarget, TxnRequest, TxnResponse,
 };
 use quorate_etcd::{Error, Store, kv};
 
 use super::Call;
-use super::outgoing::PIECE_BYTES;
+use super::outgoing::{Listed, PIECE_BYTES};
 
 pub(super) async fn range(call: &Call, request: RangeRequest) -> Result<RangeResponse, Error> {
     Ok(call.with_header(kv::range(call, request).await?))
+}
+
+/// A range in order of its keys reaches the client as the store has selected it, so its large values
+/// can be read as they are sent.
+pub(super) async fn list(call: &Call, request: RangeRequest) -> Result<Listed, Error> {
+    call.later_values.replace((request.sort_target() == SortTarget::Key).then(Vec::new));
+    let range = range(call, request).await?;
+    Ok(Listed { range, values: call.later_values.take().unwrap_or_default() })
 }
 
 pub(super) async fn put(call: &Call, request: PutRequest) -> Result<PutResponse, Error> {
@@ -66,6 +74,10 @@ impl Store for Call {
         Ok(self.client.permit(|caller| caller.may_write(op)).await?)
     }
 
+    fn most_read_bytes(&self) -> usize {
+        usize::try_from(self.api.settings.queues.arriving_bytes).unwrap_or(usize::MAX)
+    }
+
     async fn admit_response(&self, bytes: usize) -> Result<(), Error> {
         if bytes > PIECE_BYTES {
             self.client.take_large_read().await?;
@@ -80,7 +92,16 @@ impl Store for Call {
     }
 
     async fn read(&self, op: ReadOp) -> Result<OpResult, Error> {
-        Ok(self.client.read(op).await)
+        let has_later_values = self.later_values.borrow().is_some();
+        Ok(match op {
+            ReadOp::Select(selection) if has_later_values => {
+                Box::pin(self.client.select(selection)).await.map(|Selected { range, values }| {
+                    self.later_values.replace(Some(values));
+                    range
+                })
+            }
+            op => self.client.read(op).await,
+        })
     }
 
     async fn write(&self, op: WriteOp) -> Result<OpResult, Error> {

@@ -11,6 +11,7 @@ use quorate_etcd::{Error, lease};
 
 use super::Call;
 use super::encoding::{Encoding, Messages};
+use super::outgoing::Responses;
 use super::streams::supervised;
 
 pub(super) async fn grant(
@@ -59,7 +60,7 @@ const RENEWALS: usize = 1_024;
 
 /// Answers each request in order, and ends when the requests end. While the node has too many
 /// renewals in progress, no further request is read.
-pub(super) fn keep_alive(call: Call, encoding: Encoding, requests: Messages) -> Messages {
+pub(super) fn keep_alive(call: Call, encoding: Encoding, requests: Messages) -> Responses {
     let renewing = call.clone();
     let admitted = requests.then(move |request| {
         let call = renewing.clone();

@@ -21,7 +21,7 @@ pub(super) async fn status(call: &Call, _: StatusRequest) -> Result<StatusRespon
     let status = call.gateway().figures();
     let header = call.header(status.revision);
     // Both sizes are equal, because tools defragment when they differ. They also divide by them.
-    let size = status.snapshot_bytes.max(status.state_bytes).max(1).cast_signed();
+    let size = status.size_bytes.max(1).cast_signed();
     let own = status.members.iter().find(|member| member.id == NodeId(status.node));
     Ok(StatusResponse {
         header: Some(header),
@@ -34,6 +34,7 @@ pub(super) async fn status(call: &Call, _: StatusRequest) -> Result<StatusRespon
         raft_applied_index: status.applied_index,
         errors: errors(&call.api, &status),
         is_learner: own.is_some_and(is_learner),
+        db_size_quota: i64::try_from(status.quota_bytes).unwrap_or(i64::MAX),
     })
 }
 

@@ -12,7 +12,7 @@ use super::call::nearest_code;
 use super::encoding::Messages;
 use super::grpc::health;
 use super::locks::{self, elections};
-use super::outgoing::Outgoing;
+use super::outgoing::{Outgoing, Responses};
 use super::{
     Api, Call, Credentials, Encoding, alarms, auth, kv, leases, maintenance, members, snapshot,
     streams,
@@ -39,7 +39,7 @@ macro_rules! unary {
 
 /// The most frequent calls come first, because the search is linear.
 static METHODS: &[Method] = &[
-    unary!("/kv/range", "/etcdserverpb.KV/Range", kv::range, Outgoing::range).counted("range"),
+    unary!("/kv/range", "/etcdserverpb.KV/Range", kv::list, Outgoing::range).counted("range"),
     unary!("/kv/put", "/etcdserverpb.KV/Put", kv::put).counted("put"),
     unary!("/kv/txn", "/etcdserverpb.KV/Txn", kv::txn).counted("transaction"),
     unary!("/kv/deleterange", "/etcdserverpb.KV/DeleteRange", kv::delete_range)
@@ -133,7 +133,7 @@ pub(super) type Unary =
     fn(Call, Encoding, Bytes) -> LocalBoxFuture<'static, Result<Outgoing, Error>>;
 
 /// Answers a stream of requests with a stream of responses, which ends at its first error.
-pub(super) type Streaming = fn(Call, Encoding, Messages) -> Messages;
+pub(super) type Streaming = fn(Call, Encoding, Messages) -> Responses;
 
 /// The code that serves a call.
 #[derive(Clone, Copy)]

@@ -67,12 +67,12 @@ impl Api {
 }
 
 impl Shared {
-    pub(crate) fn new(arriving: Arriving) -> Self {
+    pub(crate) fn new(arriving: Arriving, settings: &Settings) -> Self {
         Self {
             arriving,
             raised_alarms: Mutex::default(),
             hashing: Arc::new(Semaphore::new(1)),
-            passwords: auth::Hashing::new(),
+            passwords: auth::Hashing::new(settings.room.memory_bytes),
             open_streams: AtomicUsize::new(0),
             strangers_streams: AtomicUsize::new(0),
             grpc: grpc::Common::default(),

@@ -8,15 +8,16 @@ use quorate_etcd::messages::SnapshotResponse;
 use sha2::{Digest, Sha256};
 
 use super::encoding::Messages;
+use super::outgoing::Responses;
 use super::{Call, Encoding};
 
 const BLOCK_BYTES: usize = 512;
 
-pub(super) fn snapshot(call: Call, encoding: Encoding, _: Messages) -> Messages {
+pub(super) fn snapshot(call: Call, encoding: Encoding, _: Messages) -> Responses {
     stream::once(backup(call, encoding)).try_flatten().boxed_local()
 }
 
-async fn backup(call: Call, encoding: Encoding) -> Result<Messages, Error> {
+async fn backup(call: Call, encoding: Encoding) -> Result<Responses, Error> {
     let (state, download) = call.client.backup().await?;
     let header = Some(call.header(state.revision()));
     let view = &call.gateway().view;
@@ -27,7 +28,7 @@ async fn backup(call: Call, encoding: Encoding) -> Result<Messages, Error> {
         let response = encoding.encode(&SnapshotResponse { header, remaining_bytes: 0, blob });
         async move {
             tokio::task::yield_now().await;
-            Ok(response)
+            Ok(response.into())
         }
     });
     Ok(responses.boxed_local())

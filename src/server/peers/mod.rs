@@ -12,6 +12,7 @@ use futures_util::StreamExt;
 use quorate_actors::messages::{BytesArrived, Introduced, Received, Silenced};
 use quorate_actors::peer::complaints::plain_end;
 use quorate_actors::peer::link::LONGEST_HANDSHAKE;
+use quorate_actors::peer::pings::note_ping;
 use quorate_actors::raft::RaftActor;
 use quorate_actors::runtime::logging::Repeated;
 use quorate_actors::runtime::tasks;
@@ -204,7 +205,10 @@ impl Acceptor {
                     Ok(messages) => self.raft.do_send(Received { from: peer, messages }),
                     Err(error) => return format!("a frame that does not decode: {error}"),
                 },
-                Ok(AggregatedMessage::Ping(bytes)) => drop(session.pong(&bytes).await),
+                Ok(AggregatedMessage::Ping(bytes)) => {
+                    note_ping(&self.view, peer, &bytes);
+                    drop(session.pong(&bytes).await);
+                }
                 Ok(AggregatedMessage::Pong(_)) => {}
                 Ok(AggregatedMessage::Text(_)) => return "a text frame".to_owned(),
                 Ok(AggregatedMessage::Close(_)) => return "closed".to_owned(),

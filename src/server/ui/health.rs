@@ -4,11 +4,11 @@ use quorate_actors::runtime::clock::millis;
 use quorate_actors::view::View;
 use quorate_core::health::{Condition, Health, Verdict, assess, election_timeout, names, quorum};
 use quorate_core::types::NodeId;
-use quorate_core::wire::client::{LOW_SPACE, Status};
+use quorate_core::wire::client::Status;
 use serde_json::{Value, json};
 
 use super::collector::{NodeState, Nodes};
-use super::pace::{has_alarm, has_contact};
+use super::pace::has_contact;
 use super::signs;
 
 /// A shorter gap between writes is not shown.
@@ -150,7 +150,7 @@ impl Sight<'_> {
 
     fn with_leader(&self) -> Value {
         let sentence = sentence(self.health.clone());
-        if self.leader().is_some_and(|leader| has_alarm(leader, LOW_SPACE)) {
+        if self.leader().is_some_and(|leader| leader.lacks_space()) {
             return json!(["refuses writes", "bad", sentence]);
         }
         match self.health.verdict {

@@ -144,6 +144,8 @@ fn node(state: &NodeState) -> Value {
         "memory": report.memory >> 20,
         "cpu": report.cpu_ms / 10 * 10,
         "state": status.state_bytes >> 10,
+        "size": status.size_bytes >> 10,
+        "quota": status.quota_bytes >> 10,
         "log": status.log_bytes >> 20,
         "free": status.free_bytes >> 30,
         "snapshot": status.snapshot_index,

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use quorate_actors::runtime::clock::millis;
 use quorate_core::health::election_timeout;
-use quorate_core::wire::client::{LOW_SPACE, Status};
+use quorate_core::wire::client::Status;
 
 /// A node is silent after two missed polls.
 const SILENCE: Duration = Duration::from_millis(600);
@@ -31,7 +31,7 @@ impl Pace {
         let wrote = before.is_some_and(|it| status.revision > it.revision);
         let committed = before.is_none_or(|it| status.commit_index > it.commit_index);
         let is_idle = status.commit_index == status.last_index && has_contact(status);
-        let accepts = status.role == "leader" && !has_alarm(status, LOW_SPACE);
+        let accepts = status.role == "leader" && !status.lacks_space();
         if wrote || (accepts && (committed || is_idle)) {
             self.progressed = Some(self.answered);
         }

@@ -96,12 +96,28 @@ pub(super) struct Writer<'a> {
     bytes: u64,
     /// The bytes written since the last sync.
     unsynced: usize,
-    /// When the last pause ended; `None` if this writer does not pause.
-    rested: Option<Instant>,
+    rests: Rests,
+}
+
+/// Pauses half of the time, to free the disk and the CPU. Holds the end of the last pause, or `None`
+/// if it never pauses.
+pub(super) struct Rests(Option<Instant>);
+
+impl Rests {
+    pub(super) fn new(rests: bool) -> Self {
+        Self(rests.then(Instant::now))
+    }
+
+    pub(super) fn rest(&mut self) {
+        if let Some(rested) = &mut self.0 {
+            std::thread::sleep(rested.elapsed().min(LONGEST_REST));
+            *rested = Instant::now();
+        }
+    }
 }
 
 impl<'a> Writer<'a> {
-    /// Creates a writer. With `rests` it pauses half of the time, to free the disk and the CPU.
+    /// Creates a writer. With `rests` it takes [`Rests`].
     pub(super) fn new(db: &'a Db, evictor: &'a Evictor, run: Run, rests: bool) -> Self {
         Self {
             db,
@@ -114,7 +130,7 @@ impl<'a> Writer<'a> {
             records: 0,
             bytes: 0,
             unsynced: 0,
-            rested: rests.then(Instant::now),
+            rests: Rests::new(rests),
         }
     }
 
@@ -181,10 +197,7 @@ impl<'a> Writer<'a> {
         if self.unsynced >= SYNC_EVERY {
             self.db.make_durable()?;
             self.evictor.count(std::mem::take(&mut self.unsynced))?;
-            if let Some(rested) = &mut self.rested {
-                std::thread::sleep(rested.elapsed().min(LONGEST_REST));
-                *rested = Instant::now();
-            }
+            self.rests.rest();
         }
         Ok(())
     }

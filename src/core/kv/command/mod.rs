@@ -83,6 +83,9 @@ pub enum Command {
         /// The approximate size limit in bytes; 0 keeps no history.
         bytes: u64,
     },
+    /// Sets how much more history every node keeps, and lets large values move to files.
+    #[serde(rename = "r")]
+    Retain(Retention),
     /// Reports the outcome of a write. If the write has not been executed, it never will be.
     #[serde(rename = "q")]
     Resolve {
@@ -113,6 +116,22 @@ pub enum Command {
         /// What to write.
         op: WriteOp,
     },
+}
+
+/// The limits of a history whose large values are in files. A history keeps the size of
+/// [`Command::KeepHistory`] whatever its age, as far as `memory_bytes` allows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retention {
+    /// Changes are recent for this long, by the cluster clock.
+    pub recent_ms: u64,
+    /// The history grows to this size while all its changes are recent.
+    pub recent_bytes: u64,
+    /// The most bytes of the latest large removal that do not count while it is recent.
+    pub removal_bytes: u64,
+    /// The most memory for the history. That removal may also use what the quota leaves free.
+    pub memory_bytes: u64,
+    /// The cluster's quota. The leader enforces it; see [`capacity`](crate::capacity).
+    pub quota_bytes: u64,
 }
 
 /// Turns random bits into a session or store number. The number is at least 2^52, so it never
@@ -274,6 +293,7 @@ impl Command {
             | Command::CloseSession { .. }
             | Command::NameStore { .. }
             | Command::KeepHistory { .. }
+            | Command::Retain(_)
             | Command::Resolve { .. }
             | Command::Clock { .. } => None,
         }
@@ -296,6 +316,7 @@ impl Command {
             Command::OpenSession { .. }
             | Command::NameStore { .. }
             | Command::KeepHistory { .. }
+            | Command::Retain(_)
             | Command::Clock { .. } => None,
         }
     }
@@ -310,6 +331,7 @@ impl Command {
             | Command::CloseSession { .. }
             | Command::NameStore { .. }
             | Command::KeepHistory { .. }
+            | Command::Retain(_)
             | Command::Resolve { .. }
             | Command::Clock { .. } => 0,
         }

@@ -54,7 +54,7 @@ fn holds(found: Option<&Item>, relation: Relation, target: &Target) -> bool {
     let number = |of: fn(&Item) -> u64, given: &u64| relation.holds(&found.map_or(0, of), given);
     match target {
         Target::Value(given) => {
-            found.is_some_and(|item| relation.holds(&item.value[..], &given[..]))
+            found.is_some_and(|item| item.value.with(|value| relation.holds(value, &given[..])))
         }
         Target::Version(given) => number(|item| item.version, given),
         Target::CreateRevision(given) => number(|item| item.create_revision, given),

@@ -23,6 +23,7 @@ impl Data {
                 self.visit(op, &budget);
                 budget.is_spent()
             }
+            Command::Retain(_) => true,
             Command::OpenSession { .. }
             | Command::KeepAlive { .. }
             | Command::CloseSession { .. }

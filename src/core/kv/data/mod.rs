@@ -9,8 +9,10 @@ use super::command::write::WriteOp;
 use super::digest::Tally;
 use super::item::{FIRST_REVISION, Item};
 use super::keyed::Keyed;
-use super::keyed::small_bytes::{SmallBytes, Value};
-use super::record::{self, KeyRecord};
+use super::keyed::small_bytes::SmallBytes;
+use super::record;
+use super::value::Value;
+use super::value::stored::Form;
 use crate::types::Index;
 use crate::wire::client::{ErrorCode, Expect, Failure, KeyValue, OpResult, Success};
 use leases::{Leases, no_lease};
@@ -25,10 +27,6 @@ mod visits;
 
 /// The most keys to reserve memory for in advance, because a header's key count may be wrong.
 const ROOM_AT_MOST: u64 = 1 << 20;
-
-/// How many bytes of a value are prefetched before it is encoded. The processor prefetches the rest
-/// of a longer value by itself.
-const FETCHED: usize = 1 << 10;
 
 /// The size of a processor cache line, in bytes.
 const LINE: usize = 64;
@@ -75,7 +73,7 @@ impl Data {
     pub(super) fn recount(&self) -> Tally {
         let mut tally = Tally::default();
         for (key, item) in self.map.iter() {
-            tally.add(item.clone().hashed(key).tally(key));
+            tally.add(item.rehashed(key).tally(key));
         }
         tally
     }
@@ -93,30 +91,32 @@ impl Data {
     pub(super) fn records<'a>(
         &'a self,
         from: Bound<&[u8]>,
+        form: Form,
     ) -> impl Iterator<Item = record::Record> + use<'a> {
-        let lines =
-            |value: &Value| value.iter().take(FETCHED).step_by(LINE).fold(0, |sum, at| sum ^ at);
-        let records = self.map.from(from, move |item| u64::from(lines(&item.value)));
-        records
-            .map(|(key, item)| record::Record { name: record::key_name(key), value: item.encode() })
+        let lines = |value: &[u8]| value.iter().step_by(LINE).fold(0, |sum, at| sum ^ at);
+        let records =
+            self.map.from(from, move |item| item.value.as_small().map_or(0, lines).into());
+        records.map(move |(key, item)| record::Record {
+            name: record::key_name(key),
+            value: item.encode(form),
+        })
     }
 
     /// The encoded record of `key`, if the key exists.
     pub(super) fn record(&self, key: &[u8]) -> Option<Bytes> {
-        self.map.get(key).map(Item::encode)
+        self.map.get(key).map(|item| item.encode(Form::Whole))
     }
 
-    /// Loads a key from its stored record.
-    pub(super) fn insert(&mut self, key: &[u8], record: &KeyRecord<&[u8]>) {
-        let item = Item::of_stored(key, record);
+    /// Loads a stored key.
+    pub(super) fn insert(&mut self, key: &[u8], item: Item) {
         self.tally.add(item.tally(key));
         self.leases.reattach(key, 0, item.lease);
         self.map.insert(key, item);
     }
 
     /// Adds a stored key to the tally without keeping it; see [`Outline`](super::Outline).
-    pub(super) fn tally_only(&mut self, key: &[u8], record: &KeyRecord<&[u8]>) {
-        self.tally.add(Item::of_stored(key, record).tally(key));
+    pub(super) fn tally_only(&mut self, key: &[u8], item: &Item) {
+        self.tally.add(item.tally(key));
     }
 
     /// Reserves memory for `keys` keys before a state is loaded.
@@ -266,12 +266,13 @@ impl Data {
     ) -> OpResult {
         let mut length = 0;
         self.write(key, None, changes, |item| {
-            let head = item.map_or(&[][..], |item| &item.value);
-            length = head.len() as u64 + tail.len() as u64;
+            let head = item.map(|item| &item.value);
+            length = head.map_or(0, Value::len) as u64 + tail.len() as u64;
             if length > limit {
                 return Err(too_large(length, limit));
             }
-            Ok(Value::joined(head, tail))
+            let joined = head.map(|head| head.with(|head| Value::joined(head, tail)));
+            Ok(joined.unwrap_or_else(|| Value::copied(tail)))
         })?;
         Ok(Success::Append { revision: self.revision, index: index.0, length })
     }
@@ -341,7 +342,7 @@ impl Data {
     fn increment(&mut self, key: &[u8], by: i64, index: Index, changes: &mut Changes) -> OpResult {
         let mut number = 0;
         self.write(key, None, changes, |item| {
-            let found = item.map_or(Some(0), |item| parse_number(&item.value));
+            let found = item.map_or(Some(0), |item| item.value.with(parse_number));
             let found = found.ok_or_else(not_a_number)?;
             number = found.checked_add(by).ok_or_else(|| overflow(found, by))?;
             Ok(Value::copied(number.to_string().as_bytes()))
@@ -405,7 +406,7 @@ impl Data {
 fn is_expected(expect: &Expect, found: Option<&Item>) -> bool {
     match expect {
         Expect::Absent | Expect::ModRevision(0) => found.is_none(),
-        Expect::Value(value) => found.is_some_and(|item| *item.value == **value),
+        Expect::Value(value) => found.is_some_and(|item| item.value.with(|own| own == value)),
         Expect::ModRevision(revision) => found.is_some_and(|item| item.mod_revision == *revision),
     }
 }

@@ -90,9 +90,8 @@ impl PageBuilder {
         if self.entries.len() == self.limit || is_full {
             return false;
         }
-        let entry = item.entry(Bytes::copy_from_slice(key));
-        let value = if self.keys_only { Bytes::new() } else { entry.value };
-        self.entries.push(KeyValue { value, ..entry });
+        let entry = if self.keys_only { Item::entry_without_value } else { Item::entry };
+        self.entries.push(entry(item, Bytes::copy_from_slice(key)));
         true
     }
 }

@@ -217,12 +217,11 @@ impl Data {
     /// Adds one event to the history for each key that the transaction changed, in the order in
     /// which the keys were first written.
     fn record_events(&self, before: Vec<(Bytes, Option<Item>)>, changes: &mut Changes) {
-        if !changes.history.is_kept() {
-            return changes.history.passed(self.revision);
-        }
+        // A large delete has its keys in order, so it need not look for repeated ones.
+        let is_distinct = before.is_sorted_by(|(one, _), (next, _)| one < next);
         let mut seen = BTreeSet::new();
         for (key, before) in before {
-            if !seen.insert(key.clone()) {
+            if !is_distinct && !seen.insert(key.clone()) {
                 continue;
             }
             match (self.map.get(&key), before) {
@@ -232,6 +231,9 @@ impl Data {
                 (None, Some(before)) => changes.history.removed(&key, self.revision, &before, 0),
                 (_, _) => {}
             }
+        }
+        if !changes.history.is_kept() {
+            changes.history.passed(self.revision);
         }
     }
 

@@ -19,7 +19,8 @@
 //! # How long changes are kept
 //!
 //! Changes are grouped in chunks, and the oldest chunk is **evicted** when the history exceeds its
-//! size limit. An evicted chunk stays in memory until its events are published to the watches.
+//! limits (`retention.rs`). An evicted chunk stays in memory until its events are published to the
+//! watches. Only a summary of its removals outlasts it (`forgotten.rs`).
 //!
 //! ```text
 //!   revision 1 ───── begun_after ──── here_after ─────────────────── complete_after ──── now
@@ -36,117 +37,39 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use super::item::{FIRST_REVISION, Item};
 use super::keyed::small_bytes::SmallBytes;
-use crate::wire::client::{ErrorCode, Event, EventKind, Failure, KeyValue};
+use super::value::spill::Replaced;
+use crate::wire::client::{ErrorCode, EventKind, Failure};
 
+mod change;
+pub(super) mod forgotten;
 mod index;
 mod opening;
-mod stored;
+pub(super) mod retention;
+pub(super) mod stored;
 
+pub use change::KeyChange;
+use forgotten::Forgotten;
 use index::{ChangeIndex, Place};
+use retention::{Removal, Rule, Weight};
 
-/// The most changes in a chunk. Replicas must agree on this constant and the next three, so they
+/// The most changes in a chunk. Replicas must agree on this constant and the next two, so they
 /// must never change.
 const CHUNK: usize = 256;
 /// A chunk is also full at `1 / SHARE` of the size limit, which bounds how much is evicted at once.
 const SHARE: u64 = 32;
-/// The estimated size of a change, apart from its key and the replaced value.
-const CHANGE_BYTES: u64 = 160;
 /// The largest size limit of a shared history, in bytes.
 const LARGEST: u64 = 1 << 40;
 
 /// [`History::trim`] drops this many evicted chunks, and one more for each this many that wait.
 const DROPPED_AT_ONCE: usize = 64;
-/// How many changes of one key [`History::is_complete_for`] follows backwards at most.
-const MOST_STEPS: usize = 1_000;
-/// The estimated size of an entry in an event, apart from its key and value.
-const ENTRY_BYTES: usize = 80;
-
-/// One change to one key.
-#[derive(Clone, Debug)]
-pub struct KeyChange {
-    revision: u64,
-    kind: EventKind,
-    /// The lease whose end removed the key; 0 for none.
-    ended: u64,
-    key: SmallBytes,
-    before: Option<Item>,
-    /// The item after the change. `None` for a delete, or if the history was closed.
-    now: Option<Box<Item>>,
-}
-
-impl KeyChange {
-    /// The revision of the change.
-    #[must_use]
-    pub fn revision(&self) -> u64 {
-        self.revision
-    }
-
-    /// The key that changed.
-    #[must_use]
-    pub fn key(&self) -> &[u8] {
-        &self.key
-    }
-
-    /// Whether the key was written or deleted.
-    #[must_use]
-    pub fn kind(&self) -> EventKind {
-        self.kind
-    }
-
-    /// The item that the change replaced.
-    pub(super) fn before(&self) -> Option<&Item> {
-        self.before.as_ref()
-    }
-
-    /// Converts the change to a watch event.
-    ///
-    /// # Panics
-    /// When the history was not opened from this revision on.
-    #[must_use]
-    pub fn event(&self, with_previous: bool) -> Event {
-        assert!(self.now.is_some() || self.kind == EventKind::Delete, "the history is closed");
-        let key = self.key.bytes();
-        let gone = || KeyValue {
-            key: key.clone(),
-            value: Bytes::new(),
-            create_revision: 0,
-            mod_revision: self.revision,
-            version: 0,
-            lease: self.ended,
-        };
-        let previous = || self.before.as_ref().map(|item| item.entry(key.clone()));
-        Event {
-            kind: self.kind(),
-            previous: with_previous.then(previous),
-            entry: self.now.as_ref().map_or_else(gone, |item| item.entry(key.clone())),
-        }
-    }
-
-    /// The estimated size of the encoded event, in bytes.
-    #[must_use]
-    pub fn told_bytes(&self, with_previous: bool) -> usize {
-        let entry = |item: &Item| self.key.len() + item.value.len() + ENTRY_BYTES;
-        let previous = self.before.as_ref().filter(|_| with_previous).map_or(0, entry);
-        previous + self.now.as_ref().map_or(self.key.len() + ENTRY_BYTES, |now| entry(now))
-    }
-
-    /// The estimated memory of this change. The new value is not included: it counts towards the
-    /// state, or towards the later change that replaces it.
-    fn bytes(&self) -> u64 {
-        let before = self.before.as_ref().map_or(0, |before| before.value.len());
-        (self.key.len() + before) as u64 + CHANGE_BYTES
-    }
-}
 
 /// A group of changes that is stored and evicted as a unit.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Chunk {
     changes: Vec<KeyChange>,
-    bytes: u64,
+    weight: Weight,
     last_revision: u64,
 }
 
@@ -154,7 +77,7 @@ impl Chunk {
     /// Appends and indexes a change. `position` is that of this chunk, as in [`Place`].
     fn push(&mut self, change: KeyChange, position: usize, index: &mut ChangeIndex) {
         index.add(&change, Place { chunk: position, change: self.changes.len() });
-        self.bytes += change.bytes();
+        self.weight += change.weight();
         self.last_revision = change.revision;
         self.changes.push(change);
     }
@@ -165,7 +88,17 @@ impl Chunk {
 pub struct History {
     /// The size limit in bytes; 0 keeps nothing.
     bound: u64,
-    bytes: u64,
+    weight: Weight,
+    /// The further limits, from the first [`Command::Retain`](super::Command::Retain) on.
+    rule: Option<Rule>,
+    /// What the retained part of the rule's large removal weighs.
+    large_weight: Weight,
+    /// What the current entry has removed so far.
+    removing: Removal,
+    /// The cluster clock after the last entry.
+    second: u32,
+    forgotten: Forgotten,
+    pub(super) replaced: Replaced,
     /// Whether the history is the same on every node.
     is_shared: bool,
     chunks: VecDeque<Arc<Chunk>>,
@@ -219,11 +152,13 @@ impl History {
         if !self.is_shared || self.bound == 0 {
             // Continue the numbering after any chunks that a checkpoint holds.
             self.first = self.chunk_numbers().1;
-            self.bytes = 0;
+            self.weight = Weight::default();
+            self.large_weight = Weight::default();
             self.is_shared = true;
             self.evicted = self.chunks.len();
             self.complete_after = begun_after(revision);
             self.begun_after = self.complete_after;
+            self.forgotten = Forgotten::after(self.complete_after);
         }
         self.bound = bound.min(LARGEST);
         self.shorten();
@@ -242,6 +177,10 @@ impl History {
         self.complete_after = self.complete_after.max(revision.saturating_sub(1));
         self.compacted = self.compacted.max(Some(revision));
         let end = self.complete_after;
+        // Watches from before a compaction must end, so its removals need no summary.
+        if end < revision {
+            self.forgotten = Forgotten::after(end);
+        }
         let is_compacted =
             |chunk: &Arc<Chunk>| chunk.changes.last().is_none_or(|last| last.revision <= end);
         while self.chunks.get(self.evicted).is_some_and(is_compacted) {
@@ -250,8 +189,8 @@ impl History {
         Ok(self.oldest())
     }
 
-    /// The highest revision of a compaction since this history was loaded. It is not stored, so
-    /// replicas may differ in it.
+    /// The highest revision of a compaction. It is stored only with a retention, so replicas may
+    /// differ in it.
     #[must_use]
     pub fn compacted(&self) -> Option<u64> {
         self.compacted
@@ -279,30 +218,10 @@ impl History {
         self.here_after + 1
     }
 
-    /// Whether all changes to `key` since revision `from` are still available, even though other
-    /// changes of that time were dropped. `newest` is the key's current `mod_revision`.
-    ///
-    /// Returns false if that cannot be proved: if the key did not exist the whole time, or if
-    /// `from` is before recording began. Such revisions may belong to the store that this one was
-    /// restored from.
-    pub(super) fn is_complete_for(&self, key: &[u8], from: u64, newest: u64) -> bool {
-        let mut written = newest;
-        for _ in 0..MOST_STEPS {
-            if from <= self.begun_after || written < from {
-                return from > self.begun_after;
-            }
-            let mut then = self.from(written).take_while(|change| change.revision == written);
-            let before = then.find(|change| *change.key == *key).and_then(|it| it.before.as_ref());
-            let Some(before) = before else { return false };
-            written = before.mod_revision;
-        }
-        false
-    }
-
     /// The estimated size of the retained changes, in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.bytes
+        self.weight.bytes
     }
 
     /// Iterates over the changes in order, starting at `revision`.
@@ -325,22 +244,34 @@ impl History {
         let revision = now.mod_revision;
         let kind = EventKind::Put;
         let ended = 0;
+        before.iter().for_each(|before| self.note_replaced(before));
         if self.bound == 0 {
             return self.passed(revision);
         }
         let now = self.is_open.then(|| Box::new(now.clone()));
-        self.add(KeyChange { revision, kind, ended, key: SmallBytes::copied(key), before, now });
+        let key = SmallBytes::copied(key);
+        self.add(KeyChange { revision, kind, second: self.second, ended, key, before, now });
     }
 
     /// Records the removal of `key`. `ended` is the lease whose end caused it, or 0.
     pub(super) fn removed(&mut self, key: &[u8], revision: u64, before: &Item, ended: u64) {
+        self.note_replaced(before);
         if self.bound == 0 {
             return self.passed(revision);
         }
         let kind = EventKind::Delete;
         let key = SmallBytes::copied(key);
         let before = Some(before.clone());
-        self.add(KeyChange { revision, kind, ended, key, before, now: None });
+        let change =
+            KeyChange { revision, kind, second: self.second, ended, key, before, now: None };
+        self.removing.add(&change);
+        self.add(change);
+    }
+
+    fn note_replaced(&mut self, item: &Item) {
+        if self.rule.is_some() {
+            self.replaced.add(&item.value);
+        }
     }
 
     /// Moves the start of a history that is still empty to after `revision`.
@@ -356,9 +287,9 @@ impl History {
     }
 
     fn add(&mut self, change: KeyChange) {
-        let bytes = change.bytes();
+        let weight = change.weight();
         let is_full = |chunk: &Chunk| {
-            chunk.changes.len() == CHUNK || chunk.bytes + bytes > self.bound / SHARE
+            chunk.changes.len() == CHUNK || chunk.weight.bytes + weight.bytes > self.bound / SHARE
         };
         let counts = self.chunks.len() > self.evicted;
         if !counts || self.chunks.back().is_none_or(|chunk| is_full(chunk)) {
@@ -367,7 +298,7 @@ impl History {
             let changes = Vec::with_capacity(expected);
             self.chunks.push_back(Arc::new(Chunk { changes, ..Chunk::default() }));
         }
-        self.bytes += bytes;
+        self.weight += weight;
         let position = self.dropped + self.chunks.len() - 1;
         if let Some(chunk) = self.chunks.back_mut() {
             // This copies the chunk only if a clone of the state shares it.
@@ -376,20 +307,30 @@ impl History {
         self.shorten();
     }
 
-    /// Evicts the oldest chunks until the history fits its size limit.
+    /// Without a rule, evicts the oldest chunks until the history fits its size limit.
     fn shorten(&mut self) {
-        while self.bytes > self.bound && self.chunks.len() > self.evicted {
+        while self.rule.is_none() && self.bytes() > self.bound && self.chunks.len() > self.evicted {
             self.evict_oldest();
         }
     }
 
-    fn evict_oldest(&mut self) {
-        let Some(oldest) = self.chunks.get(self.evicted) else { return };
-        self.bytes -= oldest.bytes;
+    /// Returns how many removals the chunk had.
+    fn evict_oldest(&mut self) -> u64 {
+        let Some(oldest) = self.chunks.get(self.evicted) else { return 0 };
+        self.weight -= oldest.weight;
+        let mut removals = 0;
+        for removal in oldest.changes.iter().filter(|change| change.kind == EventKind::Delete) {
+            self.forgotten.add(removal.key(), removal.revision);
+            if self.is_of_large_removal(removal) {
+                self.large_weight -= removal.weight();
+            }
+            removals += 1;
+        }
         let last = oldest.changes.last().map_or(0, KeyChange::revision);
         self.complete_after = self.complete_after.max(last);
         self.evicted += 1;
         self.first += 1;
+        removals
     }
 
     /// Whether [`StateMachine::trim_history`](super::StateMachine::trim_history) has anything to do.
@@ -431,9 +372,7 @@ impl History {
 
     /// Records a write, or a removal if `value` is `None`.
     pub(crate) fn happened(&mut self, revision: u64, key: &[u8], value: Option<&[u8]>) {
-        let record = |value| {
-            Item::created(key, super::keyed::small_bytes::Value::copied(value), revision, 0)
-        };
+        let record = |value| Item::created(key, super::Value::copied(value), revision, 0);
         match value {
             Some(value) => self.written(key, &record(value), Some(record(value))),
             None => self.removed(key, revision, &record(b""), 0),

@@ -5,32 +5,69 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::forgotten::Forgotten;
+use super::retention::{Rule, second_of};
 use super::{Chunk, History, KeyChange};
+use crate::kv::command::write::is_zero;
 use crate::kv::digest;
 use crate::kv::item::Item;
 use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::kv::record::{self, HistoryHead, KeyRecord, RawBytes, RecordError};
+use crate::kv::value::Value;
+use crate::kv::value::stored::{Decoded, Form, Loader};
 use crate::wire::client::EventKind;
 
 /// The stored form of a change: its revision, whether it is a delete, the lease that ended, the
-/// key, and the replaced item.
+/// key, the replaced item, and with a retention its second.
 #[derive(Serialize, Deserialize)]
-struct ChangeRecord<B>(u64, bool, u64, B, Option<KeyRecord<B>>);
+struct ChangeRecord<K, V>(
+    u64,
+    bool,
+    u64,
+    K,
+    Option<KeyRecord<V>>,
+    #[serde(default, skip_serializing_if = "is_zero")] u64,
+);
 
-impl KeyChange {
-    /// The stored form borrows the key and the value, because sharing either would allocate.
-    fn to_stored(&self) -> ChangeRecord<RawBytes<'_>> {
-        let Self { revision, kind, ended, key, before, .. } = self;
-        let before = before.as_ref().map(Item::to_stored);
-        ChangeRecord(*revision, *kind == EventKind::Delete, *ended, RawBytes(key), before)
+/// The part of a history's head that exists only with a retention.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::kv) struct RetainedHead {
+    pub(in crate::kv) rule: Rule,
+    compacted: Option<u64>,
+    forgotten: Forgotten,
+}
+
+/// A chunk, and what its record depends on.
+#[derive(Debug)]
+pub(in crate::kv) struct StoredChunk {
+    chunk: Arc<Chunk>,
+    /// Only later seconds are stored.
+    since: u32,
+}
+
+impl StoredChunk {
+    /// The record borrows keys and values, because sharing either would allocate.
+    pub(in crate::kv) fn encode(&self, form: Form) -> Bytes {
+        let changes = self.chunk.changes.iter().map(|change| {
+            let KeyChange { revision, kind, second, ended, key, before, .. } = change;
+            let before = before.as_ref().map(|item| item.to_stored(form));
+            let second = if *second > self.since { (*second).into() } else { 0 };
+            let is_gone = *kind == EventKind::Delete;
+            ChangeRecord(*revision, is_gone, *ended, RawBytes(key), before, second)
+        });
+        let weight = self.chunk.weight;
+        let bytes = if form == Form::Placed { weight.memory } else { weight.bytes };
+        record::encode_with_room(&changes.collect::<Vec<_>>(), usize::try_from(bytes).unwrap_or(0))
+    }
+
+    pub(in crate::kv) fn values(&self) -> impl Iterator<Item = &Value> {
+        self.chunk.values()
     }
 }
 
 impl Chunk {
-    /// Encodes the chunk for a checkpoint or snapshot.
-    pub(in crate::kv) fn encode(&self) -> Bytes {
-        let changes: Vec<_> = self.changes.iter().map(KeyChange::to_stored).collect();
-        record::encode_with_room(&changes, usize::try_from(self.bytes).unwrap_or(0))
+    fn values(&self) -> impl Iterator<Item = &Value> {
+        self.changes.iter().filter_map(KeyChange::before).map(|item| &item.value)
     }
 }
 
@@ -55,6 +92,11 @@ impl History {
             chunks: end - first,
             complete_after: self.complete_after,
             begun_after: self.begun_after,
+            retained: self.rule.map(|rule| RetainedHead {
+                rule,
+                compacted: self.compacted,
+                forgotten: self.forgotten.clone(),
+            }),
         }
     }
 
@@ -62,51 +104,80 @@ impl History {
     /// history.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
-        if self.is_shared { digest::history(&self.head(), self.bytes) } else { 0 }
+        if self.is_shared { digest::history(&self.head(), self.bytes()) } else { 0 }
     }
 
     /// The chunk with this number, if it is retained.
-    pub(in crate::kv) fn chunk(&self, number: u64) -> Option<&Arc<Chunk>> {
+    pub(in crate::kv) fn chunk(&self, number: u64) -> Option<StoredChunk> {
         let (first, end) = self.chunk_numbers();
         let place = usize::try_from(number.checked_sub(first)?).ok()?;
-        (number < end).then(|| self.chunks.get(self.evicted + place))?
+        let chunk = self.chunks.get(self.evicted + place).filter(|_| number < end).cloned()?;
+        Some(StoredChunk { chunk, since: self.rule.map_or(u32::MAX, |rule| rule.since) })
     }
 
-    /// The estimated size of the chunks from `number` on, in bytes.
+    /// The replaced values of the retained changes.
+    pub(in crate::kv) fn values(&self) -> impl Iterator<Item = &Value> {
+        self.chunks.range(self.evicted..).flat_map(|chunk| chunk.values())
+    }
+
+    /// The estimated size of the records of the chunks from `number` on, in a checkpoint.
     pub(in crate::kv) fn bytes_from(&self, number: u64) -> u64 {
         let (first, end) = self.chunk_numbers();
         let changed = (number.max(first)..end).filter_map(|number| self.chunk(number));
-        changed.map(|chunk| chunk.bytes).sum()
+        let weights = changed.map(|stored| stored.chunk.weight);
+        weights.map(|weight| if self.rule.is_some() { weight.memory } else { weight.bytes }).sum()
     }
 
     /// Starts loading a stored history. Its chunks must then be inserted in order.
-    pub(in crate::kv) fn of_head(head: &HistoryHead) -> Self {
+    pub(in crate::kv) fn of_head(head: &HistoryHead, clock_ms: u64) -> Self {
         let HistoryHead { is_shared, bound, first, complete_after, begun_after, .. } = *head;
-        let here_after = complete_after;
-        Self { bound, is_shared, first, complete_after, here_after, begun_after, ..Self::default() }
+        let retained = head.retained.as_ref();
+        let unknown = || Forgotten::after(complete_after);
+        Self {
+            bound,
+            is_shared,
+            first,
+            complete_after,
+            here_after: complete_after,
+            begun_after,
+            second: second_of(clock_ms),
+            rule: retained.map(|retained| retained.rule),
+            compacted: retained.and_then(|retained| retained.compacted),
+            forgotten: retained.map_or_else(unknown, |retained| retained.forgotten.clone()),
+            ..Self::default()
+        }
     }
 
     /// Loads the next chunk from its stored record.
-    pub(in crate::kv) fn insert(&mut self, number: u64, record: &[u8]) -> Result<(), RecordError> {
+    pub(in crate::kv) fn insert(
+        &mut self,
+        number: u64,
+        record: &[u8],
+        loader: &mut Loader,
+    ) -> Result<(), RecordError> {
         if number != self.chunk_numbers().1 {
             return Err(RecordError(format!("chunk {number} of the history is out of order")));
         }
-        let mut chunk = Chunk::default();
-        for change in record::decode::<Vec<ChangeRecord<&[u8]>>>(record)? {
-            let ChangeRecord(revision, is_gone, ended, key, before) = change;
-            let kind = if is_gone { EventKind::Delete } else { EventKind::Put };
-            let before = before.map(|before| Item::of_stored(key, &before));
+        let since = self.rule.map_or(self.second, |rule| rule.since);
+        let changes = record::decode::<Vec<ChangeRecord<&[u8], Decoded<'_>>>>(record)?;
+        let mut chunk = Chunk { changes: Vec::with_capacity(changes.len()), ..Chunk::default() };
+        for ChangeRecord(revision, is_gone, ended, key, before, second) in changes {
+            let before = before.map(|before| Item::of_stored(key, &before, loader, true));
             let change = KeyChange {
                 revision,
-                kind,
+                kind: if is_gone { EventKind::Delete } else { EventKind::Put },
+                second: u32::try_from(second).unwrap_or(u32::MAX).max(since),
                 ended,
                 key: SmallBytes::copied(key),
-                before,
+                before: before.transpose()?,
                 now: None,
             };
+            if self.is_of_large_removal(&change) {
+                self.large_weight += change.weight();
+            }
             chunk.push(change, self.chunks.len(), &mut self.index);
         }
-        self.bytes += chunk.bytes;
+        self.weight += chunk.weight;
         self.chunks.push_back(Arc::new(chunk));
         Ok(())
     }

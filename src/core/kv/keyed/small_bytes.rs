@@ -20,9 +20,6 @@ pub(in crate::kv) enum Inline<const SHORT: usize> {
 /// A key. It takes 40 bytes, of which two hold the tag and the length. A UUID fits inline.
 pub(in crate::kv) type SmallBytes = Inline<38>;
 
-/// A value. It takes the 24 bytes that a long string needs anyway. Any number fits inline.
-pub(in crate::kv) type Value = Inline<22>;
-
 impl<const SHORT: usize> Inline<SHORT> {
     /// Copies `bytes`.
     pub(in crate::kv) fn copied(bytes: &[u8]) -> Self {
@@ -97,7 +94,7 @@ mod tests {
     #[test]
     fn bytes_of_any_length_round_trip_and_inline_space_is_fully_used() {
         assert_eq!(size_of::<SmallBytes>(), 40);
-        assert_eq!(size_of::<Value>(), 24);
+        assert_eq!(size_of::<crate::kv::Value>(), 24);
         let whole = Bytes::from((0..100).collect::<Vec<u8>>());
         for length in 0..100 {
             let part = whole.slice(..length);

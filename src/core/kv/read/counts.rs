@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::past::Past;
 use crate::kv::budget::Budget;
-use crate::wire::client::{EventKind, OpResult, Range, Success};
+use crate::wire::client::{EventKind, Range, Success};
 
 /// The most counts that are remembered.
 const MOST: usize = 128;
@@ -30,8 +30,8 @@ pub struct KnownCount {
 
 impl Counts {
     /// Remembers the count in the result of a selection of `range`, if it is at least `least`.
-    pub fn remember(&mut self, range: &Range, result: &OpResult, least: u64) {
-        let Ok(Success::Range { revision, count, .. }) = *result else { return };
+    pub fn remember(&mut self, range: &Range, result: &Success, least: u64) {
+        let Success::Range { revision, count, .. } = *result else { return };
         if count < least {
             return;
         }

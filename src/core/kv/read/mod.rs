@@ -15,11 +15,12 @@ use crate::wire::client::{Consistency, ErrorCode, Failure, Get, OpResult, Range,
 pub(super) mod counts;
 pub(super) mod overview;
 mod past;
+mod quiet;
 pub(super) mod selection;
 
 use counts::KnownCount;
 use past::Past;
-use selection::Selection;
+use selection::{Selected, Selection};
 
 /// A client's read. Reads do not go through the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,6 +110,8 @@ pub struct Summary {
     /// About how many bytes of memory the state takes: keys, values, cached replies, and a
     /// fixed overhead for each item.
     pub state_bytes: u64,
+    /// The size that counts towards the quota: `state_bytes`, and a reserve for each key.
+    pub size_bytes: u64,
     /// The hash of the state at `applied`.
     pub hash: u64,
     /// The cluster clock, in milliseconds since the log began.
@@ -156,7 +159,7 @@ impl StateMachine {
         match op {
             ReadOp::Get(get) => self.get(get),
             ReadOp::Range(range, page) => self.range(range, *page),
-            ReadOp::Select(selection) => self.select(selection, None),
+            ReadOp::Select(selection) => self.select(selection, None).map(Selected::whole),
             ReadOp::Tokens => Ok(Success::Tokens(self.access.told())),
             ReadOp::Lease(lease, with_keys) => {
                 let clock_ms = self.sessions.clock_ms();
@@ -189,7 +192,11 @@ impl StateMachine {
     /// # Errors
     /// See [`get`](Self::get).
     #[expect(clippy::missing_panics_doc, reason = "no read takes 2^64 steps")]
-    pub fn select(&self, selection: &Selection, known: Option<&KnownCount>) -> OpResult {
+    pub fn select(
+        &self,
+        selection: &Selection,
+        known: Option<&KnownCount>,
+    ) -> Result<Selected, Failure> {
         self.select_within(selection, known, u64::MAX).expect("the steps are not limited")
     }
 
@@ -201,14 +208,15 @@ impl StateMachine {
         selection: &Selection,
         known: Option<&KnownCount>,
         steps: u64,
-    ) -> Option<OpResult> {
+    ) -> Option<Result<Selected, Failure>> {
         let revision = self.revision();
         let past = match self.past(selection.range.revision) {
             Ok(past) => past.unwrap_or_else(|| Past::new(&self.data, self.history(), revision)),
             Err(failure) => return Some(Err(failure)),
         };
-        let Scanned { entries, count, more } = selection.read(&past, known, steps)?;
-        Some(Ok(Success::Range { revision, index: self.applied.index.0, entries, count, more }))
+        let (Scanned { entries, count, more }, values) = selection.read(&past, known, steps)?;
+        let range = Success::Range { revision, index: self.applied.index.0, entries, count, more };
+        Some(Ok(Selected { range, values }))
     }
 
     /// The hash of all keys at `revision`; 0 means the current one. Unlike [`hash`](Self::hash), it
@@ -268,6 +276,7 @@ impl StateMachine {
             sessions: self.sessions.len(),
             leases: self.data.leases.len(),
             state_bytes: self.tally().bytes,
+            size_bytes: self.size(),
             hash: self.hash(),
             clock_ms: self.sessions.clock_ms(),
         }

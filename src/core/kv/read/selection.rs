@@ -10,7 +10,8 @@ use super::past::{Entry, Past};
 use crate::kv::budget::Budget;
 use crate::kv::data::ranges::Scanned;
 use crate::kv::item::Item;
-use crate::wire::client::{KeyValue, Range};
+use crate::kv::value::Value;
+use crate::wire::client::{KeyValue, Range, Success};
 
 /// Sorting by value costs one more step for this many bytes of a value.
 const STEP_BYTES: u64 = 256;
@@ -27,6 +28,29 @@ pub struct Selection {
     pub mod_revisions: RangeInclusive<u64>,
     /// Only entries that were created at one of these revisions are returned.
     pub create_revisions: RangeInclusive<u64>,
+}
+
+/// The result of a selection. A list may be the whole store, and may take long to send. So its large
+/// values are apart, and take memory only once they are read.
+#[derive(Debug)]
+pub struct Selected {
+    /// A [`Success::Range`] whose entries lack their large values.
+    pub range: Success,
+    /// Those values, each with the position of its entry, in order.
+    pub values: Vec<(usize, Value)>,
+}
+
+impl Selected {
+    /// Reads all values.
+    #[must_use]
+    pub fn whole(mut self) -> Success {
+        if let Success::Range { entries, .. } = &mut self.range {
+            for (position, value) in self.values {
+                entries.get_mut(position).expect("each value has an entry").value = value.bytes();
+            }
+        }
+        self.range
+    }
 }
 
 /// The field by which entries are sorted.
@@ -59,9 +83,10 @@ impl Selection {
         past: &Past<'_>,
         known: Option<&KnownCount>,
         steps: u64,
-    ) -> Option<Scanned> {
+    ) -> Option<(Scanned, Vec<(usize, Value)>)> {
         if self.range.count_only {
-            return Some(Scanned { count: self.count(past, known, steps)?, ..Scanned::default() });
+            let count = self.count(past, known, steps)?;
+            return Some((Scanned { count, ..Scanned::default() }, Vec::new()));
         }
         let limit = usize::try_from(self.range.limit).ok().filter(|limit| *limit > 0);
         let limit = limit.unwrap_or(usize::MAX);
@@ -87,8 +112,13 @@ impl Selection {
         if !is_by_key {
             self.sort_first(&mut found, limit);
         }
-        let entries = found.into_iter().take(limit).map(|entry| self.entry(entry)).collect();
-        Some(Scanned { entries, count, more })
+        found.truncate(limit);
+        let entries = found.iter().map(|entry| self.entry(*entry)).collect();
+        let values = found.iter().map(|(_, item)| &item.value).enumerate();
+        let values =
+            values.filter(|(_, value)| !self.range.keys_only && value.as_large().is_some());
+        let values = values.map(|(position, value)| (position, value.clone())).collect();
+        Some((Scanned { entries, count, more }, values))
     }
 
     fn count(&self, past: &Past<'_>, known: Option<&KnownCount>, steps: u64) -> Option<u64> {
@@ -122,14 +152,15 @@ impl Selection {
             Order::Version => item.version.cmp(&other.version),
             Order::CreateRevision => item.create_revision.cmp(&other.create_revision),
             Order::ModRevision => item.mod_revision.cmp(&other.mod_revision),
-            Order::Value => item.value.cmp(&other.value),
+            Order::Value => item.value.with(|one| other.value.with(|other| one.cmp(other))),
         };
         let ordering = if self.range.reverse { ascending.reverse() } else { ascending };
         ordering.then_with(|| key.cmp(other_key))
     }
 
     fn entry(&self, (key, item): Entry<'_>) -> KeyValue {
-        let entry = item.entry(Bytes::copy_from_slice(key));
-        if self.range.keys_only { KeyValue { value: Bytes::new(), ..entry } } else { entry }
+        let key = Bytes::copy_from_slice(key);
+        let has_value = !self.range.keys_only && item.value.as_large().is_none();
+        if has_value { item.entry(key) } else { item.entry_without_value(key) }
     }
 }

@@ -11,7 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::read_chunk;
+use super::builder::read_chunk;
 use crate::kv::record::KEY;
 use crate::kv::{Builder, Outline, Record, RecordError, StateMachine};
 use crate::types::{ClusterId, Position};

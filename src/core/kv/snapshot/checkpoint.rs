@@ -4,18 +4,19 @@
 //! more than a kilobyte per put with a million keys. So a checkpoint copies out the changed
 //! records, which takes milliseconds, and drops the clone before it writes to disk.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 
 use crate::kv::changes::Changes;
-use crate::kv::history::{Chunk, History};
+use crate::kv::history::History;
+use crate::kv::history::stored::StoredChunk;
 use crate::kv::item::Item;
 use crate::kv::keyed::Slot;
 use crate::kv::keyed::small_bytes::SmallBytes;
 use crate::kv::record::{self, Record};
 use crate::kv::sessions::replies::Reply;
 use crate::kv::state::StateMachine;
+use crate::kv::value::files::LargeValues;
+use crate::kv::value::stored::Form;
 use crate::store::StoreError;
 
 /// Stores a node's single checkpoint: its state as of one log entry.
@@ -37,6 +38,47 @@ pub trait CheckpointStore: Send {
 
     /// The checkpoint's size on disk, in bytes.
     fn bytes(&self) -> u64;
+
+    /// Says how much free disk space the next `save` may use in addition, to reclaim more.
+    fn offer_room(&mut self, _bytes: u64) {}
+
+    /// Frees the files of values that neither the checkpoint nor any state has.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    fn tidy(&mut self) -> Result<(), StoreError> {
+        Ok(())
+    }
+}
+
+impl StateMachine {
+    /// All records, for a checkpoint. They name the places of the large values that have one.
+    pub fn checkpoint_records(&self) -> impl Iterator<Item = Record> {
+        static FIRST: Bytes = Bytes::new();
+        self.records_as(self.checkpoint_form(), &FIRST)
+    }
+
+    /// The values to write to files before [`Self::checkpoint_records`] are encoded. A state without
+    /// a retention has none, so that older versions can read its checkpoints.
+    #[must_use]
+    pub fn checkpoint_values(&self) -> LargeValues {
+        if self.checkpoint_form() == Form::Whole {
+            return LargeValues::default();
+        }
+        // The history's values end in its order, so in that order their files empty by themselves.
+        let current = self.data.map().iter().map(|(_, item)| &item.value);
+        self.history().values().chain(current).collect()
+    }
+
+    /// The large values of the keys.
+    #[must_use]
+    pub fn current_values(&self) -> LargeValues {
+        self.data.map().iter().map(|(_, item)| &item.value).collect()
+    }
+
+    fn checkpoint_form(&self) -> Form {
+        if self.history().retention().is_some() { Form::Placed } else { Form::Whole }
+    }
 }
 
 /// The change to one record.
@@ -57,8 +99,9 @@ pub struct Changed {
     /// Changed replies as (session, id, reply), not yet encoded, so that long values stay shared.
     replies: Vec<(u64, u64, Option<Reply>)>,
     /// Changed history chunks. They are shared with the state, and encoded one at a time.
-    parts: Vec<(u64, Option<Arc<Chunk>>)>,
+    parts: Vec<(u64, Option<StoredChunk>)>,
     others: Vec<Change>,
+    form: Form,
 }
 
 impl Changes {
@@ -118,7 +161,7 @@ impl Changed {
         let removed = removed.map(|key| record::key_name(key));
         let sessions = sessions.iter().map(|id| record::session_name(*id));
         let leases = leases.iter().map(|number| record::lease_name(*number));
-        let parts = parts.iter().map(|part| (*part, state.history().chunk(*part).cloned()));
+        let parts = parts.iter().map(|part| (*part, state.history().chunk(*part)));
         let names = header.chain(removed).chain(sessions).chain(leases);
         let others = names.map(|name| match state.record(&name) {
             Some(record) => Change::Now(record),
@@ -127,7 +170,17 @@ impl Changed {
         let others = others.collect();
         let reply = |(of, id): &(u64, u64)| (*of, *id, state.sessions.reply(*of, *id).cloned());
         let replies = replies.iter().map(reply).collect();
-        Self { keys, replies, parts: parts.collect(), others }
+        Self { keys, replies, parts: parts.collect(), others, form: state.checkpoint_form() }
+    }
+
+    /// The values to write to files before the records are encoded; see
+    /// [`StateMachine::checkpoint_values`].
+    #[must_use]
+    pub fn values(&self) -> LargeValues {
+        let current = self.keys.iter().map(|(_, item)| &item.value);
+        let chunks = self.parts.iter().filter_map(|(_, chunk)| chunk.as_ref());
+        let all = current.chain(chunks.flat_map(StoredChunk::values));
+        all.filter(|_| self.form == Form::Placed).collect()
     }
 }
 
@@ -136,9 +189,10 @@ impl IntoIterator for Changed {
     type IntoIter = Box<dyn Iterator<Item = Change>>;
 
     fn into_iter(self) -> Self::IntoIter {
-        let keys = self.keys.into_iter().map(|(key, record)| {
+        let form = self.form;
+        let keys = self.keys.into_iter().map(move |(key, record)| {
             let name = record::key_name(&key);
-            let value = record.encode();
+            let value = record.encode(form);
             Change::Now(Record { name, value })
         });
         let replies = self.replies.into_iter().map(|(of, id, reply)| {
@@ -148,10 +202,10 @@ impl IntoIterator for Changed {
                 None => Change::Gone(name),
             }
         });
-        let parts = self.parts.into_iter().map(|(part, chunk)| {
+        let parts = self.parts.into_iter().map(move |(part, chunk)| {
             let name = record::history_name(part);
             match chunk {
-                Some(chunk) => Change::Now(Record { name, value: chunk.encode() }),
+                Some(chunk) => Change::Now(Record { name, value: chunk.encode(form) }),
                 None => Change::Gone(name),
             }
         });

@@ -2,10 +2,10 @@
 //!
 //! The records are read from a clone of the [`StateMachine`], while the original keeps applying
 //! entries. A checkpoint stores them, and a snapshot sends them in [chunks](StateMachine::chunk). A
-//! [`Builder`] loads and verifies them: the record counts and the recomputed state hash must match
-//! the header.
+//! [`Builder`](builder::Builder) loads and verifies them.
 
 pub mod backup;
+pub(super) mod builder;
 pub(super) mod checkpoint;
 pub(super) mod outline;
 pub(super) mod restored;
@@ -18,13 +18,10 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::access::Access;
 use super::changes::Changes;
-use super::data::Data;
 use super::history::History;
-use super::record::{
-    self, FORMAT, Header, HeaderExtension, LeaseRecord, Name, Record, RecordError, SessionRecord,
-};
-use super::sessions::Sessions;
+use super::record::{self, FORMAT, Header, HeaderExtension, Name, Record};
 use super::state::StateMachine;
+use super::value::stored::Form;
 use crate::types::{Membership, Position, StoreId};
 
 /// A piece of a snapshot.
@@ -72,6 +69,7 @@ impl StateMachine {
     pub fn keep_history(&mut self, bytes: usize) {
         if self.history().shared_bound().is_none() {
             self.changes.history = History::starting_after(self.data.revision(), bytes);
+            self.settle_history();
         }
     }
 
@@ -79,18 +77,6 @@ impl StateMachine {
     /// little more until [`close_history`](Self::close_history) is called.
     pub fn open_history(&mut self, from_revision: u64) {
         self.changes.history.open(from_revision, self.data.map());
-    }
-
-    /// The revision at which to start a watch of `key` that asks for `from`. If `from` is compacted
-    /// but none of the dropped events concern this key, returns the oldest retained revision.
-    /// Otherwise returns `from`.
-    #[must_use]
-    pub fn first_event_of(&self, key: &[u8], from: u64) -> u64 {
-        let history = self.history();
-        let oldest = self.history().oldest();
-        let newest = self.data.map().get(key).map(|item| item.mod_revision);
-        let has_all = |newest| history.is_complete_for(key, from, newest);
-        if (1..oldest).contains(&from) && newest.is_some_and(has_all) { oldest } else { from }
     }
 
     /// Stops preparing events for watches, which makes writes cheaper.
@@ -117,6 +103,10 @@ impl StateMachine {
 
     /// Iterates in order over the records after the name `after`. An empty name gives all records.
     pub fn records<'a>(&'a self, after: &'a Bytes) -> impl Iterator<Item = Record> + 'a {
+        self.records_as(Form::Whole, after)
+    }
+
+    fn records_as<'a>(&'a self, form: Form, after: &'a Bytes) -> impl Iterator<Item = Record> + 'a {
         let place = Name::parse(after);
         let kind = after.first().copied().unwrap_or(0);
         // Take the remaining records of `after`'s kind, and then all records of later kinds.
@@ -126,7 +116,7 @@ impl StateMachine {
             Some(Name::Key(key)) => Bound::Excluded(*key),
             _ => Bound::Unbounded,
         });
-        let keys = from_key.map(|from| self.data.records(from)).into_iter().flatten();
+        let keys = from_key.map(|from| self.data.records(from, form)).into_iter().flatten();
         let from_session = (kind <= record::SESSION).then_some(numbered(match &place {
             Some(Name::Session(session)) => Some(*session),
             _ => None,
@@ -144,14 +134,17 @@ impl StateMachine {
         let leases = from_lease.into_iter().flat_map(|from| self.data.leases.records(from));
         let part = if let Some(Name::History(part)) = &place { Some(*part) } else { None };
         let all = header.into_iter().chain(keys).chain(sessions).chain(replies).chain(leases);
-        all.chain(self.history_records(part))
+        all.chain(self.history_records(part, form))
     }
 
     /// The records of the shared history's chunks, after chunk number `after`.
-    fn history_records(&self, after: Option<u64>) -> impl Iterator<Item = Record> {
+    fn history_records(&self, after: Option<u64>, form: Form) -> impl Iterator<Item = Record> {
         let (first, end) = self.history().chunk_numbers();
         let from = after.map_or(first, |part| first.max(part + 1));
-        (from..end).filter_map(|part| self.record(&record::history_name(part)))
+        (from..end).filter_map(move |part| {
+            let value = self.history().chunk(part)?.encode(form);
+            Some(Record { name: record::history_name(part), value })
+        })
     }
 
     /// How many records there are.
@@ -165,7 +158,8 @@ impl StateMachine {
     /// Counts the records up to and including `name`. Takes linear time.
     #[must_use]
     pub fn records_until(&self, name: &Bytes) -> u64 {
-        self.record_count() - self.records(name).count() as u64
+        // In this form, no value is read from a file.
+        self.record_count() - self.records_as(Form::Placed, name).count() as u64
     }
 
     /// The record with this name, if it exists.
@@ -176,7 +170,7 @@ impl StateMachine {
             Name::Key(key) => self.data.record(key)?,
             Name::Session(session) => self.sessions.record(session)?,
             Name::Lease(lease) => self.data.leases.record(lease)?,
-            Name::History(part) => self.history().chunk(part)?.encode(),
+            Name::History(part) => self.history().chunk(part)?.encode(Form::Whole),
             Name::Reply(session, id) => self.sessions.reply(session, id)?.encode(),
         };
         Some(Record { name: name.clone(), value })
@@ -241,204 +235,4 @@ impl StateMachine {
 fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     out.put_u32_le(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
     out.extend_from_slice(bytes);
-}
-
-/// Builds a state from its records.
-#[derive(Debug, Default)]
-pub struct Builder {
-    header: Option<Header>,
-    data: Data,
-    sessions: Sessions,
-    history: History,
-    /// The name of the last added record. The buffer is reused.
-    last: Vec<u8>,
-    count: u64,
-    keys: u64,
-    /// Whether keys are only counted and hashed.
-    skips_keys: bool,
-}
-
-impl Builder {
-    /// Creates an empty builder.
-    #[must_use]
-    pub fn new() -> Self {
-        Self::default()
-    }
-
-    /// Creates a builder for the state of an [`Outline`](super::Outline).
-    pub(super) fn skipping_keys() -> Self {
-        Self { skips_keys: true, ..Self::default() }
-    }
-
-    /// How many keys were added.
-    pub(super) fn keys(&self) -> u64 {
-        self.keys
-    }
-
-    /// The name of the last record that was added; empty before the first.
-    #[must_use]
-    pub fn last(&self) -> &[u8] {
-        &self.last
-    }
-
-    /// How many records were added.
-    #[must_use]
-    pub fn count(&self) -> u64 {
-        self.count
-    }
-
-    /// The state's last applied entry, once the header has been added.
-    #[must_use]
-    pub fn position(&self) -> Option<Position> {
-        self.header.as_ref().map(|header| header.applied)
-    }
-
-    /// The total number of records to expect, once the header has been added.
-    #[must_use]
-    pub fn records(&self) -> Option<u64> {
-        self.header.as_ref().map(|header| {
-            let HeaderExtension { leases, history, .. } = &header.later;
-            1 + header.keys + header.sessions + header.replies + leases + history.chunks
-        })
-    }
-
-    /// Adds a record. Records must be added in order of their names.
-    ///
-    /// # Errors
-    /// If the record is invalid or out of order.
-    pub fn add(&mut self, name: &[u8], value: &[u8]) -> Result<(), RecordError> {
-        if *name <= self.last[..] {
-            return Err(RecordError("records out of order".to_owned()));
-        }
-        let parsed = Name::parse(name).ok_or_else(|| RecordError("an unknown name".to_owned()))?;
-        match parsed {
-            Name::Header => self.begin(record::decode(value)?)?,
-            _ if self.header.is_none() => {
-                return Err(RecordError("the header is missing".to_owned()));
-            }
-            Name::Key(key) => self.add_key(key, value)?,
-            Name::Session(session) => {
-                self.sessions.insert(session, &record::decode::<SessionRecord>(value)?);
-            }
-            Name::History(part) => self.history.insert(part, value)?,
-            Name::Lease(lease) => {
-                self.data.leases.insert(lease, &record::decode::<LeaseRecord>(value)?);
-            }
-            Name::Reply(session, id) => {
-                self.sessions.insert_reply(session, id, value)?;
-            }
-        }
-        self.last.clear();
-        self.last.extend_from_slice(name);
-        self.count += 1;
-        Ok(())
-    }
-
-    fn add_key(&mut self, key: &[u8], value: &[u8]) -> Result<(), RecordError> {
-        let record = record::decode(value)?;
-        if self.skips_keys {
-            self.data.tally_only(key, &record);
-        } else {
-            self.data.insert(key, &record);
-        }
-        self.keys += 1;
-        Ok(())
-    }
-
-    fn begin(&mut self, header: Header) -> Result<(), RecordError> {
-        if header.format != FORMAT {
-            let format = header.format;
-            return Err(RecordError(format!(
-                "the state is of format {format}, this version reads {FORMAT}"
-            )));
-        }
-        if !self.skips_keys {
-            self.data.reserve(header.keys);
-        }
-        self.data.set_revision(header.revision);
-        self.sessions.set_clock(header.clock_ms);
-        self.history = History::of_head(&header.later.history);
-        self.header = Some(header);
-        Ok(())
-    }
-
-    /// Adds a piece of a snapshot.
-    ///
-    /// # Errors
-    /// If the checksum is wrong or a record is invalid.
-    pub fn add_chunk(&mut self, chunk: &[u8]) -> Result<(), RecordError> {
-        read_chunk(chunk, |name, value| self.add(name, value))
-    }
-
-    /// Verifies and returns the state.
-    ///
-    /// # Errors
-    /// If records are missing, or the state hash does not match the header.
-    pub fn finish(self) -> Result<StateMachine, RecordError> {
-        let header = self.header.ok_or_else(|| RecordError("there is no header".to_owned()))?;
-        let Header { applied, membership, keys, sessions, replies, hash, later, .. } = header;
-        let HeaderExtension { store, leases, history, access, awaits_revision } = later;
-        let access = Arc::new(access.with_digest());
-        let data = self.data;
-        let changes = Changes::with_history(data.revision(), self.history);
-        let sessions_here = self.sessions;
-        let state = StateMachine {
-            used_level: 0,
-            applied,
-            store,
-            awaits_revision,
-            membership,
-            data,
-            sessions: sessions_here,
-            access,
-            changes,
-        };
-        let there = [
-            self.keys,
-            state.sessions.len(),
-            state.sessions.replies_len(),
-            state.data.leases.len(),
-            state.history().head().chunks,
-        ];
-        let wanted = [keys, sessions, replies, leases, history.chunks];
-        if there != wanted {
-            return Err(RecordError(format!(
-                "keys, sessions, replies, leases and parts of the history are {there:?}, and should be {wanted:?}"
-            )));
-        }
-        if state.hash() != hash {
-            let ours = state.hash();
-            return Err(RecordError(format!(
-                "the state's hash is {ours:016x}, and should be {hash:016x}"
-            )));
-        }
-        Ok(state)
-    }
-}
-
-/// Verifies a chunk's checksum, and calls `each` with the name and value of each record.
-pub(super) fn read_chunk(
-    chunk: &[u8],
-    mut each: impl FnMut(&[u8], &[u8]) -> Result<(), RecordError>,
-) -> Result<(), RecordError> {
-    let wrong = || RecordError("a piece that is cut short".to_owned());
-    let checksum = chunk.get(..8).and_then(|bytes| bytes.try_into().ok());
-    let checksum = checksum.map(u64::from_le_bytes).ok_or_else(wrong)?;
-    let mut rest = chunk.get(8..).unwrap_or_default();
-    if xxh3_64(rest) != checksum {
-        return Err(RecordError("a piece with a wrong checksum".to_owned()));
-    }
-    while !rest.is_empty() {
-        let name = take_bytes(&mut rest).ok_or_else(wrong)?;
-        let value = take_bytes(&mut rest).ok_or_else(wrong)?;
-        each(name, value)?;
-    }
-    Ok(())
-}
-
-fn take_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let (length, tail) = rest.split_first_chunk::<4>()?;
-    let (taken, tail) = tail.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-    *rest = tail;
-    Some(taken)
 }

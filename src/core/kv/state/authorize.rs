@@ -71,6 +71,7 @@ impl StateMachine {
             | Command::NameStore { .. }
             | Command::Clock { .. }
             | Command::KeepHistory { .. }
+            | Command::Retain(_)
             | Command::By { .. } => false,
         };
         if is_clients && self.access.mode() == Mode::Require {

@@ -12,6 +12,7 @@ use super::keyed::PREFETCH_MIN_KEYS_FOR_WRITES;
 use super::sessions::Sessions;
 use super::sessions::request_hash::RequestHash;
 use super::sessions::session::Request;
+use super::value::spill::Replaced;
 use crate::levels::of_command;
 use crate::types::{Entry, Index, Membership, Payload, Position, StoreId};
 use crate::wire::client::{ErrorCode, Failure, OpResult, Success};
@@ -22,6 +23,14 @@ mod recall;
 /// How many entries are decoded and prefetched together. It is small enough that their keys stay in
 /// the processor's first-level cache until they are applied.
 pub(super) const AHEAD: usize = 64;
+
+/// How many bytes of values one call may replace before they must be [taken](StateMachine::take_replaced).
+/// A short append replaces a whole value, so the size of the entries does not bound them.
+const REPLACED_BYTES: usize = 4 << 20;
+
+/// What the quota counts for a key beyond its share of the state: the memory that removing it takes
+/// for a moment. Replicas must agree on it, so it must never change.
+const REMOVAL_BYTES: u64 = 192;
 
 /// The state that results from applying the log. A clone is a point-in-time copy, and costs one
 /// reference count per thousand keys. Only the original remembers what changed since the last
@@ -127,8 +136,27 @@ impl StateMachine {
         self.apply_until(entries, |_, _| false, done);
     }
 
-    /// Like [`apply_all`](Self::apply_all), but stops before an entry that may take long. Unless an
-    /// entry writes one key, it also asks `has_time`. Returns how many entries it has applied.
+    /// Like [`apply_all`](Self::apply_all), but stops once many values wait to be
+    /// [taken](Self::take_replaced). Returns how many entries it has applied.
+    pub fn apply_some(
+        &mut self,
+        entries: &[Entry],
+        done: impl FnMut(&Entry, Option<OpResult>),
+    ) -> usize {
+        self.apply_until(entries, |state, _| state.has_replaced_much(), done)
+    }
+
+    /// The large values that were replaced since the last call, for a [`Spill`](super::Spill).
+    pub fn take_replaced(&mut self) -> Replaced {
+        std::mem::take(&mut self.changes.history.replaced)
+    }
+
+    fn has_replaced_much(&self) -> bool {
+        self.changes.history.replaced.bytes() > REPLACED_BYTES
+    }
+
+    /// Like [`apply_some`](Self::apply_some), but also stops before an entry that may take long.
+    /// Unless an entry writes one key, it asks `has_time`.
     pub fn apply_brief(
         &mut self,
         entries: &[Entry],
@@ -136,8 +164,9 @@ impl StateMachine {
         done: impl FnMut(&Entry, Option<OpResult>),
     ) -> usize {
         let stops = |state: &Self, command: &Command| {
-            command.key().is_none()
-                && (!has_time() || state.data.takes_long(command, state.sessions.clock_ms()))
+            let is_long =
+                || !has_time() || state.data.takes_long(command, state.sessions.clock_ms());
+            state.has_replaced_much() || (command.key().is_none() && is_long())
         };
         self.apply_until(entries, stops, done)
     }
@@ -183,13 +212,25 @@ impl StateMachine {
         match command? {
             Ok(command) => {
                 self.used_level = self.used_level.max(of_command(&command));
-                Some(self.execute(index, command))
+                let result = self.execute(index, command);
+                self.settle_history();
+                Some(result)
             }
             Err(error) => panic!(
                 "committed entry {index} cannot be applied, so this node must stop: {error} \
                  (was the entry written by a newer version?)"
             ),
         }
+    }
+
+    pub(super) fn settle_history(&mut self) {
+        let size = self.size();
+        self.changes.history.settle(self.sessions.clock_ms(), size);
+    }
+
+    /// The size that counts towards the quota, in bytes. It is equal on replicas.
+    pub(super) fn size(&self) -> u64 {
+        self.tally().bytes + self.data.map().len() as u64 * REMOVAL_BYTES
     }
 
     fn execute(&mut self, index: Index, command: Command) -> OpResult {
@@ -231,6 +272,10 @@ impl StateMachine {
             }
             Command::KeepHistory { bytes } => {
                 self.changes.history.share(bytes, self.data.revision());
+                Ok(Success::Empty)
+            }
+            Command::Retain(retention) => {
+                self.changes.history.retain(retention);
                 Ok(Success::Empty)
             }
             Command::Resolve { session, id } => {

@@ -52,27 +52,19 @@ fn a_key_that_was_not_written_lacks_no_event_whatever_was_forgotten() {
     let removed = replica.write(WriteOp::Delete { key: bytes("c"), return_previous: false });
     forget(&mut replica);
     assert!(removed.is_ok());
-    let oldest = replica.state.history().oldest();
-    let first = |replica: &Replica, key, from| replica.state.first_event_of(key, from);
-    assert_eq!(first(&replica, b"a", begun + 1), oldest);
-    assert_eq!(first(&replica, b"b", begun + 2), oldest);
-    // Events may be missing if the key was written, removed or never existed, or before recording
-    // began.
-    for (key, from) in [(&b"b"[..], begun + 1), (b"c", begun + 1), (b"d", begun + 1), (b"a", begun)]
-    {
-        assert_eq!(first(&replica, key, from), from);
-    }
+    let quiet_from = |replica: &Replica, key: &str| {
+        replica.state.quiet_from(key.as_bytes(), Some(format!("{key}\0").as_bytes()))
+    };
+    // Revisions from before recording began may belong to another store.
+    let expected = [begun + 1, begun + 2, begun + 3, begun + 1];
+    assert_eq!(["a", "b", "c", "d"].map(|key| quiet_from(&replica, key)), expected);
+    assert_eq!(replica.state.quiet_from(b"a", Some(b"c")), begun + 2);
+    assert_eq!(replica.state.quiet_from(b"a", Some(b"d")), begun + 3);
     // A retained event of the key does not hide that an older one was dropped.
-    replica.write(put("a", "new")).unwrap();
-    replica.write(put("a", "newer")).unwrap();
-    replica.write(put("b", "newer")).unwrap();
-    let oldest = replica.state.history().oldest();
-    assert_eq!(first(&replica, b"a", begun + 1), oldest);
-    assert_eq!(first(&replica, b"b", begun + 1), begun + 1);
-    assert_eq!(
-        [0, oldest, oldest + 9].map(|from| first(&replica, b"a", from)),
-        [0, oldest, oldest + 9]
-    );
+    for op in [put("a", "new"), put("a", "newer"), delete("b"), put("c", "again")] {
+        replica.write(op).unwrap();
+    }
+    assert_eq!(["a", "b", "c", "d"].map(|key| quiet_from(&replica, key)), expected);
 }
 
 #[test]

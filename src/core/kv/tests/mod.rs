@@ -16,6 +16,7 @@ mod past;
 mod read;
 mod resolve;
 mod restored;
+mod retention;
 mod sessions;
 mod snapshot;
 mod transactions;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::history::{Node, entries, keeping};
 use super::*;
-use crate::kv::{Builder, Counts, Order, Selection, Step, Transaction};
+use crate::kv::{Builder, Counts, Order, Selected, Selection, Step, Transaction};
 use crate::raft::Random;
 use crate::wire::client::{EventKind, Get, KeyRange, Range};
 
@@ -110,11 +110,14 @@ fn check_reads(state: &StateMachine, model: &Model, counts: &mut Counts, random:
     let selection = any_selection(random, revision);
     let range = &selection.range;
     let known = counts.nearest(range, state.revision());
-    let found = state.select(&selection, known);
+    let found = state.select(&selection, known).map(Selected::whole);
     assert_eq!(found, expected(state, then, &selection), "{selection:?} after {known:?}");
     let hurried = state.select_within(&selection, known, random.below(60));
-    assert!(hurried.is_none_or(|hurried| hurried == found), "{selection:?} is cut short");
-    counts.remember(range, &found, 0);
+    assert!(
+        hurried.is_none_or(|hurried| hurried.map(Selected::whole) == found),
+        "{selection:?} is cut short"
+    );
+    found.iter().for_each(|found| counts.remember(range, found, 0));
     let page = state.range(range, at_most(100));
     assert_eq!(page, expected(state, then, &Selection::of(range.clone())), "{range:?}");
     let key = bytes(&any_key(random));
@@ -178,7 +181,7 @@ fn an_old_revision_takes_few_steps_however_much_changed_since() {
     }
     let range = Range { revision: replica.revision(), ..Range::of(KeyRange::prefix("a/")) };
     let selection = Selection::of(range);
-    let then = entries(replica.state.select(&selection, None));
+    let then = entries(replica.state.select(&selection, None).map(Selected::whole));
     for _ in 0..10_000 {
         for op in [put("a/busy", "new"), put("b", "other"), delete("b")] {
             replica.write(op).unwrap();
@@ -186,7 +189,10 @@ fn an_old_revision_takes_few_steps_however_much_changed_since() {
     }
     replica.write(delete("a/removed")).unwrap();
     for state in [&replica.state, &sent_as_snapshot(&replica.state)] {
-        assert_eq!(entries(state.select_within(&selection, None, 100).unwrap()), then);
+        assert_eq!(
+            entries(state.select_within(&selection, None, 100).unwrap().map(Selected::whole)),
+            then
+        );
     }
     replica.write(WriteOp::Compact { revision: replica.revision() }).unwrap();
     replica.state.trim_history();
@@ -205,15 +211,16 @@ fn only_the_first_page_of_a_large_range_counts_all_keys() {
         let range = Range { revision, reverse, limit: 100, ..Range::of(KeyRange::prefix("a/")) };
         let mut selection = Selection::of(range);
         let mut counts = Counts::default();
-        assert_eq!(replica.state.select_within(&selection, None, 250), None);
-        let mut page = replica.state.select(&selection, None);
+        assert!(replica.state.select_within(&selection, None, 250).is_none());
+        let mut page = replica.state.select(&selection, None).map(Selected::whole);
         for left in (100..=12_000).rev().step_by(100) {
             assert!(matches!(page, Ok(Success::Range { count, .. }) if count == left));
-            counts.remember(&selection.range, &page, 0);
+            counts.remember(&selection.range, page.as_ref().unwrap(), 0);
             selection.range = selection.range.beyond(&entries(page).last().unwrap().key);
             replica.write(put("b", "meanwhile")).unwrap();
             let known = counts.nearest(&selection.range, replica.revision());
-            page = replica.state.select_within(&selection, known, 250).unwrap();
+            page =
+                replica.state.select_within(&selection, known, 250).unwrap().map(Selected::whole);
         }
     }
 }

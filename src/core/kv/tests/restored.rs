@@ -54,7 +54,11 @@ fn the_history_has_no_revision_of_the_lost_store() {
     replica.apply(&name(7, NOW)).unwrap();
     assert_eq!(replica.state.history().oldest(), NOW + 1);
     assert_eq!(replica.state.history().oldest_here(), NOW + 1);
-    assert_eq!(replica.state.first_event_of(b"a", 50), 50, "the key may have changed there");
+    assert_eq!(
+        replica.state.quiet_from(b"a", Some(b"a\0")).min(51),
+        51,
+        "the key may have changed there"
+    );
 }
 
 #[test]

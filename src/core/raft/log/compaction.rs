@@ -93,6 +93,12 @@ impl Node {
         matches!(self.role, Role::Follower) && self.compaction.last_chunk_at.is_some_and(comes)
     }
 
+    /// Whether a checkpoint is being made.
+    #[must_use]
+    pub fn is_capturing(&self) -> bool {
+        self.compaction.capturing
+    }
+
     /// Schedules a checkpoint for the next drain, or for when the current checkpoint is done.
     pub(in crate::raft) fn checkpoint_asked(&mut self) {
         self.compaction.asked = true;

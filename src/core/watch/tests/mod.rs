@@ -13,6 +13,7 @@ use crate::wire::client::{
 };
 
 mod cases;
+mod crowds;
 mod slices;
 
 /// Revision, key, kind.
@@ -59,6 +60,7 @@ const BOUNDS: Bounds = Bounds {
     watches_per_session: 5,
     lag_events: 4,
     lag_bytes: 2_000,
+    total_bytes: usize::MAX,
     part_events: 10,
 };
 
@@ -134,7 +136,7 @@ impl Rig {
                 let asked = self.asked.get_mut(&(connection, id)).expect("a watch that began");
                 assert!(!asked.ended, "told after its end");
                 match notice {
-                    Notice::Answer(_) | Notice::Stream(_) => panic!("{notice:?}"),
+                    Notice::Answer(_) | Notice::Stream(_) | Notice::Report => panic!("{notice:?}"),
                     Notice::Event(event) => {
                         let (events, bytes) = self.waiting.entry(connection).or_default();
                         assert!(*events < BOUNDS.lag_events && *bytes < BOUNDS.lag_bytes);

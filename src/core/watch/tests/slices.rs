@@ -24,7 +24,7 @@ fn events(out: Notices) -> Vec<(u64, u64, usize)> {
         let Notice::Stream(StreamNotice::Live(it) | StreamNotice::Replayed(it)) = notice else {
             return None;
         };
-        Some((id, it.revision, it.events.len()))
+        Some((id, it.revision, it.changes.len()))
     });
     events.collect()
 }

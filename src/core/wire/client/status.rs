@@ -19,6 +19,9 @@ pub struct MemberInfo {
 /// Alarm: the node has too little disk space. As leader, it refuses writes.
 pub const LOW_SPACE: &str = "low_space";
 
+/// Alarm: the store has reached its quota, and refuses writes that add data.
+pub const QUOTA_REACHED: &str = "quota_reached";
+
 /// Alarm: the node's disk does not respond. The node may lag far behind even if it knows the
 /// leader.
 pub const DISK_HANGS: &str = "disk_hangs";
@@ -62,8 +65,8 @@ pub struct Status {
     pub log_bytes: u64,
     /// The free space on the node's data disk.
     pub free_bytes: u64,
-    /// The active alarms: `low_space` (the node refuses writes), [`DISK_HANGS`], [`LACKS_STATE`] or
-    /// [`CERTIFICATE_ENDS`].
+    /// The active alarms: `low_space` (the node refuses writes), [`QUOTA_REACHED`],
+    /// [`DISK_HANGS`], [`LACKS_STATE`] or [`CERTIFICATE_ENDS`].
     pub alarms: Vec<String>,
     /// The size of the node's newest checkpoint.
     pub snapshot_bytes: u64,
@@ -105,6 +108,16 @@ pub struct Status {
     pub priority: u16,
     /// On the leader, the voter of higher priority that takes over next.
     pub successor: Option<Successor>,
+    /// The size of the data, as it counts towards the quota.
+    pub size_bytes: u64,
+    /// The cluster's quota, as far as this node knows.
+    pub quota_bytes: u64,
+    /// The oldest revision whose events the node has.
+    pub oldest_revision: u64,
+    /// The history reaches back at least this long, in milliseconds.
+    pub history_ms: u64,
+    /// The size of the history.
+    pub history_bytes: u64,
 }
 
 /// A voter that is ready to take over because of its priority.
@@ -153,6 +166,12 @@ impl Conflict {
 }
 
 impl Status {
+    /// Whether the node refuses writes that add data while it leads.
+    #[must_use]
+    pub fn lacks_space(&self) -> bool {
+        self.alarms.iter().any(|alarm| [LOW_SPACE, QUOTA_REACHED].contains(&alarm.as_str()))
+    }
+
     /// Whether the node appears to receive and apply new entries.
     #[must_use]
     pub fn is_kept_up(&self) -> bool {

@@ -18,8 +18,8 @@ use tokio::time::sleep;
 
 use super::{Call, passwords};
 
-/// How many hashes run at once. Each takes a core and 19 MiB.
-const THREADS: usize = 2;
+/// Two hashes run at once, or one with less memory than this. Each takes a core and 19 MiB.
+const MEMORY_FOR_TWO: u64 = 512 << 20;
 /// How many logins may be under way, and how many more may wait for that.
 const LOGINS: usize = 512;
 const WAITING: usize = 8 * LOGINS;
@@ -45,10 +45,11 @@ pub(in crate::etcd) struct Hashing {
 }
 
 impl Hashing {
-    pub(in crate::etcd) fn new() -> Self {
+    pub(in crate::etcd) fn new(memory_bytes: u64) -> Self {
+        let threads = if memory_bytes < MEMORY_FOR_TWO { 1 } else { 2 };
         Self {
             logins: Budget::new(LOGINS, WAITING, SUBJECT),
-            threads: Budget::new(THREADS, usize::MAX, SUBJECT),
+            threads: Budget::new(threads, usize::MAX, SUBJECT),
             queues: Mutex::default(),
             wrong: Mutex::default(),
             hasher: RandomState::new(),

@@ -10,6 +10,10 @@ use crate::http::idempotency::bytes_for;
 /// The longest password, in bytes.
 pub(super) const MAX_BYTES: usize = 1_024;
 
+/// glibc keeps a freed block for reuse, unless it is larger than 32 MiB (`M_MMAP_THRESHOLD` in
+/// mallopt(3)). The part of it that a hash does not touch takes no memory.
+const UNPOOLED_BYTES: usize = 33 << 20;
+
 /// Has the cost of new passwords, and matches none. A login of an unknown user is checked against
 /// it, so that the time of the answer does not reveal which users exist.
 pub(super) const NO_MATCH: Password = Password {
@@ -40,7 +44,8 @@ pub(super) fn verify(password: &str, stored: &Password) -> Option<String> {
 /// The result has the form of Quorate's own tokens, so that messages redact it too.
 fn derive_token(password: &str, stored: &Password) -> Option<String> {
     let params = Params::new(stored.memory_kib, stored.passes, 1, None).ok()?;
-    let memory = vec![Block::default(); params.block_count()];
+    let mut memory = Vec::with_capacity(params.block_count().max(UNPOOLED_BYTES / Block::SIZE));
+    memory.resize(params.block_count(), Block::default());
     let mut hash = [0; 32];
     Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
         .hash_password_into_with_memory(password.as_bytes(), &stored.salt, &mut hash, memory)

@@ -150,7 +150,10 @@ impl Exchange<'_> {
         self.responses.start()?;
         self.stop_timer(None);
         while let Some(message) = self.responses.unless_canceled(messages.try_next()).await? {
-            self.responses.send(message.into(), None).await?;
+            // A stream may pause for ever, but not while it holds what others wait for.
+            let patience =
+                message.has_turn().then_some(self.client.api.settings.queues.client_patience);
+            self.responses.send(message, patience).await?;
             self.responses.room().await?;
         }
         Ok(())

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::etcd::encoding::Messages;
 use crate::etcd::health::Check;
+use crate::etcd::outgoing::Responses;
 use crate::etcd::{Api, Call, Encoding};
 
 const SERVING: i32 = 1;
@@ -70,7 +71,7 @@ pub(in crate::etcd) async fn check(
 }
 
 /// It needs no token, so it has its own limit instead of a slot that other calls would lack.
-pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, mut requests: Messages) -> Messages {
+pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, mut requests: Messages) -> Responses {
     call.client.release_slot();
     if Arc::strong_count(&call.api.shared.grpc.health.0) > call.api.settings.queues.connections {
         return stream::once(ready(Err(Error::TOO_MANY_REQUESTS))).boxed_local();
@@ -83,7 +84,7 @@ pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, mut requests: Messa
         Ok::<_, Error>(stream::try_unfold(start, move |(call, watchers, sent)| async move {
             let status = watchers.change(&call.api, is_known, sent).await?;
             let response = encoding.encode(&HealthCheckResponse { status });
-            Ok(Some((response, (call, watchers, Some(status)))))
+            Ok(Some((response.into(), (call, watchers, Some(status)))))
         }))
     };
     stream::once(changes).try_flatten().boxed_local()

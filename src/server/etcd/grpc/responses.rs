@@ -115,7 +115,8 @@ impl<'a> Responses<'a> {
     /// Ends the call with its status. Sending fails only if the client is gone.
     pub(super) fn finish(mut self, result: Result<(), Error>) {
         match &mut self.stream {
-            Some(stream) if self.is_mid_message => stream.send_reset(Reason::CANCEL),
+            // etcd's clients resume a watch after this reason, and give up after `CANCEL`.
+            Some(stream) if self.is_mid_message => stream.send_reset(Reason::INTERNAL_ERROR),
             Some(stream) => drop(stream.send_trailers(status(result))),
             None => {
                 let mut response = head();

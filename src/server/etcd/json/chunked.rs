@@ -11,6 +11,8 @@ use actix_web::http::header::{CONTENT_TYPE, HeaderMap, HeaderValue, TRANSFER_ENC
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 
+use crate::etcd::outgoing::Outgoing;
+
 const JSON: &str = "application/json";
 const LAST_CHUNK: &[u8] = b"0\r\n\r\n";
 /// Leaves room for the middleware's headers, because a map that grows changes its order.
@@ -21,22 +23,24 @@ const ATTEMPTS: usize = 64;
 /// A response with one chunk for each line. No line may be empty.
 pub(super) fn response(
     version: Version,
-    lines: impl Stream<Item = Bytes> + 'static,
+    lines: impl Stream<Item = Outgoing> + 'static,
 ) -> HttpResponse {
     if version < Version::HTTP_11 {
         // HTTP/1.0 has no chunks. The middleware ends such a body by closing the connection.
-        return HttpResponse::Ok().content_type(JSON).streaming(lines.map(Ok::<_, Infallible>));
+        let pieces = lines.flat_map(stream::iter).map(Ok::<_, Infallible>);
+        return HttpResponse::Ok().content_type(JSON).streaming(pieces);
     }
     let end = stream::once(ready(Bytes::from_static(LAST_CHUNK)));
-    let chunks = lines.map(|line| chunk(&line)).chain(end);
+    let chunks = lines.map(chunk).flat_map(stream::iter).chain(end);
     let mut response = HttpResponse::Ok().streaming(chunks.map(Ok::<_, Infallible>));
     response.head_mut().no_chunking(true);
     *response.headers_mut() = ordered_headers();
     response
 }
 
-fn chunk(line: &[u8]) -> Bytes {
-    [format!("{:x}\r\n", line.len()).as_bytes(), line, b"\r\n"].concat().into()
+fn chunk(line: Outgoing) -> Outgoing {
+    let length = format!("{:x}\r\n", line.length());
+    line.between(length.as_bytes(), b"\r\n")
 }
 
 /// actix writes headers in the order of a hash map, and each map has its own random seed.

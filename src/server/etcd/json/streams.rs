@@ -4,7 +4,6 @@
 use std::rc::Rc;
 
 use actix_web::{HttpRequest, HttpResponse, web};
-use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_etcd::{Code, Error, json};
 
@@ -12,6 +11,7 @@ use super::{chunked, credentials, refusal, split};
 use crate::accept::hangup::hangup;
 use crate::etcd::call::nearest_code;
 use crate::etcd::methods::{Method, Streaming};
+use crate::etcd::outgoing::Outgoing;
 use crate::etcd::{Api, Encoding};
 
 /// The status waits for the first response. Clients take it to mean that their watch has started.
@@ -52,12 +52,12 @@ pub(super) async fn serve(
 }
 
 /// One response of a stream, or the error that ends it.
-pub(super) fn line(api: &Api, response: Result<Bytes, Error>) -> Bytes {
+pub(super) fn line(api: &Api, response: Result<Outgoing, Error>) -> Outgoing {
     match response {
-        Ok(result) => [br#"{"result":"#, &result[..], b"}\n"].concat().into(),
+        Ok(result) => result.between(br#"{"result":"#, b"}\n"),
         Err(error) => {
             api.count_error(&error);
-            json::encode_stream_error(&error)
+            json::encode_stream_error(&error).into()
         }
     }
 }

@@ -89,7 +89,7 @@ fn responses(
             let responses =
                 call.map(|call| handler(call, Encoding::Json, split::requests(&api, requests)));
             let responses = stream::iter([responses]).try_flatten();
-            responses.map(move |response| streams::line(&api, response)).boxed_local()
+            responses.map(move |response| streams::line(&api, response).whole()).boxed_local()
         }
         Handler::Unary(handler) => {
             let answer = async move {

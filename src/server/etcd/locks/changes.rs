@@ -30,7 +30,7 @@ impl Changes {
             for (_, notice) in self.subscription.next().await {
                 match notice {
                     Notice::Stream(StreamNotice::Live(new) | StreamNotice::Replayed(new)) => {
-                        self.events.extend(new.events.iter().cloned());
+                        self.events.extend(new.events(0));
                     }
                     Notice::End(failure)
                     | Notice::Stream(StreamNotice::Answer { refusal: Some(failure), .. }) => {

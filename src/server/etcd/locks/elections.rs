@@ -13,6 +13,7 @@ use super::changes::Changes;
 use super::{queue, requests};
 use crate::etcd::call::Call;
 use crate::etcd::encoding::{Encoding, Messages};
+use crate::etcd::outgoing::Responses;
 use crate::etcd::{kv, streams};
 
 /// Waits to be elected. Dropping the future withdraws the candidate.
@@ -61,7 +62,11 @@ pub(in crate::etcd) async fn leader(
 }
 
 /// Streams the leaders of an election and the values that they proclaim.
-pub(in crate::etcd) fn observe(call: Call, encoding: Encoding, mut requests: Messages) -> Messages {
+pub(in crate::etcd) fn observe(
+    call: Call,
+    encoding: Encoding,
+    mut requests: Messages,
+) -> Responses {
     let observing = call.clone();
     let responses = stream::once(async move {
         let request = requests.try_next().await?.unwrap_or_default();

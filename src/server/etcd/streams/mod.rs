@@ -9,9 +9,9 @@ use quorate_etcd::{Code, Error};
 
 use super::call::Call;
 use super::encoding::Messages;
+use super::outgoing::{Outgoing, Responses};
 
 mod conditions;
-mod encode;
 mod subscription;
 mod watch;
 
@@ -86,9 +86,9 @@ fn count(call: &Call, is_stranger: bool) -> &AtomicUsize {
 }
 
 /// Opens a stream, whose responses come from `serve`.
-pub(super) fn open<S>(call: Call, serve: impl FnOnce(OpenStream) -> S) -> Messages
+pub(super) fn open<S>(call: Call, serve: impl FnOnce(OpenStream) -> S) -> Responses
 where
-    S: Stream<Item = Result<bytes::Bytes, Error>> + 'static,
+    S: Stream<Item = Result<Outgoing, Error>> + 'static,
 {
     match OpenStream::new(call) {
         Ok(open) => serve(open).boxed_local(),
@@ -97,11 +97,11 @@ where
 }
 
 /// Passes `responses` on until the first error, or until the stream must end.
-pub(super) fn supervised(call: Call, responses: Messages) -> Messages {
+pub(super) fn supervised(call: Call, responses: Messages) -> Responses {
     open(call, |open| {
         stream::try_unfold((open, responses), async |(mut open, mut responses)| {
             let next = open.run(async { responses.next().await.transpose() }).await?;
-            Ok(next.map(|response| (response, (open, responses))))
+            Ok(next.map(|response| (response.into(), (open, responses))))
         })
     })
 }

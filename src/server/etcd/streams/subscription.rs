@@ -17,6 +17,8 @@ pub(crate) struct Subscription {
     /// The number and size of the events that `next` has returned last.
     events: usize,
     bytes: usize,
+    /// Whether the node has asked for a report among them.
+    is_asked: bool,
 }
 
 impl Subscription {
@@ -24,7 +26,7 @@ impl Subscription {
         let connection = FIRST_CONNECTION + call.gateway().new_number();
         let (sender, receiver) = unbounded_channel();
         let watches = call.client.watches(connection, Inbox::Stream(sender));
-        Self { watches, receiver, events: 0, bytes: 0 }
+        Self { watches, receiver, events: 0, bytes: 0, is_asked: false }
     }
 
     /// Sends a request. The caller has checked the rights.
@@ -36,7 +38,11 @@ impl Subscription {
     /// watches of a stream that does not make it.
     pub(crate) async fn next(&mut self) -> Vec<(u64, Notice)> {
         self.watches.sent(std::mem::take(&mut self.events), std::mem::take(&mut self.bytes));
+        if std::mem::take(&mut self.is_asked) {
+            self.watches.report();
+        }
         let Noticed(notices) = self.receiver.recv().await.expect("the watches hold a sender");
+        self.is_asked = notices.iter().any(|(_, notice)| matches!(notice, Notice::Report));
         for bytes in notices.iter().filter_map(|(_, notice)| queued_bytes(notice)) {
             self.events += 1;
             self.bytes += bytes;

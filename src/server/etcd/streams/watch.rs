@@ -11,20 +11,16 @@ use quorate_etcd::messages::Response;
 use quorate_etcd::watch::{Message, WatchStream};
 use tokio::time::{Instant, sleep_until};
 
-use super::encode::encode;
 use super::{OpenStream, Subscription};
 use crate::etcd::call::{Call, nearest_code};
 use crate::etcd::encoding::{Encoding, Messages};
-use crate::etcd::outgoing::elsewhere;
+use crate::etcd::outgoing::{Outgoing, Responses};
 
 /// How long a stream without a valid token stays open, so that its client can read the refusals.
 const STRANGER_TIME: Duration = Duration::from_secs(5);
 
-/// A revision with more events than this, such as a large delete, is encoded on another thread.
-const MANY_EVENTS: usize = 4_096;
-
 /// Serves a watch stream. It goes on after its requests have ended.
-pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, requests: Messages) -> Messages {
+pub(in crate::etcd) fn watch(call: Call, encoding: Encoding, requests: Messages) -> Responses {
     super::open(call, |open| {
         let watching = Watching {
             stream: WatchStream::new(open.call.gateway().limits),
@@ -57,7 +53,7 @@ struct Watching {
 
 impl Watching {
     /// Requests and notices are taken only while no response waits, which bounds the responses.
-    async fn next(&mut self) -> Result<Bytes, Error> {
+    async fn next(&mut self) -> Result<Outgoing, Error> {
         loop {
             self.check_rights()?;
             if let Some(message) = self.stream.next_message() {
@@ -112,14 +108,10 @@ impl Watching {
         Ok(())
     }
 
-    async fn encode(&self, mut message: Message) -> Result<Bytes, Error> {
+    async fn encode(&self, mut message: Message) -> Result<Outgoing, Error> {
         let header = message.response.header_mut();
         *header = self.open.call.header(header.revision.cast_unsigned());
-        let encoding = self.encoding;
-        if message.shared.iter().any(|shared| shared.events.len() > MANY_EVENTS) {
-            return Box::pin(elsewhere(move || encode(&message, encoding))).await;
-        }
-        Ok(encode(&message, encoding))
+        Outgoing::events(&self.open.call, self.encoding, message).await
     }
 }
 

@@ -213,6 +213,10 @@ export function drawHeld({ sessions, leases, watches }) {
 /** Formats a median and a 99th percentile. @param {[number, number] | null | undefined} times */
 const times = (times) => (times ? `${times[0] / 1000} ms\np99 ${times[1] / 1000} ms` : "–");
 
+/** How much of the quota the data takes. Older nodes report neither. @param {Member} node */
+const quota = ({ size = 0, quota: kib }) =>
+  kib ? `${Math.floor((100 * size) / kib)} % of\n${counted(Math.floor(kib / 1024))} MiB` : "–";
+
 /** @param {Scene} scene */
 export function drawMetrics(scene) {
   const nodes = Object.entries(scene.nodes);
@@ -229,6 +233,7 @@ export function drawMetrics(scene) {
     ["write latency", (node) => times(node.write)],
     ["log sync time", (node) => times(node.sync)],
     ["state", (node) => `${counted(node.state ?? 0)} KiB`],
+    ["quota", quota],
     ["log on disk", (node) => `${counted(node.log ?? 0)} MiB`],
     ["free disk", (node) => `${counted(node.free ?? 0)} GiB`],
     ["memory", (node) => `${counted(node.memory ?? 0)} MiB`],

@@ -1,0 +1,250 @@
+//! Decides the cluster's quota and the limits of its history.
+//!
+//! Every member holds the whole state, so the smallest one decides. Each member reports its
+//! [`Capacity`] to the others, and the leader takes the lowest of each figure. It records the result
+//! in the log, so that a new leader does not raise a limit for a member that it has not heard yet.
+//!
+//! The leader enforces the quota just before it proposes, by the size that it has applied. Writes
+//! that it has accepted by then are executed, so the size can exceed the quota by those.
+
+use std::collections::BTreeMap;
+
+use crate::kv::{Reach, Retention};
+use crate::types::{Membership, NodeId};
+
+/// A store whose data and history are smaller than this has no use for a retention, unless its
+/// history is short. Until it has one, its nodes can go back to version 0.3.0.
+const SMALL_STORE_BYTES: u64 = 16 << 20;
+
+/// The most memory for the history of a store that no client compacts.
+const UNCOMPACTED_MEMORY_BYTES: u64 = 64 << 20;
+
+/// The most recent history of a store that no client compacts: 13 minutes of 2 MB a second.
+const UNCOMPACTED_RECENT_BYTES: u64 = 1_536 << 20;
+
+/// What one member can hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Capacity {
+    /// The most data.
+    pub quota_bytes: u64,
+    /// The most memory for the history.
+    pub history_memory_bytes: u64,
+    /// The most disk space for the history.
+    pub history_disk_bytes: u64,
+}
+
+impl Capacity {
+    /// The three numbers, big-endian.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let numbers = [self.quota_bytes, self.history_memory_bytes, self.history_disk_bytes];
+        numbers.map(u64::to_be_bytes).concat()
+    }
+
+    /// Decodes the output of [`encode`](Self::encode). A later version may add to it.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut numbers = bytes.as_chunks::<8>().0.iter().map(|number| u64::from_be_bytes(*number));
+        Some(Self {
+            quota_bytes: numbers.next()?,
+            history_memory_bytes: numbers.next()?,
+            history_disk_bytes: numbers.next()?,
+        })
+    }
+
+    fn min(self, other: Self) -> Self {
+        Self {
+            quota_bytes: self.quota_bytes.min(other.quota_bytes),
+            history_memory_bytes: self.history_memory_bytes.min(other.history_memory_bytes),
+            history_disk_bytes: self.history_disk_bytes.min(other.history_disk_bytes),
+        }
+    }
+}
+
+/// A node's settings for the quota and the history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Policy {
+    /// Whether an operator has chosen the quota. It then rises although a member is silent.
+    pub has_own_quota: bool,
+    /// Whether an operator has chosen the history's size, which then is its only limit.
+    pub has_own_history: bool,
+    /// See [`Retention::recent_ms`].
+    pub recent_ms: u64,
+}
+
+/// What one node knows of the members' capacities.
+#[derive(Clone, Debug)]
+pub struct Capacities {
+    policy: Policy,
+    node: NodeId,
+    own: Capacity,
+    reported: BTreeMap<NodeId, Capacity>,
+}
+
+impl Capacities {
+    /// For a node that has heard no other yet.
+    #[must_use]
+    pub fn new(node: NodeId, own: Capacity, policy: Policy) -> Self {
+        Self { policy, node, own, reported: BTreeMap::new() }
+    }
+
+    /// What this node reports.
+    #[must_use]
+    pub fn own(&self) -> Capacity {
+        self.own
+    }
+
+    /// Records a node's report. It may be this node's own.
+    pub fn learn(&mut self, node: NodeId, capacity: Capacity) {
+        if node == self.node {
+            self.own = capacity;
+        } else {
+            self.reported.insert(node, capacity);
+        }
+    }
+
+    /// The limits that the cluster should have, given the history as applied here.
+    #[must_use]
+    pub fn wanted(&self, members: &Membership, history: &Reach) -> Retention {
+        let others = || members.ids().filter(|id| *id != self.node);
+        let heard = others().filter_map(|id| self.reported.get(&id).copied());
+        let wanted = self.retention(heard.fold(self.own, Capacity::min), history.compacted > 0);
+        let has_silent = others().any(|id| !self.reported.contains_key(&id));
+        let Some(recorded) = history.retention.filter(|_| has_silent) else { return wanted };
+        let most_quota = if self.policy.has_own_quota { u64::MAX } else { recorded.quota_bytes };
+        Retention {
+            recent_ms: wanted.recent_ms,
+            recent_bytes: wanted.recent_bytes.min(recorded.recent_bytes),
+            removal_bytes: wanted.removal_bytes.min(recorded.removal_bytes),
+            memory_bytes: wanted.memory_bytes.min(recorded.memory_bytes),
+            quota_bytes: wanted.quota_bytes.min(most_quota),
+        }
+    }
+
+    /// A client that compacts relies on all that it has not compacted, so it gets larger limits.
+    fn retention(&self, least: Capacity, is_compacted: bool) -> Retention {
+        let Capacity { quota_bytes, history_memory_bytes, history_disk_bytes } = least;
+        let Policy { has_own_quota, has_own_history, recent_ms } = self.policy;
+        let (recent_bytes, memory_bytes) = match (has_own_history, is_compacted) {
+            (true, _) => (0, u64::MAX),
+            (false, true) => (quota_bytes.max(UNCOMPACTED_RECENT_BYTES), history_memory_bytes),
+            (false, false) => {
+                (UNCOMPACTED_RECENT_BYTES, history_memory_bytes.min(UNCOMPACTED_MEMORY_BYTES))
+            }
+        };
+        // A default quota is about memory alone, and the history is on the disk.
+        let most =
+            if has_own_quota { quota_bytes.min(history_disk_bytes) } else { history_disk_bytes };
+        let recent_bytes = recent_bytes.min(most);
+        let removal_bytes = quota_bytes.min(history_disk_bytes);
+        Retention { recent_ms, recent_bytes, removal_bytes, memory_bytes, quota_bytes }
+    }
+}
+
+/// Whether a leader should propose `wanted`, if all members can read that. The store has `size` bytes.
+#[must_use]
+pub fn is_due(wanted: &Retention, size: u64, history: &Reach) -> bool {
+    let Some(bound) = history.bound else { return false };
+    let Some(recorded) = history.retention else {
+        let is_filling = bound > 0 && history.bytes > bound.min(wanted.memory_bytes) / 4;
+        return is_filling || size + history.bytes > SMALL_STORE_BYTES;
+    };
+    // Free disk space changes all the time.
+    let differs = |one: u64, other: u64| one.abs_diff(other) > one.max(other) / 8;
+    let Retention { recent_bytes, removal_bytes, .. } = recorded;
+    Retention { recent_bytes, removal_bytes, ..*wanted } != recorded
+        || differs(recent_bytes, wanted.recent_bytes)
+        || differs(removal_bytes, wanted.removal_bytes)
+}
+
+/// Why a store of this size refuses writes that add data, if it does.
+#[must_use]
+pub fn quota_shortage(size: u64, quota_bytes: u64) -> Option<String> {
+    (size >= quota_bytes).then(|| {
+        format!(
+            "the store has {} of data and its quota is {} (storage.quota_bytes): nothing was done. \
+             Delete keys, or raise the quota",
+            in_words(size),
+            in_words(quota_bytes)
+        )
+    })
+}
+
+/// A size for people, rounded down.
+#[must_use]
+pub fn in_words(bytes: u64) -> String {
+    match bytes {
+        ..10_240 => format!("{bytes} bytes"),
+        10_240..10_485_760 => format!("{} KiB", bytes >> 10),
+        _ => format!("{} MiB", bytes >> 20),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::Member;
+
+    const GIB: u64 = 1 << 30;
+    const DEFAULTS: Policy =
+        Policy { has_own_quota: false, has_own_history: false, recent_ms: 900_000 };
+
+    fn of(quota_bytes: u64) -> Capacity {
+        Capacity {
+            quota_bytes,
+            history_memory_bytes: quota_bytes / 8,
+            history_disk_bytes: 99 * GIB,
+        }
+    }
+
+    fn three() -> Membership {
+        Membership::of((1..=3).map(|id| Member::voter(NodeId(id), "", "")).collect())
+    }
+
+    #[test]
+    fn the_smallest_member_sets_the_quota_and_a_former_one_does_not() {
+        let mut known = Capacities::new(NodeId(1), of(4 * GIB), DEFAULTS);
+        known.learn(NodeId(2), Capacity::decode(&of(GIB).encode()).unwrap());
+        known.learn(NodeId(9), of(1));
+        assert_eq!(known.wanted(&three(), &Reach::default()).quota_bytes, GIB);
+    }
+
+    #[test]
+    fn a_default_quota_does_not_rise_while_a_member_is_silent() {
+        let retention = Some(Retention { quota_bytes: GIB, ..Retention::default() });
+        let history = Reach { retention, ..Reach::default() };
+        for (has_own_quota, while_silent) in [(false, GIB), (true, 4 * GIB)] {
+            let mut known =
+                Capacities::new(NodeId(1), of(4 * GIB), Policy { has_own_quota, ..DEFAULTS });
+            known.learn(NodeId(2), of(4 * GIB));
+            assert_eq!(known.wanted(&three(), &history).quota_bytes, while_silent);
+            known.learn(NodeId(3), of(2 * GIB));
+            assert_eq!(known.wanted(&three(), &history).quota_bytes, 2 * GIB);
+        }
+    }
+
+    #[test]
+    fn a_client_that_compacts_gets_a_longer_history_as_far_as_the_disks_allow() {
+        let mut known = Capacities::new(NodeId(1), of(8 * GIB), DEFAULTS);
+        let limits = |known: &Capacities, compacted| {
+            let wanted = known.wanted(&three(), &Reach { compacted, ..Reach::default() });
+            (wanted.recent_bytes, wanted.memory_bytes)
+        };
+        assert_eq!(limits(&known, 0), (UNCOMPACTED_RECENT_BYTES, UNCOMPACTED_MEMORY_BYTES));
+        assert_eq!(limits(&known, 7), (8 * GIB, GIB));
+        known.learn(NodeId(3), Capacity { history_disk_bytes: GIB, ..of(8 * GIB) });
+        assert_eq!(limits(&known, 7), (GIB, GIB));
+    }
+
+    #[test]
+    fn a_small_store_needs_no_retention_and_a_little_less_disk_no_new_one() {
+        let wanted =
+            Capacities::new(NodeId(1), of(GIB), DEFAULTS).wanted(&three(), &Reach::default());
+        let history = Reach { bound: Some(64 << 20), bytes: 1 << 20, ..Reach::default() };
+        assert!(!is_due(&wanted, 1 << 20, &history));
+        assert!(is_due(&wanted, SMALL_STORE_BYTES, &history));
+        let history = Reach { retention: Some(wanted), ..history };
+        let with = |recent_bytes| is_due(&Retention { recent_bytes, ..wanted }, 0, &history);
+        assert_eq!((with(wanted.recent_bytes - 1_000), with(GIB / 2)), (false, true));
+    }
+}

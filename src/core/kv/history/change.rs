@@ -1,0 +1,121 @@
+//! One change in the history, and the event that it becomes.
+
+use bytes::Bytes;
+
+use super::retention::Weight;
+use crate::kv::item::Item;
+use crate::kv::keyed::small_bytes::SmallBytes;
+use crate::kv::value::Value;
+use crate::wire::client::{Event, EventKind, KeyValue};
+
+/// The estimated size of a change, apart from its key and the replaced value. Replicas must agree on
+/// this constant and the next, so they must never change.
+const CHANGE_BYTES: u64 = 160;
+/// The estimated memory of a removal in the history's index.
+const INDEXED_BYTES: u64 = 96;
+/// The estimated size of an entry in an event, apart from its key and value.
+const ENTRY_BYTES: usize = 80;
+
+/// One change to one key.
+#[derive(Clone, Debug)]
+pub struct KeyChange {
+    pub(super) revision: u64,
+    pub(super) kind: EventKind,
+    /// When it happened, by the cluster clock.
+    pub(super) second: u32,
+    /// The lease whose end removed the key; 0 for none.
+    pub(super) ended: u64,
+    pub(super) key: SmallBytes,
+    pub(super) before: Option<Item>,
+    /// The item after the change. `None` for a delete, or if the history was closed.
+    pub(super) now: Option<Box<Item>>,
+}
+
+impl KeyChange {
+    /// The revision of the change.
+    #[must_use]
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// The key that changed.
+    #[must_use]
+    pub fn key(&self) -> &[u8] {
+        &self.key
+    }
+
+    /// Whether the key was written or deleted.
+    #[must_use]
+    pub fn kind(&self) -> EventKind {
+        self.kind
+    }
+
+    /// The item that the change replaced.
+    pub(in crate::kv) fn before(&self) -> Option<&Item> {
+        self.before.as_ref()
+    }
+
+    /// Converts the change to a watch event. This may read its values from files.
+    ///
+    /// # Panics
+    /// When the history was not opened from this revision on.
+    #[must_use]
+    pub fn event(&self, with_previous: bool) -> Event {
+        self.event_of(with_previous, Item::entry)
+    }
+
+    /// Like [`event`](Self::event), with empty values; see [`values`](Self::values).
+    ///
+    /// # Panics
+    /// See [`event`](Self::event).
+    #[must_use]
+    pub fn event_without_values(&self, with_previous: bool) -> Event {
+        self.event_of(with_previous, Item::entry_without_value)
+    }
+
+    /// The event's new value and its previous one.
+    #[must_use]
+    pub fn values(&self, with_previous: bool) -> [Option<&Value>; 2] {
+        let previous = self.before.as_ref().filter(|_| with_previous);
+        [self.now.as_deref(), previous].map(|item| item.map(|item| &item.value))
+    }
+
+    fn event_of(&self, with_previous: bool, entry: fn(&Item, Bytes) -> KeyValue) -> Event {
+        assert!(self.now.is_some() || self.kind == EventKind::Delete, "the history is closed");
+        let key = self.key.bytes();
+        let gone = || KeyValue {
+            key: key.clone(),
+            value: Bytes::new(),
+            create_revision: 0,
+            mod_revision: self.revision,
+            version: 0,
+            lease: self.ended,
+        };
+        let previous = || self.before.as_ref().map(|item| entry(item, key.clone()));
+        Event {
+            kind: self.kind(),
+            previous: with_previous.then(previous),
+            entry: self.now.as_ref().map_or_else(gone, |item| entry(item, key.clone())),
+        }
+    }
+
+    /// The estimated size of the encoded event, in bytes.
+    #[must_use]
+    pub fn told_bytes(&self, with_previous: bool) -> usize {
+        let entry = |item: &Item| self.key.len() + item.value.len() + ENTRY_BYTES;
+        let previous = self.before.as_ref().filter(|_| with_previous).map_or(0, entry);
+        previous + self.now.as_ref().map_or(self.key.len() + ENTRY_BYTES, |now| entry(now))
+    }
+
+    /// The new value is not included: it counts towards the state, or towards the later change that
+    /// replaces it.
+    pub(super) fn weight(&self) -> Weight {
+        let own = self.key.len() as u64 + CHANGE_BYTES;
+        let before = self.before.as_ref().map(|before| &before.value);
+        let indexed = if self.kind == EventKind::Delete { INDEXED_BYTES } else { 0 };
+        Weight {
+            bytes: own + before.map_or(0, Value::len) as u64,
+            memory: own + indexed + before.map_or(0, Value::cold_bytes) as u64,
+        }
+    }
+}

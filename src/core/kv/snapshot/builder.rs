@@ -1,0 +1,250 @@
+//! Builds a state from its records, and verifies it: the record counts and the recomputed state hash
+//! must match the header.
+
+use std::sync::Arc;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::kv::changes::Changes;
+use crate::kv::data::Data;
+use crate::kv::history::History;
+use crate::kv::item::Item;
+use crate::kv::record::{
+    self, FORMAT, Header, HeaderExtension, LeaseRecord, Name, RecordError, SessionRecord,
+};
+use crate::kv::sessions::Sessions;
+use crate::kv::state::StateMachine;
+use crate::kv::value::files::ValueStore;
+use crate::kv::value::stored::Loader;
+use crate::types::Position;
+
+/// Builds a state from its records.
+#[derive(Debug, Default)]
+pub struct Builder {
+    header: Option<Header>,
+    data: Data,
+    sessions: Sessions,
+    history: History,
+    /// The name of the last added record. The buffer is reused.
+    last: Vec<u8>,
+    count: u64,
+    keys: u64,
+    /// Whether keys are only counted and hashed.
+    skips_keys: bool,
+    loader: Loader,
+}
+
+impl Builder {
+    /// Creates an empty builder.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Creates a builder for [checkpoint records](StateMachine::checkpoint_records). Values that are
+    /// in `files` stay there until [`StateMachine::current_values`] are loaded.
+    #[must_use]
+    pub fn of_checkpoint(files: Arc<dyn ValueStore>) -> Self {
+        Self { loader: Loader::Checkpoint(files), ..Self::default() }
+    }
+
+    /// Creates a builder for a snapshot. If the state has a retention, its large values go to `files`
+    /// as they arrive, because the state that it will replace still needs the memory.
+    #[must_use]
+    pub fn of_snapshot(files: Arc<dyn ValueStore>) -> Self {
+        Self { loader: Loader::of_snapshot(files), ..Self::default() }
+    }
+
+    /// Creates a builder for the state of an [`Outline`](crate::kv::Outline).
+    pub(super) fn skipping_keys() -> Self {
+        Self { skips_keys: true, ..Self::default() }
+    }
+
+    /// How many keys were added.
+    pub(super) fn keys(&self) -> u64 {
+        self.keys
+    }
+
+    /// The name of the last record that was added; empty before the first.
+    #[must_use]
+    pub fn last(&self) -> &[u8] {
+        &self.last
+    }
+
+    /// How many records were added.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// Whether large values go to files as they are added.
+    #[must_use]
+    pub fn writes_files(&self) -> bool {
+        matches!(self.loader, Loader::Snapshot(..))
+    }
+
+    /// The size of the values that have gone to files, or are about to.
+    #[must_use]
+    pub fn written_bytes(&self) -> u64 {
+        if let Loader::Snapshot(files) = &self.loader { files.bytes } else { 0 }
+    }
+
+    /// The state's last applied entry, once the header has been added.
+    #[must_use]
+    pub fn position(&self) -> Option<Position> {
+        self.header.as_ref().map(|header| header.applied)
+    }
+
+    /// The total number of records to expect, once the header has been added.
+    #[must_use]
+    pub fn records(&self) -> Option<u64> {
+        self.header.as_ref().map(|header| {
+            let HeaderExtension { leases, history, .. } = &header.later;
+            1 + header.keys + header.sessions + header.replies + leases + history.chunks
+        })
+    }
+
+    /// Adds a record. Records must be added in order of their names.
+    ///
+    /// # Errors
+    /// If the record is invalid or out of order.
+    pub fn add(&mut self, name: &[u8], value: &[u8]) -> Result<(), RecordError> {
+        if *name <= self.last[..] {
+            return Err(RecordError("records out of order".to_owned()));
+        }
+        let parsed = Name::parse(name).ok_or_else(|| RecordError("an unknown name".to_owned()))?;
+        match parsed {
+            Name::Header => self.begin(record::decode(value)?)?,
+            _ if self.header.is_none() => {
+                return Err(RecordError("the header is missing".to_owned()));
+            }
+            Name::Key(key) => self.add_key(key, value)?,
+            Name::Session(session) => {
+                self.sessions.insert(session, &record::decode::<SessionRecord>(value)?);
+            }
+            Name::History(part) => self.history.insert(part, value, &mut self.loader)?,
+            Name::Lease(lease) => {
+                self.data.leases.insert(lease, &record::decode::<LeaseRecord>(value)?);
+            }
+            Name::Reply(session, id) => {
+                self.sessions.insert_reply(session, id, value)?;
+            }
+        }
+        self.last.clear();
+        self.last.extend_from_slice(name);
+        self.count += 1;
+        Ok(())
+    }
+
+    fn add_key(&mut self, key: &[u8], value: &[u8]) -> Result<(), RecordError> {
+        let item = Item::of_stored(key, &record::decode(value)?, &mut self.loader, false)?;
+        if self.skips_keys {
+            self.data.tally_only(key, &item);
+        } else {
+            self.data.insert(key, item);
+        }
+        self.keys += 1;
+        Ok(())
+    }
+
+    fn begin(&mut self, header: Header) -> Result<(), RecordError> {
+        if header.format != FORMAT {
+            let format = header.format;
+            return Err(RecordError(format!(
+                "the state is of format {format}, this version reads {FORMAT}"
+            )));
+        }
+        if !self.skips_keys {
+            self.data.reserve(header.keys);
+        }
+        self.data.set_revision(header.revision);
+        self.sessions.set_clock(header.clock_ms);
+        self.history = History::of_head(&header.later.history, header.clock_ms);
+        if self.history.retention().is_none() {
+            self.loader = Loader::Memory;
+        }
+        self.header = Some(header);
+        Ok(())
+    }
+
+    /// Adds a piece of a snapshot.
+    ///
+    /// # Errors
+    /// If the checksum is wrong or a record is invalid.
+    pub fn add_chunk(&mut self, chunk: &[u8]) -> Result<(), RecordError> {
+        read_chunk(chunk, |name, value| self.add(name, value))
+    }
+
+    /// Verifies and returns the state.
+    ///
+    /// # Errors
+    /// If records are missing, or the state hash does not match the header.
+    pub fn finish(mut self) -> Result<StateMachine, RecordError> {
+        self.loader.flush()?;
+        let header = self.header.ok_or_else(|| RecordError("there is no header".to_owned()))?;
+        let Header { applied, membership, keys, sessions, replies, hash, later, .. } = header;
+        let HeaderExtension { store, leases, history, access, awaits_revision } = later;
+        let access = Arc::new(access.with_digest());
+        let data = self.data;
+        let changes = Changes::with_history(data.revision(), self.history);
+        let sessions_here = self.sessions;
+        let state = StateMachine {
+            used_level: 0,
+            applied,
+            store,
+            awaits_revision,
+            membership,
+            data,
+            sessions: sessions_here,
+            access,
+            changes,
+        };
+        let there = [
+            self.keys,
+            state.sessions.len(),
+            state.sessions.replies_len(),
+            state.data.leases.len(),
+            state.history().head().chunks,
+        ];
+        let wanted = [keys, sessions, replies, leases, history.chunks];
+        if there != wanted {
+            return Err(RecordError(format!(
+                "keys, sessions, replies, leases and parts of the history are {there:?}, and should be {wanted:?}"
+            )));
+        }
+        if state.hash() != hash {
+            let ours = state.hash();
+            return Err(RecordError(format!(
+                "the state's hash is {ours:016x}, and should be {hash:016x}"
+            )));
+        }
+        Ok(state)
+    }
+}
+
+/// Verifies a chunk's checksum, and calls `each` with the name and value of each record.
+pub(super) fn read_chunk(
+    chunk: &[u8],
+    mut each: impl FnMut(&[u8], &[u8]) -> Result<(), RecordError>,
+) -> Result<(), RecordError> {
+    let wrong = || RecordError("a piece that is cut short".to_owned());
+    let checksum = chunk.get(..8).and_then(|bytes| bytes.try_into().ok());
+    let checksum = checksum.map(u64::from_le_bytes).ok_or_else(wrong)?;
+    let mut rest = chunk.get(8..).unwrap_or_default();
+    if xxh3_64(rest) != checksum {
+        return Err(RecordError("a piece with a wrong checksum".to_owned()));
+    }
+    while !rest.is_empty() {
+        let name = take_bytes(&mut rest).ok_or_else(wrong)?;
+        let value = take_bytes(&mut rest).ok_or_else(wrong)?;
+        each(name, value)?;
+    }
+    Ok(())
+}
+
+fn take_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (length, tail) = rest.split_first_chunk::<4>()?;
+    let (taken, tail) = tail.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+    *rest = tail;
+    Some(taken)
+}

@@ -1,0 +1,222 @@
+//! The files that hold large values. The node's store provides them; the core only asks for reads
+//! and writes, and counts what is still in use.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{Large, Value};
+use crate::store::StoreError;
+
+/// Values are written in batches of about this size.
+pub(super) const BATCH_BYTES: usize = 1 << 20;
+
+/// Files to which values are only appended.
+pub trait ValueStore: Debug + Send + Sync {
+    /// Appends values, and returns their places in order. They can be read at once, and are durable
+    /// with the next checkpoint.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    fn append(&self, writer: Writer, values: &[Arc<[u8]>]) -> Result<Vec<Place>, StoreError>;
+
+    /// The place that a checkpoint names, if the file exists and is long enough.
+    fn find(&self, file: u64, offset: u64, length: u64) -> Option<Place>;
+
+    /// The size of all files.
+    fn bytes(&self) -> u64 {
+        0
+    }
+
+    /// Whether a checkpoint would free much of that space, or has much to make durable. A short
+    /// entry can replace or drop many values, so the length of the log does not show that.
+    fn wants_checkpoint(&self) -> bool {
+        false
+    }
+}
+
+/// What appends values. Each has a file of its own, so that none waits for another, and values that
+/// end at about the same time are together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Writer {
+    /// The state machine, with replaced values.
+    State,
+    /// A checkpoint.
+    Checkpoint,
+    /// A snapshot that is being received.
+    Snapshot,
+}
+
+/// One file of a [`ValueStore`].
+pub trait ValueFile: Debug + Send + Sync {
+    /// The number by which checkpoints name the file.
+    fn number(&self) -> u64;
+
+    /// What refers to the file.
+    fn usage(&self) -> &Usage;
+
+    /// Fills `bytes` from `offset` on.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    fn read(&self, offset: u64, bytes: &mut [u8]) -> Result<(), StoreError>;
+
+    /// The file's name, for messages.
+    fn path(&self) -> String;
+
+    /// Ends the node, because a value that it needs cannot be read.
+    fn fail(&self, error: &StoreError) -> !;
+}
+
+/// How much of a file is in use.
+#[derive(Debug, Default)]
+pub struct Usage {
+    bytes: AtomicU64,
+    is_retired: AtomicBool,
+}
+
+impl Usage {
+    /// The bytes of the places that exist in memory.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Acquire)
+    }
+
+    /// Makes checkpoints move their values out of the file. The next one must write the whole state.
+    pub fn retire(&self) {
+        self.is_retired.store(true, Ordering::Release);
+    }
+
+    /// Whether the file was retired.
+    #[must_use]
+    pub fn is_retired(&self) -> bool {
+        self.is_retired.load(Ordering::Acquire)
+    }
+}
+
+/// The place of a value in a file. It counts towards the file's [`Usage`] while it exists.
+#[derive(Debug)]
+pub struct Place {
+    file: Arc<dyn ValueFile>,
+    offset: u32,
+    length: u32,
+}
+
+impl Place {
+    /// Returns `None` beyond 4 GiB.
+    #[must_use]
+    pub fn new(file: Arc<dyn ValueFile>, offset: u64, length: u64) -> Option<Self> {
+        Some(Self::counted(file, offset.try_into().ok()?, length.try_into().ok()?))
+    }
+
+    fn counted(file: Arc<dyn ValueFile>, offset: u32, length: u32) -> Self {
+        file.usage().bytes.fetch_add(length.into(), Ordering::AcqRel);
+        Self { file, offset, length }
+    }
+
+    /// The file's number and the offset.
+    pub(super) fn position(&self) -> (u64, u64) {
+        (self.file.number(), self.offset.into())
+    }
+
+    /// Whether a checkpoint may name this place.
+    pub(super) fn lasts(&self) -> bool {
+        !self.file.usage().is_retired()
+    }
+
+    /// Reads the value, and verifies it.
+    pub(super) fn read(&self, hash: u64) -> Result<Arc<[u8]>, StoreError> {
+        let mut bytes: Arc<[u8]> = std::iter::repeat_n(0, self.length as usize).collect();
+        self.file.read(self.offset.into(), Arc::make_mut(&mut bytes))?;
+        if xxh3_64(&bytes) == hash {
+            return Ok(bytes);
+        }
+        let what = "the checksum of a value is wrong".to_owned();
+        Err(StoreError::Damaged { path: self.file.path(), offset: self.offset.into(), what })
+    }
+
+    pub(super) fn fail(&self, error: &StoreError) -> ! {
+        self.file.fail(error)
+    }
+}
+
+impl Clone for Place {
+    fn clone(&self) -> Self {
+        Self::counted(Arc::clone(&self.file), self.offset, self.length)
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.file.usage().bytes.fetch_sub(self.length.into(), Ordering::AcqRel);
+    }
+}
+
+/// Large values, apart from the state that they came from.
+#[derive(Debug, Default)]
+pub struct LargeValues(pub(super) Vec<Arc<Large>>);
+
+impl<'a> FromIterator<&'a Value> for LargeValues {
+    fn from_iter<I: IntoIterator<Item = &'a Value>>(values: I) -> Self {
+        Self(values.into_iter().filter_map(Value::as_large).cloned().collect())
+    }
+}
+
+impl LargeValues {
+    /// Appends the values that have no place that lasts, and calls `written` after each batch with
+    /// its size.
+    ///
+    /// # Errors
+    /// If the disk fails, or `written` does.
+    pub fn write(
+        &self,
+        store: &dyn ValueStore,
+        writer: Writer,
+        mut written: impl FnMut(usize) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        // Only a checkpoint needs a place that lasts.
+        let is_good = |place: &Place| writer != Writer::Checkpoint || place.lasts();
+        let lacks_place = |large: &&Arc<Large>| !large.copies().place.as_ref().is_some_and(is_good);
+        let mut unwritten = self.0.iter().filter(lacks_place).peekable();
+        while unwritten.peek().is_some() {
+            let mut size = 0;
+            let mut batch = Vec::new();
+            while let Some(large) = unwritten.next_if(|_| size < BATCH_BYTES) {
+                size += large.length;
+                batch.push(large);
+            }
+            let bytes: Vec<_> = batch.iter().map(|large| large.bytes()).collect();
+            for (large, place) in batch.into_iter().zip(store.append(writer, &bytes)?) {
+                // Another writer may have been first, and a checkpoint may name its place by now.
+                let mut copies = large.copies();
+                copies.place = copies.place.take().filter(Place::lasts).or(Some(place));
+            }
+            written(size)?;
+        }
+        Ok(())
+    }
+
+    /// Reads the values that are only in files into memory, in the order of their places. A value
+    /// that was replaced is only verified.
+    ///
+    /// # Errors
+    /// If a value is damaged, or the disk fails.
+    pub fn load(mut self) -> Result<(), StoreError> {
+        self.0.sort_by_cached_key(|large| large.copies().place.as_ref().map(Place::position));
+        for large in self.0 {
+            let copies = large.copies();
+            let Some(place) = copies.place.clone().filter(|_| copies.bytes.is_none()) else {
+                continue;
+            };
+            drop(copies);
+            let bytes = place.read(large.hash)?;
+            let mut copies = large.copies();
+            if !copies.is_replaced {
+                copies.bytes = Some(bytes);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,165 @@
+//! A key's value. A large one can leave memory, whichever copies of the state still have it.
+//!
+//! ```text
+//!   written ──► in memory ── a checkpoint ──► in memory, and in a file
+//!                   │                                  │
+//!                   └──── replaced or deleted ─────────┴──► only in a file
+//! ```
+//!
+//! So the history, a snapshot that is being sent and a list that is being read cost about a hundred
+//! bytes for each old value. Where a value is changes no result, so replicas need not agree on it.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::keyed::small_bytes::Inline;
+
+pub(super) mod files;
+pub(super) mod memory;
+pub(super) mod spill;
+pub(super) mod stored;
+
+use files::Place;
+
+/// Longer values are large. Replicas must agree on it, because the history's limits depend on it.
+const SMALL_BYTES: usize = 256;
+/// The estimated memory of a large value that is only in a file. It must never change.
+const COLD_BYTES: usize = 96;
+
+/// An immutable byte string that is cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Value(Kind);
+
+#[derive(Clone, Debug)]
+enum Kind {
+    /// It takes the 24 bytes that a pointer and a length need anyway. Any number fits inline.
+    Small(Inline<22>),
+    Large(Arc<Large>),
+}
+
+#[derive(Debug)]
+pub(super) struct Large {
+    length: usize,
+    hash: u64,
+    copies: Mutex<Copies>,
+}
+
+/// Where a large value is. It always has its bytes, or a place, or both.
+#[derive(Debug)]
+struct Copies {
+    bytes: Option<Arc<[u8]>>,
+    place: Option<Place>,
+    /// Whether the value has left the current state, so that it must not be loaded to stay.
+    is_replaced: bool,
+}
+
+impl Value {
+    /// Copies `bytes`.
+    pub(super) fn copied(bytes: &[u8]) -> Self {
+        Self::of(Inline::copied(bytes))
+    }
+
+    /// Copies `head` followed by `tail`.
+    pub(super) fn joined(head: &[u8], tail: &[u8]) -> Self {
+        Self::of(Inline::joined(head, tail))
+    }
+
+    fn of(bytes: Inline<22>) -> Self {
+        match bytes {
+            Inline::Long(bytes) if bytes.len() > SMALL_BYTES => {
+                let length = bytes.len();
+                let hash = xxh3_64(&bytes);
+                Self::large(length, hash, Some(bytes), None)
+            }
+            small @ (Inline::Short(..) | Inline::Long(_)) => Self(Kind::Small(small)),
+        }
+    }
+
+    fn large(length: usize, hash: u64, bytes: Option<Arc<[u8]>>, place: Option<Place>) -> Self {
+        let copies = Mutex::new(Copies { bytes, place, is_replaced: false });
+        Self(Kind::Large(Arc::new(Large { length, hash, copies })))
+    }
+
+    /// The length in bytes.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        match &self.0 {
+            Kind::Small(bytes) => bytes.len(),
+            Kind::Large(large) => large.length,
+        }
+    }
+
+    /// Whether the value has no bytes.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The bytes, which are shared unless they are few. This reads a file if it must.
+    #[must_use]
+    pub fn bytes(&self) -> Bytes {
+        match &self.0 {
+            Kind::Small(bytes) => bytes.bytes(),
+            Kind::Large(large) => Bytes::from_owner(large.bytes()),
+        }
+    }
+
+    /// Whether [`bytes`](Self::bytes) needs no file.
+    #[must_use]
+    pub fn is_in_memory(&self) -> bool {
+        self.as_large().is_none_or(|large| large.copies().bytes.is_some())
+    }
+
+    /// Calls `read` with the bytes, without the cost of sharing them.
+    pub(super) fn with<T>(&self, read: impl FnOnce(&[u8]) -> T) -> T {
+        match &self.0 {
+            Kind::Small(bytes) => read(bytes),
+            Kind::Large(large) => read(&large.bytes()),
+        }
+    }
+
+    /// The hash of the bytes. A large value remembers it.
+    pub(super) fn hash(&self) -> u64 {
+        self.as_large().map_or_else(|| self.with(xxh3_64), |large| large.hash)
+    }
+
+    /// The bytes, if the value is small.
+    pub(super) fn as_small(&self) -> Option<&[u8]> {
+        if let Kind::Small(bytes) = &self.0 { Some(bytes) } else { None }
+    }
+
+    pub(super) fn as_large(&self) -> Option<&Arc<Large>> {
+        if let Kind::Large(large) = &self.0 { Some(large) } else { None }
+    }
+
+    /// The estimated memory once the value is replaced.
+    pub(super) fn cold_bytes(&self) -> usize {
+        self.as_small().map_or(COLD_BYTES, <[u8]>::len)
+    }
+}
+
+impl Large {
+    fn copies(&self) -> MutexGuard<'_, Copies> {
+        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn bytes(&self) -> Arc<[u8]> {
+        let copies = self.copies();
+        if let Some(bytes) = &copies.bytes {
+            return Arc::clone(bytes);
+        }
+        let place = copies.place.clone().expect("a value that is not in memory has a place");
+        drop(copies);
+        place.read(self.hash).unwrap_or_else(|error| place.fail(&error))
+    }
+
+    /// Drops the bytes from memory. The value must have a place.
+    fn release(&self, is_replaced: bool) {
+        let mut copies = self.copies();
+        assert!(copies.place.is_some(), "a value leaves memory before it is in a file");
+        copies.is_replaced |= is_replaced;
+        copies.bytes = None;
+    }
+}

@@ -1,0 +1,180 @@
+//! Turns responses into bytes. A range has no pages here, and a revision may have a million events,
+//! so a response may be as large as the store. It is encoded a piece at a time, as the client reads
+//! it. What it holds in memory counts towards its connection's share until it is sent.
+
+use std::iter::Chain;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::stream::LocalBoxStream;
+use prost::Message;
+use quorate_actors::budget::Turn;
+use quorate_actors::runtime::tasks;
+use quorate_etcd::Error;
+use serde::Serialize;
+
+use super::{Call, Encoding};
+
+mod events;
+mod ranges;
+mod sizes;
+
+pub(super) use ranges::Listed;
+
+/// The size of a piece. Responses up to this size are not counted.
+pub(super) const PIECE_BYTES: usize = 128 << 10;
+/// More entries or events than this are measured on another thread.
+const MANY: usize = 4_096;
+
+/// The responses of a stream.
+pub(super) type Responses = LocalBoxStream<'static, Result<Outgoing, Error>>;
+
+/// An encoded response. Iterating gives its pieces.
+pub(super) struct Outgoing {
+    /// The bytes that are not handed out yet, including those of `parts`.
+    length: usize,
+    encoded: Bytes,
+    /// What follows `encoded`.
+    parts: Option<Box<dyn Parts>>,
+    /// The size of this response's pieces.
+    piece_bytes: usize,
+    /// Whether a piece was only a part of `encoded`.
+    is_split: bool,
+    turn: Option<Turn>,
+}
+
+/// The rest of a response, which is encoded when it is needed.
+trait Parts: Send {
+    /// Appends the next part to `piece`, or returns it if it exists already. Some part must be left.
+    fn next_part(&mut self, piece: &mut BytesMut) -> Option<Bytes>;
+}
+
+impl Parts for Chain<Outgoing, std::array::IntoIter<Bytes, 1>> {
+    fn next_part(&mut self, _: &mut BytesMut) -> Option<Bytes> {
+        Some(self.next().expect("a piece is left"))
+    }
+}
+
+impl Outgoing {
+    fn of(encoded: Bytes, turn: Option<Turn>) -> Self {
+        let length = encoded.len();
+        Self { length, encoded, parts: None, piece_bytes: PIECE_BYTES, is_split: false, turn }
+    }
+
+    /// A response that begins with `head`, after which `parts` have `length` bytes.
+    fn of_parts(head: Bytes, parts: impl Parts + 'static, length: usize) -> Self {
+        Self { length: head.len() + length, parts: Some(Box::new(parts)), ..Self::from(head) }
+    }
+
+    /// Encodes a response as a whole, on another thread if it is large.
+    pub(super) async fn message<T>(
+        call: &Call,
+        encoding: Encoding,
+        response: T,
+    ) -> Result<Self, Error>
+    where
+        T: Message + Serialize + 'static,
+    {
+        let size = response.encoded_len();
+        if size <= PIECE_BYTES {
+            return Ok(Self::of(encoding.encode(&response), None));
+        }
+        // A refusal would say that nothing was done. The store limits what a write returns.
+        let turn = if call.has_written.get() { None } else { Some(take_turn(call, size).await?) };
+        elsewhere(move || Self::of(encoding.encode(&response), turn)).await
+    }
+
+    /// How many bytes are left.
+    pub(super) fn length(&self) -> usize {
+        self.length
+    }
+
+    pub(super) fn has_turn(&self) -> bool {
+        self.turn.is_some()
+    }
+
+    /// The same response with `before` and `after` around it.
+    pub(super) fn between(mut self, before: &[u8], after: &'static [u8]) -> Self {
+        let turn = self.turn.take();
+        if self.length <= self.piece_bytes {
+            return Self::of([before, &self.whole(), after].concat().into(), turn);
+        }
+        let length = self.length + after.len();
+        let piece_bytes = self.piece_bytes;
+        let parts = self.chain([Bytes::from_static(after)]);
+        Self { piece_bytes, turn, ..Self::of_parts(Bytes::copy_from_slice(before), parts, length) }
+    }
+
+    /// All bytes, for a transport that cannot send pieces.
+    pub(super) fn whole(mut self) -> Bytes {
+        if self.encoded.len() == self.length {
+            return std::mem::take(&mut self.encoded);
+        }
+        let mut whole = BytesMut::with_capacity(self.length);
+        self.for_each(|piece| whole.extend_from_slice(&piece));
+        whole.freeze()
+    }
+
+    /// Adds parts to what is encoded, until that is a piece. A long part that exists already is not
+    /// copied: it replaces `encoded`, and the piece before it is returned.
+    fn fill(&mut self) -> Option<Bytes> {
+        let parts = self.parts.as_mut()?;
+        let mut piece = BytesMut::with_capacity(self.length.min(self.piece_bytes + (8 << 10)));
+        piece.extend_from_slice(&self.encoded);
+        while piece.len() < self.piece_bytes.min(self.length) {
+            match parts.next_part(&mut piece) {
+                Some(part) if part.len() >= self.piece_bytes => {
+                    self.encoded = part;
+                    return Some(piece.freeze()).filter(|piece| !piece.is_empty());
+                }
+                Some(part) => piece.extend_from_slice(&part),
+                None => {}
+            }
+        }
+        assert!(piece.len() <= self.length, "a response is longer than it was measured");
+        self.encoded = piece.freeze();
+        None
+    }
+}
+
+impl Iterator for Outgoing {
+    type Item = Bytes;
+
+    fn next(&mut self) -> Option<Bytes> {
+        if self.encoded.len() < self.piece_bytes.min(self.length)
+            && let Some(piece) = self.fill()
+        {
+            self.length -= piece.len();
+            return Some(piece);
+        }
+        // The last part of a piece may overshoot by a little, which is not worth a piece.
+        let is_last = self.encoded.len() < 2 * self.piece_bytes;
+        let piece =
+            self.encoded.split_to(if is_last { self.encoded.len() } else { self.piece_bytes });
+        self.length -= piece.len();
+        self.is_split |= !self.encoded.is_empty();
+        // A slice would keep the whole of a large message in memory after its turn has ended.
+        let piece =
+            if self.length == 0 && self.is_split { Bytes::copy_from_slice(&piece) } else { piece };
+        Some(piece).filter(|piece| !piece.is_empty())
+    }
+}
+
+async fn take_turn(call: &Call, bytes: usize) -> Result<Turn, Error> {
+    Ok(call.client.take(&call.gateway().budgets.responses, bytes).await?)
+}
+
+/// Runs work that would hold up the thread's other clients.
+async fn elsewhere<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Error> {
+    tasks::spawn_blocking(work).await.map_err(|_| Error::STOPPED)
+}
+
+impl From<Bytes> for Outgoing {
+    fn from(encoded: Bytes) -> Self {
+        Self::of(encoded, None)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,106 @@
+//! Encodes a range, and reads each large value only when its entry is next.
+
+use std::iter::{Enumerate, Peekable};
+use std::vec::IntoIter;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use prost::Message;
+use quorate_core::kv::Value;
+use quorate_etcd::messages::{KeyValue, RangeResponse};
+use quorate_etcd::{Error, json};
+
+use super::{MANY, Outgoing, PIECE_BYTES, Parts, elsewhere, sizes, take_turn};
+use crate::etcd::{Call, Encoding};
+
+/// The number of the field `kvs` of [`RangeResponse`].
+const ENTRIES_FIELD: u32 = 2;
+
+/// A range whose entries lack some values; see [`Selected`](quorate_core::kv::Selected).
+pub(in crate::etcd) struct Listed {
+    pub(in crate::etcd) range: RangeResponse,
+    pub(in crate::etcd) values: Vec<(usize, Value)>,
+}
+
+/// What is left to encode of a range.
+struct Entries {
+    encoding: Encoding,
+    entries: Enumerate<IntoIter<KeyValue>>,
+    values: Peekable<IntoIter<(usize, Value)>>,
+    /// What follows the entries.
+    tail: Bytes,
+}
+
+impl Outgoing {
+    /// Prepares a range, to be encoded in pieces if it is large.
+    pub(in crate::etcd) async fn range(
+        call: &Call,
+        encoding: Encoding,
+        mut listed: Listed,
+    ) -> Result<Self, Error> {
+        let is_few = listed.range.kvs.len() <= MANY;
+        let values = || listed.values.iter().map(|(_, value)| value.len()).sum::<usize>();
+        if is_few && listed.range.encoded_len() + values() <= PIECE_BYTES {
+            for (position, value) in listed.values {
+                listed.range.kvs[position].value = value.bytes();
+            }
+            return Ok(Self::of(encoding.encode(&listed.range), None));
+        }
+        let (held, outgoing) = if is_few && encoding == Encoding::Protobuf {
+            Self::of_range(encoding, listed)
+        } else {
+            elsewhere(move || Self::of_range(encoding, listed)).await?
+        };
+        Ok(Self { turn: Some(take_turn(call, held).await?), ..outgoing })
+    }
+
+    /// Also returns the memory that the response holds, apart from the values that it shares.
+    pub(super) fn of_range(encoding: Encoding, Listed { range, values }: Listed) -> (usize, Self) {
+        let RangeResponse { header, kvs, more, count } = range;
+        let head = encoding.encode(&RangeResponse { header, ..RangeResponse::default() });
+        let tail = encoding.encode(&RangeResponse { more, count, ..RangeResponse::default() });
+        // Concatenated messages of protocol buffers are read as one.
+        let (head, tail) =
+            if encoding == Encoding::Json { around_list(&head, &tail) } else { (head, tail) };
+        let mut later = values.iter().peekable();
+        let mut length = tail.len() + if encoding == Encoding::Json { kvs.len() - 1 } else { 0 };
+        let mut longest = 0;
+        for (position, entry) in kvs.iter().enumerate() {
+            let value =
+                later.next_if(|(at, _)| *at == position).map_or(0, |(_, value)| value.len());
+            let size = sizes::entry(encoding, entry, value);
+            length += size;
+            longest = longest.max(size);
+        }
+        assert!(later.next().is_none(), "a value of a range has no entry");
+        let keys: usize = kvs.iter().map(|entry| size_of::<KeyValue>() + entry.key.len()).sum();
+        let held = keys + size_of_val(&values[..]) + longest + 2 * PIECE_BYTES;
+        let entries = kvs.into_iter().enumerate();
+        let parts = Entries { encoding, entries, values: values.into_iter().peekable(), tail };
+        (held, Self::of_parts(head, parts, length))
+    }
+}
+
+impl Parts for Entries {
+    fn next_part(&mut self, piece: &mut BytesMut) -> Option<Bytes> {
+        let (position, mut entry) = self.entries.next().expect("an entry is left");
+        if let Some((_, value)) = self.values.next_if(|(at, _)| *at == position) {
+            entry.value = value.bytes();
+        }
+        let is_last = self.entries.len() == 0;
+        if self.encoding == Encoding::Protobuf {
+            piece.reserve(entry.encoded_len() + self.tail.len() + size_of::<u64>());
+            prost::encoding::message::encode(ENTRIES_FIELD, &entry, piece);
+        } else {
+            piece.extend_from_slice(&json::encode(&entry));
+            piece.put_bytes(b',', usize::from(!is_last));
+        }
+        is_last.then(|| self.tail.clone())
+    }
+}
+
+/// The JSON before and after the entries, from an object with the fields before and one with those
+/// after. A range that has entries has a header and a count, so neither is empty.
+fn around_list(head: &[u8], tail: &[u8]) -> (Bytes, Bytes) {
+    let head = [&head[..head.len() - 1], br#","kvs":["#].concat();
+    (head.into(), [b"],", &tail[1..]].concat().into())
+}

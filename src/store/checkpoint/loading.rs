@@ -1,0 +1,135 @@
+//! Loads the state: the whole run with the later changes merged into it, and then the large values.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorate_core::kv::{Builder, LargeValues, StateMachine};
+use quorate_core::store::StoreError;
+
+use super::pieces::{Part, Reader, Run, Unreadable};
+use super::{CheckpointError, SledCheckpoints, damaged, not_opened};
+use crate::sled_db::{NotOpened, io_error};
+
+impl SledCheckpoints {
+    /// Loads the state; `None` if no checkpoint was ever written.
+    pub(super) fn load(&mut self) -> Result<Option<StateMachine>, CheckpointError> {
+        if self.current.generation == 0 {
+            return Ok(None);
+        }
+        let mut changes = BTreeMap::new();
+        let mut readers = self.readers()?.into_iter();
+        let mut whole = readers.next().ok_or_else(|| self.unreadable("no state".into()))?;
+        for mut reader in readers {
+            for record in &mut reader {
+                let (name, value) = record.map_err(|error| self.unreadable(error))?;
+                changes.insert(name, value);
+            }
+            self.changed += reader.bytes();
+        }
+        let mut builder = Builder::of_checkpoint(self.values());
+        let mut progress = Progress::new();
+        let mut add = |name: &Bytes, value: &Bytes| {
+            let added = builder.add(name, value);
+            progress.one_more(builder.records());
+            added.map_err(|error| damaged(&self.db.path, error.to_string()))
+        };
+        for record in &mut whole {
+            let (name, value) = record.map_err(|error| self.unreadable(error))?;
+            while let Some(first) = changes.first_entry()
+                && *first.key() < name
+            {
+                let (name, value) = first.remove_entry();
+                value.map_or(Ok(()), |value| add(&name, &value))?;
+            }
+            // A later change overrides the record.
+            let value = changes.remove(&name).unwrap_or(value);
+            value.map_or(Ok(()), |value| add(&name, &value))?;
+        }
+        for (name, value) in changes {
+            value.map_or(Ok(()), |value| add(&name, &value))?;
+        }
+        self.whole = whole.bytes();
+        let state = builder.finish();
+        let state = state.map_err(|error| damaged(&self.db.path, error.to_string()))?;
+        self.bytes = self.db.bytes()?;
+        Ok(Some(state))
+    }
+
+    /// A reader for each current run, starting with the whole state.
+    fn readers(&self) -> Result<Vec<Reader>, CheckpointError> {
+        let open = |name: &[u8]| {
+            let opened = self.db.db.open_tree(name);
+            opened.map_err(|error| self.unreadable(Unreadable::Sled(error)))
+        };
+        let runs = (0..=self.current.runs).map(|number| self.current.run(number));
+        if self.in_one_tree {
+            let tree = open(self.current.one_tree().as_bytes())?;
+            return Ok(runs.map(|run| Reader::of_one_tree(run, &tree)).collect());
+        }
+        let mut parts = BTreeMap::<u64, BTreeMap<u32, sled::Tree>>::new();
+        for name in self.db.db.tree_names() {
+            if let Some(part) = Part::of_tree(&name).filter(|part| self.current.counts(part.run)) {
+                parts.entry(part.run.number).or_default().insert(part.number, open(&name)?);
+            }
+        }
+        let mut parts_of = |run: Run| parts.remove(&run.number).unwrap_or_default();
+        let reader =
+            |run| Reader::new(run, parts_of(run).into_values().collect(), self.evictor.clone());
+        Ok(runs.map(reader).collect())
+    }
+
+    pub(super) fn unreadable(&self, error: Unreadable) -> CheckpointError {
+        let path = &self.db.path;
+        match error {
+            Unreadable::Sled(error) => not_opened(path, NotOpened::of(path, error)),
+            Unreadable::Damaged(what) => damaged(path, what),
+        }
+    }
+
+    /// Reads the values of the keys into memory. After a failed read, verifies the history's too.
+    pub(super) fn load_values(&self, state: &StateMachine) -> Result<(), CheckpointError> {
+        let Some(doubt) = self.values.doubt() else { return self.read(state.current_values()) };
+        self.verify(state)?;
+        Ok(std::fs::remove_file(&doubt).map_err(|error| io_error("remove", &doubt, &error))?)
+    }
+
+    /// Reads the values of the history of a loaded state, which [`open`](Self::open) does not.
+    ///
+    /// # Errors
+    /// If one is damaged, or the disk fails.
+    pub fn verify(&self, state: &StateMachine) -> Result<(), CheckpointError> {
+        self.read(state.checkpoint_values())
+    }
+
+    fn read(&self, values: LargeValues) -> Result<(), CheckpointError> {
+        values.load().map_err(|error| match error {
+            StoreError::Io { .. } => error.into(),
+            StoreError::Damaged { .. } | StoreError::Foreign { .. } => {
+                damaged(&self.db.path, error.to_string())
+            }
+        })
+    }
+}
+
+/// Logs progress once a second while a large state is loaded.
+struct Progress {
+    done: u64,
+    said: Instant,
+}
+
+impl Progress {
+    fn new() -> Self {
+        Self { done: 0, said: Instant::now() }
+    }
+
+    fn one_more(&mut self, all: Option<u64>) {
+        self.done += 1;
+        if self.done.is_multiple_of(1_024) && self.said.elapsed() >= Duration::from_secs(1) {
+            self.said = Instant::now();
+            let all = all.unwrap_or(self.done);
+            let percent = self.done * 100 / all.max(1);
+            log::info!("checkpoint: loaded {} of {all} records ({percent} %)", self.done);
+        }
+    }
+}

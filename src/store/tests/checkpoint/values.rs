@@ -1,0 +1,129 @@
+//! Checkpoints whose large values are in files.
+
+use quorate_core::kv::{Retention, Spill, ValueStore};
+
+use super::*;
+
+const MIB: u64 = 1 << 20;
+
+/// A state whose history has about `history_bytes`.
+fn retaining(history_bytes: u64) -> StateMachine {
+    let mut state = StateMachine::new();
+    apply(&mut state, &Command::KeepHistory { bytes: history_bytes });
+    apply(
+        &mut state,
+        &Command::Retain(Retention { memory_bytes: u64::MAX, ..Retention::default() }),
+    );
+    state
+}
+
+fn put_alike(state: &mut StateMachine, key: u64, bytes: usize) {
+    let value = vec![state.applied().0.to_le_bytes()[0]; bytes].into();
+    let key = format!("key/{key}").into();
+    write(state, 0, 0, WriteOp::Put { key, value, return_previous: false, lease: 0 });
+    state.trim_history();
+}
+
+fn files(path: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(path.join("values")).unwrap();
+    let mut files: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
+    files.sort();
+    files
+}
+
+fn flip_first_byte(path: &Path) {
+    let mut bytes = std::fs::read(path).unwrap();
+    bytes[0] ^= 1;
+    std::fs::write(path, bytes).unwrap();
+}
+
+fn is_damaged(path: &Path) -> bool {
+    matches!(open(path), Err(CheckpointError::Damaged { .. }))
+}
+
+#[test]
+fn a_checkpoint_with_values_in_sled_moves_them_to_files_and_loads_the_same() {
+    let dir = TempDir::new().unwrap();
+    let (mut store, _) = open(dir.path()).unwrap();
+    let mut state = StateMachine::new();
+    apply(&mut state, &Command::KeepHistory { bytes: MIB });
+    (0..300).for_each(|key| put(&mut state, key % 200, 5_000));
+    save(&mut store, &mut state);
+    assert!(!dir.path().join("values").exists(), "version 0.3.0 can still read it");
+    apply(&mut state, &Command::Retain(Retention { memory_bytes: MIB, ..Retention::default() }));
+    save(&mut store, &mut state);
+    assert_eq!(store.values().bytes(), 300 * 5_000);
+    put(&mut state, 7, 5_000);
+    save(&mut store, &mut state);
+    assert_eq!(store.values().bytes(), 301 * 5_000, "a value is written once");
+    drop(store);
+    same(open(dir.path()).unwrap().1.as_ref(), &state);
+}
+
+/// Every tenth value of each file stays in use, so no file empties by itself.
+#[test]
+fn files_stay_within_bounds_and_a_crash_at_any_time_finds_the_last_checkpoint() {
+    let dir = TempDir::new().unwrap();
+    let (mut store, _) = open(dir.path()).unwrap();
+    let mut state = retaining(8 * MIB);
+    for round in 0..12 {
+        let mut spill = Spill::new(store.values(), 0);
+        let mut overwrite = |state: &mut StateMachine, first: u64| {
+            for number in first..first + 100 {
+                put_alike(state, if number % 10 == 0 { number } else { 1 }, 200_000);
+                spill.add(state.take_replaced()).unwrap();
+            }
+        };
+        overwrite(&mut state, 1_000 * round);
+        save(&mut store, &mut state);
+        let most = state.summary().state_bytes + (8 + 64 + 48) * MIB;
+        assert!(store.values().bytes() < most, "round {round}: {}", store.values().bytes());
+        if round % 4 == 3 {
+            let saved: Vec<_> = state.records(&Bytes::new()).collect();
+            overwrite(&mut state, 1_000 * round + 500);
+            store.tidy().unwrap();
+            drop((store, state));
+            let (again, found) = open(dir.path()).unwrap();
+            (store, state) = (again, found.unwrap());
+            assert!(state.records(&Bytes::new()).eq(saved));
+        }
+    }
+}
+
+#[test]
+fn a_missing_short_or_changed_file_is_damage() {
+    let harms: [fn(&Path); 3] = [
+        |file| std::fs::remove_file(file).unwrap(),
+        |file| std::fs::write(file, [0; 999]).unwrap(),
+        flip_first_byte,
+    ];
+    for harm in harms {
+        let dir = TempDir::new().unwrap();
+        let (mut store, _) = open(dir.path()).unwrap();
+        let mut state = retaining(MIB);
+        put(&mut state, 1, 1_000);
+        save(&mut store, &mut state);
+        drop(store);
+        harm(&files(dir.path())[0]);
+        assert!(is_damaged(dir.path()));
+    }
+}
+
+#[test]
+fn a_failed_read_of_an_old_value_makes_the_next_start_verify_all_of_them() {
+    let dir = TempDir::new().unwrap();
+    let (mut store, _) = open(dir.path()).unwrap();
+    let mut state = retaining(MIB);
+    (0..2).for_each(|_| put(&mut state, 1, 1_000));
+    save(&mut store, &mut state);
+    drop(store);
+    flip_first_byte(&files(dir.path())[0]);
+    let (store, found) = open(dir.path()).unwrap();
+    let read_all = || found.unwrap().records(&Bytes::new()).count();
+    assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(read_all)).is_err());
+    drop(store);
+    assert!(is_damaged(dir.path()));
+    flip_first_byte(&files(dir.path())[0]);
+    same(open(dir.path()).unwrap().1.as_ref(), &state);
+    assert!(!dir.path().join("verify-values").exists());
+}

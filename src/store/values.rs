@@ -1,0 +1,200 @@
+//! The files of large values, in `state/values/`. Checkpoints and the history refer to them by file,
+//! offset and length, and have each value's checksum. So a file is nothing but values.
+//!
+//! Files are only appended to, and never again after a restart. A file is removed once no value in
+//! it is used. If the others waste too much, a checkpoint moves the values out of the emptiest.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use quorate_core::kv::{Place, ValueFile, ValueStore, Writer};
+use quorate_core::store::StoreError;
+
+use self::file::{Folder, StoredFile};
+use crate::disk::make_dir;
+use crate::sled_db::io_error;
+
+mod file;
+mod reclaiming;
+
+pub use file::Halt;
+
+/// A file is full at this size.
+const FILE_BYTES: u64 = 16 << 20;
+/// The most files that stay open until a checkpoint syncs them.
+const MOST_UNSYNCED: usize = 12;
+
+/// The files of one node.
+#[derive(Debug)]
+pub struct ValueFiles {
+    folder: Arc<Folder>,
+    files: Mutex<BTreeMap<u64, Arc<StoredFile>>>,
+    next_number: AtomicU64,
+    /// The file that each [`Writer`] appends to.
+    heads: [Mutex<Option<Head>>; 3],
+    /// The files that were written since their last sync. They stay open, because Linux may report a
+    /// failed write only to a descriptor that was open then.
+    unsynced: Mutex<BTreeMap<u64, Arc<File>>>,
+    has_new_names: AtomicBool,
+    /// Held during a sync. A failure is final: a second sync may succeed although data was lost.
+    synced: Mutex<Result<(), StoreError>>,
+    /// The bytes that the state machine has appended since the last checkpoint.
+    spilled: AtomicU64,
+    /// How much may be wasted before values are moved.
+    allowed_waste: AtomicU64,
+}
+
+#[derive(Debug)]
+struct Head {
+    stored: Arc<StoredFile>,
+    file: Arc<File>,
+}
+
+impl ValueFiles {
+    /// Lists the files beside the checkpoint in `state`. Writes nothing.
+    pub(crate) fn open(state: &Path) -> Result<Self, StoreError> {
+        let folder = Arc::new(Folder::new(state.join("values")));
+        let files = list(&folder).map_err(|error| io_error("read", &folder.path, &error))?;
+        Ok(Self {
+            next_number: AtomicU64::new(files.keys().next_back().map_or(1, |last| last + 1)),
+            files: Mutex::new(files),
+            folder,
+            heads: Default::default(),
+            unsynced: Mutex::default(),
+            has_new_names: AtomicBool::new(false),
+            synced: Mutex::new(Ok(())),
+            spilled: AtomicU64::new(0),
+            allowed_waste: AtomicU64::new(u64::MAX),
+        })
+    }
+
+    /// Sets what ends the node if a value cannot be read. Without it, that is a panic.
+    pub fn halt_with(&self, halt: Halt) {
+        self.folder.halt.get_or_init(|| halt);
+    }
+
+    /// The file that marks a failed read, if it exists. All values must then be verified.
+    pub(crate) fn doubt(&self) -> Option<PathBuf> {
+        Some(self.folder.doubt()).filter(|path| path.exists())
+    }
+
+    /// Makes all that was appended durable.
+    pub(crate) fn sync(&self) -> Result<(), StoreError> {
+        let mut synced = lock(&self.synced);
+        synced.clone()?;
+        let files = std::mem::take(&mut *lock(&self.unsynced));
+        let path = &self.folder.path;
+        let sync_all = || {
+            files.values().try_for_each(|file| file.sync_data())?;
+            if self.has_new_names.swap(false, Ordering::AcqRel) {
+                File::open(path)?.sync_all()?;
+            }
+            Ok(())
+        };
+        *synced = sync_all().map_err(|error| io_error("sync", path, &error));
+        synced.clone()
+    }
+
+    fn create(&self) -> io::Result<Head> {
+        if !self.folder.path.exists() {
+            make_dir(&self.folder.path)?;
+        }
+        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
+        let file = Arc::new(File::create_new(self.folder.file(number))?);
+        self.has_new_names.store(true, Ordering::Release);
+        let stored = Arc::new(StoredFile::new(&self.folder, number, 0));
+        stored.is_head.store(true, Ordering::Release);
+        lock(&self.files).insert(number, Arc::clone(&stored));
+        Ok(Head { stored, file })
+    }
+
+    fn append_to(&self, head: &Head, values: &[Arc<[u8]>]) -> io::Result<Vec<Place>> {
+        let start = head.stored.length();
+        let bytes = values.concat();
+        (&*head.file).write_all(&bytes)?;
+        start_writeback(&head.file, start, bytes.len() as u64);
+        lock(&self.unsynced).insert(head.stored.number(), Arc::clone(&head.file));
+        let mut end = start;
+        let places = values.iter().map(|value| {
+            let length = value.len() as u64;
+            end += length;
+            Place::new(Arc::clone(&head.stored) as _, end - length, length)
+        });
+        let places = places.collect::<Option<_>>().ok_or(ErrorKind::FileTooLarge)?;
+        head.stored.length.store(end, Ordering::Release);
+        Ok(places)
+    }
+}
+
+impl Drop for Head {
+    fn drop(&mut self) {
+        self.stored.is_head.store(false, Ordering::Release);
+    }
+}
+
+impl ValueStore for ValueFiles {
+    fn append(&self, writer: Writer, values: &[Arc<[u8]>]) -> Result<Vec<Place>, StoreError> {
+        let failed = |error| io_error("write", &self.folder.path, &error);
+        let mut slot = lock(&self.heads[writer as usize]);
+        // After a failure the file's length is unknown, so the head is not put back.
+        let head = slot.take().map_or_else(|| self.create(), Ok).map_err(failed)?;
+        let places = self.append_to(&head, values).map_err(failed)?;
+        *slot = Some(head).filter(|head| head.stored.length() < FILE_BYTES);
+        if writer == Writer::State {
+            let bytes: usize = values.iter().map(|value| value.len()).sum();
+            self.spilled.fetch_add(bytes as u64, Ordering::Relaxed);
+        }
+        if lock(&self.unsynced).len() > MOST_UNSYNCED {
+            self.sync()?;
+        }
+        Ok(places)
+    }
+
+    fn find(&self, file: u64, offset: u64, length: u64) -> Option<Place> {
+        let file = Arc::clone(lock(&self.files).get(&file)?);
+        let is_within = offset.checked_add(length)? <= file.length();
+        Place::new(file, offset, length).filter(|_| is_within)
+    }
+
+    fn bytes(&self) -> u64 {
+        lock(&self.files).values().map(|file| file.length()).sum()
+    }
+
+    fn wants_checkpoint(&self) -> bool {
+        self.has_much_to_reclaim()
+    }
+}
+
+fn list(folder: &Arc<Folder>) -> io::Result<BTreeMap<u64, Arc<StoredFile>>> {
+    let entries = match std::fs::read_dir(&folder.path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
+        entries => entries?,
+    };
+    let mut files = BTreeMap::new();
+    for entry in entries {
+        let entry = entry?;
+        let number = entry.file_name().to_str().and_then(|name| name.parse().ok());
+        if let Some(number) = number.filter(|number| folder.file(*number) == entry.path()) {
+            let file = StoredFile::new(folder, number, entry.metadata()?.len());
+            files.insert(number, Arc::new(file));
+        }
+    }
+    Ok(files)
+}
+
+/// Makes Linux begin to write the pages, and keep them until that is done (`generic_fadvise` in its
+/// `mm/fadvise.c`). One large sync would delay the log's syncs, and a cgroup counts unwritten pages.
+fn start_writeback(file: &File, offset: u64, length: u64) {
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fadvise(file, offset, length.try_into().ok(), rustix::fs::Advice::DontNeed);
+    #[cfg(not(target_os = "linux"))]
+    let _ = (file, offset, length);
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,131 @@
+//! Reads one file of values. There may be thousands, so only the latest few stay open.
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use quorate_core::kv::{Usage, ValueFile};
+use quorate_core::store::StoreError;
+
+use super::lock;
+use crate::sled_db::io_error;
+
+/// The most files that stay open for reading.
+const MOST_OPEN: usize = 8;
+
+/// Ends a node because of a disk error.
+pub type Halt = fn(&StoreError) -> !;
+
+/// What the files share.
+#[derive(Debug)]
+pub(super) struct Folder {
+    pub(super) path: PathBuf,
+    pub(super) halt: OnceLock<Halt>,
+    open: Mutex<VecDeque<(u64, Arc<File>)>>,
+}
+
+impl Folder {
+    pub(super) fn new(path: PathBuf) -> Self {
+        Self { path, halt: OnceLock::new(), open: Mutex::default() }
+    }
+
+    pub(super) fn file(&self, number: u64) -> PathBuf {
+        self.path.join(format!("{number:010}"))
+    }
+
+    /// A start does not read the history's values, unless this file exists. It is beside the folder,
+    /// which may be what is missing.
+    pub(super) fn doubt(&self) -> PathBuf {
+        self.path.with_file_name("verify-values")
+    }
+
+    fn open(&self, number: u64) -> io::Result<Arc<File>> {
+        if let Some((_, file)) = lock(&self.open).iter().find(|(open, _)| *open == number) {
+            return Ok(Arc::clone(file));
+        }
+        let file = Arc::new(File::open(self.file(number))?);
+        let mut open = lock(&self.open);
+        open.push_front((number, Arc::clone(&file)));
+        open.truncate(MOST_OPEN);
+        Ok(file)
+    }
+
+    pub(super) fn remove(&self, number: u64) -> Result<(), StoreError> {
+        lock(&self.open).retain(|(open, _)| *open != number);
+        let path = self.file(number);
+        std::fs::remove_file(&path).map_err(|error| io_error("remove", &path, &error))
+    }
+}
+
+/// One file, and what is known about it.
+#[derive(Debug)]
+pub(super) struct StoredFile {
+    folder: Arc<Folder>,
+    number: u64,
+    usage: Usage,
+    pub(super) length: AtomicU64,
+    /// Whether values are still appended to it.
+    pub(super) is_head: AtomicBool,
+    /// Whether the durable checkpoint may name it.
+    pub(super) is_named: AtomicBool,
+}
+
+impl StoredFile {
+    pub(super) fn new(folder: &Arc<Folder>, number: u64, length: u64) -> Self {
+        Self {
+            folder: Arc::clone(folder),
+            number,
+            usage: Usage::default(),
+            length: AtomicU64::new(length),
+            is_head: AtomicBool::new(false),
+            is_named: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn length(&self) -> u64 {
+        self.length.load(Ordering::Acquire)
+    }
+
+    /// The bytes that no value uses. A head has none, because nothing can be done about them yet.
+    pub(super) fn waste(&self) -> u64 {
+        let is_head = self.is_head.load(Ordering::Acquire);
+        if is_head { 0 } else { self.length().saturating_sub(self.usage.bytes()) }
+    }
+
+    /// Whether no value in memory has a place here. That is final.
+    pub(super) fn is_unused(&self) -> bool {
+        !self.is_head.load(Ordering::Acquire) && self.usage.bytes() == 0
+    }
+}
+
+impl ValueFile for StoredFile {
+    fn number(&self) -> u64 {
+        self.number
+    }
+
+    fn usage(&self) -> &Usage {
+        &self.usage
+    }
+
+    fn read(&self, offset: u64, bytes: &mut [u8]) -> Result<(), StoreError> {
+        let read = self.folder.open(self.number).and_then(|file| file.read_exact_at(bytes, offset));
+        read.map_err(|error| io_error("read", &self.folder.file(self.number), &error))
+    }
+
+    fn path(&self) -> String {
+        self.folder.file(self.number).display().to_string()
+    }
+
+    fn fail(&self, error: &StoreError) -> ! {
+        // Without the mark, the node would start and fail again at the same read.
+        drop(File::create(self.folder.doubt()));
+        match self.folder.halt.get() {
+            Some(halt) => halt(error),
+            None => panic!("{error}"),
+        }
+    }
+}

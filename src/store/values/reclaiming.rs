@@ -1,0 +1,100 @@
+//! Frees the space of values that have ended. Only the checkpoint's thread calls what changes a file.
+//!
+//! A file may go once no value in memory has a place in it, and the durable checkpoint does not name
+//! it. A checkpoint names no file that was unused, or retired, when it began.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use quorate_core::kv::ValueFile;
+use quorate_core::store::StoreError;
+
+use super::file::StoredFile;
+use super::{ValueFiles, lock};
+
+/// A checkpoint is due when it would free this much, or would have this much to sync.
+const MUCH_BYTES: u64 = 64 << 20;
+
+/// The files that a checkpoint which has begun will not name.
+pub(crate) struct Unnamed(Vec<Arc<StoredFile>>);
+
+impl ValueFiles {
+    fn all(&self) -> Vec<Arc<StoredFile>> {
+        lock(&self.files).values().cloned().collect()
+    }
+
+    /// The bytes of the values that have a place.
+    pub(crate) fn used_bytes(&self) -> u64 {
+        self.all().iter().map(|file| file.usage().bytes()).sum()
+    }
+
+    /// Allows waste of half of the state's size. Moving values also rewrites all records, which are
+    /// no larger than that, so the work stays in proportion to the writes.
+    pub(crate) fn allow_waste_for(&self, state_bytes: u64) {
+        let allowed = (state_bytes / 2).max(self.used_bytes() / 8).max(MUCH_BYTES);
+        self.allowed_waste.store(allowed, Ordering::Relaxed);
+    }
+
+    /// The files that are partly used, and not retired yet.
+    fn partly_used(&self) -> Vec<Arc<StoredFile>> {
+        let mut files = self.all();
+        files.retain(|file| !file.is_unused() && !file.usage().is_retired() && file.waste() > 0);
+        files
+    }
+
+    pub(super) fn has_much_to_reclaim(&self) -> bool {
+        let unused = self.all().iter().filter(|it| it.is_unused()).map(|it| it.length()).sum();
+        let waste: u64 = self.partly_used().iter().map(|file| file.waste()).sum();
+        self.spilled.load(Ordering::Relaxed).max(unused) >= MUCH_BYTES
+            || waste > self.allowed_waste.load(Ordering::Relaxed)
+    }
+
+    /// If too much is wasted, retires the emptiest files until half of that is. At most `room` bytes
+    /// of values will have to move. Returns whether any file was retired.
+    pub(crate) fn retire_emptiest(&self, mut room: u64) -> bool {
+        let allowed = self.allowed_waste.load(Ordering::Relaxed);
+        let mut files = self.partly_used();
+        let mut waste: u64 = files.iter().map(|file| file.waste()).sum();
+        if waste <= allowed {
+            return false;
+        }
+        files.sort_by_cached_key(|file| file.usage().bytes() * 1_024 / file.length());
+        let mut has_retired = false;
+        for file in files {
+            let left = room.checked_sub(file.usage().bytes()).filter(|_| waste > allowed / 2);
+            let Some(left) = left else { break };
+            room = left;
+            waste = waste.saturating_sub(file.waste());
+            file.usage().retire();
+            has_retired = true;
+        }
+        has_retired
+    }
+
+    /// Call this while the state of the checkpoint exists, after any files were retired.
+    pub(crate) fn begin_checkpoint(&self) -> Unnamed {
+        self.spilled.store(0, Ordering::Relaxed);
+        let mut files = self.all();
+        files.retain(|file| file.is_unused() || file.usage().is_retired());
+        Unnamed(files)
+    }
+
+    /// Call this once the checkpoint is durable.
+    pub(crate) fn end_checkpoint(&self, Unnamed(unnamed): Unnamed) -> Result<(), StoreError> {
+        self.all().iter().for_each(|file| file.is_named.store(true, Ordering::Relaxed));
+        unnamed.iter().for_each(|file| file.is_named.store(false, Ordering::Relaxed));
+        self.remove_unused()
+    }
+
+    /// Removes the files that nothing needs. No checkpoint may be under way.
+    pub(crate) fn remove_unused(&self) -> Result<(), StoreError> {
+        for file in self.all() {
+            if file.is_unused() && !file.is_named.load(Ordering::Relaxed) {
+                lock(&self.unsynced).remove(&file.number());
+                lock(&self.files).remove(&file.number());
+                self.folder.remove(file.number())?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,81 @@
+//! What is in passing takes little memory, and leaves nothing behind.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorate_etcd::messages::{RangeRequest, RangeResponse, WatchResponse};
+use quorate_harness::bare::resident_kib;
+use quorate_harness::greedy::{Tally, beset, watch_from};
+use quorate_harness::{heavy, wait_until};
+
+use crate::grpc::client::{RANGE, all_keys};
+use crate::users::{enable, log_in};
+use crate::{Gateway, Grpc, start};
+
+#[tokio::test]
+async fn a_thousand_watchers_that_resume_over_a_megabyte_take_under_150_mib() {
+    let cluster = start(1, "");
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    join_all((0..1_000).map(async |key| node.put(&format!("k/{key}"), 1_000).await.unwrap())).await;
+    let before = cluster.peak_memory_mib(1);
+    let mut watches: Vec<_> = (0..1_000).map(|_| watch_from(&node, 2)).collect();
+    // Nothing more is read until all have begun to get events.
+    for watch in &mut watches {
+        assert!(watch.next::<WatchResponse>().await.unwrap().created);
+        assert!(!watch.next::<WatchResponse>().await.unwrap().events.is_empty());
+    }
+    for watch in watches.iter_mut().step_by(50) {
+        let is_last = |it: WatchResponse| {
+            it.events.last().unwrap().kv.as_ref().unwrap().mod_revision == 1_001
+        };
+        while !is_last(watch.next().await.unwrap()) {}
+    }
+    let grown = cluster.peak_memory_mib(1) - before;
+    assert!(grown < 150, "{grown} MiB");
+}
+
+#[tokio::test]
+async fn lists_that_nobody_reads_keep_no_old_values_in_memory() {
+    let cluster = start(1, "");
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    let mut unread = Vec::new();
+    let mut before = 0;
+    for round in 0..8 {
+        for key in 0..30 {
+            node.put(&format!("k/{key}"), 1_000_000 + round).await.unwrap();
+        }
+        unread.push(node.start(RANGE, &all_keys()));
+        unread.push(node.start(RANGE, &RangeRequest { revision: 31, ..all_keys() }));
+        before = if round == 1 { cluster.peak_memory_mib(1) } else { before };
+    }
+    let grown = cluster.peak_memory_mib(1) - before;
+    assert!(grown < 90, "{grown} MiB for 170 MiB of old values");
+    for (number, list) in unread.into_iter().enumerate() {
+        let round = if number % 2 == 0 { number / 2 } else { 0 };
+        let entries = list.only::<RangeResponse>().await.unwrap().kvs;
+        assert!(entries.iter().map(|entry| entry.value.len()).eq([1_000_000 + round; 30]));
+    }
+}
+
+#[test]
+fn logins_leave_no_memory_behind() {
+    let cluster = start(1, "");
+    let gateway = Gateway::at(cluster.endpoint(1));
+    let before = resident_kib(cluster.pid(1));
+    enable(&gateway);
+    (0..20).for_each(|_| drop(log_in(&gateway, "root")));
+    wait_until("free memory", || resident_kib(cluster.pid(1)) < before + 15_000);
+}
+
+#[tokio::test]
+async fn greedy_clients_together_stay_within_256_mib_and_a_delete_makes_room() {
+    let cluster = start(1, "[runtime]\nmemory_bytes = 268_435_456\n");
+    let tally = Tally::default();
+    while tally.refused.get() == 0 {
+        beset(&cluster.endpoints(), 1_000_000, Duration::from_secs(5), &tally).await;
+    }
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    assert!(heavy::delete_all(&node).await.deleted > 100);
+    node.put("again", 1).await.unwrap();
+    assert!(cluster.peak_memory_mib(1) < 256, "{} MiB", cluster.peak_memory_mib(1));
+}
