@@ -72,6 +72,14 @@ pub struct Settings {
     pub process: fn() -> ProcessUse,
 }
 
+impl Settings {
+    /// The most bytes of values that one read may hold at once. A plain range holds only a few.
+    #[must_use]
+    pub fn most_read_bytes(&self) -> usize {
+        usize::try_from(self.room.memory_bytes / 16).unwrap_or(usize::MAX).min(256 << 20)
+    }
+}
+
 /// Leaves out the secret.
 impl std::fmt::Debug for Settings {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

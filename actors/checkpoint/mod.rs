@@ -9,7 +9,7 @@ use actix::prelude::*;
 use quorate_core::kv::{Changes, CheckpointStore, StateMachine};
 use quorate_core::types::Index;
 
-use crate::messages::{Captured, Discard, Save, Saved, Tidy};
+use crate::messages::{Captured, Discard, Reload, Save, Saved, Tidy};
 use crate::metrics::Metrics;
 use crate::runtime::fatal::{disk_failed, exit, fatal};
 use crate::runtime::tasks;
@@ -88,7 +88,8 @@ impl CheckpointActor {
         self.metrics.checkpoint_seconds.observe(took.as_secs_f64());
         self.view.checkpoint_bytes.store(self.store.bytes(), Ordering::Relaxed);
         log::debug!("checkpoint: durable up to {position} in {} ms", took.as_millis());
-        self.rest(took, room)
+        // A later checkpoint would have to write as many more values, so a rest saves nothing there.
+        self.rest(took.saturating_sub(self.store.values_time()), room)
     }
 
     fn has_room_for(&self, bytes: u64) -> bool {
@@ -140,11 +141,9 @@ impl Handler<Save> for CheckpointActor {
 
 impl Handler<Discard> for CheckpointActor {
     type Result = ();
-    fn handle(&mut self, Discard { old, new }: Discard, _: &mut Self::Context) {
+    fn handle(&mut self, Discard { old, new, reader }: Discard, _: &mut Self::Context) {
         drop(old);
-        let values = new.current_values();
-        drop(new);
-        values.load().unwrap_or_else(|error| disk_failed(&error));
+        reader.do_send(Reload(new.current_values().by_place()));
     }
 }
 

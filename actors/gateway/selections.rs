@@ -29,14 +29,14 @@ impl Client {
         let selected = self.select(selection).await?;
         let values = selected.values.iter().map(|(_, value)| value);
         let cold: usize = values.filter(|value| !value.is_in_memory()).map(Value::len).sum();
-        let most = self.gateway.settings.queues.arriving_bytes;
+        let most = self.gateway.settings.most_read_bytes();
         if cold == 0 {
             return Ok(selected.whole());
         }
-        if cold as u64 > most {
+        if cold > most {
             let text = format!(
-                "the range has over {most} bytes of old values (limits.arriving_bytes): read it in \
-                 order of its keys, and outside of a transaction"
+                "the range has over {most} bytes of old values: read it outside of a transaction, \
+                 and give any sort a direction"
             );
             return Err(Failure::new(ErrorCode::TooLarge, text));
         }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use actix::Message;
+use actix::{Message, Recipient};
 use bytes::Bytes;
-use quorate_core::kv::{Changes, StateMachine, Timed};
+use quorate_core::kv::{Changes, LargeValues, StateMachine, Timed};
 use quorate_core::raft;
 use quorate_core::types::{Index, Membership, NodeId, Position};
 use quorate_core::wire::peer::SnapshotMessage;
@@ -44,7 +44,7 @@ pub struct Save {
     pub install: bool,
 }
 
-/// Free a state that a snapshot has replaced. Then read the new state's values into memory.
+/// Free a state that a snapshot has replaced. Then have the new state's values read into memory.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Discard {
@@ -52,7 +52,15 @@ pub struct Discard {
     pub old: StateMachine,
     /// A copy of the new one.
     pub new: StateMachine,
+    /// Reads the values.
+    pub reader: Recipient<Reload>,
 }
+
+/// Read these values into memory. The thread that will free them does it, because allocators reuse
+/// memory for the thread that took it.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct Reload(pub LargeValues);
 
 /// Free the files of a snapshot that was given up.
 #[derive(Message)]

@@ -35,6 +35,8 @@
 //! | [`Capture`] | raft, snapshot → state machine |
 //! | [`Save`] | state machine, snapshot → checkpoint |
 //! | [`Discard`] | state machine → checkpoint |
+//! | [`Reload`] | checkpoint, state machine → state machine |
+//! | [`Tidy`] | snapshot → checkpoint |
 //! | [`Captured`] | checkpoint → raft |
 //! | [`Serve`], [`Install`] | raft → snapshot |
 //! | [`Taken`] | state machine → snapshot |

@@ -2,6 +2,7 @@
 
 use quorate_core::health::member_rows;
 use quorate_core::kv::{Replaced, StateMachine};
+use quorate_core::store::StoreError;
 use quorate_core::types::{Entry, Index, Payload};
 use quorate_core::wire::client::{ErrorCode, Failure, OpResult, Success};
 
@@ -59,10 +60,15 @@ impl StateMachineActor {
     /// Moves replaced values to a file. The last free space is kept for the log.
     pub(super) fn spill(&self, replaced: Replaced) {
         let mut spill = self.spill.borrow_mut();
-        if self.view.space.has_room_for(0) {
-            spill.add(replaced).unwrap_or_else(|error| disk_failed(&error));
-        } else {
-            spill.hold(replaced);
+        if !self.view.space.has_room_for(0) {
+            return spill.hold(replaced);
+        }
+        match spill.add(replaced) {
+            Ok(0) => {}
+            Ok(written) => self.view.space.spend(written as u64),
+            // The values stay in memory, so nothing is lost.
+            Err(StoreError::Io { full: true, .. }) => self.view.space.spend(u64::MAX),
+            Err(error) => disk_failed(&error),
         }
     }
 

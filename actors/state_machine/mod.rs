@@ -14,10 +14,12 @@ use crate::checkpoint::CheckpointActor;
 use crate::messages::reply::{Answers, Outcome};
 use crate::messages::{
     Applied, Apply, Capture, Discard, Installed, ProposeAgain, Purpose, Query, Question, Recall,
-    Replace, Save, Taken,
+    Reload, Replace, Save, Taken,
 };
 use crate::metrics::Metrics;
-use crate::runtime::fatal::{exit, fatal};
+use crate::runtime::fatal::{disk_failed, exit, fatal};
+use crate::runtime::slice::Slice;
+use crate::runtime::tasks;
 use crate::settings::Queues;
 use crate::view::View;
 use crate::view::state::Mark;
@@ -161,9 +163,19 @@ impl Handler<Replace> for StateMachineActor {
         // Freeing the old state on this thread would hold up the writes.
         let new = state.point_in_time();
         let old = self.change(|shared| std::mem::replace(shared, state));
-        self.checkpoint.do_send(Discard { old, new });
+        self.checkpoint.do_send(Discard { old, new, reader: ctx.address().recipient() });
         self.above.installed.iter().for_each(|to| to.do_send(installed.clone()));
         self.publish(Answers::default(), ctx);
+    }
+}
+
+impl Handler<Reload> for StateMachineActor {
+    type Result = ();
+    fn handle(&mut self, Reload(mut values): Reload, ctx: &mut Self::Context) {
+        let slice = Slice::start();
+        if values.load_some(|| slice.has_time()).unwrap_or_else(|error| disk_failed(&error)) {
+            tasks::send_after_others(ctx.address(), Reload(values));
+        }
     }
 }
 

@@ -46,6 +46,11 @@ impl Quota {
         self.known().learn(node, capacity);
     }
 
+    /// Records that a node's connection has ended.
+    pub fn forget(&self, node: NodeId) {
+        self.known().forget(node);
+    }
+
     fn known(&self) -> MutexGuard<'_, Capacities> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -103,6 +103,11 @@ impl Capacities {
         }
     }
 
+    /// Records that a node is silent, so that an operator can raise the quota while it is down.
+    pub fn forget(&mut self, node: NodeId) {
+        self.reported.remove(&node);
+    }
+
     /// The limits that the cluster should have, given the history as applied here.
     #[must_use]
     pub fn wanted(&self, members: &Membership, history: &Reach) -> Retention {
@@ -146,8 +151,8 @@ impl Capacities {
 pub fn is_due(wanted: &Retention, size: u64, history: &Reach) -> bool {
     let Some(bound) = history.bound else { return false };
     let Some(recorded) = history.retention else {
-        let is_filling = bound > 0 && history.bytes > bound.min(wanted.memory_bytes) / 4;
-        return is_filling || size + history.bytes > SMALL_STORE_BYTES;
+        let is_filling = history.is_cut || history.bytes > bound.min(wanted.memory_bytes) / 4;
+        return (bound > 0 && is_filling) || size + history.bytes > SMALL_STORE_BYTES;
     };
     // Free disk space changes all the time.
     let differs = |one: u64, other: u64| one.abs_diff(other) > one.max(other) / 8;
@@ -220,6 +225,8 @@ mod tests {
             assert_eq!(known.wanted(&three(), &history).quota_bytes, while_silent);
             known.learn(NodeId(3), of(2 * GIB));
             assert_eq!(known.wanted(&three(), &history).quota_bytes, 2 * GIB);
+            known.forget(NodeId(3));
+            assert_eq!(known.wanted(&three(), &history).quota_bytes, while_silent);
         }
     }
 
@@ -243,6 +250,7 @@ mod tests {
         let history = Reach { bound: Some(64 << 20), bytes: 1 << 20, ..Reach::default() };
         assert!(!is_due(&wanted, 1 << 20, &history));
         assert!(is_due(&wanted, SMALL_STORE_BYTES, &history));
+        assert!(is_due(&wanted, 0, &Reach { is_cut: true, ..history }));
         let history = Reach { retention: Some(wanted), ..history };
         let with = |recent_bytes| is_due(&Retention { recent_bytes, ..wanted }, 0, &history);
         assert_eq!((with(wanted.recent_bytes - 1_000), with(GIB / 2)), (false, true));

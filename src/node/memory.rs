@@ -39,6 +39,7 @@ pub(crate) fn fitted(config: &Config, share: Share) -> Config {
         ("limits.watches", &mut limits.watches, (memory / 20_000).max(1_000)),
         ("raft.uncommitted_bytes", &mut raft.uncommitted_bytes, (memory / 64).max(2 * request)),
         ("raft.inflight_bytes", &mut raft.inflight_bytes, (memory / 64).max(2 * request)),
+        ("raft.snapshot_bytes", &mut raft.snapshot_bytes, (memory / 8).max(8 * MIB)),
         ("raft.memory_bytes", &mut raft.memory_bytes, (memory / 64).max(MIB)),
         ("storage.sled_cache_bytes", &mut storage.sled_cache_bytes, (memory / 128).max(MIB)),
     ];

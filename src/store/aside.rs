@@ -77,7 +77,7 @@ fn rename(from: &Path, to: &Path) -> Result<(), StoreError> {
 /// # Errors
 /// The error of the current checkpoint, if no other is usable.
 pub fn best(path: &Path, cache_bytes: u64, least: Index) -> Result<StateMachine, CheckpointError> {
-    let own = SledCheckpoints::open(path, cache_bytes).map(|(_, state)| state.unwrap_or_default());
+    let own = SledCheckpoints::keys_of(path, cache_bytes).map(Option::unwrap_or_default);
     let reaches = |state: &StateMachine| state.applied() >= least;
     if own.as_ref().is_ok_and(reaches) || matches!(own, Err(CheckpointError::Store(_))) {
         return own;
@@ -86,7 +86,7 @@ pub fn best(path: &Path, cache_bytes: u64, least: Index) -> Result<StateMachine,
         return Ok(StateMachine::default());
     }
     let others = found(path).into_iter();
-    let mut others = others.filter_map(|path| SledCheckpoints::open(&path, cache_bytes).ok()?.1);
+    let mut others = others.filter_map(|path| SledCheckpoints::keys_of(&path, cache_bytes).ok()?);
     others.find(reaches).map_or(own, Ok)
 }
 

@@ -36,6 +36,7 @@ mod pieces;
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use quorate_core::kv::{
     self, Change, Changes, CheckpointStore, LargeValues, Record, StateMachine, ValueStore,
@@ -63,6 +64,7 @@ pub struct SledCheckpoints {
     evictor: Evictor,
     db: Db,
     values: Arc<ValueFiles>,
+    values_time: Duration,
     /// Whether the records hold places.
     has_places: bool,
     /// The free disk space that the next checkpoint may use to move values.
@@ -113,11 +115,28 @@ impl SledCheckpoints {
         path: &Path,
         cache_bytes: u64,
     ) -> Result<(Self, Option<StateMachine>), CheckpointError> {
+        Self::open_with(path, cache_bytes, Self::load_values)
+    }
+
+    /// Loads a state for its keys alone, so that damage to the history's values does not matter.
+    pub(crate) fn keys_of(
+        path: &Path,
+        cache_bytes: u64,
+    ) -> Result<Option<StateMachine>, CheckpointError> {
+        let load = |store: &Self, state: &StateMachine| store.read(state.current_values());
+        Self::open_with(path, cache_bytes, load).map(|(_, state)| state)
+    }
+
+    fn open_with(
+        path: &Path,
+        cache_bytes: u64,
+        load_values: fn(&Self, &StateMachine) -> Result<(), CheckpointError>,
+    ) -> Result<(Self, Option<StateMachine>), CheckpointError> {
         let opening = || {
             let mut store = Self::open_db(path, cache_bytes)?;
             let state = store.load()?;
             if let Some(state) = &state {
-                store.load_values(state)?;
+                load_values(&store, state)?;
                 store.has_places = has_places(state);
                 store.values.allow_waste_for(state.summary().state_bytes);
             }
@@ -175,6 +194,7 @@ impl SledCheckpoints {
             evictor,
             db,
             values: Arc::new(ValueFiles::open(path)?),
+            values_time: Duration::ZERO,
             has_places: false,
             spare_bytes: u64::MAX,
             cache_bytes,
@@ -245,7 +265,8 @@ impl SledCheckpoints {
         self.drop_others().map_err(|error| self.failed(error))
     }
 
-    fn write_values(&self, values: &LargeValues) -> Result<(), StoreError> {
+    fn write_values(&mut self, values: &LargeValues) -> Result<(), StoreError> {
+        let started = Instant::now();
         let mut rests = Rests::new(self.rests);
         let mut unsynced = 0;
         values.write(&*self.values, kv::Writer::Checkpoint, |bytes| {
@@ -256,7 +277,10 @@ impl SledCheckpoints {
                 rests.rest();
             }
             Ok(())
-        })
+        })?;
+        self.values.sync()?;
+        self.values_time = started.elapsed();
+        Ok(())
     }
 
     /// Estimates the size of all records, and of the values that are in no file yet.
@@ -319,6 +343,10 @@ impl CheckpointStore for SledCheckpoints {
 
     fn bytes(&self) -> u64 {
         self.bytes + self.values.bytes()
+    }
+
+    fn values_time(&self) -> Duration {
+        self.values_time
     }
 
     fn offer_room(&mut self, bytes: u64) {

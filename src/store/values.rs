@@ -186,8 +186,8 @@ fn list(folder: &Arc<Folder>) -> io::Result<BTreeMap<u64, Arc<StoredFile>>> {
     Ok(files)
 }
 
-/// Makes Linux begin to write the pages, and keep them until that is done (`generic_fadvise` in its
-/// `mm/fadvise.c`). One large sync would delay the log's syncs, and a cgroup counts unwritten pages.
+/// Makes Linux begin to write the pages, and keep them until that is done (posix_fadvise(2)). One
+/// large sync would delay the log's syncs, and a cgroup counts unwritten pages.
 fn start_writeback(file: &File, offset: u64, length: u64) {
     #[cfg(target_os = "linux")]
     let _ = rustix::fs::fadvise(file, offset, length.try_into().ok(), rustix::fs::Advice::DontNeed);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate_etcd::messages::{RangeRequest, RangeResponse, WatchResponse};
+use quorate_etcd::messages::{RangeRequest, RangeResponse, SortTarget, WatchResponse};
 use quorate_harness::bare::resident_kib;
 use quorate_harness::greedy::{Tally, beset, watch_from};
 use quorate_harness::{heavy, wait_until};
@@ -44,7 +44,8 @@ async fn lists_that_nobody_reads_keep_no_old_values_in_memory() {
         for key in 0..30 {
             node.put(&format!("k/{key}"), 1_000_000 + round).await.unwrap();
         }
-        unread.push(node.start(RANGE, &all_keys()));
+        let sort_target = [SortTarget::Key, SortTarget::Mod, SortTarget::Value][round % 3] as i32;
+        unread.push(node.start(RANGE, &RangeRequest { sort_target, ..all_keys() }));
         unread.push(node.start(RANGE, &RangeRequest { revision: 31, ..all_keys() }));
         before = if round == 1 { cluster.peak_memory_mib(1) } else { before };
     }

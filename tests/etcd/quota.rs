@@ -40,7 +40,7 @@ async fn at_the_quota_only_writes_that_add_data_are_refused_until_there_is_room(
     let status = gateway.ok("/maintenance/status", &json!({}));
     assert_eq!(status["dbSizeQuota"], "2000000");
     assert!(status["dbSize"].as_str().unwrap().parse::<u64>().unwrap() >= 2_000_000);
-    let refused = cluster.quorate(&["--timeout", "1s", "put", "a", "b"]);
+    let refused = cluster.quorate(&["--timeout-ms", "1000", "put", "a", "b"]);
     assert!(refused.err.contains("storage.quota_bytes"), "{}", refused.err);
     for command in ["status", "doctor"] {
         let said = cluster.quorate(&[command]).out;

@@ -164,3 +164,19 @@ fn a_stream_needs_its_rights_for_as_long_as_it_lasts() {
     assert_eq!(receive(&mut observer)["error"]["grpc_code"], 16);
     assert_eq!(stranger.error()["message"], "etcdserver: user name is empty");
 }
+
+#[test]
+fn a_long_event_arrives_as_one_message_by_http_and_by_websocket() {
+    let (cluster, gateway) = start(1, "");
+    let mut socket = websocket(&cluster, "/watch", "none");
+    assert_eq!(exchange(&mut socket, &create("a"))["result"]["created"], true);
+    let mut lines = gateway.stream("/watch", &create("a"));
+    assert_eq!(lines.next().unwrap()["result"]["created"], true);
+    for bytes in [20_000, 1_000_000, 5] {
+        let value = b64(vec![7; bytes]);
+        gateway.ok("/kv/put", &json!({"key": b64("a"), "value": value}));
+        for response in [receive(&mut socket), lines.next().unwrap()] {
+            assert!(response["result"]["events"][0]["kv"]["value"] == value, "{bytes}");
+        }
+    }
+}

@@ -108,6 +108,7 @@ async fn hash_passwords(address: &str) {
     let mut turns = tokio::time::interval(Duration::from_millis(500));
     loop {
         turns.tick().await;
-        join_all((0..3).map(|_| node.start("/etcdserverpb.Auth/UserAdd", &user).status())).await;
+        let add = |_| node.start("/etcdserverpb.Auth/UserAdd", &user).only::<()>();
+        join_all((0..3).map(add)).await;
     }
 }

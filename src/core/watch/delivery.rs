@@ -180,7 +180,7 @@ impl Watches {
                 if self.is_full(name.0) {
                     self.pass_over(name, revision, out);
                 } else if self.is_stream(name.0) {
-                    let events = encoder.shared(selected, watch.previous);
+                    let events = encoder.shared(selected, watch.previous, &mut self.large_events);
                     self.send_shared(name, events, behind.is_some(), out);
                 } else if let Some(event) = encoder.event(selected, watch.previous) {
                     self.send(name, event, out);

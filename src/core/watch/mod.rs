@@ -36,6 +36,7 @@ use crate::kv::{History, KeyChange};
 use crate::types::{Moment, StoreId};
 use crate::wire::client::{Begin, ErrorCode, EventKind, Failure, OpResult, Success, WatchOp};
 use index::{Index, Keys};
+use notices::LargeEvents;
 use progress::{Demand, LEAST_PROGRESS};
 use queues::Queue;
 use refusals::{compacted, no_watch};
@@ -169,6 +170,7 @@ pub struct Watches {
     count: usize,
     /// The estimated memory of all queues.
     queued_memory: usize,
+    large_events: LargeEvents,
     /// The closed connections that still have watches to remove.
     ending: BTreeSet<u64>,
     /// The connections whose queue had room, and that have more paused watches to resume.
@@ -205,6 +207,7 @@ impl Watches {
             connections: BTreeMap::new(),
             count: 0,
             queued_memory: 0,
+            large_events: LargeEvents::default(),
             ending: BTreeSet::new(),
             resuming: BTreeSet::new(),
             applied: revision,

@@ -2,8 +2,7 @@
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
-use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
@@ -59,6 +58,44 @@ impl IntoIterator for Notices {
 /// a message may hold several replies.
 const EVENT_BYTES: usize = 16 << 20;
 
+/// The events of large revisions that some stream still has, each with its [`Selection::places`].
+/// Streams that catch up at different times then share them too.
+#[derive(Debug, Default)]
+pub(super) struct LargeEvents(Vec<(Arc<[usize]>, Weak<SharedEvents>)>);
+
+impl LargeEvents {
+    /// Fewer events than this are not worth a search.
+    const LEAST: usize = 1_024;
+
+    fn find(
+        &mut self,
+        revision: u64,
+        places: &Arc<[usize]>,
+        with_previous: bool,
+        new: impl FnOnce() -> Arc<SharedEvents>,
+    ) -> Arc<SharedEvents> {
+        if places.len() < Self::LEAST {
+            return new();
+        }
+        self.forget_unused();
+        let known = self.0.iter().find_map(|(own, events)| {
+            let is_it = |it: &Arc<SharedEvents>| {
+                it.revision == revision && it.with_previous == with_previous
+            };
+            events.upgrade().filter(|it| is_it(it) && own == places)
+        });
+        known.unwrap_or_else(|| {
+            let events = new();
+            self.0.push((Arc::clone(places), Arc::downgrade(&events)));
+            events
+        })
+    }
+
+    pub(super) fn forget_unused(&mut self) {
+        self.0.retain(|(_, events)| events.strong_count() > 0);
+    }
+}
+
 /// Some changes of one revision, as an index into [`EventEncoder::selections`].
 #[derive(Clone, Copy)]
 pub(super) struct Selected(usize);
@@ -68,13 +105,13 @@ pub(super) struct EventEncoder<'a> {
     changes: &'a [&'a KeyChange],
     /// The positions of the changes, in the order of their keys.
     by_key: Vec<usize>,
-    known: BTreeMap<Rc<[usize]>, Selected>,
+    known: BTreeMap<Arc<[usize]>, Selected>,
     selections: Vec<Selection>,
 }
 
 /// Each form is made when it is first needed: without, and with the previous entries.
 struct Selection {
-    places: Rc<[usize]>,
+    places: Arc<[usize]>,
     /// `None` inside stands for a reply that would be too long.
     encoded: [OnceCell<Option<Bytes>>; 2],
     shared: [OnceCell<Arc<SharedEvents>>; 2],
@@ -101,8 +138,8 @@ impl<'a> EventEncoder<'a> {
             return None;
         }
         places.sort_unstable();
-        let places: Rc<[usize]> = places.into();
-        Some(*self.known.entry(Rc::clone(&places)).or_insert_with(|| {
+        let places: Arc<[usize]> = places.into();
+        Some(*self.known.entry(Arc::clone(&places)).or_insert_with(|| {
             let (encoded, shared) = Default::default();
             self.selections.push(Selection { places, encoded, shared });
             Selected(self.selections.len() - 1)
@@ -110,10 +147,16 @@ impl<'a> EventEncoder<'a> {
     }
 
     /// The selected changes, for a stream to encode.
-    pub(super) fn shared(&self, selected: Selected, previous: Previous) -> Arc<SharedEvents> {
+    pub(super) fn shared(
+        &self,
+        selected: Selected,
+        previous: Previous,
+        large: &mut LargeEvents,
+    ) -> Arc<SharedEvents> {
         let with_previous = previous != Previous::Never;
         let selection = self.selection(selected);
-        let make = || Arc::new(SharedEvents::of(&self.changes_of(selection), with_previous));
+        let new = || Arc::new(SharedEvents::of(&self.changes_of(selection), with_previous));
+        let make = || large.find(revision_of(self.changes), &selection.places, with_previous, new);
         Arc::clone(form(&selection.shared, with_previous).get_or_init(make))
     }
 

@@ -73,6 +73,7 @@ impl Publisher {
 
     /// Closes the history if there has been no watch for a while. Call this at regular intervals.
     pub fn rest(&mut self, state: &mut StateMachine) {
+        self.watches.large_events.forget_unused();
         self.idle = if self.watches.is_empty() { self.idle.saturating_add(1) } else { 0 };
         if self.idle == IDLE {
             state.close_history();

@@ -4,6 +4,7 @@
 //! again. So a stream never skips compacted revisions.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use super::index::Keys;
 use super::ranges::{End, Range};
@@ -13,13 +14,10 @@ use crate::kv::StateMachine;
 /// The most ranges whose result is remembered.
 const REMEMBERED: usize = 256;
 
-/// The results of [`StateMachine::quiet_from`] for one oldest revision. Many watches have the same
-/// keys, and they all resume together after a restart.
+/// The revisions in which some ranges did not change. Many watches have the same keys, they all
+/// resume together after a restart, and a proof visits all those keys.
 #[derive(Debug, Default)]
-pub(super) struct Quiet {
-    oldest: u64,
-    known: BTreeMap<Range, u64>,
-}
+pub(super) struct Quiet(BTreeMap<Range, RangeInclusive<u64>>);
 
 impl Quiet {
     /// The revision at which a watch that needs `from` goes on: the oldest retained one if it loses
@@ -37,13 +35,25 @@ impl Quiet {
         if !(1..oldest).contains(&from) || is_compacted || !history.is_kept() {
             return from;
         }
-        if std::mem::replace(&mut self.oldest, oldest) != oldest || self.known.len() >= REMEMBERED {
-            self.known.clear();
+        if self.is_quiet(state, keys.range(), from) { oldest } else { from }
+    }
+
+    fn is_quiet(&mut self, state: &StateMachine, range: Range, from: u64) -> bool {
+        let last_lost = state.history().oldest() - 1;
+        if self.0.get(&range).is_some_and(|it| it.contains(&from) && it.contains(&last_lost)) {
+            return true;
         }
-        let quiet_from = self.known.entry(keys.range()).or_insert_with_key(|(start, end)| {
-            state.quiet_from(start, if let End::Before(end) = end { Some(end) } else { None })
-        });
-        if from >= *quiet_from { oldest } else { from }
+        let end = if let End::Before(end) = &range.1 { Some(&end[..]) } else { None };
+        let up_to = |to| Some(state.quiet_within(&range.0, end, from, to)?..=to);
+        // A proof up to now stays useful while the history moves on.
+        let Some(quiet) = up_to(state.revision()).or_else(|| up_to(last_lost)) else {
+            return false;
+        };
+        if self.0.len() >= REMEMBERED {
+            self.0.clear();
+        }
+        self.0.insert(range, quiet);
+        true
     }
 }
 

@@ -129,7 +129,11 @@ impl Watches {
         is_replayed: bool,
         out: &mut Notices,
     ) {
-        let size = (events.bytes, if is_replayed { REPLAYED_BYTES } else { NOTICE_BYTES });
+        // The changes count for the first stream that gets them. The encoder has them too.
+        let is_first = Arc::strong_count(&events) <= 2;
+        let further = if is_first { events.changes.len() - 1 } else { 0 };
+        let notice = if is_replayed { REPLAYED_BYTES } else { NOTICE_BYTES };
+        let size = (events.bytes, notice + further * size_of::<KeyChange>());
         let notice = if is_replayed { StreamNotice::Replayed } else { StreamNotice::Live };
         self.queue_notice(name, Notice::Stream(notice(events)), size, out);
     }

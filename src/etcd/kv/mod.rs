@@ -22,6 +22,8 @@ mod steps;
 mod write_txn;
 mod writes;
 
+pub use ranges::keeps_order;
+
 use quorate_core::kv::{History, WriteOp};
 use quorate_core::wire::client::Success;
 

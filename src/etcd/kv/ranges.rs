@@ -31,10 +31,20 @@ pub(super) async fn read(
 
 async fn read_once(store: &impl Store, request: &RangeRequest) -> Result<RangeResponse, Error> {
     match store.read(read_op(request)).await? {
+        Ok(result) if request.sort_target() != SortTarget::Key && keeps_order(request) => response(
+            &RangeRequest { sort_target: SortTarget::Key as i32, ..request.clone() },
+            result,
+        ),
         Ok(result) => response(request, result),
         Err(failure) if failure.code == ErrorCode::BadRequest => Err(Error::FUTURE_REVISION),
         Err(failure) => Err(failure.into()),
     }
+}
+
+/// Whether the response has exactly the entries that the store selects, in that order.
+#[must_use]
+pub fn keeps_order(request: &RangeRequest) -> bool {
+    request.sort_target() == SortTarget::Key || scan(request, KeyRange::all()).limit == 0
 }
 
 fn read_op(request: &RangeRequest) -> ReadOp {
@@ -52,6 +62,7 @@ fn read_op(request: &RangeRequest) -> ReadOp {
     if limit == 0 {
         // The store filters and sorts a whole range without copying it, and on another thread.
         selection.order = order(request);
+        selection.range.keys_only = request.keys_only;
         selection.mod_revisions = bounds(request.min_mod_revision, request.max_mod_revision);
         selection.create_revisions =
             bounds(request.min_create_revision, request.max_create_revision);

@@ -6,7 +6,7 @@ use quorate_core::kv::{ReadOp, Selected, StateMachine, WriteOp};
 use quorate_core::wire::client::{Limits, Op, OpResult};
 use quorate_etcd::messages::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, SortTarget, TxnRequest, TxnResponse,
+    PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
 };
 use quorate_etcd::{Error, Store, kv};
 
@@ -17,10 +17,9 @@ pub(super) async fn range(call: &Call, request: RangeRequest) -> Result<RangeRes
     Ok(call.with_header(kv::range(call, request).await?))
 }
 
-/// A range in order of its keys reaches the client as the store has selected it, so its large values
-/// can be read as they are sent.
+/// Like [`range`], but leaves the large values to be read as they are sent.
 pub(super) async fn list(call: &Call, request: RangeRequest) -> Result<Listed, Error> {
-    call.later_values.replace((request.sort_target() == SortTarget::Key).then(Vec::new));
+    call.later_values.replace(kv::keeps_order(&request).then(Vec::new));
     let range = range(call, request).await?;
     Ok(Listed { range, values: call.later_values.take().unwrap_or_default() })
 }
@@ -75,7 +74,7 @@ impl Store for Call {
     }
 
     fn most_read_bytes(&self) -> usize {
-        usize::try_from(self.api.settings.queues.arriving_bytes).unwrap_or(usize::MAX)
+        self.api.settings.most_read_bytes()
     }
 
     async fn admit_response(&self, bytes: usize) -> Result<(), Error> {

@@ -139,6 +139,7 @@ async fn serve(
                 () = returning => "connection lost".to_owned(),
             };
             acceptor.raft.do_send(Silenced { peer });
+            acceptor.view.quota.forget(peer);
             ended
         }
         Lane::Snapshot if acceptor.view.first_start.is_closed() => {

@@ -102,7 +102,7 @@ impl SledCheckpoints {
         self.read(state.checkpoint_values())
     }
 
-    fn read(&self, values: LargeValues) -> Result<(), CheckpointError> {
+    pub(super) fn read(&self, values: LargeValues) -> Result<(), CheckpointError> {
         values.load().map_err(|error| match error {
             StoreError::Io { .. } => error.into(),
             StoreError::Damaged { .. } | StoreError::Foreign { .. } => {

@@ -68,6 +68,9 @@ impl ValueFiles {
             file.usage().retire();
             has_retired = true;
         }
+        // Without room, further checkpoints would not help either.
+        self.allowed_waste
+            .fetch_max(if has_retired { 0 } else { waste + MUCH_BYTES }, Ordering::Relaxed);
         has_retired
     }
 

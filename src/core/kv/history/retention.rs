@@ -80,6 +80,8 @@ pub struct Reach {
     pub seconds: u64,
     /// See [`History::bytes`].
     pub bytes: u64,
+    /// Whether a limit has evicted a change that no client has compacted.
+    pub is_cut: bool,
     /// See [`History::shared_bound`].
     pub bound: Option<u64>,
     /// See [`History::retention`].
@@ -107,6 +109,7 @@ impl History {
             compacted: self.compacted.unwrap_or(0),
             seconds: first.map_or(0, |change| self.second.saturating_sub(change.second).into()),
             bytes: self.bytes(),
+            is_cut: self.oldest() > self.compacted.unwrap_or(0).max(self.begun_after + 1),
             bound: self.shared_bound(),
             retention: self.retention(),
         }
@@ -135,16 +138,19 @@ impl History {
     pub(in crate::kv) fn settle(&mut self, clock_ms: u64, size: u64) {
         self.second = second_of(clock_ms);
         let removed = std::mem::take(&mut self.removing);
-        let Some(rule) = &mut self.rule else { return };
+        let Some(mut rule) = self.rule else { return };
+        // A removal that the history has room for must not push out a larger one.
+        let is_minor = removed.weight.bytes <= self.exempt(&rule).bytes.min(self.bound / 2);
         if let Some((first_revision, last_revision)) = removed.revisions
             && removed.count > 1
             && removed.weight.bytes > self.bound / SHARE
+            && !is_minor
         {
             rule.large_removal =
                 LargeRemoval { first_revision, last_revision, second: self.second };
             self.large_weight = removed.weight;
+            self.rule = Some(rule);
         }
-        let rule = *rule;
         let free = rule.retention.quota_bytes.saturating_sub(size);
         // Each evicted removal costs time, so an old large one goes in parts.
         let mut allowed = removed.count + CHUNK as u64;
@@ -155,23 +161,27 @@ impl History {
 
     /// Whether the oldest chunk must go. The quota has `free` bytes left.
     fn exceeds(&self, rule: &Rule, free: u64) -> bool {
-        let Retention { recent_ms, recent_bytes, removal_bytes, memory_bytes, .. } = rule.retention;
+        let Retention { recent_bytes, removal_bytes, memory_bytes, .. } = rule.retention;
         let Some(oldest) = self.chunks.get(self.evicted) else { return false };
-        // Seconds are rounded down, so an age may seem one second greater than it is.
-        let is_recent = |second: u32| {
-            let age = self.second.saturating_sub(second.max(rule.since));
-            u64::from(age.saturating_sub(1)) * 1_000 < recent_ms
-        };
-        let exempt = if is_recent(rule.large_removal.second) {
-            self.large_weight
-        } else {
-            Weight::default()
-        };
+        let exempt = self.exempt(rule);
         let bytes = self.weight.bytes - exempt.bytes.min(removal_bytes);
-        let is_too_old = || !oldest.changes.last().is_some_and(|last| is_recent(last.second));
+        let is_recent = |last: &KeyChange| self.is_recent(rule, last.second);
+        let is_too_old = || !oldest.changes.last().is_some_and(is_recent);
         self.bound == 0
             || self.weight.memory - exempt.memory.min(free) > memory_bytes
             || (bytes > self.bound && (bytes > recent_bytes || is_too_old()))
+    }
+
+    /// The weight of the large removal, while it is recent.
+    fn exempt(&self, rule: &Rule) -> Weight {
+        let is_recent = self.is_recent(rule, rule.large_removal.second);
+        if is_recent { self.large_weight } else { Weight::default() }
+    }
+
+    /// Seconds are rounded down, so an age may seem one second greater than it is.
+    fn is_recent(&self, rule: &Rule, second: u32) -> bool {
+        let age = self.second.saturating_sub(second.max(rule.since));
+        u64::from(age.saturating_sub(1)) * 1_000 < rule.retention.recent_ms
     }
 
     pub(super) fn is_of_large_removal(&self, change: &KeyChange) -> bool {

@@ -42,6 +42,9 @@ pub struct Selected {
 
 impl Selected {
     /// Reads all values.
+    ///
+    /// # Panics
+    /// If entries were removed from the range.
     #[must_use]
     pub fn whole(mut self) -> Success {
         if let Success::Range { entries, .. } = &mut self.range {

@@ -4,6 +4,8 @@
 //! more than a kilobyte per put with a million keys. So a checkpoint copies out the changed
 //! records, which takes milliseconds, and drops the clone before it writes to disk.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use crate::kv::changes::Changes;
@@ -38,6 +40,11 @@ pub trait CheckpointStore: Send {
 
     /// The checkpoint's size on disk, in bytes.
     fn bytes(&self) -> u64;
+
+    /// How long the last `save` spent on writing values to files.
+    fn values_time(&self) -> Duration {
+        Duration::ZERO
+    }
 
     /// Says how much free disk space the next `save` may use in addition, to reclaim more.
     fn offer_room(&mut self, _bytes: u64) {}

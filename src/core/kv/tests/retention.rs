@@ -25,7 +25,8 @@ fn retaining(bound: u64, retention: Retention) -> Replica {
 
 /// Each value differs from all others.
 fn write(replica: &mut Replica, key: &str, bytes: usize) -> u64 {
-    let value = format!("{:.<bytes$}", replica.revision());
+    let number = replica.revision().to_string();
+    let value = number.clone() + &".".repeat(bytes - number.len());
     replica.write(put(key, &value)).unwrap();
     replica.revision()
 }
@@ -100,6 +101,8 @@ fn one_large_delete_does_not_empty_the_history_until_it_is_old_or_the_quota_need
         (replica, revision)
     };
     let (mut replica, revision) = deleted();
+    (0..20).for_each(|key| _ = write(&mut replica, &format!("few/{key}"), 100));
+    delete_prefix(&mut replica, "few/");
     replica.advance(9 * MINUTE);
     assert!(oldest(&replica) < revision);
     (0..20).for_each(|_| replica.advance(MINUTE));
@@ -178,7 +181,8 @@ fn replicas_evict_alike_and_read_alike_wherever_their_values_are() {
                 1 => other.state = sent(&other.state, &files),
                 2 => files.retire(),
                 3..30 => other.state.trim_history(),
-                _ => spill.add(other.state.take_replaced()).unwrap(),
+                30..35 => spill.hold(other.state.take_replaced()),
+                _ => _ = spill.add(other.state.take_replaced()).unwrap(),
             }
             let [one, two] = [&steady, &other].map(|it| it.state.history().fingerprint());
             assert_eq!((one, steady.state.hash()), (two, other.state.recompute_hash()));

@@ -1,6 +1,7 @@
 //! The files that hold large values. The node's store provides them; the core only asks for reads
 //! and writes, and counts what is still in use.
 
+use std::cmp::Reverse;
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -198,14 +199,29 @@ impl LargeValues {
         Ok(())
     }
 
-    /// Reads the values that are only in files into memory, in the order of their places. A value
-    /// that was replaced is only verified.
+    /// Reads the values that are only in files into memory. A value that was replaced is only
+    /// verified.
     ///
     /// # Errors
     /// If a value is damaged, or the disk fails.
-    pub fn load(mut self) -> Result<(), StoreError> {
-        self.0.sort_by_cached_key(|large| large.copies().place.as_ref().map(Place::position));
-        for large in self.0 {
+    pub fn load(self) -> Result<(), StoreError> {
+        self.by_place().load_some(|| true).map(drop)
+    }
+
+    /// Orders the values so that [`load_some`](Self::load_some) reads each file from its start.
+    #[must_use]
+    pub fn by_place(mut self) -> Self {
+        let position = |large: &Arc<Large>| large.copies().place.as_ref().map(Place::position);
+        self.0.sort_by_cached_key(|large| Reverse(position(large)));
+        self
+    }
+
+    /// Like [`load`](Self::load), for as long as `has_time`. Returns whether values are left.
+    ///
+    /// # Errors
+    /// See [`load`](Self::load).
+    pub fn load_some(&mut self, has_time: impl Fn() -> bool) -> Result<bool, StoreError> {
+        while let Some(large) = self.0.pop() {
             let copies = large.copies();
             let Some(place) = copies.place.clone().filter(|_| copies.bytes.is_none()) else {
                 continue;
@@ -216,7 +232,10 @@ impl LargeValues {
             if !copies.is_replaced {
                 copies.bytes = Some(bytes);
             }
+            if !has_time() {
+                break;
+            }
         }
-        Ok(())
+        Ok(!self.0.is_empty())
     }
 }

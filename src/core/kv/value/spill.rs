@@ -24,10 +24,12 @@ impl Clone for Replaced {
 
 impl Replaced {
     pub(in crate::kv) fn add(&mut self, value: &Value) {
-        if let Some(large) = value.as_large() {
-            self.values.push_back((Arc::downgrade(large), large.length));
-            self.bytes += large.length;
-        }
+        value.as_large().into_iter().for_each(|large| self.push(large));
+    }
+
+    fn push(&mut self, large: &Arc<Large>) {
+        self.values.push_back((Arc::downgrade(large), large.length));
+        self.bytes += large.length;
     }
 
     /// The total length of the values.
@@ -51,22 +53,28 @@ impl Spill {
         Self { store, recent: Replaced::default(), most_bytes }
     }
 
-    /// Takes the result of [`StateMachine::take_replaced`](crate::kv::StateMachine::take_replaced),
-    /// and writes nothing yet.
+    /// Like [`add`](Self::add), for a disk without room: only values that are in a file leave memory.
     pub fn hold(&mut self, replaced: Replaced) {
-        self.recent.values.extend(replaced.values);
-        self.recent.bytes += replaced.bytes;
+        for large in replaced.values.into_iter().filter_map(|(value, _)| value.upgrade()) {
+            if large.copies().place.is_some() {
+                large.release(true);
+            } else {
+                self.recent.push(&large);
+            }
+        }
     }
 
-    /// Like [`hold`](Self::hold). If too much is in memory then, the oldest values go to a file.
+    /// Takes the result of [`StateMachine::take_replaced`](crate::kv::StateMachine::take_replaced).
+    /// If too much is in memory then, the oldest values go to a file. Returns the bytes written.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn add(&mut self, replaced: Replaced) -> Result<(), StoreError> {
-        self.hold(replaced);
+    pub fn add(&mut self, replaced: Replaced) -> Result<usize, StoreError> {
         let Replaced { values, bytes } = &mut self.recent;
+        values.extend(replaced.values);
+        *bytes += replaced.bytes;
         if *bytes <= self.most_bytes {
-            return Ok(());
+            return Ok(0);
         }
         let mut oldest = LargeValues::default();
         while *bytes > self.most_bytes / 4 * 3
@@ -75,8 +83,12 @@ impl Spill {
             *bytes -= length;
             oldest.0.extend(value.upgrade());
         }
-        oldest.write(&*self.store, Writer::State, |_| Ok(()))?;
+        let mut written = 0;
+        oldest.write(&*self.store, Writer::State, |batch| {
+            written += batch;
+            Ok(())
+        })?;
         oldest.0.iter().for_each(|large| large.release(true));
-        Ok(())
+        Ok(written)
     }
 }

@@ -1,6 +1,7 @@
 //! Many connections together, and watches that the history has moved past.
 
 use super::*;
+use crate::kv::Retention;
 
 fn apply(state: &mut StateMachine, command: &Command) {
     let payload = Payload::Command(command.encode());
@@ -61,6 +62,10 @@ fn a_stream_of_quiet_keys_starts_before_the_history_but_not_before_a_compaction(
 #[test]
 fn a_snapshot_from_beyond_the_history_ends_only_the_watches_whose_keys_changed() {
     let mut state = keeping(2_000);
+    apply(
+        &mut state,
+        &Command::Retain(Retention { memory_bytes: 1 << 20, ..Retention::default() }),
+    );
     let mut ahead = state.point_in_time();
     let mut publisher = Publisher::of(&mut state, Bounds::default(), 0);
     for (connection, prefix) in [(1, "quiet/"), (2, "written/")] {
@@ -116,4 +121,29 @@ fn all_queues_together_are_bounded_and_streams_that_read_get_everything() {
         received.iter().enumerate().all(|(at, count)| (*count == 300) == (at % 10 != 0)),
         "{received:?}"
     );
+}
+
+#[test]
+fn streams_that_replay_a_large_delete_at_different_times_share_its_events() {
+    let mut state = keeping(1 << 30);
+    let mut publisher = Publisher::of(&mut state, Bounds::default(), 0);
+    for key in 0..2_000 {
+        let key = format!("a{key}").into();
+        write(
+            &mut state,
+            WriteOp::Put { key, value: "v".into(), return_previous: false, lease: 0 },
+        );
+    }
+    let keys = crate::wire::client::KeyRange::prefix("a");
+    write(&mut state, WriteOp::DeleteRange { keys, return_previous: false });
+    drop(publisher.publish(&state, || true));
+    let [one, other] = [1, 2].map(|connection| {
+        let op = begin("a", state.revision());
+        drop(publisher.stream_request(connection, op, Moment(0), &mut state));
+        match publisher.catch_up(&state, || true).into_iter().next().unwrap().1.swap_remove(0) {
+            (_, Notice::Stream(StreamNotice::Replayed(events))) => events,
+            other => panic!("{other:?}"),
+        }
+    });
+    assert!(std::sync::Arc::ptr_eq(&one, &other) && one.changes.len() == 2_000);
 }

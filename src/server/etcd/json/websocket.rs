@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use actix_web::http::header::{SEC_WEBSOCKET_PROTOCOL, UPGRADE};
 use actix_web::{HttpRequest, HttpResponse, web};
-use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, Session};
+use actix_ws::{AggregatedMessage, AggregatedMessageStream, CloseCode, Closed, Item, Session};
 use bytes::Bytes;
 use futures_util::stream::{self, LocalBoxStream};
 use futures_util::{StreamExt, TryStreamExt};
@@ -22,7 +22,7 @@ use crate::etcd::call::nearest_code;
 use crate::etcd::credentials::Token;
 use crate::etcd::encoding::Messages;
 use crate::etcd::methods::{Handler, Method};
-use crate::etcd::outgoing::Outgoing;
+use crate::etcd::outgoing::{Outgoing, PIECE_BYTES};
 use crate::etcd::{Api, Call, Encoding};
 
 pub(super) fn is_requested(request: &HttpRequest) -> bool {
@@ -82,14 +82,14 @@ fn responses(
     call: Result<Call, Error>,
     timer: Timer,
     mut requests: Messages,
-) -> LocalBoxStream<'static, Bytes> {
+) -> LocalBoxStream<'static, Outgoing> {
     match handler {
         Handler::Stream(handler) => {
             timer.finish(call.as_ref().err().map(nearest_code));
             let responses =
                 call.map(|call| handler(call, Encoding::Json, split::requests(&api, requests)));
             let responses = stream::iter([responses]).try_flatten();
-            responses.map(move |response| streams::line(&api, response).whole()).boxed_local()
+            responses.map(move |response| streams::line(&api, response)).boxed_local()
         }
         Handler::Unary(handler) => {
             let answer = async move {
@@ -109,9 +109,8 @@ fn responses(
                 answer
             });
             let response = response.inspect_err(move |error| api.count_error(error));
-            let message = |json: Result<_, _>| {
-                json.map_or_else(|error| json::encode_error(&error), Outgoing::whole)
-            };
+            let message =
+                |json: Result<_, _>| json.unwrap_or_else(|error| json::encode_error(&error).into());
             response.map(message).boxed_local()
         }
     }
@@ -129,12 +128,37 @@ async fn read(mut input: AggregatedMessageStream, mut socket: Session, to: mpsc:
     }
 }
 
-async fn write(mut responses: LocalBoxStream<'static, Bytes>, mut socket: Session, outbox: Outbox) {
+async fn write(
+    mut responses: LocalBoxStream<'static, Outgoing>,
+    mut socket: Session,
+    outbox: Outbox,
+) {
     while let Some(json) = responses.next().await {
-        if socket.text(&*String::from_utf8_lossy(json.trim_ascii_end())).await.is_err() {
+        if send(json, &mut socket, &outbox).await.is_err() {
             return;
         }
-        outbox.put(json.len());
+    }
+}
+
+/// Sends one message. A long one goes in several frames (RFC 6455 §5.4), as the client reads them.
+async fn send(mut json: Outgoing, socket: &mut Session, outbox: &Outbox) -> Result<(), Closed> {
+    let length = json.length();
+    if length <= PIECE_BYTES {
+        socket.text(&*String::from_utf8_lossy(json.whole().trim_ascii_end())).await?;
+        outbox.put(length);
+        outbox.room().await;
+        return Ok(());
+    }
+    socket.continuation(Item::FirstText(Bytes::new())).await?;
+    while let Some(piece) = json.next() {
+        let length = piece.len();
+        let frame = match json.length() {
+            0 => Item::Last(piece.slice(..piece.trim_ascii_end().len())),
+            _ => Item::Continue(piece),
+        };
+        socket.continuation(frame).await?;
+        outbox.put(length);
         outbox.room().await;
     }
+    Ok(())
 }

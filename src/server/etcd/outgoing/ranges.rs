@@ -53,7 +53,7 @@ impl Outgoing {
         Ok(Self { turn: Some(take_turn(call, held).await?), ..outgoing })
     }
 
-    /// Also returns the memory that the response holds, apart from the values that it shares.
+    /// Also returns the memory that the response holds.
     pub(super) fn of_range(encoding: Encoding, Listed { range, values }: Listed) -> (usize, Self) {
         let RangeResponse { header, kvs, more, count } = range;
         let head = encoding.encode(&RangeResponse { header, ..RangeResponse::default() });
@@ -73,7 +73,9 @@ impl Outgoing {
         }
         assert!(later.next().is_none(), "a value of a range has no entry");
         let keys: usize = kvs.iter().map(|entry| size_of::<KeyValue>() + entry.key.len()).sum();
-        let held = keys + size_of_val(&values[..]) + longest + 2 * PIECE_BYTES;
+        // These stay in memory even if they are overwritten.
+        let present: usize = kvs.iter().map(|entry| entry.value.len()).sum();
+        let held = keys + present + size_of_val(&values[..]) + longest + 2 * PIECE_BYTES;
         let entries = kvs.into_iter().enumerate();
         let parts = Entries { encoding, entries, values: values.into_iter().peekable(), tail };
         (held, Self::of_parts(head, parts, length))

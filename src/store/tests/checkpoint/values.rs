@@ -123,6 +123,11 @@ fn a_failed_read_of_an_old_value_makes_the_next_start_verify_all_of_them() {
     assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(read_all)).is_err());
     drop(store);
     assert!(is_damaged(dir.path()));
+    let keys = || crate::aside::best(dir.path(), CACHE, state.applied()).ok();
+    // sled releases its lock in the background.
+    let recovered = (0..100_000).find_map(|_| keys()).unwrap();
+    assert_eq!(recovered.recompute_hash(), state.hash());
+    drop(recovered);
     flip_first_byte(&files(dir.path())[0]);
     same(open(dir.path()).unwrap().1.as_ref(), &state);
     assert!(!dir.path().join("verify-values").exists());
