@@ -295,6 +295,28 @@ sometimes! {
     WholeAgain,
     /// a bare quorum served clients at the end of a run
     QuorumServedAlone,
+    /// a leader refused a write because of the quota
+    QuotaRefused,
+    /// a full store had room again before an operator raised its quota
+    QuotaHadRoomAgain,
+    /// a leader proposed a retention after an upgrade
+    RetainedAfterUpgrade,
+    /// a retention let the history grow beyond its size
+    HistoryGrewBeyondItsSize,
+    /// replaced values left memory
+    ValuesSpilled,
+    /// the large values of a snapshot went to files as they arrived
+    SnapshotValuesWentToFiles,
+    /// a node started from a checkpoint that named places in files
+    CheckpointNamedPlaces,
+    /// a checkpoint moved its values out of retired files
+    FilesRetired,
+    /// a quiet watch began at a revision that the history no longer had
+    WatchSkippedQuietRevisions,
+    /// a quiet watch of etcd's API began at a revision that the history no longer had
+    StreamSkippedQuietRevisions,
+    /// a connection was asked to report the events that it had sent
+    ReportAsked,
     /// a forwarded write was answered with its result
     ForwardExecuted,
     /// a forwarded write was answered as not executed

@@ -237,6 +237,43 @@ pub enum Fact<'a> {
         /// The version's level.
         level: u64,
     },
+    /// A process gets its own quota, and forgets those of the other nodes.
+    QuotaSet {
+        /// The node.
+        node: NodeId,
+        /// The most data that it can hold.
+        quota_bytes: u64,
+        /// Whether an operator has chosen that.
+        is_chosen: bool,
+    },
+    /// A node receives another node's report of its capacity.
+    QuotaHeard {
+        /// The receiver.
+        node: NodeId,
+        /// The sender.
+        from: NodeId,
+        /// The most data that the sender can hold.
+        quota_bytes: u64,
+    },
+    /// A leader checks a command against the quota, or proposes a retention.
+    Weighed {
+        /// The leader's status.
+        status: &'a Status,
+        /// The command.
+        command: &'a Bytes,
+        /// The size of the state that the leader has applied.
+        size: u64,
+        /// Whether the command is refused because of the quota.
+        is_refused: bool,
+    },
+    /// The shared history after an entry was applied for the first time. Only runs with small
+    /// limits report it.
+    Kept {
+        /// The oldest revision whose changes are all retained.
+        oldest: u64,
+        /// The size of the state.
+        size: u64,
+    },
     /// All nodes restart with empty disks at the same addresses. Clients keep running.
     StoreRecreated,
     /// The store that was just recreated begins with a backup.

@@ -326,7 +326,11 @@ impl Known {
             Fact::Installed { node, position, .. } => {
                 self.node_mut(*node).applied = position.index;
             }
+            Fact::Kept { oldest, .. } => self.oracle.note_oldest(*oldest),
             Fact::StoreRecreated
+            | Fact::QuotaSet { .. }
+            | Fact::QuotaHeard { .. }
+            | Fact::Weighed { .. }
             | Fact::StoreRestored { .. }
             | Fact::Version { .. }
             | Fact::TooNew { .. }

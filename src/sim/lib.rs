@@ -24,6 +24,7 @@
 //! | Test the simulator itself | [`canary`], [`coverage`], `bugs/` |
 //! | Forward calls, drive etcd's API, check timers | [`forwarding`] |
 //! | Check users and roles | [`users`] |
+//! | Check streams on a short history | [`streams`] |
 //! | Try every interleaving of a small cluster | [`search`] |
 //! | Run campaigns and record their results | `bin/sim/`, [`ledger`] |
 //!
@@ -71,6 +72,7 @@ pub mod search;
 pub mod shrink;
 mod slices;
 pub mod story;
+pub mod streams;
 pub mod tenant;
 pub mod users;
 pub mod warden;

@@ -18,6 +18,7 @@ mod etcd;
 mod history;
 mod leases;
 mod multi_key;
+mod retention;
 pub mod rights;
 mod sessions;
 mod tokens;
@@ -25,6 +26,7 @@ mod told;
 
 use history::Kept;
 use leases::Lease;
+use retention::Retained;
 use sessions::Session;
 pub use told::Change;
 
@@ -59,6 +61,7 @@ pub struct Oracle {
     /// Expired leases, as pairs of the entry's index and the lease's id.
     expired: Vec<(u64, u64)>,
     kept: Kept,
+    retained: Retained,
     /// The existing tokens, by the index of the entry that created each.
     tokens: BTreeMap<u64, Token>,
     /// The token of the command that is being executed; 0 for none.
@@ -94,6 +97,14 @@ impl Oracle {
         self.executions.iter().flat_map(logged).collect()
     }
 
+    /// The key with the longest value among those of the plain workload, such as `k3.0`.
+    #[must_use]
+    pub fn largest_plain_key(&self) -> Option<Bytes> {
+        let plain =
+            self.data.values().filter(|it| matches!(*it.key, [b'k' | b'n', b'0'..=b'9', ..]));
+        plain.max_by_key(|entry| entry.value.len()).map(|entry| entry.key.clone())
+    }
+
     /// Executes the next entry.
     ///
     /// # Panics
@@ -108,11 +119,14 @@ impl Oracle {
         let result = None;
         let mut execution = Execution { index, term, session, id, op, fresh, raised, result };
         let writes = self.writes;
+        let changes = self.changes.len();
+        let clock_ms = self.clock_ms;
         if let Payload::Command(bytes) = payload {
             let command = Command::decode(bytes).expect("committed commands can be read");
             execution.result = Some(self.command(&mut execution, command));
         }
         execution.raised = self.writes - writes;
+        self.end_entry(changes, clock_ms);
         self.executions.push(execution);
     }
 
@@ -133,6 +147,10 @@ impl Oracle {
             Command::NameStore { .. } => Ok(Success::Empty),
             Command::KeepHistory { bytes } => {
                 self.keep_history(bytes);
+                Ok(Success::Empty)
+            }
+            Command::Retain(retention) => {
+                self.retain(execution.index, retention);
                 Ok(Success::Empty)
             }
             Command::Clock { advance_ms, renewed } => {

@@ -7,12 +7,14 @@ use serde::{Deserialize, Serialize};
 mod faults;
 mod generate;
 mod members;
+mod storage;
 mod text;
 mod themes;
 
 pub use faults::{Fault, Point, Power, Shape, Target, Timed};
 pub use generate::Wish;
 pub use members::{Members, Order};
+pub use storage::Storage;
 pub use text::PlanError;
 pub use themes::Theme;
 
@@ -60,6 +62,9 @@ pub struct Plan {
     /// How long clients stay idle after healing.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub idle_ms: u64,
+    /// Small limits for the data and the history. Without them, no leader proposes a retention.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<Storage>,
     /// The faults, in time order.
     pub faults: Vec<Timed>,
 }

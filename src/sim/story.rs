@@ -84,6 +84,8 @@ fn subject(fact: &Fact<'_>) -> String {
         | Fact::PowerFailed { node }
         | Fact::Served { node, .. }
         | Fact::Ticked { node, .. }
+        | Fact::QuotaSet { node, .. }
+        | Fact::QuotaHeard { node, .. }
         | Fact::Replaced { node } => format!("n{node}          "),
         Fact::Staged { node, .. }
         | Fact::Durable { node, .. }
@@ -98,7 +100,9 @@ fn subject(fact: &Fact<'_>) -> String {
         | Fact::WatchBegan { client, .. }
         | Fact::WatchDelivered { client, .. }
         | Fact::WatchEnded { client, .. } => format!("client {client}    "),
+        Fact::Weighed { status, .. } => format!("n{}          ", status.id),
         Fact::TooNew { .. }
+        | Fact::Kept { .. }
         | Fact::OnlyNarrow { .. }
         | Fact::StoreRecreated
         | Fact::StoreRestored { .. } => String::new(),
@@ -127,6 +131,13 @@ fn fact_words(fact: &Fact<'_>) -> String {
         Fact::Clock { rate, jumped_us, .. } => format!("clock: rate {rate}, jumped {jumped_us} us"),
         Fact::PowerFailed { .. } => "loses power".to_owned(),
         Fact::Served { index, .. } => format!("serves its state at index {index}"),
+        Fact::QuotaSet { quota_bytes, .. } => format!("has a quota of {quota_bytes}"),
+        Fact::QuotaHeard { from, quota_bytes, .. } => format!("hears n{from}: quota {quota_bytes}"),
+        Fact::Weighed { size, is_refused: true, .. } => format!("is full at {size} bytes"),
+        Fact::Weighed { size, .. } => format!("accepts a command at {size} bytes"),
+        Fact::Kept { oldest, size } => {
+            format!("history from revision {oldest}, {size} bytes of data")
+        }
         Fact::Ticked { .. } => "does its periodic work".to_owned(),
         Fact::Replaced { .. } => "gets a new, empty disk".to_owned(),
         Fact::Asked { ticket, command, lease, .. } => {

@@ -1,13 +1,13 @@
 //! I23: a watch delivers every event of its keys in order, exactly once and in whole revisions,
 //! across reconnections and restarts. It may end only if the revisions that it needs have been
-//! compacted.
+//! compacted or evicted. With a retention, it must skip evicted revisions that left its keys alone.
 //!
 //! This catches a node that resends events after a restart or skips those covered by a snapshot, a
 //! client that reconnects with the wrong revision, and events dropped for a slow client.
 
 use std::collections::BTreeMap;
 
-use quorate_core::wire::client::{ErrorCode, Event, Events, Watch};
+use quorate_core::wire::client::{ErrorCode, Event, Events, Failure, Watch};
 
 use super::Invariant;
 use crate::facts::Fact;
@@ -62,6 +62,12 @@ impl WatchDelivery {
     }
 }
 
+/// Whether a watch that ends had no need of the revisions that are gone.
+fn could_go_on(known: &Known, watch: &Watch, told: Option<u64>, failure: &Failure) -> bool {
+    let from = told.map_or(watch.from_revision, |told| told + 1);
+    !failure.message.contains("another store") && known.oracle.is_provably_quiet(watch, from)
+}
+
 impl Invariant for WatchDelivery {
     fn id(&self) -> &'static str {
         "I23"
@@ -86,7 +92,16 @@ impl Invariant for WatchDelivery {
                 return self.check_events(known, (*client, *token), events);
             }
             Fact::WatchEnded { client, token, failure } => {
-                let told = self.0.remove(&(*client, *token)).and_then(|(_, told)| told);
+                let watch = self.0.remove(&(*client, *token));
+                if watch
+                    .as_ref()
+                    .is_some_and(|(watch, told)| could_go_on(known, watch, *told, failure))
+                {
+                    return Err(format!(
+                        "quiet watch {token} of client {client} ends: {failure:?}"
+                    ));
+                }
+                let told = watch.and_then(|(_, told)| told);
                 let is_behind = failure.revision.is_some_and(|oldest| told < Some(oldest));
                 let may_be_gone = |oldest| known.oracle.may_begin_at(oldest);
                 let is_behind = is_behind && failure.revision.is_some_and(may_be_gone);

@@ -47,7 +47,7 @@ impl Invariant for ProgressOnDemand {
                     ));
                 }
             }
-            Notice::Answer(_) | Notice::End(_) | Notice::Stream(_) => {}
+            Notice::Answer(_) | Notice::End(_) | Notice::Report | Notice::Stream(_) => {}
         }
         Ok(())
     }

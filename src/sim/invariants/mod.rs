@@ -51,6 +51,8 @@ mod i42_no_going_back;
 mod i43_no_session_ends_early;
 mod i44_transfers_wait;
 mod i45_no_revision_twice;
+mod i46_quota;
+mod i47_retention;
 mod renewals;
 mod rounds;
 #[cfg(test)]
@@ -223,5 +225,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(i43_no_session_ends_early::NoSessionEndsEarly::default()),
         Box::new(i44_transfers_wait::TransfersWait::default()),
         Box::new(i45_no_revision_twice::NoRevisionTwice::default()),
+        Box::new(i46_quota::Quota::default()),
+        Box::new(i47_retention::Retention::default()),
     ]
 }

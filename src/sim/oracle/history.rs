@@ -15,7 +15,7 @@ use super::{Change, Oracle, refused};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Kept {
     /// The size limit in bytes; 0 keeps nothing.
-    bytes: u64,
+    pub(super) bytes: u64,
     /// Changes before this revision are no longer available.
     oldest: u64,
 }
@@ -82,7 +82,7 @@ impl Oracle {
     /// Whether a node may have dropped all revisions before `oldest`, either by compaction or
     /// because one more chunk would exceed the size limit. A chunk is a small fraction of the
     /// limit, or a single change. Revision 2 is always allowed: no changes precede it, and clients
-    /// of a replaced store are sent there.
+    /// of a replaced store are sent there. What a retention has evicted is left to I47.
     #[must_use]
     pub fn may_begin_at(&self, oldest: u64) -> bool {
         let bytes_from = |from: u64| -> u64 {
@@ -90,6 +90,7 @@ impl Oracle {
             changes.map(Change::bytes).sum()
         };
         let bytes = bytes_from(oldest.saturating_sub(1));
-        oldest <= self.kept.oldest.max(2) || bytes + self.kept.bytes / 16 >= self.kept.bytes
+        oldest <= self.kept.oldest.max(self.retained.oldest).max(2)
+            || bytes + self.kept.bytes / 16 >= self.kept.bytes
     }
 }

@@ -19,6 +19,8 @@ pub struct Change {
     now: Option<KeyValue>,
     /// The lease whose end deleted the key; 0 for none.
     ended: u64,
+    /// The cluster's clock when the write's entry began.
+    pub(super) clock_ms: u64,
 }
 
 impl Change {
@@ -48,6 +50,17 @@ impl Change {
     pub(super) fn bytes(&self) -> u64 {
         let before = self.before.as_ref().map_or(0, |before| before.value.len());
         (self.key.len() + before + 160) as u64
+    }
+
+    /// The approximate memory of this change, once a value over 256 bytes is in a file.
+    pub(super) fn memory(&self) -> u64 {
+        let before = self.before.as_ref().map_or(0, |before| before.value.len());
+        let before = if before > 256 { 96 } else { before };
+        (self.key.len() + before + 160 + if self.is_removal() { 96 } else { 0 }) as u64
+    }
+
+    pub(super) fn is_removal(&self) -> bool {
+        self.now.is_none()
     }
 
     /// Applies the change to `data`.
@@ -114,7 +127,7 @@ impl Oracle {
         ended: u64,
     ) {
         let revision = self.writes + 1;
-        self.changes.push(Change { revision, key, before, now, ended });
+        self.changes.push(Change { revision, key, before, now, ended, clock_ms: 0 });
     }
 
     /// A copy of one key's entry, or of all data if no key is given.

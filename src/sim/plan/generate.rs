@@ -53,6 +53,7 @@ impl Plan {
             old_level: 0,
             etcd_percent: 0,
             idle_ms: 0,
+            storage: None,
         };
         plan.faults.extend(orders);
         plan.keep_little(&mut Chance::stream(seed, "memory", 0, 0));
@@ -82,6 +83,7 @@ impl Plan {
             plan.refuse_long_writes(&mut chance);
         }
         plan.draw_theme(&mut Chance::stream(seed, "theme", 0, 0));
+        plan.draw_storage(&mut Chance::stream(seed, "storage", 0, 0));
         plan
     }
 

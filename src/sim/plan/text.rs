@@ -50,7 +50,8 @@ impl Plan {
         ];
         let numbers = numbers.iter().filter(|(_, number)| *number > 0);
         let numbers = numbers.map(|(key, number)| (*key, inline(number)));
-        for (key, value) in lines.into_iter().chain(upgrade).chain(numbers) {
+        let storage = self.storage.map(|storage| ("storage", inline(&storage)));
+        for (key, value) in lines.into_iter().chain(upgrade).chain(numbers).chain(storage) {
             writeln!(text, "{key} = {value}").expect("writes into memory cannot fail");
         }
         if self.made_anew {

@@ -2,10 +2,13 @@
 //! and later ones write only changes. A change that was not tracked is missing after a restart.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_core::kv::{Builder, Change, Changes, Record, StateMachine};
+use quorate_core::kv::{Builder, Change, Changes, LargeValues, Record, StateMachine, Writer};
 use quorate_core::types::Position;
+
+use super::files::Files;
 
 /// The records of a state.
 pub(super) struct Checkpoint {
@@ -15,16 +18,18 @@ pub(super) struct Checkpoint {
 
 impl Checkpoint {
     /// A full checkpoint of a state.
-    pub(super) fn of(state: &StateMachine) -> Self {
-        let all = Bytes::new();
-        let records = state.records(&all).map(|Record { name, value }| (name, value));
+    pub(super) fn of(state: &StateMachine, files: &Files) -> Self {
+        write(&state.checkpoint_values(), files);
+        let records = state.checkpoint_records().map(|Record { name, value }| (name, value));
         Self { position: state.position(), records: records.collect() }
     }
 
     /// Updates the checkpoint with the changes since it was last written.
-    pub(super) fn advance(&mut self, state: &StateMachine, changes: Changes) {
+    pub(super) fn advance(&mut self, state: &StateMachine, changes: Changes, files: &Files) {
         self.position = state.position();
-        for change in changes.records(state) {
+        let changed = changes.records(state);
+        write(&changed.values(), files);
+        for change in changed {
             match change {
                 Change::Now(Record { name, value }) => drop(self.records.insert(name, value)),
                 Change::Gone(name) => drop(self.records.remove(&name)),
@@ -41,12 +46,19 @@ impl Checkpoint {
     ///
     /// # Panics
     /// If the records do not reproduce the saved state. The run reports this as a violation.
-    pub(super) fn load(&self) -> StateMachine {
-        let mut builder = Builder::new();
+    pub(super) fn load(&self, files: Arc<Files>) -> StateMachine {
+        let mut builder = Builder::of_checkpoint(files);
         for (name, value) in &self.records {
             let added = builder.add(name, value);
             added.unwrap_or_else(|error| panic!("the checkpoint cannot be read: {error}"));
         }
-        builder.finish().unwrap_or_else(|error| panic!("the checkpoint cannot be read: {error}"))
+        let state = builder.finish();
+        let state = state.unwrap_or_else(|error| panic!("the checkpoint cannot be read: {error}"));
+        state.current_values().load().expect("a checkpoint names the right places");
+        state
     }
+}
+
+fn write(values: &LargeValues, files: &Files) {
+    values.write(files, Writer::Checkpoint, |_| Ok(())).expect("files in memory do not fail");
 }

@@ -60,6 +60,7 @@ impl World {
         self.queue.push(next, Event::Tick { node: id, epoch });
         if !self.silent {
             self.follow_members(id);
+            self.repeat_capacity(id);
             self.found_store(id);
             self.propose_clock(id);
             self.tick_as_leader(id);
@@ -335,6 +336,7 @@ impl World {
             self.observer.tell(self.now, &fact);
             if entry.index.0 > self.executed_at.len() as u64 {
                 self.executed_at.push(self.now);
+                self.tell_history(id);
             }
             if let Some((index, ticket)) = waiter {
                 assert!(index == entry.index, "a waiter of index {index} was skipped");
@@ -364,6 +366,7 @@ impl World {
         self.answer_relayed(id);
         self.answer_reads(id);
         self.publish(id);
+        self.spill(id);
         self.feed(id, Input::Applied { index });
     }
 

@@ -122,6 +122,7 @@ impl World {
             .collect();
         rotten.into_iter().for_each(|id| self.start(id));
         self.calm = true;
+        self.raise_quotas();
         let clients: Vec<u64> = self.clients.keys().copied().collect();
         clients.into_iter().for_each(|id| self.ask_again(id));
         self.network.calm = true;

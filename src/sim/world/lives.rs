@@ -78,6 +78,7 @@ impl World {
             }
         }
         self.start_levels(id);
+        self.start_capacities(id);
         self.replay_to_floor(id);
         if self.ends_at(id, Point::Started) {
             return;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_core::floor::Floor;
 use quorate_core::fs::memory::{Crash, Faults, MemoryFs};
-use quorate_core::kv::{Pacemaker, StateMachine};
+use quorate_core::kv::{Pacemaker, Spill, StateMachine};
 use quorate_core::raft::{Boot, Config, Node, RoleKind, Status};
 use quorate_core::store::{LogStore, StoreError};
 use quorate_core::types::{
@@ -16,6 +16,7 @@ use quorate_core::wal::{Identity, Keep, Options, Recovered, Wal, inspect};
 use quorate_core::watch::{Bounds, Publisher};
 
 use super::checkpoint::Checkpoint;
+use super::files::Files;
 use super::floor::FloorFile;
 use super::process::{Awaited, Process};
 use super::tunnels::Relays;
@@ -57,6 +58,7 @@ pub(super) struct Machine {
     pub(super) clock: Clock,
     /// The node's newest durable checkpoint.
     pub(super) checkpoint: Option<Checkpoint>,
+    pub(super) files: Arc<Files>,
     pub(super) floor_file: FloorFile,
     /// Whether the beginning of its log has ever been removed.
     pub(super) trimmed: bool,
@@ -123,6 +125,7 @@ impl Machine {
             met: if founds { others.collect() } else { BTreeMap::new() },
             clock: Clock { rate, offset: 1_000_000 * id.0 },
             checkpoint: None,
+            files: Arc::default(),
             floor_file: FloorFile::default(),
             trimmed: false,
             epoch: 0,
@@ -152,6 +155,7 @@ impl Machine {
         self.rotten = false;
         self.retired = false;
         self.checkpoint = None;
+        self.files = Arc::default();
         self.floor_file = FloorFile::default();
         self.trimmed = false;
         self.full = false;
@@ -261,7 +265,7 @@ impl Machine {
             all = recovered.clone();
         }
         self.epoch += 1;
-        let mut state = self.checkpoint.as_ref().map_or_else(StateMachine::new, Checkpoint::load);
+        let mut state = self.load_state();
         let boot = Boot {
             hard_state: recovered.hard_state,
             base: recovered.base,
@@ -284,10 +288,8 @@ impl Machine {
         self.trimmed = boot.base.index.0 > boot.settled.entries;
         let floor = Floor::at_start(self.floor_file.found(), &boot);
         let node = Node::new(self.config(plan), boot, self.clock.at(now));
-        let lag_events = plan.upkeep.lag_events;
-        let part_events = plan.upkeep.part_events;
-        let bounds = Bounds { lag_events, part_events, ..Bounds::default() };
-        let publisher = Publisher::of(&mut state, bounds, plan.upkeep.history_bytes);
+        let spill_bytes = plan.storage.map_or(0, |storage| storage.spill_bytes);
+        let publisher = Publisher::of(&mut state, bounds(plan), plan.upkeep.history_bytes);
         let process = Process {
             status: node.status(),
             node,
@@ -296,6 +298,8 @@ impl Machine {
             state,
             floor,
             publisher,
+            spill: Spill::new(self.files.clone(), spill_bytes),
+            capacities: None,
             catches_up: false,
             pacemaker: Pacemaker::new(Duration::from_millis(knobs.clock_interval_ms)),
             dirty: false,
@@ -321,6 +325,10 @@ impl Machine {
             renewals: Vec::new(),
         };
         Ok((process, started))
+    }
+
+    fn load_state(&self) -> StateMachine {
+        self.checkpoint.as_ref().map(|it| it.load(self.files.clone())).unwrap_or_default()
     }
 
     fn config(&self, plan: &Plan) -> Config {
@@ -355,6 +363,16 @@ impl Machine {
 /// A hash of a state and its history. It is equal on all nodes at the same applied index.
 pub(super) fn fingerprint(state: &StateMachine) -> u64 {
     state.hash() ^ state.history().fingerprint()
+}
+
+fn bounds(plan: &Plan) -> Bounds {
+    let usual = Bounds::default();
+    Bounds {
+        lag_events: plan.upkeep.lag_events,
+        part_events: plan.upkeep.part_events,
+        total_bytes: plan.storage.map_or(usual.total_bytes, |storage| storage.queue_bytes),
+        ..usual
+    }
 }
 
 fn new_disk() -> MemoryFs {

@@ -11,6 +11,7 @@
 //! | `driver.rs` | carries out the core's effects, with crash points |
 //! | `proposals.rs` | entries that a leader proposes on its own |
 //! | `upkeep.rs`, `checkpoint.rs` | checkpoints, log trimming, installing snapshots |
+//! | `capacities.rs`, `files.rs`, `hoard.rs` | the quota and the retention; values in files; their workload |
 //! | `network.rs`, `handshake.rs`, `snapshots.rs` | links and transfers between nodes |
 //! | `connections.rs`, `requests.rs`, `answers.rs`, `watches.rs` | the node's side of clients |
 //! | `admission.rs`, `order.rs`, `tokens.rs` | what a node checks before it takes a request |
@@ -32,7 +33,7 @@ use crate::history::Operation;
 use crate::invariants::Violation;
 use crate::observer::Observer;
 use crate::plan::Plan;
-use crate::{forwarding, users};
+use crate::{forwarding, streams, users};
 use clients::Client;
 use connections::Conn;
 use ends::End;
@@ -46,6 +47,7 @@ use watchers::Watching;
 
 mod admission;
 mod answers;
+mod capacities;
 mod checkpoint;
 mod clients;
 mod connections;
@@ -54,9 +56,11 @@ mod driver;
 mod ending;
 mod ends;
 mod faults;
+mod files;
 mod floor;
 mod handshake;
 mod health;
+mod hoard;
 mod idle;
 mod lanes;
 mod lives;
@@ -86,6 +90,8 @@ mod workload;
 const FORWARDING_EVERY: u64 = 4;
 /// One in this many seeds also runs the [`users`] simulation.
 const USERS_EVERY: u64 = 4;
+/// One in this many seeds also runs the [`streams`] simulation.
+const STREAMS_EVERY: u64 = 4;
 
 /// The result of a run.
 pub struct Run {
@@ -147,6 +153,10 @@ pub(crate) struct World {
     silent: bool,
     /// Whether the store began with a backup, so that the observer lacks the start of its log.
     is_restored: bool,
+    /// Whether the last write that adds data was refused because of the quota.
+    is_full: bool,
+    /// The number and the size of the events that each connection has not reported as sent.
+    unreported: BTreeMap<u64, (usize, usize)>,
 }
 
 impl World {
@@ -175,6 +185,8 @@ impl World {
             calm: false,
             silent: false,
             is_restored: false,
+            is_full: false,
+            unreported: BTreeMap::new(),
             plan,
         };
         world.tell_clocks();
@@ -196,6 +208,7 @@ impl World {
             self.add_client(client);
         }
         self.add_warden();
+        self.add_janitor();
         self.add_watchers();
         self.until(self.plan.run_ms * 1_000, |_| false);
         self.end();
@@ -211,6 +224,11 @@ impl World {
             && let Err(what) = users::run(self.plan.seed)
         {
             self.observer.violated(users::ID, what);
+        }
+        if self.plan.seed.is_multiple_of(STREAMS_EVERY)
+            && let Err(what) = streams::run(self.plan.seed, &mut self.observer.coverage)
+        {
+            self.observer.violated(streams::ID, what);
         }
     }
 

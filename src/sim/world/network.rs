@@ -301,6 +301,7 @@ impl World {
         link.dials = false;
         link.last_arrival = now;
         self.exchange_levels(from, to);
+        self.report_capacity(from, to);
         self.feed(from, Input::Connected { peer: to });
     }
 

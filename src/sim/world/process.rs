@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use quorate_core::capacity::Capacities;
 use quorate_core::floor::Floor;
-use quorate_core::kv::{Changes, Pacemaker, ReadOp, StateMachine};
+use quorate_core::kv::{Changes, Pacemaker, ReadOp, Spill, StateMachine};
 use quorate_core::order::{Order, Place};
 use quorate_core::raft::{Apply, Node, Persist, Refusal, Status};
 use quorate_core::types::{Index, Moment, NodeId, Ticket};
@@ -20,6 +21,9 @@ pub(super) struct Process {
     pub(super) state: StateMachine,
     pub(super) floor: Floor,
     pub(super) publisher: Publisher,
+    pub(super) spill: Spill,
+    /// `None` in a run without small limits, and on a node of an older version.
+    pub(super) capacities: Option<Capacities>,
     /// Whether watches are catching up from the history, one part at a time.
     pub(super) catches_up: bool,
     pub(super) pacemaker: Pacemaker,

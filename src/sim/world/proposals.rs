@@ -16,7 +16,7 @@ use crate::coverage::Sometimes;
 use crate::facts::Fact;
 
 impl World {
-    /// Has the leader give the store an id and a history, if it lacks them.
+    /// Has the leader give the store an id and a history, if it lacks them, and a new retention.
     pub(super) fn found_store(&mut self, id: NodeId) {
         let now = self.now;
         let history_bytes = self.plan.upkeep.history_bytes as u64;
@@ -27,10 +27,17 @@ impl World {
         let number = StoreId(drawn(Chance::stream(self.plan.seed, "store", id.0, epoch).draw()));
         let Some(process) = &mut self.machine_mut(id).process else { return };
         let mut lacks = founding(&process.state, number, history_bytes, now);
+        lacks.extend(self.due_retention(id));
         lacks.retain(|command| self.may_found_with(id, command));
         let Some(process) = &mut self.machine_mut(id).process else { return };
         if !process.pacemaker.founds_store(local, leads, !lacks.is_empty()) {
             return;
+        }
+        if let Some(retain @ Command::Retain(_)) = lacks.last() {
+            self.tell_weighed(id, &retain.encode(), false);
+            if !self.plan.upgrade_ms.is_empty() {
+                self.observer.sometimes(Sometimes::RetainedAfterUpgrade);
+            }
         }
         let commands = lacks.iter().map(|command| (command.encode(), Waiting::Nobody));
         let tickets = self.propose_itself(id, commands.collect());

@@ -88,7 +88,7 @@ impl World {
             let epoch = self.machine(id).epoch + 1;
             let mut machine = Machine { epoch, ..Machine::new(&self.plan, id) };
             if let Some(state) = restored.filter(|_| !machine.joins) {
-                machine.checkpoint = Some(Checkpoint::of(state));
+                machine.checkpoint = Some(Checkpoint::of(state, &machine.files));
                 machine.fresh = false;
             }
             self.machines.insert(id, machine);

@@ -163,7 +163,7 @@ impl World {
         self.found_store(node);
         self.advance_before_commands(node);
         let now = self.now;
-        if self.postponed(node, &bytes).is_some() {
+        if self.postponed(node, &bytes).is_some() || self.exceeds_quota(node, &bytes) {
             return self.postpone(node, &waiting);
         }
         let Some(process) = &mut self.machine_mut(node).process else { return };

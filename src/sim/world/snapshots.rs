@@ -166,7 +166,8 @@ impl World {
         let position = *position;
         let number = *number;
         let Self { machines, observer, .. } = self;
-        let process = machines.get_mut(&id)?.process.as_mut()?;
+        let machine = machines.get_mut(&id)?;
+        let process = machine.process.as_mut()?;
         if process.received.is_some() || process.installs {
             return None;
         }
@@ -176,7 +177,8 @@ impl World {
             return Some(if holds { Piece::Holds { number } } else { Piece::TooOld { number } });
         }
         if process.incoming.as_ref().is_none_or(|incoming| incoming.position != position) {
-            process.incoming = Some(Incoming { position, builder: Builder::new(), from });
+            let builder = Builder::of_snapshot(machine.files.clone());
+            process.incoming = Some(Incoming { position, builder, from });
         }
         let incoming = process.incoming.as_mut()?;
         if incoming.builder.last() != after {

@@ -3,16 +3,17 @@
 
 use std::time::Duration;
 
-use quorate_core::kv::StateMachine;
+use quorate_core::kv::{Changes, StateMachine};
 use quorate_core::raft::{Fetch, Input, Install};
 use quorate_core::store::LogStore;
 use quorate_core::types::{Index, NodeId};
 
 use super::World;
 use super::checkpoint::Checkpoint;
-use super::machine::fingerprint;
+use super::machine::{Machine, fingerprint};
 use super::process::{Storing, Work};
 use super::queue::Event;
+use crate::chance::Chance;
 use crate::coverage::Sometimes;
 use crate::facts::Fact;
 use crate::plan::{Point, Power};
@@ -100,20 +101,16 @@ impl World {
             return;
         }
         let now = self.now;
-        let machine = self.machine_mut(id);
-        let Some(process) = &mut machine.process else { return };
+        let Some(process) = &mut self.machine_mut(id).process else { return };
         process.stores = false;
         let Some(Storing { state, changes }) = process.storing.pop_front() else { return };
         let position = state.position();
         let state_bytes = state.summary().state_bytes;
         // A checkpoint begun before a snapshot was installed must not replace that snapshot.
-        let newest = machine.checkpoint.as_ref().map(Checkpoint::position);
+        let newest = self.machine(id).checkpoint.as_ref().map(Checkpoint::position);
         let installs = changes.is_none();
         if newest.is_none_or(|newest| newest.index < position.index) {
-            match (&mut machine.checkpoint, changes) {
-                (Some(checkpoint), Some(changes)) => checkpoint.advance(&state, changes),
-                (checkpoint, _) => *checkpoint = Some(Checkpoint::of(&state)),
-            }
+            self.save(id, &state, changes);
             self.observer.tell(now, &Fact::Captured { node: id, position });
         }
         self.begin_store(id);
@@ -128,6 +125,29 @@ impl World {
             let rest = self.rest();
             self.feed(id, Input::Captured { position, rest, state_bytes });
         }
+    }
+
+    /// Writes a checkpoint. Now and then it first retires all files of values, and is a full one.
+    fn save(&mut self, id: NodeId, state: &StateMachine, changes: Option<Changes>) {
+        let percent = self.plan.storage.map_or(0, |storage| storage.retire_percent);
+        let is_due = Chance::stream(self.plan.seed, "retire", id.0, self.now).percent(percent);
+        let Machine { checkpoint, files, .. } = self.machine_mut(id);
+        let retires = is_due && files.retire();
+        match (checkpoint, changes.filter(|_| !retires)) {
+            (Some(checkpoint), Some(changes)) => checkpoint.advance(state, changes, files),
+            (checkpoint, _) => *checkpoint = Some(Checkpoint::of(state, files)),
+        }
+        if retires {
+            self.observer.sometimes(Sometimes::FilesRetired);
+        }
+    }
+
+    /// Moves replaced values out of memory.
+    pub(super) fn spill(&mut self, id: NodeId) {
+        let Some(machine) = self.machines.get_mut(&id) else { return };
+        let Some(process) = &mut machine.process else { return };
+        process.spill.add(process.state.take_replaced()).expect("files in memory do not fail");
+        machine.files.cover(&mut self.observer.coverage);
     }
 
     /// Handles the core's decision on a received snapshot.
@@ -164,6 +184,7 @@ impl World {
         let first = joins && process.state.applied().0 == 0;
         process.publisher.replaced(&mut state);
         process.state = state;
+        process.state.current_values().load().expect("a snapshot's values are where they went");
         process.pacemaker.applied_clock(local, position.term);
         process.installs = false;
         self.observer.tell(now, &Fact::Installed { node: id, position, hash });

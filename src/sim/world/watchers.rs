@@ -24,6 +24,9 @@ const STREAM: &str = "observer";
 /// The revision of a store that nothing was written to.
 const EMPTY: u64 = 1;
 
+/// A watcher adds watches of old revisions until it has this many.
+const MOST_WATCHES: usize = 8;
+
 /// One client that watches.
 pub(super) struct Watching {
     watcher: Watcher,
@@ -68,13 +71,27 @@ impl World {
         }
     }
 
+    /// Has the first watcher start another watch at an old revision, unless it has many.
+    pub(super) fn watch_the_past(&mut self, chance: &mut Chance) {
+        let leader = self.leader().and_then(|id| self.machine(id).process.as_ref());
+        let Some(oldest) = leader.map(|process| process.state.history().oldest()) else { return };
+        let has_room =
+            self.watchers.get(&WATCHERS).is_some_and(|it| it.watches.len() < MOST_WATCHES);
+        if has_room && !self.is_restored {
+            self.follow(WATCHERS, oldest.saturating_sub(chance.around(10)).max(EMPTY + 1));
+            self.pump_watcher(WATCHERS);
+        }
+    }
+
     /// Starts another watch at `from_revision`.
     fn follow(&mut self, id: u64, from_revision: u64) {
         let now = self.now;
         let Some(watching) = self.watchers.get_mut(&id) else { return };
         let token = watching.next_token;
         watching.next_token += 1;
-        let watch = watching.wish(from_revision);
+        let mut watch = watching.wish(from_revision);
+        self.prefer_quiet_keys(&mut watch, token);
+        let Some(watching) = self.watchers.get_mut(&id) else { return };
         watching.watcher.follow(Moment(now), token, watch.clone().into());
         let followed = Followed { watch: watch.clone(), told: None, room_at: None, begun_on: 0 };
         watching.watches.insert(token, followed);

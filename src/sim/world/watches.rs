@@ -25,9 +25,16 @@ impl World {
         let machine = self.machine_mut(node);
         let local = machine.clock.at(now);
         let Some(process) = &mut machine.process else { return };
+        let count = process.publisher.count();
         let notices = process.publisher.request(conn, id, op, local, &mut process.state);
+        let is_old = |from| (1..process.state.history().oldest()).contains(&from);
+        let is_old = matches!(op, WatchOp::Begin(begin) if is_old(begin.watch.from_revision));
+        let skips = is_old && process.publisher.count() > count;
         // Only etcd's clients ask for progress. Ask for them whenever a watch may be behind.
         let progress = process.publisher.ask_progress(conn);
+        if skips {
+            self.observer.sometimes(Sometimes::WatchSkippedQuietRevisions);
+        }
         self.give(notices);
         self.give(progress);
         self.begin_to_catch_up(node);
@@ -97,13 +104,17 @@ impl World {
             let Some(node) = self.conns.get(&conn).map(|known| known.node) else { continue };
             let mut frame = BytesMut::new();
             let store = self.store_of(node);
-            let mut events = 0;
-            let mut bytes = 0;
+            let (mut events, mut bytes) = self.unreported.remove(&conn).unwrap_or_default();
+            let mut asked = None;
             for (id, notice) in notices {
                 self.observer
                     .tell(self.now, &Fact::Noticed { node, connection: conn, id, notice: &notice });
                 match notice {
                     Notice::Stream(_) => {}
+                    Notice::Report => {
+                        self.observer.sometimes(Sometimes::ReportAsked);
+                        asked = Some((std::mem::take(&mut events), std::mem::take(&mut bytes)));
+                    }
                     Notice::Answer(result) => {
                         if result.as_ref().is_err_and(|it| it.code == ErrorCode::Compacted) {
                             self.compacted_on.insert(conn);
@@ -121,11 +132,21 @@ impl World {
             if !frame.is_empty() {
                 self.send_down(conn, frame.freeze());
             }
-            if events > 0
-                && let Some(known) = self.conns.get(&conn)
-            {
-                self.queue.push(known.last_to_client, Event::Taken { conn, events, bytes });
-            }
+            self.report_sent(conn, asked, (events, bytes));
+        }
+    }
+
+    /// Reports the events before a request for a report, and perhaps the `later` ones. In runs with
+    /// small limits, a connection otherwise reports only when a quarter of its queue is used.
+    fn report_sent(&mut self, conn: u64, asked: Option<(usize, usize)>, later: (usize, usize)) {
+        let Some(at) = self.conns.get(&conn).map(|known| known.last_to_client) else { return };
+        let most = if self.plan.storage.is_some() { self.plan.upkeep.lag_events / 4 } else { 0 };
+        let is_due = later.0 > most;
+        if !is_due {
+            self.unreported.insert(conn, later);
+        }
+        for (events, bytes) in asked.into_iter().chain(is_due.then_some(later)) {
+            self.queue.push(at.max(self.now), Event::Taken { conn, events, bytes });
         }
     }
 
@@ -149,6 +170,7 @@ impl World {
 
     /// A connection is gone, and its watches with it.
     pub(super) fn closed(&mut self, conn: u64) {
+        self.unreported.remove(&conn);
         let Some(known) = self.conns.remove(&conn) else { return };
         let machine = self.machine_mut(known.node);
         if let Some(process) = &mut machine.process

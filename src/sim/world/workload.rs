@@ -1,11 +1,16 @@
 //! Schedules the clients' calls.
 
 use super::World;
+use super::hoard::JANITOR;
 use super::queue::Event;
 
 impl World {
     /// Makes a client's next call.
     pub(super) fn call(&mut self, id: u64) {
+        if id == JANITOR {
+            self.ask_again(id);
+            return self.tidy();
+        }
         let workload = self.plan.workload.clone();
         let calls = self.history.len() as u64;
         let generation = calls / (workload.calls_per_key * workload.keys).max(1);
@@ -14,6 +19,7 @@ impl World {
         }
         self.ask_again(id);
         self.ask_for_others(id, calls);
+        let large = self.large_put(id);
         let Some(client) = self.clients.get_mut(&id) else { return };
         if client.done || self.calm {
             return;
@@ -21,7 +27,7 @@ impl World {
         let pause = client.habits.pause(&workload);
         self.queue.push(self.now + 1 + pause, Event::Call { client: id });
         let open = client.open.len() as u64;
-        let op = client.habits.next(&workload, generation);
+        let op = large.unwrap_or_else(|| client.habits.next(&workload, generation));
         let twin = client.open.values().any(|(_, other)| op.is_write() && *other == op);
         if open < workload.outstanding && !twin {
             self.submit(id, op, workload.deadline_ms);

@@ -65,7 +65,8 @@ impl Stream {
             }
             self.stream.receive(notices);
             while let Some(Message { mut response, shared }) = self.stream.next_message() {
-                response.events.extend(shared.iter().flat_map(|it| &it.events).map(event));
+                let events = shared.iter().flat_map(|it| it.events(0));
+                response.events.extend(events.map(|native| event(&native)));
                 self.watcher.received(response, scene)?;
             }
         }

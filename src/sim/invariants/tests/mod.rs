@@ -18,6 +18,7 @@ mod limits;
 mod logs;
 mod members;
 mod narrow;
+mod storage;
 mod stores;
 mod time;
 mod votes;

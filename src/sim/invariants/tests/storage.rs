@@ -1,0 +1,123 @@
+//! The quota, the retention and quiet watches.
+
+use quorate_core::kv::Retention;
+use quorate_core::wire::client::{ErrorCode, Failure, Watch, Watched};
+
+use super::*;
+
+fn plain(op: WriteOp) -> Command {
+    Command::Write { session: 0, id: 0, acked: 0, value_bytes: 1_000, op }
+}
+
+fn put_of(key: &'static str) -> Command {
+    plain(WriteOp::Put { key: key.into(), value: "v".into(), return_previous: false, lease: 0 })
+}
+
+fn quota_of(quota_bytes: u64) -> Command {
+    Command::Retain(Retention { quota_bytes, ..Retention::default() })
+}
+
+impl Feed {
+    /// Applies the next entry on node 1.
+    fn run(&mut self, command: &Command) -> Result<(), String> {
+        if self.known.oracle.executions().is_empty() {
+            self.apply(1, &first()[0], None, None, 0)?;
+        }
+        let index = self.known.oracle.executions().len() as u64 + 1;
+        self.apply(1, &write(index, 1, &command.encode()), None, None, 0)
+    }
+
+    fn weigh(&mut self, command: &Command, size: u64, is_refused: bool) -> Result<(), String> {
+        let status = &leader(1, 1, 1, 1);
+        self.tell(&Fact::Weighed { status, command: &command.encode(), size, is_refused })
+    }
+
+    fn hear(&mut self, from: u64, quota_bytes: u64) {
+        self.tell(&Fact::QuotaHeard { node: NodeId(1), from: NodeId(from), quota_bytes }).unwrap();
+    }
+
+    /// Node 1 has a default quota of 900, and has heard 500 from node 2.
+    fn with_quotas() -> Self {
+        let mut feed = Self::of("I46");
+        feed.tell(&Fact::QuotaSet { node: NodeId(1), quota_bytes: 900, is_chosen: false }).unwrap();
+        feed.hear(2, 500);
+        feed
+    }
+
+    /// A history of 320 bytes whose changes are recent for a second. Revisions 2 to 6 write `a`.
+    fn with_history(id: &str, memory_bytes: u64) -> Self {
+        let mut feed = Self::of(id);
+        let limits = Retention {
+            recent_ms: 1_000,
+            recent_bytes: 9_000,
+            memory_bytes,
+            ..Retention::default()
+        };
+        feed.run(&Command::KeepHistory { bytes: 320 }).unwrap();
+        feed.run(&Command::Retain(limits)).unwrap();
+        feed.keep(1).unwrap();
+        (0..5).for_each(|_| feed.run(&put_of("a")).unwrap());
+        feed
+    }
+
+    fn keep(&mut self, oldest: u64) -> Result<(), String> {
+        self.tell(&Fact::Kept { oldest, size: 0 })
+    }
+}
+
+#[test]
+fn only_writes_that_add_data_are_refused_and_only_at_the_quota() {
+    let mut feed = Feed::with_quotas();
+    let delete = plain(WriteOp::Delete { key: "a".into(), return_previous: false });
+    let put = put_of("a");
+    for (command, size, is_refused) in
+        [(&put, 499, false), (&put, 500, true), (&delete, 500, false)]
+    {
+        feed.weigh(command, size, is_refused).unwrap();
+        feed.weigh(command, size, !is_refused).unwrap_err();
+    }
+}
+
+#[test]
+fn a_default_quota_rises_only_after_every_member_was_heard() {
+    let mut feed = Feed::with_quotas();
+    feed.run(&quota_of(100)).unwrap();
+    feed.weigh(&quota_of(500), 0, false).unwrap_err();
+    let status = &leader(1, 2, 2, 2);
+    let command = &quota_of(500).encode();
+    feed.tell(&Fact::Weighed { status, command, size: 0, is_refused: false }).unwrap_err();
+    assert!(feed.apply(1, &write(3, 2, command), None, None, 0).unwrap_err().contains("unheard"));
+    feed.hear(2, 800);
+    feed.hear(3, 700);
+    feed.weigh(&quota_of(700), 0, false).unwrap();
+    feed.run(&quota_of(700)).unwrap();
+}
+
+#[test]
+fn a_change_is_evicted_only_when_it_is_old_or_memory_is_short() {
+    let mut feed = Feed::with_history("I47", 9_000);
+    assert!(feed.keep(3).unwrap_err().contains("too early"));
+    feed.run(&Command::Clock { advance_ms: 1_000, renewed: vec![] }).unwrap();
+    feed.keep(4).unwrap();
+    let mut feed = Feed::with_history("I47", 500);
+    assert!(feed.keep(1).unwrap_err().contains("exceeds"));
+    feed.keep(4).unwrap();
+}
+
+#[test]
+fn a_watch_ends_only_if_its_keys_changed_in_the_evicted_revisions() {
+    for (key, may_end) in [("a", true), ("b", false)] {
+        let mut feed = Feed::with_history("I23", 500);
+        feed.keep(4).unwrap();
+        let watch = &Watch {
+            keys: Watched::Key(key.into()),
+            from_revision: 2,
+            filters: vec![],
+            return_previous: false,
+            progress_ms: 0,
+        };
+        feed.tell(&Fact::Watched { client: 1, token: 1, watch }).unwrap();
+        let failure = &Failure { revision: Some(4), ..Failure::new(ErrorCode::Compacted, "") };
+        assert_eq!(feed.tell(&Fact::WatchEnded { client: 1, token: 1, failure }).is_ok(), may_end);
+    }
+}

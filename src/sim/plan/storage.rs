@@ -1,0 +1,66 @@
+//! The settings for the quota, the history's retention and the values in files.
+
+use serde::{Deserialize, Serialize};
+
+use super::Plan;
+use crate::chance::Chance;
+
+/// The percentage of seeds with these settings.
+const SHARE_PERCENT: u64 = 30;
+/// The seeds that never get these settings, because the ledger names them for planted bugs that they
+/// find only without.
+const RECORDED: [u64; 15] = [2, 5, 8, 12, 16, 71, 73, 75, 106, 138, 203, 264, 285, 518, 564];
+/// A size that no run reaches.
+const PLENTY: u64 = 1 << 30;
+
+/// Limits that are small enough for a run to reach. At each start, a node draws its capacity from
+/// one to three times the first three figures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Storage {
+    /// The most data.
+    pub quota_bytes: u64,
+    /// The most memory for the history.
+    pub history_memory_bytes: u64,
+    /// The most disk space for the history.
+    pub history_disk_bytes: u64,
+    /// Whether an operator has chosen the quota.
+    pub has_own_quota: bool,
+    /// Whether an operator has chosen the history's size.
+    pub has_own_history: bool,
+    /// How long a change is recent.
+    pub recent_ms: u64,
+    /// The most bytes of replaced values that stay in memory.
+    pub spill_bytes: usize,
+    /// The percentage of checkpoints that retire all files of values.
+    pub retire_percent: u64,
+    /// The most memory for the queues of all watches on a node.
+    pub queue_bytes: usize,
+    /// The percentage of calls that write a large value.
+    pub large_percent: u64,
+}
+
+impl Plan {
+    /// Gives some plans small limits, and the watches that meet them.
+    pub(super) fn draw_storage(&mut self, chance: &mut Chance) {
+        if !chance.percent(SHARE_PERCENT) || RECORDED.contains(&self.seed) {
+            return;
+        }
+        self.storage = Some(Storage {
+            quota_bytes: chance.pick(&[6_000, 12_000, 30_000, PLENTY]),
+            history_memory_bytes: chance.pick(&[3_000, 10_000, PLENTY, PLENTY]),
+            history_disk_bytes: chance.pick(&[10_000, 50_000, PLENTY]),
+            has_own_quota: chance.percent(25),
+            has_own_history: chance.percent(10),
+            recent_ms: chance.pick(&[0, 1_000, 1_000, 2_500, 900_000]),
+            spill_bytes: chance.pick(&[0, 2_000, 10_000]),
+            retire_percent: chance.pick(&[0, 10, 50]),
+            queue_bytes: chance.pick(&[0, 30_000, 64 << 20]),
+            large_percent: chance.pick(&[5, 20, 40]),
+        });
+        self.upkeep.history_bytes = chance.pick(&[2_000, 2_000, 8_000, 20_000, 200_000]);
+        self.workload.watchers = self.workload.watchers.max(1);
+        // A leader waits eight intervals between two retentions.
+        self.knobs.clock_interval_ms = 200;
+    }
+}

@@ -1,0 +1,241 @@
+//! Checks streams of etcd's API on a history that is much shorter than their clients need.
+//!
+//! One real state machine with a retention applies writes, and is often replaced by a snapshot.
+//! Watches begin at old revisions, and their connections report what they have sent only when they
+//! are asked. Raft and the network are left to [`world`](crate::world).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_core::kv::{Builder, Command, MemoryFiles, Retention, Spill, StateMachine, WriteOp};
+use quorate_core::types::{Entry, Index, Moment, Payload, Term};
+use quorate_core::watch::{Bounds, Notice, Notices, Publisher, StreamNotice, StreamOp};
+use quorate_core::wire::client::{KeyRange, Watch, Watched};
+
+use crate::chance::Chance;
+use crate::coverage::{Coverage, Sometimes};
+use model::{Model, Name};
+
+mod model;
+
+/// The short name of the claim.
+pub const ID: &str = "E3";
+
+/// What [`run`] checks.
+pub const CLAIM: &str = "a stream skips evicted revisions exactly if its keys did not change there \
+                         and no client compacted them, and it never stays paused";
+
+const STEPS: u64 = 600;
+const CONNECTIONS: u64 = 3;
+const MOST_WATCHES: usize = 20;
+
+type Checked = Result<(), String>;
+
+/// Runs the simulation that a seed describes.
+///
+/// # Errors
+/// A description of how [`CLAIM`] was violated.
+pub fn run(seed: u64, coverage: &mut Coverage) -> Checked {
+    let mut node = Node::new(Chance::stream(seed, "streams", 0, 0), coverage);
+    for step in 1..=STEPS {
+        node.step(step).map_err(|what| format!("in step {step}, {what}"))?;
+    }
+    while node.publisher.has_work() || !node.asked.is_empty() {
+        node.report();
+        node.catch_up()?;
+    }
+    node.model.at_end()
+}
+
+struct Node<'a> {
+    chance: Chance,
+    coverage: &'a mut Coverage,
+    state: StateMachine,
+    files: Arc<MemoryFiles>,
+    spill: Spill,
+    publisher: Publisher,
+    model: Model,
+    /// The connection and the size of each event that was not reported as sent.
+    unreported: Vec<(u64, usize)>,
+    /// The connections that were asked for a report.
+    asked: BTreeSet<u64>,
+}
+
+impl<'a> Node<'a> {
+    fn new(mut chance: Chance, coverage: &'a mut Coverage) -> Self {
+        let mut state = StateMachine::new();
+        let bytes = chance.pick(&[2_000, 6_000, 20_000]);
+        let retention = Retention {
+            recent_ms: chance.pick(&[0, 2_000]),
+            recent_bytes: 12_000,
+            removal_bytes: chance.pick(&[0, 5_000]),
+            memory_bytes: chance.pick(&[2_000, 10_000]),
+            quota_bytes: 1 << 20,
+        };
+        apply(&mut state, &Command::KeepHistory { bytes });
+        apply(&mut state, &Command::Retain(retention));
+        let total_bytes = chance.pick(&[0, 30_000]);
+        let bounds =
+            Bounds { total_bytes, part_events: chance.pick(&[2, 100]), ..Bounds::default() };
+        let files = Arc::<MemoryFiles>::default();
+        Self {
+            publisher: Publisher::of(&mut state, bounds, 1),
+            spill: Spill::new(files.clone(), 1_000),
+            chance,
+            coverage,
+            state,
+            files,
+            model: Model::default(),
+            unreported: Vec::new(),
+            asked: BTreeSet::new(),
+        }
+    }
+
+    fn step(&mut self, step: u64) -> Checked {
+        match self.chance.below(50) {
+            0 => self.install_snapshot(),
+            1..4 => self.report(),
+            4..14 => self.watch(step)?,
+            _ => self.write(),
+        }
+        self.catch_up()
+    }
+
+    /// A group of keys. The lower its number, the more often it is drawn.
+    fn group(&mut self) -> String {
+        self.chance.below(8).min(self.chance.below(8)).to_string()
+    }
+
+    fn key(&mut self) -> Bytes {
+        format!("{}{}", self.group(), self.chance.below(3)).into()
+    }
+
+    fn write(&mut self) {
+        let return_previous = false;
+        let op = match self.chance.below(100) {
+            0 => WriteOp::Compact { revision: self.old_revision() },
+            1..10 => {
+                let clock = Command::Clock { advance_ms: 400, renewed: Vec::new() };
+                return apply(&mut self.state, &clock);
+            }
+            10..20 => WriteOp::Delete { key: self.key(), return_previous },
+            20..30 => WriteOp::DeleteRange {
+                keys: KeyRange::Prefix(self.group().into()),
+                return_previous,
+            },
+            _ => {
+                let value = vec![b'x'; self.chance.pick(&[1, 1, 300])].into();
+                WriteOp::Put { key: self.key(), value, return_previous, lease: 0 }
+            }
+        };
+        self.model.write(&op);
+        apply(&mut self.state, &Command::Write { session: 0, id: 0, acked: 0, value_bytes: 0, op });
+    }
+
+    fn old_revision(&mut self) -> u64 {
+        let most = self.chance.pick(&[10, 40, 100]);
+        self.state.revision().saturating_sub(self.chance.below(most)).max(1)
+    }
+
+    /// Replaces the state with a later one, whose latest changes were never published here.
+    fn install_snapshot(&mut self) {
+        (0..self.chance.below(40)).for_each(|_| self.write());
+        let mut builder = Builder::of_snapshot(self.files.clone());
+        for record in self.state.records(&Bytes::new()) {
+            builder.add(&record.name, &record.value).expect("a state's own records are valid");
+        }
+        self.state = builder.finish().expect("a state's own records are complete");
+        self.state.current_values().load().expect("files in memory do not fail");
+        self.publisher.replaced(&mut self.state);
+    }
+
+    /// Begins a watch, and ends another if there are many.
+    fn watch(&mut self, id: u64) -> Checked {
+        if let Some(name) = self.model.take_surplus(MOST_WATCHES) {
+            self.request(name, StreamOp::End(name.1))?;
+        }
+        let name = (self.chance.below(CONNECTIONS), id);
+        let is_one_key = self.chance.percent(50);
+        let prefix = if is_one_key { self.key() } else { self.group().into() };
+        let from_revision = self.old_revision();
+        self.model.begin(name, prefix.clone(), from_revision);
+        let keys = if is_one_key { Watched::Key(prefix) } else { Watched::Prefix(prefix) };
+        let watch = Watch {
+            keys,
+            from_revision,
+            filters: Vec::new(),
+            return_previous: true,
+            progress_ms: 0,
+        };
+        self.request(name, StreamOp::Begin(id, watch))?;
+        if self.model.began(name)? && from_revision < self.state.history().oldest() {
+            self.coverage.hit(Sometimes::StreamSkippedQuietRevisions);
+        }
+        Ok(())
+    }
+
+    fn request(&mut self, name: Name, op: StreamOp) -> Checked {
+        let notices = self.publisher.stream_request(name.0, op, Moment(0), &mut self.state);
+        self.receive(notices, name.1)
+    }
+
+    fn catch_up(&mut self) -> Checked {
+        let notices = self.publisher.catch_up(&self.state, || true);
+        self.state.trim_history();
+        self.spill.add(self.state.take_replaced()).expect("files in memory do not fail");
+        self.receive(notices, 0)
+    }
+
+    /// `asked` is the watch that an answer belongs to.
+    fn receive(&mut self, notices: Notices, asked: u64) -> Checked {
+        let oldest = self.state.history().oldest();
+        for (connection, notices) in notices {
+            for (id, notice) in notices {
+                match notice {
+                    Notice::Stream(StreamNotice::Live(it) | StreamNotice::Replayed(it)) => {
+                        self.unreported.push((connection, it.bytes));
+                        let keys = it.events(0).map(|event| event.entry.key).collect();
+                        self.model.delivered((connection, id), it.revision, &keys)?;
+                    }
+                    Notice::Stream(StreamNotice::Answer { refusal: Some(_), .. }) => {
+                        self.model.ended((connection, asked), oldest)?;
+                    }
+                    Notice::End(_) => self.model.ended((connection, id), oldest)?,
+                    Notice::Report => drop(self.asked.insert(connection)),
+                    Notice::Stream(_) | Notice::Answer(_) | Notice::Event(_) => {}
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn report(&mut self) {
+        for connection in std::mem::take(&mut self.asked) {
+            let sent = self.unreported.extract_if(.., |(of, _)| *of == connection);
+            let sent: Vec<usize> = sent.map(|(_, bytes)| bytes).collect();
+            self.publisher.taken(connection, sent.len(), sent.iter().sum());
+        }
+    }
+}
+
+fn apply(state: &mut StateMachine, command: &Command) {
+    let index = Index(state.applied().0 + 1);
+    let entry = Entry { term: Term(1), index, payload: Payload::Command(command.encode()) };
+    let result = state.apply(&entry);
+    assert!(matches!(result, Some(Ok(_))), "{command:?} gives {result:?}");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_claim_holds_in_runs_that_skip_revisions() {
+        let mut coverage = Coverage::default();
+        for seed in 0..200 {
+            assert_eq!(run(seed, &mut coverage), Ok(()), "seed {seed}");
+        }
+        assert!(coverage.count(Sometimes::StreamSkippedQuietRevisions) > 0);
+    }
+}

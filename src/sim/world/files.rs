@@ -1,0 +1,58 @@
+//! A node's files of large values. Retired files disappear once a full checkpoint has replaced the
+//! one that named them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use quorate_core::kv::{MemoryFiles, Place, ValueStore, Writer};
+use quorate_core::store::StoreError;
+
+use crate::coverage::{Coverage, Sometimes};
+
+#[derive(Debug, Default)]
+pub(super) struct Files {
+    files: MemoryFiles,
+    /// How many files were written.
+    count: AtomicU64,
+    /// A checkpoint cannot find the files with a lower number.
+    first: AtomicU64,
+    spilled: AtomicU64,
+    received: AtomicU64,
+    found: AtomicU64,
+}
+
+impl Files {
+    /// Retires all files. The next checkpoint must be a full one. Returns whether there were any.
+    pub(super) fn retire(&self) -> bool {
+        self.files.retire();
+        let count = self.count.load(Relaxed);
+        self.first.swap(count, Relaxed) < count
+    }
+
+    /// Counts what has happened since the last call.
+    pub(super) fn cover(&self, coverage: &mut Coverage) {
+        for (count, what) in [
+            (&self.spilled, Sometimes::ValuesSpilled),
+            (&self.received, Sometimes::SnapshotValuesWentToFiles),
+            (&self.found, Sometimes::CheckpointNamedPlaces),
+        ] {
+            if count.swap(0, Relaxed) > 0 {
+                coverage.hit(what);
+            }
+        }
+    }
+}
+
+impl ValueStore for Files {
+    fn append(&self, writer: Writer, values: &[Arc<[u8]>]) -> Result<Vec<Place>, StoreError> {
+        self.count.fetch_add(1, Relaxed);
+        self.spilled.fetch_add((writer == Writer::State).into(), Relaxed);
+        self.received.fetch_add((writer == Writer::Snapshot).into(), Relaxed);
+        self.files.append(writer, values)
+    }
+
+    fn find(&self, file: u64, offset: u64, length: u64) -> Option<Place> {
+        self.found.fetch_add(1, Relaxed);
+        self.files.find(file, offset, length).filter(|_| file >= self.first.load(Relaxed))
+    }
+}
