@@ -145,6 +145,8 @@ pub struct Queues {
     pub connections_per_address: usize,
     /// Bytes of partly received client messages, over all connections.
     pub arriving_bytes: u64,
+    /// Bytes of memory for the entries of long ranges, until they are sent.
+    pub list_bytes: usize,
     /// Bytes of replies that wait for a client's socket before its requests are no longer read.
     pub reply_bytes: usize,
     /// How long a client may go without reading its replies.
@@ -171,6 +173,7 @@ impl Default for Queues {
             connections: 2_000,
             connections_per_address: 256,
             arriving_bytes: 256 << 20,
+            list_bytes: 1 << 30,
             reply_bytes: 8 << 20,
             client_patience: Duration::from_secs(30),
             batch: 1_024,

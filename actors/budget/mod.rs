@@ -19,7 +19,7 @@ const WAITING_PER_CALL: usize = 16;
 const STRANGERS: usize = 64;
 /// The most renewals in progress. One advance of the cluster's clock carries all of them.
 const RENEWALS: usize = 4_096;
-/// The most large ranges that are read at a time. Each takes a thread, and 150 bytes for each key.
+/// The most large ranges that are read at a time, and the most transactions that hold some.
 const LARGE_READS: usize = 8;
 /// Requests up to this size need no turn; the limit on calls bounds their total.
 pub const SMALL_REQUEST_BYTES: usize = 64 << 10;
@@ -35,7 +35,12 @@ pub struct Budgets {
     pub renewals: Budget,
     /// The bytes of large requests, until they are executed.
     pub requests: Budget,
+    /// Transactions that hold large ranges.
     pub(crate) large_reads: Budget,
+    /// The memory for the entries of long ranges, until they are sent.
+    pub(crate) lists: Budget,
+    /// The threads that read large ranges.
+    pub(crate) readers: Budget,
     /// The bytes of large responses of etcd's API, until they are sent.
     pub responses: Budget,
     /// The bytes of events that are encoded once for many streams. Nobody waits for it.
@@ -61,6 +66,13 @@ impl Budgets {
             renewals: of(RENEWALS, "limits.watches"),
             requests: of(bytes, "limits.arriving_bytes"),
             large_reads: of(LARGE_READS, "limits.http_requests"),
+            // A list of the whole store may be beyond any budget, so two such never run together.
+            lists: Budget::with_largest(
+                queues.list_bytes,
+                queues.list_bytes / 5 * 2,
+                "runtime.memory_bytes",
+            ),
+            readers: of(LARGE_READS, "limits.http_requests"),
             responses: of(bytes, "limits.arriving_bytes"),
             // Its one owner gets half.
             shared_events: of(bytes / 2, "limits.arriving_bytes"),

@@ -15,7 +15,8 @@ pub struct Budget(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    total: usize,
+    /// A greater amount counts as this, so that it can get a turn.
+    largest: usize,
     most_waiting: usize,
     /// The key of config.toml that a refusal names.
     setting: &'static str,
@@ -36,8 +37,23 @@ impl Budget {
     /// Creates a budget of `total`, for which about `most_waiting` callers may wait.
     #[must_use]
     pub fn new(total: usize, most_waiting: usize, setting: &'static str) -> Self {
+        Self::of(total, total.div_ceil(4), most_waiting, setting)
+    }
+
+    /// Like [`Self::new`], but amounts count up to `largest`, which must be at most half of `total`.
+    pub(super) fn with_largest(total: usize, largest: usize, setting: &'static str) -> Self {
+        Self::of(total, largest, usize::MAX, setting)
+    }
+
+    fn of(total: usize, largest: usize, most_waiting: usize, setting: &'static str) -> Self {
         let accounts = Mutex::new(Accounts::of(total));
-        Self(Arc::new(Inner { total, most_waiting, setting, accounts, refusals: Mutex::default() }))
+        Self(Arc::new(Inner {
+            largest,
+            most_waiting,
+            setting,
+            accounts,
+            refusals: Mutex::default(),
+        }))
     }
 
     /// Waits for a turn. An amount above a quarter of the total counts as that, so that it can get one.
@@ -69,7 +85,7 @@ impl Budget {
     }
 
     fn counted(&self, amount: usize) -> usize {
-        amount.min(self.0.total.div_ceil(4))
+        amount.min(self.0.largest)
     }
 
     /// Like [`Self::take`], for a caller that has no deadline of its own.

@@ -2,7 +2,7 @@
 //! from a copy of the state on another thread, so that it holds up no other read or write.
 
 use quorate_core::kv::{ReadOp, Selected, Selection, Value};
-use quorate_core::wire::client::{ErrorCode, Failure, Get, OpResult, Range};
+use quorate_core::wire::client::{ErrorCode, Failure, Get, OpResult, Range, Success};
 
 use super::Client;
 use crate::runtime::tasks;
@@ -10,6 +10,10 @@ use crate::view::refusals::leaving;
 
 /// The most keys and changes that a small read visits.
 const STEPS: u64 = 4_096;
+/// The estimated memory of an entry in a list, with a small value that only the list still has.
+const ENTRY_BYTES: usize = 384;
+/// A list of at most this many entries needs no turn; the limit on calls bounds their total.
+const FEW_ENTRIES: usize = 128;
 /// Smaller counts are not remembered, because counting again is as fast.
 const REMEMBERED_FROM: u64 = 256;
 
@@ -59,10 +63,11 @@ impl Client {
         });
         ready.await.result?;
         let shared = &self.gateway.view.state;
-        let result = match self.select_small(selection) {
+        let result = match self.select_small(selection).filter(|it| self.may_hold(it)) {
             Some(result) => result,
             None => self.select_large(selection.clone()).await,
         };
+        self.end_read();
         let selected = result.inspect_err(|failure| shared.note_failure(failure))?;
         shared.counts().remember(&selection.range, &selected.range, REMEMBERED_FROM);
         Ok(selected)
@@ -75,14 +80,44 @@ impl Client {
         state.select_within(selection, known.as_ref(), STEPS)
     }
 
+    fn may_hold(&self, result: &Result<Selected, Failure>) -> bool {
+        let Ok(Selected { range: Success::Range { entries, .. }, .. }) = result else {
+            return true;
+        };
+        entries.len() <= FEW_ENTRIES || self.take_list_now(entries.len() * ENTRY_BYTES)
+    }
+
     async fn select_large(&self, selection: Selection) -> Result<Selected, Failure> {
-        self.take_large_read().await?;
+        let entries = self.most_entries(&selection.range).await?;
+        if entries > FEW_ENTRIES {
+            self.take_list(entries * ENTRY_BYTES).await?;
+        }
+        self.select_from_copy(selection).await
+    }
+
+    /// Counts the keys of a range without a low limit, which is far cheaper than listing them.
+    async fn most_entries(&self, range: &Range) -> Result<usize, Failure> {
+        let most = match range.limit {
+            _ if range.count_only => 0,
+            1..=STEPS => range.limit,
+            limit => {
+                let counting = Selection::of(Range { count_only: true, ..range.clone() });
+                let counted = self.select_from_copy(counting).await?.range;
+                let count = if let Success::Range { count, .. } = counted { count } else { 0 };
+                if limit == 0 { count } else { count.min(limit) }
+            }
+        };
+        Ok(usize::try_from(most).unwrap_or(0))
+    }
+
+    async fn select_from_copy(&self, selection: Selection) -> Result<Selected, Failure> {
+        let thread = self.take(&self.gateway.budgets.readers, 1).await?;
         let shared = &self.gateway.view.state;
         let state = shared.read().point_in_time();
         let known = shared.counts().nearest(&selection.range, state.revision()).cloned();
-        let reading = tasks::spawn_blocking(move || state.select(&selection, known.as_ref()));
-        let result = reading.await;
-        self.end_large_read();
-        result.map_err(|_| leaving())?
+        let reading = tasks::spawn_blocking(move || {
+            (state.select(&selection, known.as_ref()), drop(thread)).0
+        });
+        reading.await.map_err(|_| leaving())?
     }
 }

@@ -19,6 +19,7 @@ pub(super) struct Turns {
     slot: RefCell<Option<Turn>>,
     large_request: RefCell<Option<Turn>>,
     large_read: RefCell<Option<Turn>>,
+    list: RefCell<Option<Turn>>,
     has_left: Cell<bool>,
     left: Notify,
 }
@@ -66,23 +67,37 @@ impl Client {
         self.keep(&self.turns.large_request, &self.gateway.budgets.requests, bytes).await
     }
 
-    /// Waits until the client may hold many entries in memory, unless it may already.
+    /// Waits until the client may hold several ranges in memory, unless it may already.
     pub async fn take_large_read(&self) -> Result<(), Failure> {
+        // Budgets are taken in order, and the next range takes a list of its own size.
+        self.turns.list.take();
         self.keep(&self.turns.large_read, &self.gateway.budgets.large_reads, 1).await
     }
 
-    /// Ends a large read. A call with a slot keeps the turn for its response; one that may wait
+    /// Waits until the client may hold a list of this many bytes, unless it may hold one already.
+    pub(super) async fn take_list(&self, bytes: usize) -> Result<(), Failure> {
+        self.keep(&self.turns.list, &self.gateway.budgets.lists, bytes).await
+    }
+
+    /// Like [`Self::take_list`], but returns false instead of waiting.
+    pub(super) fn take_list_now(&self, bytes: usize) -> bool {
+        let mut turn = self.turns.list.borrow_mut();
+        *turn = turn.take().or_else(|| self.gateway.budgets.lists.take_now(self.owner(), bytes));
+        turn.is_some()
+    }
+
+    /// Ends a read. A call with a slot keeps the turn for its response; one that may wait
     /// indefinitely must not.
-    pub(super) fn end_large_read(&self) {
+    pub(super) fn end_read(&self) {
         if self.turns.slot.borrow().is_none() {
-            self.turns.large_read.take();
+            self.turns.list.take();
         }
     }
 
     /// Gives all turns back. A call that may wait indefinitely needs a limit of its own.
     pub fn release_slot(&self) {
-        let Turns { slot, large_request, large_read, .. } = &self.turns;
-        [slot, large_request, large_read].into_iter().for_each(|turn| drop(turn.take()));
+        let Turns { slot, large_request, large_read, list, .. } = &self.turns;
+        [slot, large_request, large_read, list].into_iter().for_each(|turn| drop(turn.take()));
     }
 
     async fn keep(

@@ -16,8 +16,8 @@ const MIB: u64 = 1 << 20;
 const UNKNOWN_BYTES: u64 = 4 << 30;
 /// The most that an embedded node takes by default.
 const EMBEDDED_BYTES: u64 = 2 << 30;
-/// What a node needs without any data, halved.
-const BASE_BYTES: u64 = 32 * MIB;
+/// Half of what a busy node needs without any data.
+const BASE_BYTES: u64 = 48 * MIB;
 
 /// Returns the configuration with `runtime.memory_bytes` filled in, and with lower defaults where
 /// that memory has no room for the usual ones.

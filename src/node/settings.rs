@@ -122,6 +122,7 @@ fn queues(config: &Config) -> Queues {
         connections: size(limits.connections),
         connections_per_address: size(limits.connections_per_address),
         arriving_bytes,
+        list_bytes: size(config.runtime.memory_bytes / 8),
         reply_bytes: size(limits.reply_bytes),
         batch: size(limits.batch),
         peer_queue_bytes: size(limits.peer_queue_bytes),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select_all};
 use quorate_etcd::messages::{RangeRequest, RangeResponse, SortTarget, WatchResponse};
 use quorate_harness::bare::resident_kib;
 use quorate_harness::greedy::{Tally, beset, watch_from};
@@ -56,6 +56,25 @@ async fn lists_that_nobody_reads_keep_no_old_values_in_memory() {
         let entries = list.only::<RangeResponse>().await.unwrap().kvs;
         assert!(entries.iter().map(|entry| entry.value.len()).eq([1_000_000 + round; 30]));
     }
+}
+
+#[tokio::test]
+async fn unread_lists_of_many_small_keys_wait_for_memory_and_short_ones_go_on() {
+    let cluster = start(1, "[runtime]\nmemory_bytes = 268_435_456\n");
+    let node = Grpc::at(cluster.endpoint(1)).await;
+    heavy::fill(&node, 100_000, 0).await;
+    let before = cluster.peak_memory_mib(1);
+    let greedy = join_all((0..12).map(|_| Grpc::at(cluster.endpoint(1)))).await;
+    let mut unread: Vec<_> = greedy.iter().map(|it| it.start(RANGE, &all_keys())).collect();
+    select_all(unread.iter_mut().map(|list| &mut list.head)).await.0.unwrap();
+    for _ in 0..20 {
+        let page = node.start(RANGE, &RangeRequest { limit: 500, ..all_keys() });
+        assert_eq!(page.only::<RangeResponse>().await.unwrap().kvs.len(), 500);
+    }
+    let grown = cluster.peak_memory_mib(1) - before;
+    assert!(grown < 50, "{grown} MiB");
+    drop(unread);
+    assert_eq!(node.everything().await.unwrap().kvs.len(), 100_000);
 }
 
 #[test]

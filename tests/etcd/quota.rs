@@ -43,7 +43,8 @@ async fn at_the_quota_only_writes_that_add_data_are_refused_until_there_is_room(
     let refused = cluster.quorate(&["--timeout-ms", "1000", "put", "a", "b"]);
     assert!(refused.err.contains("storage.quota_bytes"), "{}", refused.err);
     for command in ["status", "doctor"] {
-        let said = cluster.quorate(&[command]).out;
+        let finished = cluster.quorate(&[command]);
+        let said = format!("{}{}", finished.out, finished.err);
         assert!(
             said.contains("its quota is 1953 KiB, so writes that add data are refused"),
             "{said}"
@@ -79,10 +80,10 @@ async fn a_store_beyond_its_quota_opens_and_can_be_cleaned_up() {
 #[tokio::test]
 async fn the_member_with_the_least_memory_sets_the_quota_also_while_it_is_down() {
     let mut cluster =
-        Setup::new(quorate(), 3).more("[runtime]\nmemory_bytes = 117_440_512\n").prepare();
+        Setup::new(quorate(), 3).more("[runtime]\nmemory_bytes = 150_994_944\n").prepare();
     cluster.start_node(3);
     await_quota(&cluster, 3, 24 * MIB).await;
-    cluster.edit_config("117_440_512", "1_073_741_824");
+    cluster.edit_config("150_994_944", "1_073_741_824");
     [1, 2].into_iter().for_each(|id| cluster.start_node(id));
     Gateway::at(cluster.endpoint(1)).wait_until_healthy();
     await_quota(&cluster, cluster.leader().await, 24 * MIB).await;
@@ -93,6 +94,6 @@ async fn the_member_with_the_least_memory_sets_the_quota_also_while_it_is_down()
     await_quota(&cluster, leader, 24 * MIB).await;
     assert_eq!(fill(&Grpc::at(cluster.endpoint(leader)).await).await, 0);
     cluster.start_node(3);
-    await_quota(&cluster, leader, 480 * MIB).await;
+    await_quota(&cluster, leader, 464 * MIB).await;
     wait_until("no alarm", || alarms(&Gateway::at(cluster.endpoint(leader))).is_null());
 }

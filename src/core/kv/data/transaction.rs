@@ -220,7 +220,7 @@ impl Data {
         // A large delete has its keys in order, so it need not look for repeated ones.
         let is_distinct = before.is_sorted_by(|(one, _), (next, _)| one < next);
         let mut seen = BTreeSet::new();
-        for (key, before) in before {
+        for (key, before) in draining(before) {
             if !is_distinct && !seen.insert(key.clone()) {
                 continue;
             }
@@ -260,6 +260,19 @@ impl Data {
         self.revision = run.revision;
         self.tally = run.tally;
     }
+}
+
+/// Gives the items in order, and frees their memory on the way: a large delete needs it for events.
+fn draining<T>(mut items: Vec<T>) -> impl Iterator<Item = T> {
+    /// Memory is freed in steps of this many items.
+    const STEP: usize = 1 << 14;
+    items.reverse();
+    std::iter::from_fn(move || {
+        if items.capacity() - items.len() > STEP.max(items.len() / 4) {
+            items.shrink_to_fit();
+        }
+        items.pop()
+    })
 }
 
 fn unavailable(revision: u64) -> Failure {
