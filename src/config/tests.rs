@@ -220,7 +220,7 @@ fn impossible_values_are_refused_with_both_ways_out() {
         ("[raft]\nheartbeat_ms = 1.5\n", "is a float"),
         ("[log]\nlevel = \"loud\"\n", "is not an allowed value"),
         ("[cluster]\nname = \"x\"\n", "not TOML"),
-        ("[storage]\nquota_bytes = 5\n", "not in this version"),
+        ("[storage]\nquota_warn_percent = 5\n", "not in this version"),
     ] {
         let report = report(more);
         assert!(report.contains(expected), "{more}: {report}");

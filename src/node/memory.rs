@@ -58,7 +58,7 @@ pub(crate) fn room(config: &Config) -> Room {
         memory_bytes: memory,
         capacity: Capacity {
             quota_bytes: if has_own_quota { config.storage.quota_bytes } else { default_quota },
-            history_memory_bytes: (memory / 16).max((memory / 8).min(64 * MIB)),
+            history_memory_bytes: (memory / 16).max((memory / 10).min(64 * MIB)),
             history_disk_bytes: u64::MAX,
         },
         policy: Policy {

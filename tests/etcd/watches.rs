@@ -155,7 +155,7 @@ fn a_watch_starts_after_the_writes_that_its_node_has_answered() {
 }
 
 #[test]
-fn a_huge_revision_comes_in_fragments_or_ends_the_watch() {
+fn a_huge_revision_comes_in_fragments_or_whole() {
     let (cluster, gateway) = start(1, "");
     for number in 0..18 {
         put(&gateway, &format!("k{number}"), &"v".repeat(1_000_000));
@@ -171,8 +171,7 @@ fn a_huge_revision_comes_in_fragments_or_ends_the_watch() {
         assert_eq!(event_revisions(&fragment), [deleted]);
         assert_eq!(fragment["fragment"] == true, left > 0);
     }
-    assert_eq!(number(&whole.result()["compact_revision"]), deleted + 1);
-    assert_eq!(whole.create("k", json!({"watch_id": 4}))["watch_id"], "4");
+    assert_eq!(event_revisions(&whole.result()), [deleted; 18]);
 }
 
 #[test]

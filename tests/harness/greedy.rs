@@ -60,7 +60,7 @@ async fn write(address: &str, value_bytes: u64, tally: &Tally) {
     let node = Grpc::at(address).await;
     let puts = stream::repeat(()).for_each_concurrent(100, async |()| {
         let number = tally.sent.replace(tally.sent.get() + 1);
-        let key = if number % 2 == 0 { number } else { number % 16 };
+        let key = if number.is_multiple_of(2) { number } else { number % 16 };
         let bytes = number.wrapping_mul(7_919) % value_bytes;
         match node.put(&format!("k/{key}"), usize::try_from(bytes).unwrap_or(0)).await {
             Ok(_) => tally.written.update(|sum| sum + bytes),

@@ -2,7 +2,7 @@
 
 use super::restored::Jump;
 use crate::kv::record::{self, Record};
-use crate::kv::state::StateMachine;
+use crate::kv::state::{REMOVAL_BYTES, StateMachine};
 use crate::types::{Membership, Position};
 
 /// Everything of a state except its keys, of which it has only the number, size and hash.
@@ -41,7 +41,9 @@ impl Outline {
     /// The summary of the whole state, including its keys.
     #[must_use]
     pub fn summary(&self) -> crate::kv::Summary {
-        crate::kv::Summary { keys: self.keys, ..self.state.summary() }
+        let summary = self.state.summary();
+        let size_bytes = summary.size_bytes + self.keys * REMOVAL_BYTES;
+        crate::kv::Summary { keys: self.keys, size_bytes, ..summary }
     }
 
     /// All records of the state in order, given those of its keys.

@@ -30,7 +30,7 @@ const REPLACED_BYTES: usize = 4 << 20;
 
 /// What the quota counts for a key beyond its share of the state: the memory that removing it takes
 /// for a moment. Replicas must agree on it, so it must never change.
-const REMOVAL_BYTES: u64 = 320;
+pub(super) const REMOVAL_BYTES: u64 = 320;
 
 /// The state that results from applying the log. A clone is a point-in-time copy, and costs one
 /// reference count per thousand keys. Only the original remembers what changed since the last

@@ -86,7 +86,10 @@ fn a_watch_that_asked_for_progress_gets_it_when_the_node_stops() {
 #[test]
 fn omit_long_previous_drops_previous_entries_that_do_not_fit() {
     let mut history = History::of_test(1 << 30);
-    let mut watches = Watches::new(Bounds { lag_bytes: usize::MAX, ..Bounds::default() }, 1);
+    let mut watches = Watches::new(
+        Bounds { total_bytes: usize::MAX, lag_bytes: usize::MAX, ..Bounds::default() },
+        1,
+    );
     for (id, omit_long_previous) in [(1, false), (2, true)] {
         let watch = Wanted { return_previous: true, ..Wanted::of(Watched::Key("a".into())) };
         let op = WatchOp::Begin(Begin { watch, omit_long_previous });

@@ -1,0 +1,361 @@
+//! Every key outside `[[node]]`.
+
+use super::{Key, Kind, MOST_THREADS};
+
+const fn int(default: u64, min: u64, max: u64, unit: &'static str) -> Kind {
+    Kind::Integer { default, min, max, unit }
+}
+
+const fn key(name: &'static str, kind: Kind, doc: &'static str) -> Key {
+    Key { name, kind, doc, fixed: false }
+}
+
+const KIB: u64 = 1 << 10;
+const MIB: u64 = 1 << 20;
+const GIB: u64 = 1 << 30;
+
+/// All keys outside `[[node]]`, in the order of the shipped file.
+pub const KEYS: &[Key] = &[
+    Key {
+        name: "cluster.name",
+        kind: Kind::Text { optional: false },
+        doc: "1 to 64 characters from a-z, 0-9 and -. Nodes with different cluster names refuse each other.",
+        fixed: true,
+    },
+    key(
+        "cluster.secret_file",
+        Kind::Text { optional: true },
+        "A file, readable only by its owner, with a secret of at least 32 bytes that all nodes share. Nodes use it to authenticate each other. Without it, anyone who can reach a peer address can claim to be a node.",
+    ),
+    key(
+        "cluster.join",
+        Kind::List,
+        "Client addresses (host:port) of a running cluster. A node with an empty data directory joins that cluster instead of starting a new one. It takes part once you add it with `quorate member add`.",
+    ),
+    key(
+        "cluster.first_start_wait_ms",
+        int(60_000, 0, 86_400_000, "milliseconds"),
+        "How long a majority of empty nodes waits for an unreachable listed node before starting a new cluster without it. The missing node may be the one that has the data.",
+    ),
+    key(
+        "raft.heartbeat_ms",
+        int(100, 10, 5_000, "milliseconds"),
+        "The interval between the leader's heartbeats. A shorter one detects a dead leader sooner, but costs more messages.",
+    ),
+    key(
+        "raft.election_timeout_ms",
+        int(500, 30, 50_000, "milliseconds"),
+        "A follower starts an election after hearing no leader for a random time between one and two times this value. Must be at least three heartbeats, and equal on all nodes. The default tolerates a loaded machine's pauses, and fails over in about a second.",
+    ),
+    key(
+        "raft.snapshot_entries",
+        int(100_000, 1_000, u64::MAX, "entries"),
+        "A node writes a checkpoint and trims its log after this many new entries or after raft.snapshot_bytes, whichever comes first. After a slow checkpoint, the node waits nineteen times its duration before the next, unless three to five times this many entries build up. Lower values shorten restarts but cost more disk work. Higher values let a follower be away longer without needing a snapshot.",
+    ),
+    key(
+        "raft.snapshot_bytes",
+        int(64 * MIB, MIB, u64::MAX, "bytes"),
+        "A node writes a checkpoint and trims its log after this many bytes of new entries or after raft.snapshot_entries, whichever comes first. Also limits the total size of raft.trailing_entries.",
+    ),
+    key(
+        "raft.trailing_entries",
+        int(10_000, 0, u64::MAX, "entries"),
+        "How many entries each node keeps on disk although a checkpoint covers them, so that a briefly absent follower needs no snapshot. Limited to raft.snapshot_bytes in total.",
+    ),
+    key(
+        "raft.memory_bytes",
+        int(16 * MIB, MIB, u64::MAX, "bytes"),
+        "The most bytes of applied entries kept in memory: the newest thousand entries, and those that a member still needs. The leader reads older entries from its disk.",
+    ),
+    key(
+        "raft.catch_up_bytes",
+        int(4_096 * MIB, 0, u64::MAX, "bytes"),
+        "The most bytes of already checkpointed entries that each node keeps on disk for a member that is receiving a snapshot or catching up. Without them, that member would need another snapshot. For an unreachable member the limit is twice raft.snapshot_bytes, and none are kept if disk space is low.",
+    ),
+    key(
+        "raft.promote_learners",
+        Kind::Bool(true),
+        "Whether a learner is promoted to voter automatically once it has been at most 1,000 entries behind for 5 s.",
+    ),
+    key(
+        "raft.lease_reads",
+        Kind::Bool(false),
+        "Whether the leader answers reads with consistency \"lease\" on its own while it holds a read lease, which is a quorum's recent promise not to elect another leader. This saves a round trip, but assumes that clocks run at about the same speed. Leave it off if virtual machines can be paused, because their clocks may stop. This key and raft.election_timeout_ms must each be equal on all nodes.",
+    ),
+    key(
+        "raft.lease_margin_percent",
+        int(20, 10, 50, "percent"),
+        "How much shorter the read lease is than the election timeout. This is the difference in clock speed that lease reads tolerate.",
+    ),
+    key(
+        "raft.transfer_on_stop_ms",
+        int(2_000, 0, 60_000, "milliseconds"),
+        "How long a stopping leader tries to transfer leadership, so that clients need not wait for an election. 0 disables the transfer.",
+    ),
+    key(
+        "raft.batch_entries",
+        int(1_024, 1, 65_536, "entries"),
+        "The most entries in one message to a follower.",
+    ),
+    key(
+        "raft.batch_bytes",
+        int(MIB, 4 * KIB, 64 * MIB, "bytes"),
+        "The most bytes in one message to a follower. A larger entry is sent in a message of its own.",
+    ),
+    key(
+        "raft.inflight_batches",
+        int(64, 1, 4_096, "batches"),
+        "How many messages with entries may be in flight to a follower.",
+    ),
+    key(
+        "raft.inflight_bytes",
+        int(8 * MIB, 64 * KIB, GIB, "bytes"),
+        "How many bytes of entries may be in flight to a follower.",
+    ),
+    key(
+        "raft.uncommitted_bytes",
+        int(16 * MIB, 64 * KIB, GIB, "bytes"),
+        "How many bytes of entries may wait to be stored by a quorum. Further writes are refused as `overloaded`, and are not executed.",
+    ),
+    key(
+        "raft.apply_bytes",
+        int(256 * KIB, 64 * KIB, GIB, "bytes"),
+        "How many bytes of committed entries the state machine may be given at a time. 256 KiB of small entries take two or three milliseconds. The limit also holds while a long log is replayed.",
+    ),
+    key(
+        "storage.log",
+        Kind::Choice(&["segments", "sled"]),
+        "The storage engine for the log: Quorate's own segment files, which are faster, or sled. Can be changed only on an empty node.",
+    ),
+    key(
+        "storage.segment_bytes",
+        int(64 * MIB, MIB, GIB, "bytes"),
+        "The approximate size at which the log starts a new file.",
+    ),
+    key(
+        "storage.preallocate_bytes",
+        int(MIB, 64 * KIB, 64 * MIB, "bytes"),
+        "The log's files grow by this much at a time, so that most syncs change no metadata.",
+    ),
+    key(
+        "storage.sled_cache_bytes",
+        int(8 * MIB, MIB, 64 * GIB, "bytes"),
+        "How much memory sled, which keeps the checkpoints, may use for its cache.",
+    ),
+    key(
+        "storage.min_free_bytes",
+        int(256 * MIB, 0, u64::MAX, "bytes"),
+        "A leader with less free disk space than this refuses writes as `overloaded`. Reads continue, and writes resume once free space is an eighth above this value. Leave room for accepted writes that are not stored yet (raft.uncommitted_bytes), plus twice a checkpoint's changes. With 0, writes are never refused and a full disk stops the node.",
+    ),
+    key(
+        "storage.quota_bytes",
+        int(0, 0, u64::MAX, "bytes"),
+        "At this size the store refuses writes that add data, until keys are deleted. Each key counts its length, its value and 448 bytes. The lowest quota among the members applies. With 0, a node's quota is half of runtime.memory_bytes, less 48 MiB.",
+    ),
+    key(
+        "storage.history_bytes",
+        int(64 * MIB, 0, 64 * GIB, "bytes"),
+        "How many bytes of recent changes the store keeps, whatever their age. The leader's setting applies to every node. Within this history, keys can be read at old revisions, and a watch can resume on any node. If this key is set, it is the only limit, and the history may take this much memory. 0 disables the history and watches. With etcd.enabled = false it is set to 4 MiB.",
+    ),
+    key(
+        "storage.history_ms",
+        int(900_000, 0, 86_400_000, "milliseconds"),
+        "Unless storage.history_bytes is set, changes are kept for this long, as far as memory and disk allow. The keys of a large delete are kept for this long in any case. Kubernetes needs ten minutes.",
+    ),
+    key("limits.key_bytes", int(4_096, 1, 64 * KIB, "bytes"), "The longest key."),
+    key(
+        "limits.value_bytes",
+        int(1_536 * KIB, 1, 64 * MIB, "bytes"),
+        "The longest value, including the result of an append. The effective limit stays 128 KiB below this key's maximum, so that a value fits into a message. The default shrinks, down to 1 MiB, if limits.request_bytes has no room for it.",
+    ),
+    key(
+        "limits.request_bytes",
+        int(2 * MIB, 64 * KIB, 256 * MIB, "bytes"),
+        "The longest request. Must be at least limits.key_bytes + limits.value_bytes + 64 KiB. Followers wait for their leader at least 1 ms per 16 KiB of this limit, even if raft.election_timeout_ms is shorter.",
+    ),
+    key(
+        "limits.window",
+        int(1_024, 1, 65_536, "requests"),
+        "How many requests of a connection may be unanswered, and how many replies a session keeps for retries.",
+    ),
+    key(
+        "limits.sessions",
+        int(10_000, 1, 1_000_000, "sessions"),
+        "The most sessions in the cluster. Further sessions are refused as `overloaded`.",
+    ),
+    key(
+        "limits.connections",
+        int(2_000, 1, 100_000, "connections"),
+        "The most client connections to a node, counting sessions and plain HTTP but not peers. Requests on further connections get status 503.",
+    ),
+    key(
+        "limits.connections_per_address",
+        int(256, 1, 100_000, "connections"),
+        "How many connections with a session may come from one address.",
+    ),
+    key(
+        "limits.arriving_bytes",
+        int(256 * MIB, MIB, 64 * GIB, "bytes"),
+        "The most bytes of partly received websocket messages, over all connections. Beyond this, a connection that starts a message of more than 64 KiB is closed with code 1013. There is always room for four requests. Large requests by HTTP and gRPC may take as much, and so may large responses of etcd's API; further ones wait for their turn.",
+    ),
+    key(
+        "limits.reply_bytes",
+        int(8 * MIB, 64 * KIB, GIB, "bytes"),
+        "How many bytes of replies may be queued for a client before the node stops reading its requests.",
+    ),
+    key(
+        "limits.batch",
+        int(1_024, 1, 65_536, "messages"),
+        "The most messages that an actor takes from its mailbox before it acts on them.",
+    ),
+    key(
+        "limits.peer_queue_bytes",
+        int(64 * MIB, MIB, GIB, "bytes"),
+        "How many bytes may be queued for another node before the connection is closed and reopened.",
+    ),
+    key(
+        "limits.http_requests",
+        int(1_024, 1, 65_536, "requests"),
+        "How many requests by HTTP and gRPC are executed at a time. One connection gets at most half. Further ones wait for their turn: by gRPC until their deadline, and by HTTP for 5 s, after which they get status 503.",
+    ),
+    key(
+        "limits.range_page_entries",
+        int(1_000, 1, 1_000_000, "entries"),
+        "The most entries in the reply to a `range`. The reply says whether more follow.",
+    ),
+    key(
+        "limits.range_page_bytes",
+        int(MIB, 4 * KIB, 64 * MIB, "bytes"),
+        "The most bytes of keys and values in one page of a list or range. A page has at least one entry, however long.",
+    ),
+    key(
+        "limits.txn_ops",
+        int(128, 1, 1_024, "operations"),
+        "The most comparisons or operations in each list of a transaction, including nested ones.",
+    ),
+    key(
+        "limits.watches",
+        int(10_000, 1, 1_000_000, "watches"),
+        "The most watches on a node. Further watches are refused as `overloaded`, and the client tries another node.",
+    ),
+    key(
+        "limits.watches_per_session",
+        int(128, 1, 100_000, "watches"),
+        "The most watches on one connection.",
+    ),
+    key(
+        "limits.watch_lag_events",
+        int(1_000, 1, 1_000_000, "replies"),
+        "How many replies with events may be queued for a slow connection. Beyond this the node stops queueing. Once the client has read half of them, it gets the rest from the history (storage.history_bytes).",
+    ),
+    key(
+        "limits.watch_lag_bytes",
+        int(4 * MIB, 64 * KIB, GIB, "bytes"),
+        "Like limits.watch_lag_events, but in bytes.",
+    ),
+    key(
+        "session.ttl_ms",
+        int(60_000, 300, 86_400_000, "milliseconds"),
+        "How long a session lasts without hearing from its client. Must be at least ten election timeouts, so that sessions survive a failover.",
+    ),
+    key(
+        "tls.mode",
+        Kind::Choice(&["off", "accept", "require"]),
+        "Whether client and peer connections are encrypted. With accept, a node serves both TLS and plain connections, and uses TLS to other nodes if it can. This gives no protection, and is for moving a running cluster to TLS. With require, a node serves only TLS. Create the certificates with `quorate certs init`.",
+    ),
+    key(
+        "tls.ca",
+        Kind::File("certs/ca.pem"),
+        "The certificates of the trusted CAs. All TLS paths are relative to this file, with {id} replaced by the node's id. The files are reloaded when they change.",
+    ),
+    key(
+        "tls.client_cert",
+        Kind::File("certs/node-{id}/client.pem"),
+        "The certificate that a node presents to clients. It must name the hosts that clients connect to.",
+    ),
+    key(
+        "tls.client_key",
+        Kind::File("certs/node-{id}/client.key"),
+        "The private key of tls.client_cert.",
+    ),
+    key(
+        "tls.peer_cert",
+        Kind::File("certs/node-{id}/peer.pem"),
+        "The certificate that a node presents to other nodes. It names the node and its cluster.",
+    ),
+    key(
+        "tls.peer_key",
+        Kind::File("certs/node-{id}/peer.key"),
+        "The private key of tls.peer_cert.",
+    ),
+    key(
+        "tls.client_certificates",
+        Kind::Bool(false),
+        "Whether clients must present a certificate signed by a CA in tls.ca. Create one with `quorate certs client NAME`. Without this or tokens, anyone who can reach a client address can read and write.",
+    ),
+    key(
+        "http.enabled",
+        Kind::Bool(true),
+        "Whether keys can be read and written over plain HTTP. /healthz, /readyz, /metrics and /v1/status answer in any case.",
+    ),
+    key(
+        "http.ui",
+        Kind::Bool(true),
+        "Whether the node serves the web UI at /ui/. If the cluster requires tokens, so does the web UI.",
+    ),
+    key(
+        "http.allowed_hosts",
+        Kind::List,
+        "Host names that clients may use for this node, in addition to loopback names and IP addresses. Protects against DNS rebinding by other web sites.",
+    ),
+    key(
+        "http.allowed_origins",
+        Kind::List,
+        "Origins, such as \"https://ui.example\", whose web pages may call this node, in addition to the node's own origin.",
+    ),
+    key(
+        "etcd.enabled",
+        Kind::Bool(true),
+        "Whether the node serves etcd's version 3 API on its client address, whatever http.enabled says.",
+    ),
+    key(
+        "etcd.version",
+        Kind::Version("3.5.21"),
+        "The version that the node reports to etcd's clients. Some of them choose features by it.",
+    ),
+    key(
+        "runtime.memory_bytes",
+        int(0, 0, u64::MAX, "bytes"),
+        "How much memory the node may use. The default quota follows from it, and below 16 GiB the defaults of several limits shrink. With 0 it is the limit of the node's cgroup, or else the machine's memory. Set it if the node shares that with other programs. An embedded node takes a quarter, and at most 2 GiB.",
+    ),
+    key(
+        "runtime.threads",
+        int(0, 0, MOST_THREADS, "threads"),
+        "How many threads serve clients. With 0, one less than the cores that the process may use, and at least one. Raft and the state machine always have their own.",
+    ),
+    key(
+        "runtime.state_machine",
+        Kind::Choice(&["node", "own"]),
+        "Has no effect: the state machine always has its own thread. It is accepted because older files have it.",
+    ),
+    key(
+        "log.level",
+        Kind::Choice(&["info", "error", "warn", "debug", "trace"]),
+        "How much a node logs. RUST_LOG overrides this, and can set levels per module.",
+    ),
+    key(
+        "log.format",
+        Kind::Choice(&["text", "json"]),
+        "With json, a node logs one object a line, for log collectors.",
+    ),
+    key(
+        "log.slow_sync_ms",
+        int(100, 1, 60_000, "milliseconds"),
+        "Disk syncs of the Raft log that take longer than this are logged.",
+    ),
+    key(
+        "metrics.enabled",
+        Kind::Bool(true),
+        "Whether the node serves GET /metrics on its client address.",
+    ),
+];
