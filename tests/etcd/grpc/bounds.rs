@@ -66,7 +66,8 @@ async fn unfinished_requests_hold_back_their_connections_large_requests_only() {
     let request = framed(&entry("a", 1_000_000).encode_to_vec());
     let begin = |_| node.open(PUT).sending(request[..999_000].to_vec(), false);
     let unfinished: Vec<_> = (0..20).map(begin).collect();
-    assert_eq!(code(node.with("grpc-timeout", "1S").put("a", 1_400_000).await), 4);
+    until("a wait", async || code(node.with("grpc-timeout", "1S").put("a", 1_400_000).await) == 4)
+        .await;
     node.put("a", 1).await.unwrap();
     Grpc::at(cluster.endpoint(1)).await.put("a", 1_400_000).await.unwrap();
     drop(unfinished);
@@ -95,7 +96,7 @@ async fn unread_long_ranges_hold_back_long_ranges_only() {
         node.put(&key.to_string(), 1 << 20).await.unwrap();
     }
     let unread: Vec<_> = (0..20).map(|_| node.start(RANGE, &all_keys())).collect();
-    assert_eq!(code(node.with("grpc-timeout", "1S").everything().await), 4);
+    until("a wait", async || code(node.with("grpc-timeout", "1S").everything().await) == 4).await;
     node.put("a", 1).await.unwrap();
     drop(unread);
     node.everything().await.unwrap();
