@@ -1,0 +1,89 @@
+"""Two API servers, the controller manager and the scheduler."""
+
+import json
+import secrets
+import ssl
+from pathlib import Path
+
+from api import Api
+from machine import Machine, find_kubernetes, flags
+from store import Store
+
+PROGRAMS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
+
+# Both controllers exit if they cannot renew their lease in time, and the machine may be busy.
+LEADER_ELECTION = flags(leader_elect_lease_duration="150s", leader_elect_renew_deadline="120s")
+
+
+class ControlPlane:
+    """Kubernetes' servers. All clients share one administrator's token."""
+
+    def __init__(self, machine: Machine, store: Store, certificates: Path) -> None:
+        self._machine = machine
+        self._store = store
+        self._certificates = certificates
+        self._token = secrets.token_hex(16)
+        (machine.directory / "tokens.csv").write_text(f"{self._token},admin,1,system:masters\n")
+        tls = ssl.create_default_context(cafile=certificates / "ca.crt")
+        headers = {"Authorization": f"Bearer {self._token}"}
+        self.servers = [Api(name, next(machine.ports), tls, headers) for name in ("api1", "api2")]
+
+    def start(self) -> None:
+        """Starts all four programs, and waits for the API servers."""
+        first, second = self.servers
+        self._start_api_server(first, watch_cache=True)
+        # Without the cache, each list and watch of a client goes to Quorate.
+        self._start_api_server(second, watch_cache=False)
+        manager_flags = flags(
+            root_ca_file=self._certificates / "ca.crt",
+            service_account_private_key_file=self._certificates / "sa.key",
+            flex_volume_plugin_dir=self._machine.directory / "volume-plugins",
+            # The fake Nodes send no heartbeats.
+            node_monitor_grace_period="1h",
+        )
+        self._start_controller("kube-controller-manager", first, manager_flags)
+        self._start_controller("kube-scheduler", second, [])
+
+    def _start_api_server(self, server: Api, *, watch_cache: bool) -> None:
+        # These are the only flags that concern Quorate.
+        store_flags = flags(
+            etcd_servers=",".join(self._store.urls()),
+            etcd_cafile=self._store.ca,
+            etcd_certfile=self._store.client_cert,
+            etcd_keyfile=self._store.client_key,
+        )
+        other_flags = flags(
+            bind_address="127.0.0.1",
+            secure_port=server.port,
+            advertise_address="127.0.0.1",
+            # A Service may not have a loopback address as its endpoint.
+            endpoint_reconciler_type="none",
+            service_cluster_ip_range="10.96.0.0/24",
+            tls_cert_file=self._certificates / "apiserver.crt",
+            tls_private_key_file=self._certificates / "apiserver.key",
+            token_auth_file="tokens.csv",
+            authorization_mode="RBAC",
+            service_account_issuer="https://kubernetes.default.svc",
+            service_account_key_file=self._certificates / "sa.pub",
+            service_account_signing_key_file=self._certificates / "sa.key",
+            watch_cache=watch_cache,
+        )
+        command = [find_kubernetes("kube-apiserver"), *store_flags, *other_flags]
+        self._machine.start(server.name, command)
+        self._machine.wait_for(f"{server.name} to be ready", lambda: server.answers("/readyz"))
+
+    def _start_controller(self, program: str, server: Api, own_flags: list[str]) -> None:
+        cluster = {"server": server.url, "certificate-authority": f"{self._certificates}/ca.crt"}
+        config = {
+            "apiVersion": "v1",
+            "kind": "Config",
+            "clusters": [{"name": "example", "cluster": cluster}],
+            "users": [{"name": "admin", "user": {"token": self._token}}],
+            "contexts": [{"name": "example", "context": {"cluster": "example", "user": "admin"}}],
+            "current-context": "example",
+        }
+        file = self._machine.directory / f"{server.name}.kubeconfig"
+        file.write_text(json.dumps(config, indent=2))
+        # With port 0 the program does not listen.
+        common_flags = flags(kubeconfig=file, secure_port=0) + LEADER_ELECTION
+        self._machine.start(program, [find_kubernetes(program), *common_flags, *own_flags])
