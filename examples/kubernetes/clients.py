@@ -26,14 +26,14 @@ LAST_CHANGE = Change("ADDED", "last")
 class Watcher(threading.Thread):
     """Watches one API server. Like Kubernetes' own clients, it resumes a watch that ends."""
 
-    def __init__(self, api: Api, finished: threading.Event) -> None:
+    def __init__(self, api: Api, version: int, finished: threading.Event) -> None:
         super().__init__(daemon=True)
         self.api = api
         self.events: list[tuple[int, Change]] = []
         self.failures: list[str] = []
         self.has_expired = False
         self._finished = finished
-        self._version = int(api.call("GET", CONFIG_MAPS)["metadata"]["resourceVersion"])
+        self._version = version
 
     def run(self) -> None:
         """Watches until the last change, or until the watch cannot be resumed."""
@@ -100,7 +100,8 @@ class Clients:
         self._api = servers[0]
         self._stop_writing = threading.Event()
         self._stop_watching = threading.Event()
-        self.watchers = [Watcher(server, self._stop_watching) for server in servers]
+        version = int(self._api.call("GET", CONFIG_MAPS)["metadata"]["resourceVersion"])
+        self.watchers = [Watcher(server, version, self._stop_watching) for server in servers]
         self.writers = [
             Writer(f"w{number}", servers[::-1] if number % 2 else servers, self._stop_writing)
             for number in range(WRITERS)
