@@ -11,6 +11,13 @@ use quorate_client::{Client, Error};
 use quorate_core::wire::client::{Append, Get, Op, Success};
 use tokio::task::JoinHandle;
 
+/// How hard a load works.
+#[derive(Clone, Copy, Debug)]
+struct Manner {
+    pause: Duration,
+    tokens_per_key: u64,
+}
+
 /// Sessions that append tokens until they are stopped.
 #[derive(Debug)]
 pub struct Load {
@@ -23,7 +30,9 @@ pub struct Load {
 /// The tokens that one session sent, by outcome.
 #[derive(Debug)]
 struct Session {
-    key: Bytes,
+    /// The first key. The others have a number after it.
+    key: String,
+    tokens_per_key: u64,
     sent: u64,
     /// Tokens that the cluster acknowledged.
     acked: Vec<u64>,
@@ -34,6 +43,17 @@ struct Session {
 impl Load {
     /// Starts `sessions` sessions, each with its own key and connection.
     pub async fn start(sessions: u64, endpoints: &[String]) -> Self {
+        let manner = Manner { pause: Duration::ZERO, tokens_per_key: u64::MAX };
+        Self::start_as(manner, sessions, endpoints).await
+    }
+
+    /// Like [`Self::start`], but a session adds under 50 KB of history a second on any machine.
+    pub async fn start_light(sessions: u64, endpoints: &[String]) -> Self {
+        let manner = Manner { pause: Duration::from_millis(20), tokens_per_key: 20 };
+        Self::start_as(manner, sessions, endpoints).await
+    }
+
+    async fn start_as(manner: Manner, sessions: u64, endpoints: &[String]) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let acked = Arc::new(AtomicU64::new(0));
         let mut running = Vec::new();
@@ -46,7 +66,7 @@ impl Load {
                 .expect("a client within 30 s");
             let stop = Arc::clone(&stop);
             let acked = Arc::clone(&acked);
-            running.push(tokio::spawn(append_tokens(number, client, stop, acked)));
+            running.push(tokio::spawn(append_tokens(number, manner, client, stop, acked)));
         }
         Self { stop, acked, sessions: running }
     }
@@ -91,17 +111,22 @@ impl Load {
 
 async fn append_tokens(
     number: u64,
+    Manner { pause, tokens_per_key }: Manner,
     client: Client,
     stop: Arc<AtomicBool>,
     acked: Arc<AtomicU64>,
 ) -> Session {
-    let key = Bytes::from(format!("ledger/{number}"));
-    let mut session = Session { key: key.clone(), sent: 0, acked: vec![], unknown: vec![] };
+    let key = format!("ledger/{number}");
+    let mut session = Session { key, tokens_per_key, sent: 0, acked: vec![], unknown: vec![] };
     while !stop.load(Ordering::SeqCst) {
+        if !pause.is_zero() {
+            tokio::time::sleep(pause).await;
+        }
         let token = session.sent;
+        let key = session.key(token / tokens_per_key);
         session.sent += 1;
         let value = Bytes::from(format!("{token},"));
-        match client.call(Op::Append(Append { key: key.clone(), value }), None).await {
+        match client.call(Op::Append(Append { key, value }), None).await {
             Ok(_) => {
                 acked.fetch_add(1, Ordering::SeqCst);
                 session.acked.push(token);
@@ -117,14 +142,27 @@ async fn append_tokens(
 }
 
 impl Session {
+    fn key(&self, part: u64) -> Bytes {
+        if part == 0 { self.key.clone().into() } else { format!("{}/{part}", self.key).into() }
+    }
+
+    /// The values of all its keys, joined.
+    async fn stored(&self, client: &Client) -> Vec<u8> {
+        let mut stored = Vec::new();
+        for part in 0..=self.sent / self.tokens_per_key {
+            let get = Get { key: self.key(part), ..Get::default() };
+            let Ok(Success::Get { entry, .. }) = client.call(Op::Get(get), None).await else {
+                panic!("{:?} cannot be read", self.key(part));
+            };
+            stored.extend(entry.map(|entry| entry.value).unwrap_or_default());
+        }
+        stored
+    }
+
     /// Checks that every acknowledged token is stored, in order, with no duplicates or unsent
     /// tokens.
     async fn check(&self, client: &Client) {
-        let get = Get { key: self.key.clone(), ..Get::default() };
-        let Ok(Success::Get { entry, .. }) = client.call(Op::Get(get), None).await else {
-            panic!("{:?} cannot be read", self.key);
-        };
-        let value = entry.map(|entry| entry.value).unwrap_or_default();
+        let value = self.stored(client).await;
         let text = std::str::from_utf8(&value).expect("tokens are text");
         let tokens: Vec<u64> =
             text.split_terminator(',').map(|token| token.parse().expect("a number")).collect();

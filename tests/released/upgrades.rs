@@ -36,10 +36,19 @@ struct Upgrade {
 
 impl Upgrade {
     async fn start(level: usize) -> Self {
+        Self::start_under(level, Load::start).await
+    }
+
+    /// The history stays far below the 16 MiB at which a cluster begins to use level 3.
+    async fn start_small(level: usize) -> Self {
+        Self::start_under(level, Load::start_light).await
+    }
+
+    async fn start_under(level: usize, load: impl AsyncFnOnce(u64, &[String]) -> Load) -> Self {
         let old = binary(level);
         let mut cluster = Setup::new(&binary(TODAY), 3).prepare();
         (1..=3).for_each(|id| cluster.start_node_with(id, &old));
-        let load = Load::start(4, &cluster.endpoints()).await;
+        let load = load(4, &cluster.endpoints()).await;
         let etcd_load = EtcdLoad::start(&cluster);
         let upgrade = Self { cluster, load, etcd_load, levels: [level; 3] };
         upgrade.check_level().await;
@@ -181,7 +190,7 @@ async fn three_versions_work_together_and_each_reads_the_status() {
 async fn nodes_go_back_before_the_level_is_used() {
     // The leader uses level 1 as soon as all members have it.
     for (level, upgraded) in [(0, 1..=2), (1, 1..=3), (2, 1..=2)] {
-        let mut upgrade = Upgrade::start(level).await;
+        let mut upgrade = Upgrade::start_small(level).await;
         for id in upgraded.clone() {
             upgrade.replace(id, TODAY).await;
         }
@@ -203,7 +212,7 @@ async fn nodes_go_back_before_the_level_is_used() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binaries that tests/released/build makes"]
 async fn old_versions_refuse_the_directory_after_the_level_is_used() {
-    let mut upgrade = Upgrade::start(1).await;
+    let mut upgrade = Upgrade::start_small(1).await;
     for id in 1..=3 {
         upgrade.replace(id, TODAY).await;
     }
@@ -247,7 +256,7 @@ async fn old_versions_refuse_a_restored_directory_and_leave_it_intact() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binaries that tests/released/build makes"]
 async fn version_0_1_0_stops_after_a_complete_upgrade_and_loses_nothing() {
-    let mut upgrade = Upgrade::start(0).await;
+    let mut upgrade = Upgrade::start_small(0).await;
     for id in 1..=3 {
         upgrade.replace(id, TODAY).await;
     }
