@@ -112,6 +112,9 @@ pub struct Watcher {
     probed: Option<Moment>,
     /// Since when the node has been out of touch: it knows no leader, or its disk has stalled.
     blind: Option<Moment>,
+    /// Whether this node has refused a watch that another may serve. The client leaves once all its
+    /// watches are answered, so that they go round the nodes together and not one after the other.
+    is_leaving: bool,
     store: stores::Store,
     actions: VecDeque<WatcherAction>,
 }
@@ -135,6 +138,7 @@ impl Watcher {
             heard: now,
             probed: None,
             blind: None,
+            is_leaving: false,
             store: stores::Store::default(),
             actions: VecDeque::new(),
         }
@@ -233,6 +237,9 @@ impl Watcher {
     /// The next thing to do; `None` until the next event.
     pub fn poll(&mut self) -> Option<WatcherAction> {
         if self.actions.is_empty() {
+            if self.is_leaving && !self.watches.values().any(Followed::awaits_answer) {
+                self.depart();
+            }
             self.connect();
             self.watch();
         }
@@ -267,13 +274,14 @@ impl Watcher {
 
     /// Requests all unpaused watches that are not yet registered on this connection.
     fn watch(&mut self) {
-        if self.line != LinkState::Open {
+        if self.line != LinkState::Open || self.is_leaving {
             return;
         }
         let mut out = BytesMut::new();
         for (token, followed) in &mut self.watches {
             if followed.id.is_none() && !followed.paused {
                 followed.id = Some(self.next_id);
+                followed.is_answered = false;
                 self.asked.insert(self.next_id, Asked::Watch(*token));
                 let op = Op::Watch(WatchOp::Begin(followed.wanted()));
                 encode_request(&mut out, self.next_id, &op, 0);
@@ -335,6 +343,7 @@ impl Watcher {
         self.asked.clear();
         self.probed = None;
         self.blind = None;
+        self.is_leaving = false;
         for followed in self.watches.values_mut() {
             followed.id = None;
             followed.refusals.before.clear();
@@ -413,6 +422,7 @@ impl Watcher {
 
     fn answered(&mut self, token: u64, answer: Result<Bytes, Failure>) {
         let Some(followed) = self.watches.get_mut(&token) else { return };
+        followed.is_answered = true;
         let failure = match answer {
             Err(failure) => failure,
             Ok(ok) => {
@@ -437,7 +447,9 @@ impl Watcher {
             let by = &mut followed.refusals.by;
             // A second refusal from one node means that the others have refused or are unreachable.
             if by.insert(self.address.clone()) && by.len() < self.route.count() {
-                return self.depart();
+                followed.id = None;
+                self.is_leaving = true;
+                return;
             }
         } else if !is_final(failure.code) {
             followed.refusals.reason = Some(failure.message);

@@ -12,6 +12,7 @@ use quorate_core::wire::client::{
 };
 
 use super::World;
+use super::ending::PROBE;
 use super::ends::Noticed;
 use super::puzzles::Puzzle;
 use super::queue::Event;
@@ -89,11 +90,14 @@ impl World {
         let pinned = endpoints.len() == 1 && chance.percent(50);
         let mut wishes = Chance::stream(plan.seed, "relay wish", id, 0);
         let wish = wishes.pick(&[Relay::Near, Relay::Always]);
+        // A probe that gives up sooner than a session takes to open would fill the leader's queue.
+        let least = if id == PROBE { Config::default().silence } else { Duration::ZERO };
+        let silence = Duration::from_millis(plan.workload.silence_ms).max(least);
         let config = Config {
             endpoints,
             pinned,
             relay: wishes.percent(plan.workload.relay_percent).then_some(wish),
-            silence: Duration::from_millis(plan.workload.silence_ms),
+            silence,
             seed: chance.draw(),
             ..Config::default()
         };

@@ -23,6 +23,8 @@ pub(super) struct Followed {
     pub(super) began: bool,
     /// The watch's request id on this connection.
     pub(super) id: Option<u64>,
+    /// Whether the node has answered that request.
+    pub(super) is_answered: bool,
     pub(super) paused: bool,
     pub(super) refusals: Refusals,
     /// Progress is not reported to the caller before this time.
@@ -46,7 +48,11 @@ impl Followed {
         let id = None;
         let paused = false;
         let refusals = Refusals::default();
-        Self { begin, began, id, paused, refusals, quiet_until: Moment(0) }
+        Self { begin, began, id, is_answered: false, paused, refusals, quiet_until: Moment(0) }
+    }
+
+    pub(super) fn awaits_answer(&self) -> bool {
+        self.id.is_some() && !self.is_answered
     }
 
     /// The request to send to a node.
